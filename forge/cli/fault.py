@@ -44,7 +44,10 @@ def stop(flags: Common, *, names: tuple[str, ...], grace: float, timeout: float)
 @options.timeout
 @common("config", "state_dir", "output", "lock_timeout")
 def kill(flags: Common, *, names: tuple[str, ...], timeout: float) -> None:
-    """End them with SIGKILL, as a crash would, and keep them down. Not for whole clusters."""
+    """Kill services or workloads with SIGKILL and keep them down until `fault restore`.
+
+    Returns when the processes have exited. In an `existing` cluster, pods get SIGTERM first.
+    """
     _hold(flags, names, "kill", timeout)
 
 

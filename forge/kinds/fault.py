@@ -1,22 +1,26 @@
-"""Workloads held down on purpose, and let go again. No resource of the file: see forge/plan/faults.py.
+"""Stop, kill and restore workloads for the `fault` commands (see forge/plan/faults.py).
 
-A workload is held down by its replicas: none of its pods comes back by itself. `stop` lets its pods
-end in order. `kill` marks them first, so that Forge's own kubelet sends SIGKILL and nothing else, and
-deletes them without grace once no others will take their place. (Kubelets of others know no such mark:
-they send SIGTERM, and SIGKILL two seconds later.)
+Both faults scale the workload to zero, so no pod comes back. The Kubernetes API cannot send SIGKILL
+without SIGTERM, so a kill depends on the cluster's driver:
+
+    kind      freeze the containers, delete the pods, then SIGKILL through the node's containerd
+    embedded  annotate the pods; the embedded kubelet then skips SIGTERM
+    existing  no access to the nodes: delete the pods with the shortest grace period
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Final
 
-from forge.errors import Interrupted, Unhealthy
+from forge.errors import Interrupted, OperationFailed, Unhealthy
 from forge.plan.faults import API_VERSION, Fault, How
 from forge.plan.kind import Site
 from forge.plan.lab_ports import Kube, Object, ObjectRef
+from forge.plan.lab_resources import Driver
 from forge.stack.conditions import Standing, judge, parse_condition
+from forge.stack.workloads import pod_selector
 
 WITHOUT_WARNING: Final = "dev.praxis.forge/kill"
 """Annotation of a pod: when it is deleted, its processes get SIGKILL and nothing before it. Forge's own
@@ -24,6 +28,9 @@ kubelet (forge/embedded/node) knows it."""
 
 READY_S: Final = 300.0
 """How long a workload may take to be available again, if the step's own time does not end before."""
+
+_SCALE_DOWN_S: Final = 5.0
+"""How long frozen pods wait for their controller to act on the new replica count."""
 
 _AVAILABLE = parse_condition("available")
 
@@ -52,12 +59,11 @@ def hold(fault: Fault, site: Site) -> None:
     workload = find(fault, kube)
     if workload is None:
         return
-    selector = _selector(workload)
-    doomed = _marked(kube, fault, selector) if fault.how is How.KILL else ()
-    if replicas(workload):
-        _scale(kube, fault, 0)
-    if doomed:
-        kube.delete(doomed, grace_s=0, cancel=site.cancel)
+    selector = pod_selector(workload)
+    if fault.how is How.KILL:
+        _kill(kube, fault, selector, site)
+    else:
+        _scale_to_zero(kube, fault)
     _await_end(kube, fault, selector, site)
 
 
@@ -66,6 +72,9 @@ def restore(fault: Fault, site: Site) -> int | None:
     else changed it meanwhile, else None. One that is gone, or was scaled by somebody, is left."""
     kube = site.kube(fault.target.cluster)
     workload = find(fault, kube)
+    if workload is not None and replicas(workload) and _replace_marked(kube, fault, workload, site):
+        _await_available(kube, fault, site)
+        return None
     if workload is None or replicas(workload):
         site.progress("it is gone" if workload is None else "it is up already")
         return None
@@ -81,19 +90,91 @@ def _scale(kube: Kube, fault: Fault, count: int) -> Object:
     return kube.patch(API_VERSION, target.kind, target.namespace or "", target.name, change)
 
 
-def _marked(kube: Kube, fault: Fault, selector: str) -> tuple[ObjectRef, ...]:
-    """Its pods, marked to be killed."""
-    namespace = fault.target.namespace or ""
+def _scale_to_zero(kube: Kube, fault: Fault) -> None:
+    workload = find(fault, kube)
+    if workload is not None and replicas(workload):
+        _scale(kube, fault, 0)
+
+
+def _kill(kube: Kube, fault: Fault, selector: str, site: Site) -> None:
+    pods = _pods(kube, fault, selector)
+    for pod in pods:
+        _mark(kube, _ref(pod))
+    match site.clusters.driver(fault.target.cluster):
+        case Driver.KIND:
+            _kill_on_nodes(kube, fault, selector, pods, site)
+        case Driver.EMBEDDED:
+            _scale_to_zero(kube, fault)
+        case Driver.EXISTING:
+            site.progress("warning: Forge cannot reach an existing cluster's nodes; pods get SIGTERM first")
+            _scale_to_zero(kube, fault)
+            # With a grace period of 0 the API would drop the pod before its processes have exited.
+            doomed = _await_scale_down(kube, fault, selector, pods, site)
+            kube.delete([_ref(pod) for pod in doomed], grace_s=1, cancel=site.cancel)
+
+
+def _kill_on_nodes(kube: Kube, fault: Fault, selector: str, pods: Sequence[Object], site: Site) -> None:
+    """Killing first would let the kubelet restart the containers, and deleting first would send SIGTERM.
+    A frozen process handles no signal, and the kubelet does not restart a deleted pod."""
+    placement = _placement(pods)
+    try:
+        site.clusters.pause_pods(fault.target.cluster, placement)
+        _scale_to_zero(kube, fault)
+        doomed = _await_scale_down(kube, fault, selector, pods, site)
+        placement |= _placement(doomed)
+        kube.delete([_ref(pod) for pod in doomed], grace_s=0, cancel=site.cancel)
+    finally:
+        site.clusters.kill_pods(fault.target.cluster, placement)
+
+
+def _await_scale_down(
+    kube: Kube, fault: Fault, selector: str, before: Sequence[Object], site: Site
+) -> tuple[Object, ...]:
+    """Return the remaining pods once the controller has begun deleting them, and so replaces none."""
+    active, deadline = _active_uids(before), time.monotonic() + _SCALE_DOWN_S
+    while True:
+        pods = _pods(kube, fault, selector)
+        begun = not active or active - _active_uids(pods)
+        if begun or time.monotonic() > deadline or site.cancel.wait(0.01):
+            return pods
+
+
+def _replace_marked(kube: Kube, fault: Fault, workload: Object, site: Site) -> bool:
+    """Delete pods that an interrupted kill may have left frozen. Returns whether there were any."""
+    pods = _pods(kube, fault, pod_selector(workload))
+    marked = [_ref(pod) for pod in pods if WITHOUT_WARNING in (pod["metadata"].get("annotations") or {})]
+    return bool(marked and kube.delete(marked, grace_s=1, cancel=site.cancel))
+
+
+def _mark(kube: Kube, pod: ObjectRef) -> None:
     mark = {"metadata": {"annotations": {WITHOUT_WARNING: "true"}}}
-    found = [pod["metadata"] for pod in kube.find("pods", namespace, selector=selector)]
-    for meta in found:
-        kube.patch("v1", "Pod", namespace, meta["name"], mark)
-    return tuple(ObjectRef("v1", "Pod", namespace, meta["name"], meta["uid"]) for meta in found)
+    try:
+        kube.patch("v1", "Pod", pod.namespace, pod.name, mark)
+    except OperationFailed:
+        if kube.get("v1", "Pod", pod.namespace, pod.name) is not None:
+            raise
+
+
+def _pods(kube: Kube, fault: Fault, selector: str) -> tuple[Object, ...]:
+    return kube.find("pods", fault.target.namespace or "", selector=selector)
+
+
+def _active_uids(pods: Sequence[Object]) -> set[str]:
+    return {pod["metadata"]["uid"] for pod in pods if not pod["metadata"].get("deletionTimestamp")}
+
+
+def _placement(pods: Sequence[Object]) -> dict[str, str]:
+    return {pod["metadata"]["uid"]: (pod.get("spec") or {}).get("nodeName", "") for pod in pods}
+
+
+def _ref(pod: Object) -> ObjectRef:
+    meta = pod["metadata"]
+    return ObjectRef("v1", "Pod", meta["namespace"], meta["name"], meta["uid"])
 
 
 def _await_end(kube: Kube, fault: Fault, selector: str, site: Site) -> None:
     told, wait = -1, 0.02
-    while left := len(kube.find("pods", fault.target.namespace or "", selector=selector)):
+    while left := len(_pods(kube, fault, selector)):
         if left != told:
             told = left
             site.progress(f"{left} pod{'s' if left > 1 else ''} still ending")
@@ -141,23 +222,3 @@ def _late(fault: Fault, why: str) -> Unhealthy:
         f"{fault.target.cluster} -- -n {fault.target.namespace} get pods",
         changed=True,
     )
-
-
-def _selector(workload: Object) -> str:
-    """Its label selector as a query takes it."""
-    selector = (workload.get("spec") or {}).get("selector") or {}
-    terms = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
-    return ",".join([*terms, *map(_term, selector.get("matchExpressions") or ())])
-
-
-def _term(expression: Mapping[str, Any]) -> str:
-    key, values = expression["key"], ",".join(expression.get("values") or ())
-    match expression["operator"]:
-        case "In":
-            return f"{key} in ({values})"
-        case "NotIn":
-            return f"{key} notin ({values})"
-        case "Exists":
-            return str(key)
-        case _:
-            return f"!{key}"

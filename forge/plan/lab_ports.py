@@ -17,6 +17,7 @@ if TYPE_CHECKING:
         AuthorityResource,
         BalancerResource,
         ClusterResource,
+        Driver,
         LeafResource,
         SecretResource,
     )
@@ -83,6 +84,18 @@ class Clusters(Protocol):
 
     def access(self, name: str) -> Access:
         """How a cluster that stands is reached. Raises OperationFailed where it does not."""
+        ...
+
+    def driver(self, name: str) -> Driver:
+        """The driver that the cluster was created with."""
+        ...
+
+    def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
+        """Freeze the containers of pods (pod uid -> node name). KIND clusters only."""
+        ...
+
+    def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
+        """Send SIGKILL to the containers of pods, frozen or not, and wait until they exit. KIND only."""
         ...
 
     def update_images(self, wanted: ClusterResource) -> None:

@@ -229,14 +229,15 @@ def test_the_graph_is_of_the_whole_file(lab: Forge) -> None:
 def test_a_workload_is_held_down_and_restored_as_it_was(settled: Forge, how: str) -> None:
     termed = settled.folder / "termed"
     termed.unlink(missing_ok=True)
+    before = processes_with(str(termed))
     settled("fault", how, f"east/{SIM}", "idle")
+    assert len(before) - len(processes_with(str(termed))) == 2
     assert [f["name"] for f in settled.data("fault", "list")["faults"]] == [f"east/{SIM}", "service/idle"]
     found = states(settled)
     assert (found["east/Deployment"], found["west/Deployment"]) == ("held down", "ready")
     told = settled("status").stdout
     assert f"~ east/{SIM}: held down by `fault {how}`; `up` ends that" in told
     assert "changed it" not in told
-    assert not [c for c in processes_with(str(termed)).values() if "east" in c]
     assert termed.exists() is (how == "stop"), "SIGTERM is for those that are stopped"
     settled("fault", "restore", "east/deployment/sim")
     assert [f["name"] for f in settled.data("fault", "list")["faults"]] == ["service/idle"]

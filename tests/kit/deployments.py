@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import threading
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from forge.plan.facts import Facts
 from forge.plan.faults import Fault, How
 from forge.plan.kind import Site
 from forge.plan.lab_ports import Kube, Object
+from forge.plan.lab_resources import ClusterResource, Driver
 from forge.plan.values import Owner
+from tests.kit import fake_clusters
 from tests.kit.fake_host import FakeHost, Machine
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
 
@@ -25,6 +28,8 @@ class Place:
     said: list[str] = field(default_factory=list)
     cancel: threading.Event = field(default_factory=threading.Event)
     frozen: bool = False
+    driver: Driver = Driver.KIND
+    fleet: fake_clusters.Fleet = field(default_factory=fake_clusters.Fleet)
 
     def __post_init__(self) -> None:
         self.cluster.put({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
@@ -74,6 +79,12 @@ class Place:
     def fault(self, how: How = How.STOP) -> Fault:
         meta = self.thing["metadata"]
         return Fault(NAME, how, 1.0, self.thing["spec"]["replicas"], meta["uid"], meta["generation"])
+
+    @property
+    def clusters(self) -> fake_clusters.FakeClusters:
+        resource = ClusterResource("east", "lab-east", self.driver)
+        self.fleet.clusters["lab-east"] = fake_clusters.FakeCluster(resource, "1", None, "")
+        return fake_clusters.FakeClusters(self.fleet, Path())
 
     def kube(self, _: str) -> Kube:
         return FakeKube(self.cluster, "east")

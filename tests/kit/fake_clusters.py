@@ -184,6 +184,15 @@ class FakeClusters:
         server = f"https://{found.resource.full_name}.test:6443"
         return Access(self._kubeconfig(name), found.resource.full_name, server, server, b"")
 
+    def driver(self, name: str) -> Driver:
+        return next(c.resource.driver for c in self.fleet.clusters.values() if c.resource.name == name)
+
+    def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
+        self.fleet.began(f"pause_pods {name}")
+
+    def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
+        self.fleet.began(f"kill_pods {name}")
+
     def update_images(self, wanted: ClusterResource) -> None:
         with self.fleet.lock:
             found = self.fleet.clusters.get(wanted.full_name)

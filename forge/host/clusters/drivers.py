@@ -10,11 +10,12 @@ import os
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import cached_property
 from pathlib import Path
 from typing import assert_never
 
 from forge.errors import OperationFailed
-from forge.host.clusters import asked, embedded, existing, kubeconfig
+from forge.host.clusters import asked, embedded, existing, kubeconfig, node_pods
 from forge.host.clusters.asked import Asked
 from forge.host.clusters.embedded import EmbeddedClusters
 from forge.host.clusters.existing import ExistingClusters, Identify
@@ -60,11 +61,14 @@ class ClustersHere:
         self._embedded = EmbeddedClusters(self._state_dir, is_last_to_use=runtime != "embedded")
         self._existing = ExistingClusters(self._state_dir, identify)
 
+    @cached_property
+    def _engine(self) -> Engine:
+        return Engine(self._socket or engine_socket(os.environ, Path.home()))
+
     @property
     def _kind(self) -> KindClusters:
         if self._known_kind is None:
-            path = self._socket or engine_socket(os.environ, Path.home())
-            self._known_kind = KindClusters(self._state_dir, Engine(path))
+            self._known_kind = KindClusters(self._state_dir, self._engine)
         return self._known_kind
 
     def observe(
@@ -154,6 +158,20 @@ class ClustersHere:
         except kubeconfig.Unusable as error:
             raise _no_access(name, str(error)) from error
         return existing.access_of(folder, config, about.network_server or config.server)
+
+    def driver(self, name: str) -> Driver:
+        return self._by_name(name).driver
+
+    def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
+        with _in_words(f"cannot pause pods in cluster {name}"):
+            node_pods.pause(self._engine, self._by_name(name).full_name, pods)
+
+    def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
+        with _in_words(f"cannot kill pods in cluster {name}"):
+            node_pods.kill(self._engine, self._by_name(name).full_name, pods)
+
+    def _by_name(self, name: str) -> Asked:
+        return self._asked(Key("cluster", name), "", self._default)
 
     def update_images(self, wanted: ClusterResource) -> None:
         if wanted.driver is Driver.EMBEDDED:

@@ -25,6 +25,8 @@ GONE_S = 300.0
 def _propagation(ref: ObjectRef) -> str:
     """What runs, and custom objects, go after what they own, so that waiting for them is waiting for their
     pods. Nobody waits for what belongs to anything else, and its controller may make it anew meanwhile."""
+    if ref.kind == "Pod":
+        return "Background"  # no need to wait for the garbage collector
     return "Foreground" if rank(ref.api_version, ref.kind) in (2, 3) else "Background"
 
 

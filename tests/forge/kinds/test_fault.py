@@ -8,6 +8,8 @@ from forge.errors import Interrupted, OperationFailed, Unhealthy
 from forge.kinds import fault as faults
 from forge.plan.faults import How
 from forge.plan.lab_ports import Object
+from forge.plan.lab_resources import Driver
+from forge.stack.workloads import pod_selector
 from tests.kit.deployments import SIM, Place
 
 
@@ -36,6 +38,45 @@ def test_pods_that_are_killed_are_marked_before_anything_ends(place: Place) -> N
     place.cluster.before = before
     faults.hold(place.fault(How.KILL), place.site)
     assert marks == [["true", "true"]]
+
+
+def test_kind_pods_are_frozen_before_deletion_and_killed_after(place: Place) -> None:
+    seen = []
+    place.fleet.before = lambda call: seen.append((call, place.pods()))
+    faults.hold(place.fault(How.KILL), place.site)
+    assert seen == [("pause_pods east", ["sim-0", "sim-1"]), ("kill_pods east", [])]
+
+
+def test_pods_do_not_stay_frozen_when_the_api_fails(place: Place) -> None:
+    place.fleet.before = lambda _: setattr(place.cluster, "down", True)
+    with pytest.raises(OperationFailed):
+        faults.hold(place.fault(How.KILL), place.site)
+    assert place.fleet.calls == ["pause_pods east", "kill_pods east"]
+
+
+def test_restore_replaces_pods_of_an_interrupted_kill(place: Place) -> None:
+    fault, pod = place.fault(How.KILL), ("v1", "Pod", "shop", "sim-0")
+    uid = place.cluster.objects[pod]["metadata"]["uid"]
+    place.fleet.fail["pause_pods east"] = [OperationFailed("FG0788", "cannot pause")]
+    with pytest.raises(OperationFailed):
+        faults.hold(fault, place.site)
+    faults.restore(fault, place.site)
+    assert place.cluster.objects[pod]["metadata"]["uid"] != uid
+
+
+def test_embedded_kill_waits_for_the_kubelet_to_remove_the_pods(place: Place) -> None:
+    place.driver, place.frozen = Driver.EMBEDDED, True
+    place.cancel.set()
+    with pytest.raises(Interrupted):
+        faults.hold(place.fault(How.KILL), place.site)
+    assert place.pods() == ["sim-0", "sim-1"]
+
+
+def test_kill_in_an_existing_cluster_warns_about_sigterm(place: Place) -> None:
+    place.driver = Driver.EXISTING
+    faults.hold(place.fault(How.KILL), place.site)
+    assert "SIGTERM first" in place.said[0]
+    assert (place.pods(), place.fleet.calls) == ([], [])
 
 
 def test_holding_down_twice_changes_nothing_more(place: Place) -> None:
@@ -124,4 +165,4 @@ def test_a_cluster_that_does_not_answer_may_be_tried_again(place: Place) -> None
     ],
 )
 def test_a_selector_is_asked_as_it_is_meant(selector: Object, text: str) -> None:
-    assert faults._selector({"spec": {"selector": selector}}) == text
+    assert pod_selector({"spec": {"selector": selector}}) == text

@@ -1,0 +1,73 @@
+"""Pause and kill pod containers through the containerd of KIND nodes, bypassing the kubelet."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from concurrent.futures import ThreadPoolExecutor
+
+from forge.errors import OperationFailed
+from forge.host import docker_exec
+from forge.host.clusters import nodes
+from forge.host.engine import Engine
+
+# Each script takes containerd filters as arguments. A container may exit at any moment, so success is
+# judged by the task list, not by the exit code of `pause` or `kill`.
+_PRELUDE = r"""
+ids=$(ctr -n k8s.io containers ls -q "$@") || exit 1
+[ -n "$ids" ] || exit 0
+repeat_while() {
+  states=$1; shift
+  deadline=$(($(date +%s) + 30))
+  while :; do
+    for id in $ids; do ctr -n k8s.io tasks "$@" "$id" & done
+    wait
+    tasks=$(ctr -n k8s.io tasks ls) || exit 1
+    ids=$(echo "$tasks" | grep -F "$ids" | grep -E "$states" | cut -d' ' -f1)
+    [ -n "$ids" ] || exit 0
+    [ "$(date +%s)" -lt "$deadline" ] || exit 1
+    sleep 0.02
+  done
+}
+"""
+_SCRIPTS = {
+    "pause": _PRELUDE + "repeat_while RUNNING pause",
+    "kill": _PRELUDE + "repeat_while 'RUNNING|PAUS|CREATED' kill --all --signal SIGKILL",
+}
+
+
+def pause(engine: Engine, cluster: str, pods: Mapping[str, str]) -> None:
+    """Freeze the containers of *pods* (pod uid -> node name). Raises OperationFailed FG0788."""
+    _run_on_nodes(engine, cluster, pods, "pause")
+
+
+def kill(engine: Engine, cluster: str, pods: Mapping[str, str]) -> None:
+    """Send SIGKILL to the containers of *pods* and wait until they exit. Raises OperationFailed FG0788."""
+    _run_on_nodes(engine, cluster, pods, "kill")
+
+
+def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action: str) -> None:
+    running = [node for node in nodes.find(engine, cluster).get(cluster, ()) if node.running]
+    with ThreadPoolExecutor() as pool:
+        futures = [
+            pool.submit(_run, engine, node, uids, action)
+            for node in running
+            if (uids := [uid for uid, name in pods.items() if name == node.name])
+        ]
+    for future in futures:
+        future.result()
+
+
+def _run(engine: Engine, node: nodes.Node, uids: Collection[str], action: str) -> None:
+    # The sandbox is left to the kubelet: peers get a TCP reset only while the pod's network exists.
+    filters = [
+        f'labels."io.kubernetes.pod.uid"=="{uid}",labels."io.cri-containerd.kind"==container' for uid in uids
+    ]
+    result = docker_exec.run(engine, node.id, ("sh", "-c", _SCRIPTS[action], "sh", *filters))
+    if result.code != 0:
+        raise OperationFailed(
+            "FG0788",
+            f"cannot {action} pod containers on node {node.name}",
+            why=result.text.splitlines()[-1] if result.text else "they are still running after 30 s",
+            hint=f"inspect them with: docker exec {node.name} ctr -n k8s.io tasks ls",
+            changed=True,
+        )
