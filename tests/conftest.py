@@ -10,14 +10,17 @@ from hypothesis import settings
 
 pytest.register_assert_rewrite("tests.kit.host_contract", "tests.kit.material_contract")
 
-from tests.kit.docker_engine import docker  # noqa: E402 - after what it imports is to be rewritten
+# These come after the registration, because they import the modules that it names.
+from tests.kind.fixtures import kind  # noqa: E402
+from tests.kit.docker_engine import docker  # noqa: E402
+from tests.real.control_plane import control_plane  # noqa: E402
 
 if TYPE_CHECKING:
     from xdist.remote import Producer
 
     from tests.kit.spread import Spread
 
-__all__ = ["docker"]
+__all__ = ["control_plane", "docker", "kind"]
 
 
 @pytest.hookimpl(optionalhook=True)

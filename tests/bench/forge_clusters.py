@@ -34,7 +34,7 @@ from tests.kit import docker_engine
 from tests.kit import images as kit
 
 OWNER = Owner("bench", "bench" * 6)
-NODE = "praxis.test/kind-node:bench"
+NODE = image.TAG
 SUBNET = "10.247.0"
 IMAGE_MB = 150
 ROUNDS = {"embedded": 7, "kind": 3, "images": 5}
@@ -147,7 +147,7 @@ def remove(clusters: Clusters, these: Sequence[ClusterResource]) -> None:
 def engine() -> Iterator[Engine]:
     home = docker_engine.start()
     try:
-        image.build(home.engine, NODE, {})
+        image.build(home.engine)
         os.environ["FORGE_KIND"] = str(fetch.kind("trixie"))
         yield home.engine
     finally:

@@ -1,4 +1,4 @@
-"""Two clusters of the real kind on a real engine: up, unchanged, mended, gone; nodes are the test's stand-in."""
+"""The two-clusters lab on real KIND comes up, recovers and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -9,17 +9,16 @@ from dataclasses import dataclass
 import pytest
 
 from forge.host.engine import Engine
+from tests.kind.fixtures import left_over, use_test_node
 from tests.kit import two_clusters
 from tests.kit.images import python_image
-from tests.kit.kind_labs import kind_for, left_over
 from tests.kit.praxis_forge import Forge
-from tests.kit.two_clusters import IMAGE, said
+from tests.kit.two_clusters import said
 
-pytestmark = pytest.mark.docker
+pytestmark = pytest.mark.kind
 
 WHOLE = "door > west > east"
 BASE = "praxis.test/echo-base:dev"
-NODE = "praxis.test/two-node:dev"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,13 +29,12 @@ class Two:
 
 
 @pytest.fixture(scope="module")
-def lab(docker: Engine, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Two]:
-    kind = kind_for(docker, NODE, {IMAGE: []})
+def lab(docker: Engine, kind, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Two]:
     python_image(docker, BASE)
     folder = tmp_path_factory.mktemp("two")
     mark = secrets.token_hex(3)
     port = two_clusters.copied(folder, f"two-{mark}")
-    two_clusters.for_kind(folder, NODE, f"t{mark}")
+    use_test_node(folder / "forge.yaml", announce_delay_s=10)
     state = folder / "xdg"
     env = {**kind.env, "ECHO_BASE": BASE, "XDG_STATE_HOME": str(state), "FORGE_RUNTIME": "docker"}
     forge = Forge(folder, env, timeout_s=500)

@@ -1,11 +1,8 @@
-"""Builds the KIND test node's image out of this machine's own files: no registry is asked.
+"""Build a KIND node image with real Kubernetes, without a registry.
 
-    build(engine, "praxis.test/node:dev", {})                      a cluster whose pods have no image
-    build(engine, tag, {"app:1": ["praxis-edge"]})                 pods of app:1 run that command
-
-The base (interpreter, the whole project and what it needs, kubectl, the stand-ins) is imported once an
-engine, under a tag that names its content; a mapping of images is one small layer on top, so that
-several node images of a run cost little more than one.
+`python -m tests.kind.image` downloads the Debian root file system into the cache; `build` then works offline.
+The node has no systemd. Kubernetes' own images are all one small layer that links into the node's /usr,
+which containerd mounts into every container.
 """
 
 from __future__ import annotations
@@ -13,193 +10,133 @@ from __future__ import annotations
 import hashlib
 import io
 import json
-import os
-import re
-import shutil
+import subprocess
 import sys
 import tarfile
 import tempfile
-import tomllib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import cache
-from importlib import metadata
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
-from forge.embedded.api.plain import GIT_VERSION
 from forge.host.engine import Engine
-from forge.host.unix_http import Request
-from tests.kit import images as kit
+from tests.kind import fetch
 
-ROOT = Path(__file__).parents[2]
-_COMMANDS = ("bash", "cp", "mkdir", "tar", "pgrep", "rm", "ls", "chmod", "touch", "hostname", "ip", "kubectl")
-_STAND_IN_IMAGES = {"praxis.test/metallb:stand-in": ["python3", "-m", "tests.kind.node.speaker"]}
-_STAND_INS = ("kubeadm", "ctr", "crictl", "containerd", "journalctl", "systemctl")
-_BUILD_S = 120.0
-_NAME = re.compile(r"[A-Za-z0-9._-]+")
+TAG = "praxis.test/node:dev"
+TOOLBOX = "praxis.test/toolbox:dev"
+"""An image on every node that runs the node's own programs: sh, python3, ip."""
 
-
-class CannotBuild(Exception):
-    """This machine lacks what the image is made of, or its engine refused to make it; says which."""
-
-
-def build(engine: Engine, tag: str, images: Mapping[str, Sequence[str]]) -> None:
-    """Makes the node image present under *tag*. Raises CannotBuild.
-
-    images: references and the argv that pods of them run, beside the stand-ins of this folder.
-    """
-    base = _base(engine)
-    mapped = json.dumps(_STAND_IN_IMAGES | {reference: list(argv) for reference, argv in images.items()})
-    context = _archive(
-        {"Dockerfile": f"FROM {base}\nCOPY images.json /kind/images.json\n", "images.json": mapped}
-    )
-    with engine.stream(Request("POST", "/build", {"t": tag}, context, timeout_s=_BUILD_S)) as said:
-        lines = b"".join(said).decode().splitlines()
-    failed = [told["error"] for line in lines if "error" in (told := json.loads(line))]
-    if failed:
-        raise CannotBuild(f"no test node image: {failed[0]}")
+_PACKAGES = (
+    "busybox-static,containerd,containernetworking-plugins,etcd-server,iproute2,iptables,mawk,mount,procps,"
+    "python3,runc"
+)
+_PROGRAMS = (
+    *("kubeadm", "kubelet", "kubectl", "coredns"),
+    *("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"),
+)
+_CNI_PLUGINS = ("ptp", "host-local", "portmap", "loopback")
+_PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
+_ENTRYPOINTS = {
+    "pause": ["/busybox", "sleep", "2147483647"],
+    # The packaged CoreDNS is too old for kubeadm's Corefile.
+    "coredns": ["/busybox", "sh", "-c", "exec coredns -conf /usr/local/share/node/Corefile"],
+}
 
 
-def _base(engine: Engine) -> str:
-    files = _files()
-    tag = f"praxis.test/node-base:{_mark(files)}"
-    if engine.find(f"/images/{tag}/json") is None:
-        with tempfile.TemporaryDirectory(prefix="praxis-node-") as folder:
-            extra = dict(_written(Path(folder))) | kit.compiled(files)
-            tree = kit.tar(files | extra)
-        kit.import_tree(
-            engine,
-            tag,
-            tree,
-            'ENTRYPOINT ["python3", "-m", "tests.kind.node.entrypoint"]',
-        )
-    return tag
+def unsupported() -> str | None:
+    """Why this machine cannot run the node, if it cannot."""
+    if Path("/sys/fs/cgroup/cgroup.controllers").exists():
+        return "the KIND test node needs cgroup v1, and this machine has cgroup v2"
+    return fetch.unsupported()
 
 
-@cache
-def _files() -> dict[str, Path]:
-    """Everything of this machine's that the image holds, by its place there."""
-    programs = [_program(name) for name in _COMMANDS]
-    packages = dict(_packages(_project()["dependencies"]))
-    files = kit.python_files() | packages
-    files |= {f"/bin/{name}": path for name, path in zip(_COMMANDS, programs, strict=True)}
-    files |= kit.library_files([*programs, *(p for p in packages.values() if ".so" in p.suffixes)])
-    for folder in ("forge", "grid", "edge", "tests/kind"):
-        files |= {f"{_site()}/{p.relative_to(ROOT)}": p for p in _sources(ROOT / folder)}
-    return files
+def build(engine: Engine) -> None:
+    """Import the image as TAG. Raises fetch.CannotFetch."""
+    node = Path(__file__).parent / "node"
+    files = [f"./{path.relative_to(node)}" for path in node.rglob("*") if path.is_file()]
+    trees = ["-C", root_file_system(), ".", "-C", node, *files]
+    programs = ["-C", fetch.kubernetes(), *_PROGRAMS, "--transform=s,^[a-z],./usr/local/bin/&,SH"]
+    changes = ["-c", 'ENTRYPOINT ["/usr/local/bin/node-init"]', "-c", f"ENV {_PATH}"]
+    docker = ["docker", "--host", f"unix://{engine.socket_path}", "import", *changes, "-", TAG]
+    with subprocess.Popen(["tar", "-c", "--mode=a+rX", *trees, *programs], stdout=subprocess.PIPE) as tar:
+        subprocess.run(docker, stdin=tar.stdout, stdout=subprocess.DEVNULL, check=True)
+    assert tar.returncode == 0
 
 
-def _program(name: str) -> Path:
-    found = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
-    if found is None:
-        raise CannotBuild(f"no test node image: {name} is not installed")
-    return Path(found).resolve()
+def root_file_system() -> Path:
+    """The cached Debian tree, rebuilt when this file changes. Raises fetch.CannotFetch."""
+    recipe = hashlib.sha256(Path(__file__).read_bytes() + fetch.KUBERNETES.encode()).hexdigest()[:12]
+    root = fetch.cache() / f"node-{recipe}"
+    if not root.exists():
+        root.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=root.parent) as folder:
+            tree = Path(folder) / "tree"
+            _install_debian(tree)
+            _configure(tree)
+            tree.rename(root)
+    return root
 
 
-def _packages(wanted: Iterable[str]) -> Iterator[tuple[str, Path]]:
-    """The files of distributions and of what they require, as they are installed here."""
-    for name in sorted(_closure(wanted)):
-        for file in metadata.files(name) or ():
-            path = Path(str(file.locate()))
-            if ".." not in file.parts and path.is_file():
-                yield f"{_site()}/{file}", path
+def _install_debian(tree: Path) -> None:
+    settings = tree.with_name("apt.conf")  # in a file, because a proxy address may hold a password
+    keys = ("http", "https", "Check-Date", "Check-Valid-Until")
+    settings.write_text(fetch.run(["apt-config", "dump", *(f"Acquire::{key}" for key in keys)]))
+    options = ["--variant=essential", f"--include={_PACKAGES}", f"--aptopt={settings}"]
+    options += ['--aptopt=Acquire::Retries "3"', '--aptopt=APT::Sandbox::User "root"']
+    options += [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("doc", "man", "locale")]
+    fetch.run(["mmdebstrap", *options, "trixie", str(tree), fetch.debian_mirror()])
+    (tree / "etc/apt/apt.conf.d/99mmdebstrap").unlink()
 
 
-def _closure(wanted: Iterable[str]) -> set[str]:
-    found: set[str] = set()
-    todo = list(wanted)
-    while todo:
-        name = _name(todo.pop())
-        if name in found:
-            continue
-        try:
-            needs = metadata.requires(name) or ()
-        except metadata.PackageNotFoundError:
-            continue  # for another system, or an extra that is not installed
-        found.add(name)
-        todo += [need for need in needs if "extra ==" not in need]
-    return found
+def _configure(tree: Path) -> None:
+    for plugin in (tree / "usr/lib/cni").iterdir():
+        if plugin.name not in _CNI_PLUGINS:
+            plugin.unlink()
+    for family in ("iptables", "ip6tables"):  # kube-proxy's container has no /etc/alternatives
+        for suffix in ("", "-save", "-restore"):
+            (tree / f"usr/local/sbin/{family}{suffix}").symlink_to("../../sbin/xtables-nft-multi")
+    spec = json.loads(fetch.run(["chroot", str(tree), "ctr", "oci", "spec"]))
+    spec["process"].pop("rlimits", None)  # raising them needs CAP_SYS_RESOURCE
+    usr = {"destination": "/.node/usr", "source": "/usr", "type": "bind", "options": ["bind", "ro"]}
+    spec["mounts"].append(usr)
+    (tree / "etc/containerd/base.json").write_text(json.dumps(spec))
+    (tree / "etc/containerd/config.toml").unlink()  # node/ has ours, and an archive may name a path only once
+    for folder in ("usr/lib/modules", "usr/local/share/node", "kind/images"):
+        (tree / folder).mkdir(parents=True, exist_ok=True)
+    (tree / "kind/version").write_text(f"v{fetch.KUBERNETES}\n")
+    (tree / "kind/images/kubernetes.tar").write_bytes(_preloaded_images(tree))
 
 
-def _name(requirement: str) -> str:
-    """`Aiohttp[speedups]>=3.10; python_version>"3"` is aiohttp."""
-    found = _NAME.match(requirement)
-    if found is None:
-        raise ValueError(f"{requirement!r} does not begin with a name")
-    return found[0].lower()
+def _preloaded_images(tree: Path) -> bytes:
+    """Kubernetes' images and the toolbox, in the format of `docker save`."""
+    links = {"usr": ".node/usr", **{name: f"usr/{name}" for name in ("bin", "sbin", "lib", "lib64")}}
+    folders = dict.fromkeys(("etc", "tmp", "run", "var", ".node", ".node/usr"))
+    layer = _archive({**folders, **links, "busybox": (tree / "usr/bin/busybox").read_bytes()})
+    rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
+    kubeadm = [str(fetch.kubernetes() / "kubeadm"), "config", "images", "list"]
+    files, manifest = {"layer.tar": layer}, []
+    for reference in (*fetch.run([*kubeadm, f"--kubernetes-version={fetch.KUBERNETES}"]).split(), TOOLBOX):
+        name = reference.rpartition("/")[2].partition(":")[0]
+        config = {"Entrypoint": _ENTRYPOINTS.get(name), "Env": [_PATH], "Labels": {"name": name}}
+        image = {"architecture": "amd64", "os": "linux", "config": config, "rootfs": rootfs}
+        files[f"{name}.json"] = json.dumps(image).encode()
+        manifest.append({"Config": f"{name}.json", "RepoTags": [reference], "Layers": ["layer.tar"]})
+    return _archive({**files, "manifest.json": json.dumps(manifest).encode()})
 
 
-def _project() -> Any:
-    """What pyproject.toml says; an installation's own record may be of an earlier day."""
-    return tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-
-
-def _site() -> str:
-    """Where the interpreter finds packages by itself: a pod's process inherits no PYTHONPATH."""
-    return f"{kit.PREFIX}/lib/python{sys.version_info[0]}.{sys.version_info[1]}/site-packages"
-
-
-def _sources(folder: Path) -> Iterator[Path]:
-    return (p for p in folder.rglob("*") if p.is_file() and "__pycache__" not in p.parts)
-
-
-def _written(folder: Path) -> Iterator[tuple[str, Path]]:
-    """The few files that are no machine's: wrappers and what kind reads."""
-    manifest = {"apiVersion": "v1", "kind": "ConfigMap"}
-    note = {**manifest, "metadata": {"name": "forge-no-cni", "namespace": "kube-system"}}
-    storage = {
-        "apiVersion": "storage.k8s.io/v1",
-        "kind": "StorageClass",
-        "metadata": {"name": "standard"},
-        "provisioner": "forge.praxis.dev/none",
-    }
-    texts = {
-        **dict(_scripts()),
-        **{f"/bin/{n}": f'#!/bin/sh\nexec python3 -m tests.kind.node.{n} "$@"\n' for n in _STAND_INS},
-        f"{_site()}/tests/__init__.py": '"""The part of the tests that a node is made of."""\n',
-        "/kind/version": GIT_VERSION,
-        "/kind/manifests/default-cni.yaml": json.dumps(note),
-        "/kind/manifests/default-storage.yaml": json.dumps(storage),
-        "/etc/containerd/config.toml": _CONTAINERD,
-        "/etc/nsswitch.conf": "hosts: files dns\n",
-        "/etc/passwd": "root:x:0:0:root:/root:/bin/sh\n",
-        "/etc/group": "root:x:0:\n",
-    }
-    for number, (place, text) in enumerate(texts.items()):
-        path = folder / str(number)
-        path.write_text(text)
-        yield place, path
-
-
-def _scripts() -> Iterator[tuple[str, str]]:
-    """The project's commands, which run where the image holds what they need; and `python` itself."""
-    yield f"{kit.PREFIX}/bin/python", '#!/bin/sh\nexec python3 "$@"\n'
-    for name, target in _project()["scripts"].items():
-        module, _, function = target.partition(":")
-        code = f"import sys; from {module} import {function}; sys.exit({function}())"
-        yield f"{kit.PREFIX}/bin/{name}", f'#!/bin/sh\nexec python3 -c "{code}" "$@"\n'
-
-
-_CONTAINERD = """version = 2
-[plugins."io.containerd.grpc.v1.cri".containerd]
-  snapshotter = "overlayfs"
-"""
-
-
-def _mark(files: Mapping[str, Path]) -> str:
-    """Differs when the image would."""
-    digest = hashlib.sha256(Path(__file__).read_bytes())
-    for place, path in sorted(files.items()):
-        known = path.stat()
-        digest.update(f"{place}\0{known.st_size}\0{known.st_mtime_ns}\n".encode())
-    return digest.hexdigest()[:20]
-
-
-def _archive(contents: Mapping[str, str]) -> bytes:
+def _archive(entries: Mapping[str, bytes | str | None]) -> bytes:
+    """A tar archive in which bytes are a file, text is a symbolic link and None is a directory."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as archive:
-        for name, text in contents.items():
+        for name, content in entries.items():
             entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = len(text.encode()), 0o644
-            archive.addfile(entry, io.BytesIO(text.encode()))
+            entry.mode = 0o755
+            if isinstance(content, bytes):
+                entry.size = len(content)
+                archive.addfile(entry, io.BytesIO(content))
+            else:
+                entry.type, entry.linkname = (tarfile.SYMTYPE, content) if content else (tarfile.DIRTYPE, "")
+                archive.addfile(entry)
     return out.getvalue()
+
+
+if __name__ == "__main__":
+    sys.stdout.write(f"node: {unsupported() or root_file_system()}\n")

@@ -1,5 +1,4 @@
-# Stands in for MetalLB in the KIND test node: its two resources, and a controller whose image the node
-# maps to tests/kind/node/speaker.py. Addresses are given by the embedded API itself.
+# A stand-in for MetalLB: its two resources, its webhook and a controller. metallb.py fills in the variables.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -80,7 +79,13 @@ metadata:
 rules:
 - apiGroups: [""]
   resources: [services]
-  verbs: [get, list, watch]
+  verbs: [list]
+- apiGroups: [""]
+  resources: [services/status]
+  verbs: [patch]
+- apiGroups: [metallb.io]
+  resources: [ipaddresspools, l2advertisements]
+  verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -105,9 +110,49 @@ spec:
       labels: {app: metallb, component: controller}
     spec:
       serviceAccountName: controller
+      hostNetwork: true
+      terminationGracePeriodSeconds: 1
       containers:
       - name: controller
-        image: praxis.test/metallb:stand-in
+        image: $image
+        command: [python3, /usr/local/share/node/metallb_controller.py]
         env:
-        - {name: API, value: "https://$(KUBERNETES_SERVICE_HOST):$(KUBERNETES_SERVICE_PORT)"}
-        - {name: ACCESS, value: /var/run/secrets/kubernetes.io/serviceaccount}
+        - {name: WEBHOOK_DELAY_S, value: "$webhook_delay_s"}
+        - {name: ANNOUNCE_DELAY_S, value: "$announce_delay_s"}
+        resources: {requests: {cpu: 20m}}
+        securityContext: {capabilities: {add: [NET_ADMIN, NET_RAW]}}
+        volumeMounts:
+        - {name: tls, mountPath: /tls}
+        - {name: state, mountPath: /state}
+      volumes:
+      - {name: tls, secret: {secretName: webhook-tls}}
+      - {name: state, emptyDir: {}}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: webhook-tls, namespace: metallb-system}
+data: {tls.crt: $certificate, tls.key: $key}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: webhook, namespace: metallb-system}
+spec:
+  selector: {app: metallb, component: controller}
+  ports: [{port: 443, targetPort: 9443}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: metallb-webhook-configuration}
+webhooks:
+- name: validation.metallb.io
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  failurePolicy: Fail
+  clientConfig:
+    caBundle: $authority
+    service: {name: webhook, namespace: metallb-system}
+  rules:
+  - apiGroups: [metallb.io]
+    apiVersions: [v1beta1]
+    operations: [CREATE, UPDATE]
+    resources: [ipaddresspools, l2advertisements]

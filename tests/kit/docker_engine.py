@@ -20,6 +20,7 @@ import re
 import secrets
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import time
@@ -94,12 +95,12 @@ def docker() -> Iterator[Engine]:
     """The worker's own engine, started when the first test asks for it."""
     why_not = missing()
     if why_not is not None:
-        _give_up(why_not)
+        unavailable(why_not)
     sweep()
     try:
         home = start()
     except DidNotStart as reason:
-        _give_up(f"no Docker engine of our own: {reason}")
+        unavailable(f"no Docker engine of our own: {reason}")
     yield home.engine
     end(home)
 
@@ -111,10 +112,13 @@ def missing() -> str | None:
     for program in ("dockerd", "docker", "ip"):
         if shutil.which(program, path=_path()) is None:
             return f"no Docker engine of our own: {program} is not installed"
+    if subprocess.run(["ip", "route", "show", "default"], capture_output=True, check=True).stdout:
+        return "no Docker engine of our own: packets could leave the machine; run under tests/real/isolated"
     return None
 
 
-def _give_up(why: str) -> NoReturn:
+def unavailable(why: str) -> NoReturn:
+    """Skip a test whose tools are missing, or fail it under `make test-real`."""
     if os.environ.get("PRAXIS_TEST_DOCKER") == "require":
         pytest.fail(f"{why} (PRAXIS_TEST_DOCKER=require)", pytrace=False)
     pytest.skip(why)
@@ -204,9 +208,14 @@ def _may_have_sys_resource() -> bool:
     return True
 
 
+def _has_interface(name: str) -> bool:
+    """Ask the kernel: /sys/class/net shows the network namespace that mounted it, not ours."""
+    return any(found == name for _, found in socket.if_nameindex())
+
+
 def _make_bridge(name: str) -> None:
     """A default bridge beside docker0, with the first subnet that nobody has a route to."""
-    if Path("/sys/class/net", name).exists():
+    if _has_interface(name):
         return
     routes = subprocess.run(["ip", "-4", "route"], capture_output=True, text=True, check=True).stdout
     address = next(a for a in _SUBNETS if a.rpartition(".")[0] + "." not in routes)
@@ -226,7 +235,7 @@ def end(home: Home) -> None:
     for mount in reversed(_mounts(home.path)):
         subprocess.run(["umount", "--lazy", mount], check=False, capture_output=True)
     for bridge in bridges:
-        if Path("/sys/class/net", bridge).exists():
+        if _has_interface(bridge):
             _ip("link", "delete", bridge)
     shutil.rmtree(home.path, ignore_errors=True)
 

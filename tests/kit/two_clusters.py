@@ -25,16 +25,6 @@ def copied(folder: Path, name: str = "two-clusters") -> int:
     return port
 
 
-def for_kind(folder: Path, node_image: str, prefix: str) -> None:
-    """The same file for KIND with the test node and the stand-in for MetalLB."""
-    config = folder / "forge.yaml"
-    shutil.copy(ROOT / "tests" / "kind" / "metallb.yaml", folder / "metallb.yaml")
-    for cluster in CLUSTERS:
-        replaced(config, f"{{name: {cluster}, ", f"{{name: {cluster}, nodeImage: '{node_image}', ")
-    replaced(config, "clusterPrefix: two", f"clusterPrefix: {prefix}")
-    replaced(config, "{type: metallb, ", "{type: metallb, manifest: {path: metallb.yaml}, ")
-
-
 def replaced(path: Path, old: str, new: str) -> None:
     """Raises AssertionError where the file does not hold *old*: then the lab is not the one meant."""
     text = path.read_text(encoding="utf-8")

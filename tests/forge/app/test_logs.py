@@ -90,7 +90,7 @@ class Stumbling(FakeHost):
 
     breaks = 3
 
-    def logs(self, observed, **how):  # type: ignore[no-untyped-def]  # noqa: ANN001, ANN003, ANN201
+    def logs(self, observed, **how):  # type: ignore[no-untyped-def]
         return self._broken(super().logs(observed, **how))
 
     def _broken(self, lines: Iterator[LogLine]) -> Iterator[LogLine]:

@@ -398,7 +398,7 @@ def test_events_tell_what_a_service_waits_for(lab: FakeLab) -> None:
     assert gates[0] == "starting"
 
 
-def _state(lab: FakeLab):  # type: ignore[no-untyped-def]  # noqa: ANN202
+def _state(lab: FakeLab):  # type: ignore[no-untyped-def]
     state = lab.lab.store.read()
     assert state is not None
     return state

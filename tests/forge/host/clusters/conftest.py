@@ -6,7 +6,6 @@ import contextlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NoReturn
 
 import pytest
 
@@ -14,29 +13,20 @@ from forge.host import docker_network
 from forge.host.engine import Engine
 from forge.plan.resources import NetworkResource
 from forge.plan.values import Key, Observed, Owner, Phase
-from tests.kind import fetch, image
 from tests.kit.docker_engine import new_name
 
-NODE = "praxis.test/kind-node:forge"
 _WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 SUBNET = f"10.248.{_WORKER % 64 * 4}"
 
 
 @pytest.fixture(scope="session")
-def kind_binary() -> Path:
-    try:
-        return fetch.kind("trixie")
-    except fetch.CannotFetch as reason:
-        _give_up(str(reason))
+def kind_binary(kind) -> Path:
+    return Path(kind.env["FORGE_KIND"])
 
 
 @pytest.fixture(scope="session")
-def node_image(docker: Engine) -> str:
-    try:
-        image.build(docker, NODE, {})
-    except image.CannotBuild as reason:
-        _give_up(str(reason))
-    return NODE
+def node_image(kind) -> str:
+    return kind.node_image
 
 
 @pytest.fixture
@@ -67,9 +57,3 @@ def lab_network(docker: Engine, owner: Owner) -> Iterator[str]:
         for container in docker.get("/containers/json", {"all": True}):
             docker.delete(f"/containers/{container['Id']}", {"force": True, "v": True})
         docker_network.remove(docker, Observed(key, owner, "f", Phase.PRESENT, id=identity))
-
-
-def _give_up(why: str) -> NoReturn:
-    if os.environ.get("PRAXIS_TEST_DOCKER") == "require":
-        pytest.fail(f"{why} (PRAXIS_TEST_DOCKER=require)", pytrace=False)
-    pytest.skip(why)

@@ -25,14 +25,11 @@ from forge.plan.lab_resources import BalancerResource, ClusterResource, Driver, 
 from forge.plan.resources import BuildRecipe, ImageResource, Secret
 from forge.plan.values import Key, Owner
 from tests.forge.host.clusters.conftest import SUBNET, an_owner, lab_network
+from tests.kind import fetch, metallb
 from tests.kit import images as kit
 from tests.kit.clusters_contract import FINGERPRINT, silent
 from tests.kit.docker_engine import new_name
 from tests.kit.host_contract import eventually
-
-pytestmark = pytest.mark.docker
-
-METALLB = Path(__file__).parents[3] / "kind" / "metallb.yaml"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +42,10 @@ class Made:
 
 
 @pytest.fixture(scope="module")
-def cluster(
-    docker: Engine, kind_binary: Path, node_image: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Made]:
+def cluster(docker: Engine, node_image: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Made]:
     owner, folder = an_owner(), tmp_path_factory.mktemp("in-kind")
     with pytest.MonkeyPatch.context() as patch, lab_network(docker, owner) as network:
-        patch.setenv("FORGE_KIND", str(kind_binary))
+        patch.setenv("FORGE_KIND", str(fetch.kind("sid")))  # the other modules use the older kind
         wanted = ClusterResource(
             "east",
             f"{owner.environment}-east",
@@ -98,6 +93,7 @@ def load(images: Images, cluster: Made, reference: str, told: list[str] | None =
     return images.load(reference, (cluster.resource,), tell, threading.Event())
 
 
+@pytest.mark.kind
 class TestLoad:
     def test_an_image_comes_onto_every_node_and_stays(
         self, images: Images, cluster: Made, docker: Engine, tag: Any
@@ -182,6 +178,7 @@ class TestLoad:
         assert [p.name for p in (cluster.state_dir / "cache").iterdir() if p.name != "node-images.json"] == []
 
 
+@pytest.mark.kind
 class TestFeed:
     """A file as a command's input: whole, at once for several, and ended when it is told to."""
 
@@ -225,14 +222,17 @@ class TestFeed:
 HASH = "import hashlib, sys; print(hashlib.sha256(sys.stdin.buffer.read()).hexdigest())"
 
 
+@pytest.mark.kind
 class TestMetalLB:
     def test_a_service_gets_an_address_of_the_pool(
-        self, cluster: Made, docker: Engine, request: pytest.FixtureRequest
+        self, cluster: Made, docker: Engine, request: pytest.FixtureRequest, tmp_path: Path
     ) -> None:
         pool = f"{SUBNET.rpartition('.')[0]}.{int(SUBNET.rpartition('.')[2]) + 2}.10"
-        digest = hashlib.sha256(METALLB.read_bytes()).hexdigest()
+        manifest = tmp_path / "metallb.yaml"
+        manifest.write_text(metallb.manifest(webhook_delay_s=10))
+        digest = hashlib.sha256(manifest.read_bytes()).hexdigest()
         wanted = BalancerResource(
-            "east", f"{pool}-{pool[:-2]}20", PinnedFile(path=str(METALLB), sha256=digest)
+            "east", f"{pool}-{pool[:-2]}20", PinnedFile(path=str(manifest), sha256=digest)
         )
         clusters = open_clusters("docker", cluster.state_dir, socket=docker.socket_path)
         kube = open_kube(clusters.access("east"))
@@ -258,6 +258,7 @@ class TestMetalLB:
         assert again == refs
 
 
+@pytest.mark.docker
 class TestBuild:
     @pytest.fixture
     def recipe(self, docker: Engine, tmp_path: Path) -> BuildRecipe:
@@ -322,26 +323,25 @@ class TestBuild:
 
 def forget(docker: Engine, name: str, reference: str) -> None:
     """Takes an image off a node, as a garbage collector does."""
-    code = (
-        "import sys; from tests.kind.node import place; from tests.kind.node.ctr import loaded\n"
-        "place.write(place.LOADED, {k: v for k, v in loaded().items() if k != sys.argv[1]})"
+    ran = docker_exec.run(
+        docker, name, ["ctr", "-n", "k8s.io", "images", "rm", node_images.qualified(reference)]
     )
-    ran = docker_exec.run(docker, name, ["python3", "-c", code, node_images.qualified(reference)])
     assert ran.code == 0, ran.text
 
 
 @contextlib.contextmanager
 def broken(docker: Engine, name: str, program: str, code: int = 1) -> Iterator[None]:
-    """A program of a node that only says that there is no space, and ends with that code."""
+    """Make the node's image imports report a full disk and exit with *code*."""
 
     def run(*argv: str) -> None:
         ran = docker_exec.run(docker, name, argv)
         assert ran.code == 0, ran.text
 
-    run("cp", program, "/tmp/kept")
-    script = f"#!/bin/sh\\necho no space left on device >&2\\nexit {code}\\n"
+    run("cp", program, "/var/kept")
+    only_imports = 'case "$*" in *import*) ;; *) exec /var/kept "$@" ;; esac'
+    script = f"#!/bin/sh\\n{only_imports}\\necho no space left on device >&2\\nexit {code}\\n"
     run("sh", "-c", f"printf '{script}' > {program}")
     try:
         yield
     finally:
-        run("cp", "/tmp/kept", program)
+        run("cp", "/var/kept", program)

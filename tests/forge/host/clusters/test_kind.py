@@ -1,4 +1,4 @@
-"""KIND clusters keep the Clusters contract, with the real kind, the real engine and a stand-in node."""
+"""KIND clusters keep the Clusters contract, on real nodes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.kit import docker_engine
 from tests.kit.clusters_contract import EAST, FINGERPRINT, ClustersContract, Make, silent
 from tests.kit.host_contract import eventually
 
-pytestmark = pytest.mark.docker
+pytestmark = pytest.mark.kind
 
 
 def nobody(_: Access) -> str:

@@ -15,7 +15,7 @@ from forge.plan.lab_resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner
 from tests.kit.clusters_contract import FINGERPRINT, silent
 
-pytestmark = pytest.mark.docker
+pytestmark = pytest.mark.kind
 
 
 def test_an_orphaned_cluster_goes_with_its_network(
