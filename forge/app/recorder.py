@@ -99,7 +99,7 @@ class Recorder:
         self._put(record)
 
     def ready(self, key: Key) -> None:
-        self._change(key, lambda record: replace(record, ready=True))
+        self._change(key, lambda record: replace(record, ready=True, at=self._now()))
 
     def stopped(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, stopped=True, ready=False))

@@ -49,6 +49,7 @@ def diff(
     changes = _without_the_gone(changes, observed)
     _spread_replacements(wanted, observed, changes)
     _spread_looks(wanted, changes)
+    _recheck_health(wanted, observed, changes)
     return tuple(sorted(changes.values(), key=lambda c: _place(c.key)))
 
 
@@ -177,6 +178,8 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
         case _:
             if desired.gated and not (recorded is not None and recorded.ready):
                 return Change(Verb.WAIT, key, "not seen healthy yet")
+            if desired.gated and recorded is not None and (found.started_at or 0.0) > recorded.at > 0.0:
+                return Change(Verb.WAIT, key, "restarted since its last health check")
             return Change(Verb.KEEP, key, "running")
 
 
@@ -206,6 +209,23 @@ def _spread_looks(wanted: Mapping[Key, Desired], changes: dict[Key, Change]) -> 
             if base is not None:
                 changes[key] = Change(Verb.UPDATE, key, f"{base} comes before it")
                 waiting = True
+
+
+def _recheck_health(
+    wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed], changes: dict[Key, Change]
+) -> None:
+    """Put running services through their health check again when a cluster that they depend on starts."""
+    dependents: dict[Key, list[Key]] = {}
+    for key, desired in wanted.items():
+        for need in desired.needs:
+            dependents.setdefault(need.key, []).append(key)
+    queue = [(key, key) for key in wanted if key.kind == "cluster" and _is_remade(changes[key])]
+    while queue:
+        key, cluster = queue.pop()
+        queue += [(dependent, cluster) for dependent in dependents.pop(key, ())]
+        is_running = key in observed and observed[key].phase is Phase.RUNNING
+        if wanted[key].gated and is_running and changes[key].verb is Verb.KEEP:
+            changes[key] = Change(Verb.WAIT, key, f"{cluster} starts")
 
 
 def _is_remade(change: Change | None) -> bool:

@@ -2,7 +2,7 @@
 
     create    kind with a kubeconfig of its own, on the lab's network; then the wait and the marker
     observe   one list of containers for all, one request to each API
-    start     the node containers, the wait, and the access file's address where it has changed
+    start     the node containers; wait for the API, pods and addresses; update the kubeconfig's address
     remove    the node containers, which is all that there is of it
 
 What is seen of one, and whose it is, is in kind_look.py.
@@ -15,8 +15,9 @@ import tempfile
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -25,6 +26,7 @@ from forge.host import command, docker_exec, docker_image
 from forge.host.clusters import asked, kind_command, kubeconfig, marker, nodes, ready
 from forge.host.clusters.api import Api, Silent, Stranger
 from forge.host.clusters.asked import Asked
+from forge.host.clusters.boot import NodeBoot
 from forge.host.clusters.folder import About, Folder
 from forge.host.clusters.kind_look import LOOK_S, Look
 from forge.host.clusters.nodes import Node
@@ -32,7 +34,7 @@ from forge.host.engine import Engine, EngineRefused
 from forge.plan.lab_resources import ClusterResource
 from forge.plan.ports import Cancel, Progress
 from forge.plan.resources import ImageResource
-from forge.plan.values import Key, Observed, Owner
+from forge.plan.values import Key, Observed, Owner, Phase
 
 AT_ONCE: Final = 3
 """Creations that run side by side: each waits for a third of its time, so that three keep two cores busy;
@@ -57,6 +59,11 @@ class KindClusters:
             with ThreadPoolExecutor(min(8, len(present))) as pool:
                 looks = pool.map(lambda pair: Look(owner, pair[0], pair[1], networks).take(), present)
                 seen |= {one.key: look for (one, _), look in zip(present, looks, strict=True)}
+        for one, its_nodes in present:
+            look = seen[one.key]
+            is_running = look is not None and look.owner == owner and look.phase is Phase.RUNNING
+            if is_running and NodeBoot.inspect(self._engine, its_nodes).is_new(one.folder):
+                seen[one.key] = one.silent(owner, "its nodes have just restarted")
         return {key: look for key, look in seen.items() if look is not None}
 
     def _nothing(self, one: Asked) -> Observed | None:
@@ -172,6 +179,7 @@ class KindClusters:
         ready.wait(api, ready.Wanted(wanted.name, count), progress, cancel)
         identity = _marked(api, about)
         made = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
+        NodeBoot.inspect(self._engine, made).record(folder)
         folder.write(asked.finished(about, identity, nodes.network_server(made)))
         return identity
 
@@ -180,18 +188,23 @@ class KindClusters:
         if not present:
             raise _gone(one)
         count = kind_command.node_count(wanted) if kind_command.has_network_of_its_own(wanted) else 0
-        self._rouse(one, present, progress)
-        config = self._with_address(one)
-        ready.wait(Api(config), ready.Wanted(wanted.name, count), progress, cancel)
-
-    def _rouse(self, one: Asked, present: Sequence[Node], progress: Progress) -> None:
-        """Starts what stands still, or, where all runs and the API does not answer, all of it anew."""
+        before = NodeBoot.inspect(self._engine, present)
         if not all(node.running for node in present):
             progress("starting its nodes")
             nodes.start(self._engine, present)
-        elif not _answers(Api(self._with_address(one))):
+        elif before.wait(wanted.name, partial(_pending_api, Api(self._with_address(one))), progress, cancel):
             progress("restarting its nodes")
             nodes.restart(self._engine, present)
+        api = Api(self._with_address(one))
+        ready.wait(api, ready.Wanted(wanted.name, count), progress, cancel)
+        boot = NodeBoot.inspect(self._engine, present)
+        restarted = boot.started != before.started or boot.is_new(one.folder)
+        # A pod that stays broken must not fail the start: a later step may be its fix.
+        if restarted and (
+            late := boot.wait(wanted.name, partial(boot.pending_workloads, api), progress, cancel)
+        ):
+            progress(f"warning: gave up waiting for {late}")
+        boot.record(one.folder)
 
     def _with_address(self, one: Asked) -> kubeconfig.Config:
         """The access file, written anew where the API is published elsewhere now, or where it is gone.
@@ -248,11 +261,11 @@ class KindClusters:
         return Look(owner, one, present, nodes.owners(self._engine)).take()
 
 
-def _answers(api: Api) -> bool:
-    try:
-        return api.get("/readyz", LOOK_S)[0] == 200
-    except (Silent, Stranger):
-        return False
+def _pending_api(api: Api) -> str:
+    with suppress(Silent, Stranger):
+        if api.get("/readyz", LOOK_S)[0] == 200:
+            return ""
+    return "its nodes to boot"
 
 
 def _marked(api: Api, about: About) -> str:

@@ -7,7 +7,6 @@ name by its id.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -18,8 +17,6 @@ from forge.host.clusters.nodes import Node
 from forge.plan.values import Observed, Owner, Phase
 
 LOOK_S = 2.0
-_GRACE_S = 5.0
-"""How long an API whose nodes have just been started is given before it counts as silent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,18 +61,7 @@ class Look:
         return one.unfinished(self._by_network(), "its creation was cut off")
 
     def _marker(self, api: Api) -> marker.Marker | str | None:
-        until = time.monotonic() + (_GRACE_S if self._is_young() else 0.0)
-        while True:
-            try:
-                return marker.read(api, LOOK_S) or marker.uid(api)
-            except Silent as error:
-                if error.hangs or time.monotonic() >= until:
-                    raise
-                time.sleep(0.1)
-
-    def _is_young(self) -> bool:
-        """Whether a node has just been started, as after a restart of the engine."""
-        return any("second" in node.status.lower() for node in self.present)
+        return marker.read(api, LOOK_S) or marker.uid(api)
 
     def _silent(self, detail: str) -> Observed:
         return self.one.silent(self._by_network(), detail)

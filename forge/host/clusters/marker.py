@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from forge.errors import OperationFailed
-from forge.host.clusters.api import Api
+from forge.host.clusters.api import Api, Silent
 from forge.plan.values import Owner
 
 NAME = "forge-owner"
@@ -27,8 +27,7 @@ class Marker:
 
 def read(api: Api, timeout_s: float = 5.0) -> Marker | None:
     """The marker, None where the cluster has none. Raises Silent, Stranger."""
-    status, found = api.get(f"{_MAPS}/{NAME}", timeout_s)
-    data = (found or {}).get("data") or {} if status == 200 else {}
+    data = (_get(api, f"{_MAPS}/{NAME}", timeout_s) or {}).get("data") or {}
     if not data.get("environment-id"):
         return None
     return Marker(
@@ -57,8 +56,17 @@ def write(api: Api, owner: Owner, fingerprint: str) -> str:
 
 def uid(api: Api) -> str:
     """Of the kube-system namespace, empty while there is none. Raises Silent, Stranger."""
-    status, found = api.get("/api/v1/namespaces/kube-system")
-    return str(found["metadata"]["uid"]) if status == 200 else ""
+    found = _get(api, "/api/v1/namespaces/kube-system")
+    return str(found["metadata"]["uid"]) if found else ""
+
+
+def _get(api: Api, path: str, timeout_s: float = 5.0) -> Any:
+    """Only a 404 means absent. A booting API server answers 403, 429 or 5xx, and a cluster that seems
+    to have no marker is replaced."""
+    status, found = api.get(path, timeout_s)
+    if status not in (200, 404):
+        raise Silent(f"HTTP {status}")
+    return found if status == 200 else None
 
 
 def _body(owner: Owner, fingerprint: str, identity: str) -> dict[str, Any]:

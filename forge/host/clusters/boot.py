@@ -1,0 +1,96 @@
+"""Notice that KIND nodes have restarted, and wait for their pods and load-balancer addresses."""
+
+from __future__ import annotations
+
+import json
+import socket
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from ipaddress import IPv4Interface, ip_address
+from typing import Final
+
+from forge.host.clusters import ready, recovery
+from forge.host.clusters.api import Api, Silent, Stranger
+from forge.host.clusters.folder import Folder
+from forge.host.clusters.nodes import Node
+from forge.host.engine import Engine
+from forge.plan.ports import Cancel, Progress
+
+BOOT_S: Final = 180.0
+"""How long after its start a node counts as booting. Three nodes on two busy cores need about 90 s."""
+
+_FILE: Final = "node-starts.json"
+_LEASE: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
+
+
+@dataclass(frozen=True, slots=True)
+class NodeBoot:
+    """started: node name -> Unix time of its last start. gateways: of the nodes' container networks."""
+
+    started: Mapping[str, float]
+    gateways: frozenset[IPv4Interface]
+
+    @classmethod
+    def inspect(cls, engine: Engine, nodes: Sequence[Node]) -> NodeBoot:
+        found = {n.name: details for n in nodes if (details := engine.find(f"/containers/{n.id}/json"))}
+        networks = [n for details in found.values() for n in details["NetworkSettings"]["Networks"].values()]
+        return cls(
+            {name: datetime.fromisoformat(d["State"]["StartedAt"]).timestamp() for name, d in found.items()},
+            frozenset(IPv4Interface((n["Gateway"], n["IPPrefixLen"])) for n in networks if n["Gateway"]),
+        )
+
+    @property
+    def seconds_left(self) -> float:
+        return min(BOOT_S, max(self.started.values(), default=0.0) + BOOT_S - time.time())
+
+    def record(self, folder: Folder) -> None:
+        """Remember that Forge has waited for this boot."""
+        folder.write_file(_FILE, json.dumps(self.started).encode())
+
+    def is_new(self, folder: Folder) -> bool:
+        """Whether a node started recently, and after the boot that Forge last waited for."""
+        try:
+            return self.seconds_left > 0 and json.loads((folder.path / _FILE).read_bytes()) != self.started
+        except (OSError, ValueError):
+            return False
+
+    def wait(self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel) -> str:
+        """Poll *pending* until it is empty or the boot time is over; return its last result."""
+        deadline, reported = time.monotonic() + self.seconds_left, ""
+        while (missing := pending()) and time.monotonic() < deadline:
+            if missing != reported:
+                progress(f"waiting for {missing}")
+                reported = missing
+            if cancel.wait(1.0):
+                raise ready.stopped(cluster)
+        return missing
+
+    def pending_workloads(self, api: Api) -> str:
+        """Name a pod, controller or load-balancer address that is not back yet; empty when all are."""
+        try:
+            pods, services, lease = (api.get(path) for path in ("/api/v1/pods", "/api/v1/services", _LEASE))
+        except (Silent, Stranger) as error:
+            return f"its API to answer ({error})"
+        if pods[0] != 200 or services[0] != 200:
+            return "its API to become ready"
+        if missing := recovery.pending(self.started, pods[1]["items"], lease[1]):
+            return missing
+        for address, port in recovery.load_balancer_ports(services[1]["items"], pods[1]["items"]):
+            if self._is_unreachable(address, port):
+                return f"load balancer address {address}:{port} to accept connections"
+        return ""
+
+    def _is_unreachable(self, address: str, port: int) -> bool:
+        """Dial only where this machine is the network's gateway, so nothing takes the default route."""
+        gateway = next((g.ip for g in self.gateways if ip_address(address) in g.network), None)
+        if gateway is None:
+            return False
+        with socket.socket() as probe:
+            try:
+                probe.bind((str(gateway), 0))
+            except OSError:
+                return False  # the engine runs in a VM or is rootless
+            probe.settimeout(1.0)
+            return probe.connect_ex((address, port)) != 0
