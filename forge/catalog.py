@@ -59,7 +59,7 @@ def desire(spec: Environment, context: Context) -> dict[Key, Desired]:
     from forge.stack.edges import with_edges
 
     desired = {d.key: d for name in _used(spec) for d in BY_NAME[name].desire(spec, context)}
-    return with_edges(spec, desired, steps(spec, context.files))
+    return with_edges(spec, desired, steps(spec, context.files), context.files)
 
 
 def steps(spec: Environment, files: Files | None = None) -> tuple[tuple[Key, StepResource], ...]:

@@ -1,6 +1,7 @@
 """What waits for what in a lab: the edges that list order, captures, files and places make.
 
-    in a cluster    cluster > load balancer, images, certificates as Secrets > stacks, step by step
+    in a cluster    cluster > images, certificates as Secrets > stacks, step by step;
+                    the load balancer > the first step that may need it
     across          a step or service that reads captures.X.k waits for the step that makes it
     on disk         certificates and secrets before any stack; a service waits for the steps that
                     write into a folder it mounts, and for the stacks it names under `after`
@@ -14,11 +15,13 @@ import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from forge.plan.lab_resources import StepResource
+from forge.plan.lab_ports import Files
+from forge.plan.lab_resources import BalancerResource, StepResource
 from forge.plan.values import Desired, Key, Need
 from forge.spec.expression import TemplateBroken, expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
+from forge.stack.load_balancer import needs_load_balancer
 from forge.stack.template import Scope, TemplateFailed, render
 
 LOOKS = frozenset({"wait", "capture", "exec", "http-wait", "helm", "kustomize", "url"})
@@ -26,7 +29,7 @@ LOOKS = frozenset({"wait", "capture", "exec", "http-wait", "helm", "kustomize", 
 helm, kustomize and url take in files that Forge does not read when it plans."""
 
 _MADE_ON_DISK = frozenset({"authority", "certificate", "secret"})
-_BEFORE_STACKS = frozenset({"balancer", "load", "certificate-secret"})
+_BEFORE_STACKS = frozenset({"load", "certificate-secret"})
 
 
 @dataclass
@@ -36,7 +39,10 @@ class _Edges:
 
 
 def with_edges(
-    spec: Environment, desired: Mapping[Key, Desired], steps: Sequence[tuple[Key, StepResource]]
+    spec: Environment,
+    desired: Mapping[Key, Desired],
+    steps: Sequence[tuple[Key, StepResource]],
+    files: Files | None = None,
 ) -> dict[Key, Desired]:
     """The same, each with all it waits for and follows. steps: every step of every cluster, those of
     one cluster in the order in which they are applied."""
@@ -48,6 +54,10 @@ def with_edges(
     for cluster in spec.spec.clusters:
         own = [(key, step) for key, step in steps if step.cluster == cluster.name and key in desired]
         _chain(own, desired, makers, found)
+        if balancer := desired.get(Key("balancer", cluster.name)):
+            readable = None if files is None else files.within(spec.spec.root)
+            if first := _first_to_need(balancer, own, readable):
+                found[first].needs.add(Need(balancer.key))
     for service in spec.spec.services:
         edges = found.get(Key("service", service.name))
         if edges is not None:
@@ -101,6 +111,18 @@ def _chain(
         if step.step.type in ("template-manifest", "template-file", "for-each"):
             edges.follows |= {k for k in desired if k.kind in ("certificate", "secret")}
         before.append(key)
+
+
+def _installs_metallb(balancer: Desired) -> bool:
+    return isinstance(balancer.resource, BalancerResource) and balancer.resource.manifest is not None
+
+
+def _first_to_need(
+    balancer: Desired, own: Sequence[tuple[Key, StepResource]], files: Files | None
+) -> Key | None:
+    """The step that waits for the load balancer: the very first where there is no MetalLB to install."""
+    installs = _installs_metallb(balancer)
+    return next((key for key, s in own if not installs or needs_load_balancer(s.step, files)), None)
 
 
 def _read(
@@ -172,6 +194,8 @@ def _service(
         cluster, _, stack = name.partition("/")
         own = [key for key, s in steps if s.cluster == cluster and s.stack == stack]
         edges.needs |= {Need(key) for key in own[-1:]}
+        if (balancer := Key("balancer", cluster)) in desired and _installs_metallb(desired[balancer]):
+            edges.needs.add(Need(balancer))
     sources = [_normal(volume.source) for volume in service.volumes]
     for path, key in _written(spec, steps):
         if key in desired and any(_touch(path, source) for source in sources):

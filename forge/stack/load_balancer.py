@@ -1,0 +1,30 @@
+"""Decide which steps must wait for MetalLB, so that the others run while it starts."""
+
+from __future__ import annotations
+
+from forge.errors import ForgeError
+from forge.plan.lab_ports import Files
+from forge.spec.steps import CaptureStep, ManifestStep, Step, TemplateManifestStep
+from forge.stack.folders import manifests
+
+_INDEPENDENT = frozenset({"configmap", "secret", "deployment", "service", "template-file", "kubeconfig"})
+
+
+def needs_load_balancer(step: Step, files: Files | None) -> bool:
+    """Whether the step may need an assigned address, or MetalLB's CRDs or namespace. When in doubt, it does.
+
+    Creating a LoadBalancer Service does not: it gets its address once the pool exists.
+    """
+    namespace = getattr(step, "namespace", None) or ""
+    if "metallb" in namespace or "{{" in namespace:
+        return True
+    match step:
+        case CaptureStep():
+            return not (step.resource.startswith("service/") and step.jsonpath == "{.spec.clusterIP}")
+        case ManifestStep() | TemplateManifestStep():
+            try:
+                return files is None or any(b"metallb" in files.read(f) for f in manifests(step.path, files))
+            except ForgeError:
+                return True  # the path is a template, or an earlier step writes the file
+        case _:
+            return step.type not in _INDEPENDENT
