@@ -23,7 +23,7 @@ spec:
       build:
         context: images
         file: ../../grid/deploy/Containerfile
-        args: {BASE: "${env:GRID_BASE}"}
+        args: {BASE: "${env:GRID_BASE}", LEAN: "1"}
       process: []
       load: [all]
 
@@ -70,16 +70,17 @@ spec:
     - {name: demo-api-key, bytes: 24, encoding: hex}
     - {name: provider-token, bytes: 24, encoding: hex}
 
+  # Stacks that need no load-balancer address come first, so they run while MetalLB starts.
   clusters:
     - name: provider-east
       properties: {region: us-east, zone: us-east-1, operators: 1}
-      stacks: [base, swim, place-provider-east, keys, operator, provider-key, model-east, gateway, grid, offers-east]
+      stacks: [base, keys, provider-key, model-east, gateway, swim, place-provider-east, operator, grid, offers-east]
     - name: provider-west
       properties: {region: eu-west, zone: eu-west-1, operators: 1}
-      stacks: [base, swim, place-provider-west, keys, operator, provider-key, model-west, gateway, grid, offers-west]
+      stacks: [base, keys, provider-key, model-west, gateway, swim, place-provider-west, operator, grid, offers-west]
     - name: edge-control
       properties: {region: us-east, zone: us-east-2, operators: 2}
-      stacks: [base, swim, place-edge-control, keys, operator, sites, grid-control, edge-config]
+      stacks: [base, keys, sites, swim, place-edge-control, operator, grid-control, edge-config]
 
   stacks:
     base:
@@ -109,7 +110,7 @@ spec:
             GRID_SITE: provider-east
             GRID_SWIM_ADVERTISE: "{{ captures.provider-east.swim-ip }}:7946"
             GRID_GATEWAY_SERVICE: grid-system/provider-gateway:8443
-            GRID_LEASE_S: "3"
+            GRID_LEASE_S: "10"
     place-provider-west:
       steps:
         - type: configmap
@@ -119,7 +120,7 @@ spec:
             GRID_SITE: provider-west
             GRID_SWIM_ADVERTISE: "{{ captures.provider-west.swim-ip }}:7946"
             GRID_GATEWAY_SERVICE: grid-system/provider-gateway:8443
-            GRID_LEASE_S: "3"
+            GRID_LEASE_S: "10"
     place-edge-control:
       steps:
         - type: configmap
@@ -128,7 +129,7 @@ spec:
           data:
             GRID_SITE: edge-control
             GRID_SWIM_ADVERTISE: "{{ captures.edge-control.swim-ip }}:7946"
-            GRID_LEASE_S: "3"
+            GRID_LEASE_S: "10"
     keys:
       description: The key that seals membership
       steps:
@@ -252,7 +253,7 @@ spec:
         - {source: .forge/runtime/edge-us-east/overlay, target: /var/lib/grid}
       restart: unless-stopped
       after: [edge-control/grid-control]
-      healthCheck: {type: http, port: 9902, path: /readyz, interval: 500ms, timeout: 2s, retries: 60}
+      healthCheck: {type: http, port: 9902, path: /readyz, interval: 500ms, timeout: 2s, retries: 180}
     - name: grid-overlay-sync-eu-west
       image: praxis-grid/praxis:dev
       network: environment
@@ -273,7 +274,7 @@ spec:
         - {source: .forge/runtime/edge-eu-west/overlay, target: /var/lib/grid}
       restart: unless-stopped
       after: [edge-control/grid-control]
-      healthCheck: {type: http, port: 9902, path: /readyz, interval: 500ms, timeout: 2s, retries: 60}
+      healthCheck: {type: http, port: 9902, path: /readyz, interval: 500ms, timeout: 2s, retries: 180}
     - name: grid-edge-us-east
       image: praxis-grid/praxis:dev
       network: environment
@@ -295,7 +296,7 @@ spec:
         - {source: .forge/runtime/certs/public, target: /etc/praxis/public, readOnly: true}
         - {source: .forge/secrets/affinity-key, target: /etc/praxis/affinity, readOnly: true}
       restart: unless-stopped
-      healthCheck: {type: http, port: 9901, path: /readyz, interval: 500ms, timeout: 2s, retries: 60}
+      healthCheck: {type: http, port: 9901, path: /readyz, interval: 500ms, timeout: 2s, retries: 180}
     - name: grid-edge-eu-west
       image: praxis-grid/praxis:dev
       network: environment
@@ -317,4 +318,4 @@ spec:
         - {source: .forge/runtime/certs/public, target: /etc/praxis/public, readOnly: true}
         - {source: .forge/secrets/affinity-key, target: /etc/praxis/affinity, readOnly: true}
       restart: unless-stopped
-      healthCheck: {type: http, port: 9901, path: /readyz, interval: 500ms, timeout: 2s, retries: 60}
+      healthCheck: {type: http, port: 9901, path: /readyz, interval: 500ms, timeout: 2s, retries: 180}

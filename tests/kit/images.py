@@ -1,6 +1,6 @@
 """Builds small images for tests out of this machine's own files: no registry is asked.
 
-    python_image(engine, tag)    `python3` with its standard library, `sh`, `cat`, `sleep`
+    python_image(engine, tag)    `python3` with its standard library, `sh`, `cat`, `sleep`, `rm`
 
 The tree is what `docker import` takes: one tar archive, held in memory. Links are followed and
 permissions opened, so that a container's user, whoever it is, can read all of it.
@@ -26,7 +26,7 @@ from forge.host.unix_http import Query, Request
 
 PREFIX = "/opt/python"
 _BASE = "praxis.test/python:base"
-_COMMANDS = ("sh", "cat", "sleep")
+_COMMANDS = ("sh", "cat", "sleep", "rm")
 _LEFT_OUT = {
     *("test", "idlelib", "tkinter", "ensurepip", "lib2to3", "turtledemo", "pydoc_data", "distutils"),
     *("site-packages", "dist-packages", "__pycache__"),

@@ -31,7 +31,7 @@ def base(engine: Engine, tag: str) -> None:
         if path.is_file() and "__pycache__" not in path.parts
     }
     tree = tar(files | compiled(files) | library_files(wheels_libraries()))
-    import_tree(engine, tag, tree, "ENV PIP_NO_COMPILE=0")  # 0 is pip's way to say yes: half a minute less
+    import_tree(engine, tag, tree)
 
 
 def wheels_libraries() -> list[Path]:

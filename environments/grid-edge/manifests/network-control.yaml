@@ -10,7 +10,7 @@ spec:
   staleCandidateTtlSeconds: 30
   admissionPolicy:
     pressure: {minimumStateDuration: 1s, recoveryHoldDown: 3s}
-  swim: {probeInterval: 300ms, suspicionTimeout: 1500ms}
+  swim: {probeInterval: 1s, suspicionTimeout: 5s}
   tls:
     swimKeyRef: {name: grid-swim-key, namespace: grid-system}
   gatewayRefs:

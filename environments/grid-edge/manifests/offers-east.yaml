@@ -9,8 +9,8 @@ spec:
   routingClusterRef: gateway-provider-east-a
   models: [{name: shared-model}]
   auth: {strategy: bearer_token, secretRef: {name: provider-credential, namespace: grid-system, key: token}}
-  healthCheck: {path: /health, interval: 300ms, timeout: 250ms, failureThreshold: 3, successThreshold: 2}
-  metricsConfig: {path: /metrics, timeout: 500ms}
+  healthCheck: {path: /health, interval: 500ms, timeout: 2s, failureThreshold: 3, successThreshold: 2}
+  metricsConfig: {path: /metrics, timeout: 2s}
 ---
 apiVersion: grid.praxis-proxy.io/v1alpha1
 kind: InferenceProvider
@@ -23,5 +23,5 @@ spec:
   routingClusterRef: gateway-provider-east-b
   models: [{name: shared-model}]
   auth: {strategy: bearer_token, secretRef: {name: provider-credential, namespace: grid-system, key: token}}
-  healthCheck: {path: /health, interval: 300ms, timeout: 250ms, failureThreshold: 3, successThreshold: 2}
-  metricsConfig: {path: /metrics, timeout: 500ms}
+  healthCheck: {path: /health, interval: 500ms, timeout: 2s, failureThreshold: 3, successThreshold: 2}
+  metricsConfig: {path: /metrics, timeout: 2s}

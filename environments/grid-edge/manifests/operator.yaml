@@ -67,14 +67,17 @@ spec:
             port: admin
           initialDelaySeconds: 5
           periodSeconds: 10
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: admin
-          periodSeconds: 5
+          periodSeconds: 1
+          timeoutSeconds: 3
         resources:
           requests:
-            cpu: 50m
+            cpu: 200m
             memory: 64Mi
           limits:
             memory: 256Mi

@@ -20,14 +20,13 @@ spec:
         image: praxis-grid/praxis:dev
         imagePullPolicy: IfNotPresent
         command: [praxis-sim]
-        args: [--provider=$(SITE)-b, --instance=sim-b, --models=shared-model, --bearer-file=/etc/provider/token]
+        args: [--provider=provider-east-b, --instance=sim-b, --models=shared-model, --bearer-file=/etc/provider/token]
         env:
         - name: POD_IP
           valueFrom: {fieldRef: {fieldPath: status.podIP}}
-        - name: SITE
-          valueFrom: {configMapKeyRef: {name: grid-operator-env, key: GRID_SITE}}
         ports: [{name: http, containerPort: 8000}]
-        readinessProbe: {httpGet: {path: /health, port: http}, periodSeconds: 1, failureThreshold: 1}
+        readinessProbe: {httpGet: {path: /health, port: http}, periodSeconds: 1, timeoutSeconds: 3}
+        resources: {requests: {cpu: 150m, memory: 48Mi}}
         volumeMounts: [{name: credential, mountPath: /etc/provider, readOnly: true}]
       volumes:
       - name: credential

@@ -1,5 +1,4 @@
-# Who may speak to whom in a provider cluster. Enforced where the cluster's network plug-in does; the embedded
-# clusters and the lab's own KIND node store it only.
+# Allowed ingress in every cluster. kind's CNI enforces these policies; embedded clusters only store them.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: default-deny, namespace: grid-system}
@@ -35,3 +34,14 @@ spec:
   podSelector: {matchLabels: {app.kubernetes.io/name: grid-operator}}
   policyTypes: [Ingress]
   ingress: [{ports: [{port: 7946, protocol: UDP}, {port: 7946, protocol: TCP}]}]
+---
+# `grid-operator explain`, run in any replica, asks the leader.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: operator-admin-from-its-replicas, namespace: grid-system}
+spec:
+  podSelector: {matchLabels: {app.kubernetes.io/name: grid-operator}}
+  policyTypes: [Ingress]
+  ingress:
+  - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: grid-operator}}}]
+    ports: [{port: 9090, protocol: TCP}]
