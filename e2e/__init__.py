@@ -1,7 +1,4 @@
-"""The proof: drives a lab through `praxis-forge` and the wire, and checks every promise with evidence.
+"""The verifier: runs scenarios on the grid-edge lab and checks each promise. See docs/verifier.md.
 
-    main > scenarios, report > checks, actions > scenario > lab, traffic, watch > forge_command, wire
-
-It knows the contract (`grid.contract`) and the lab's names (`environments/grid-edge`), never the code of
-what it proves.
+It uses `praxis-forge`, the network and `grid.contract`, and imports no other code of what it verifies.
 """

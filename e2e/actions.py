@@ -1,16 +1,18 @@
-"""What a scenario does to a lab: ask, break, mend. Each gives an Act; faults are noted on the timeline."""
+"""Actions on a lab: requests, faults and their reversal. Faults are marked on the timeline."""
 
 from __future__ import annotations
 
 import json
 import os
 import tempfile
+import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from e2e.lab import CONTROL, MARK, MODEL, US, Lab
+from e2e.kube import GRID
+from e2e.lab import CONTROL, MARK, MODEL, UPSTREAM_OF, US, Lab
+from e2e.observations import Kill
 from e2e.scenario import Act, Broken, Run
-from e2e.wire import Answer
 
 
 def both(*acts: Act) -> Act:
@@ -37,25 +39,26 @@ def ask(
     def act(run: Run) -> None:
         client = run.lab.client(edge)
         run.memory["edge"] = edge
-        run.memory[name] = client.chat(model, session=session, headers=headers, key=key)
+        session_id = None if session is None else run.session_id(session)
+        run.memory[name] = client.chat(model, session=session_id, headers=headers, key=key)
         client.connection.close()
 
     return act
 
 
-def remember_state(edge: str = US) -> Act:
-    """Marks who runs (`marked`: service -> id, pid, started_at, restarts), and remembers the edge's
-    revision and count of rejections."""
+def remember_processes(run: Run) -> None:
+    """Record every service's ID, PID, start time and restart count. Call once per scenario."""
+    run.memory["marked"] = run.lab.forge.data("evidence", "mark", MARK)["services"]
 
-    def act(run: Run) -> None:
-        run.memory["marked"] = run.lab.forge.data("evidence", "mark", MARK)["services"]
-        status = run.lab.edge_status(edge)
-        if status.serving is None or status.serving.revision is None:
-            raise Broken(f"edge-{edge} has no overlay: {', '.join(map(str, status.not_ready))}")
-        run.memory["revision_before"] = status.serving.revision
-        run.memory["rejections_before"] = status.rejections
 
-    return act
+def remember_overlay(run: Run) -> None:
+    """Record the overlay that the edge serves, and how many it has rejected."""
+    status = run.lab.edge_status()
+    if status.serving is None or status.serving.revision is None:
+        raise Broken(f"the edge has no overlay: {', '.join(map(str, status.not_ready))}")
+    run.memory["revision_before"] = status.serving.revision
+    run.memory["digest_before"] = status.serving.digest
+    run.memory["rejections_before"] = status.rejections
 
 
 def remember_workloads(workloads: Collection[tuple[str, str]]) -> Act:
@@ -75,9 +78,10 @@ def fault(how: str, *names: str) -> Act:
 
     def act(run: Run) -> None:
         run.memory.setdefault("faulty", set()).update(names)
-        run.lab.forge("fault", how, *names)
-        begun = {f["name"]: f["at"] for f in run.lab.forge.data("fault", "list")["faults"]}
-        at = max((begun[name] for name in names if name in begun), default=None)
+        faults = run.lab.forge.data("fault", how, *names)["faults"]
+        if how == "kill":
+            run.kills.extend(Kill(UPSTREAM_OF[f["name"]], f["at"], time.time()) for f in faults)
+        at = max(f["at"] for f in faults)
         run.mark("fault", f"{how} {', '.join(_short(name) for name in names)}", at)
 
     return act
@@ -111,7 +115,7 @@ def patch_overlay(text: str, edge: str = US) -> Act:
     """Writes something else into the overlay's ConfigMap, behind the operator's back."""
 
     def act(run: Run) -> None:
-        run.mark("fault", "a hand edits the overlay's ConfigMap")
+        run.mark("fault", "corrupt the overlay ConfigMap")
         run.lab.kube(CONTROL).merge(run.lab.overlay_path(edge), {"data": {"grid-config.json": text}})
 
     return act
@@ -121,7 +125,7 @@ def replace_overlay_file(text: str, edge: str = US) -> Act:
     """Puts another file in the place of the one the edge reads, by rename as overlay-sync does."""
 
     def act(run: Run) -> None:
-        run.mark("fault", "a hand replaces the overlay's file")
+        run.mark("fault", "corrupt the overlay file")
         replace_file(run.lab.overlay_file(edge), text)
 
     return act
@@ -147,14 +151,14 @@ def tampered(lab: Lab, edge: str = US) -> str:
     return json.dumps(document)
 
 
-def ask_many(name: str, sessions: Collection[str], *, edge: str = US) -> Act:
-    """One request a session; session -> answer is remembered under *name*."""
+def set_drain(mode: str | None, *providers: tuple[str, str]) -> Act:
+    """Set `trafficPolicy.drain` on (cluster, InferenceProvider) pairs; None removes the policy."""
 
     def act(run: Run) -> None:
-        client = run.lab.client(edge)
-        answers: dict[str, Answer] = {s: client.chat(session=s) for s in sessions}
-        run.memory[name] = answers
-        run.memory["edge"] = edge
-        client.connection.close()
+        policy = None if mode is None else {"drain": mode}
+        for cluster, name in providers:
+            run.lab.kube(cluster).merge(
+                f"{GRID}/inferenceproviders/{name}", {"spec": {"trafficPolicy": policy}}
+            )
 
     return act

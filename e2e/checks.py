@@ -13,12 +13,11 @@ from datetime import UTC, datetime
 from typing import Any
 
 from e2e.kube import APPS
-from e2e.lab import CANDIDATES, CONTROL, EAST, MARK, US, WEST, LabMissing
+from e2e.lab import MARK, US, LabMissing
 from e2e.scenario import Act, Broken, Evidence, NotYet, Run, Show
 from e2e.wire import Answer
 from grid.contract.overlay import Admission, Candidate, Overlay
 from grid.contract.reasons import OverlayRejected, RejectReason
-from grid.contract.status import StatusRejected
 
 Holds = Callable[[Overlay], "str | None"]
 """None where an overlay is as it should be, else what is seen instead."""
@@ -32,7 +31,7 @@ def answered(name: str, status: int = 200) -> Show:
     def show(run: Run) -> Evidence:
         answer: Answer = run.recall(name)
         if answer.status != status:
-            raise NotYet(f"status {answer.status} {answer.error} {answer.body[:200]!r}, wanted {status}")
+            raise Broken(f"status {answer.status}, wanted {status}: {answer.error or answer.body[:200]!r}")
         facts = {"status": status, "request_id": answer.request_id, "took_ms": round(answer.took_s * 1e3, 1)}
         return Evidence(f"the answer is {status}", f"{status} in {answer.took_s * 1e3:.0f} ms", facts)
 
@@ -51,7 +50,7 @@ def handled_by(name: str, site: str) -> Show:
         if decided is None:
             raise NotYet("the edge's log does not have the request")
         if not str(decided.get("cluster", "")).startswith(f"gateway-{site}"):
-            raise NotYet(f"the edge sent it to {decided.get('cluster')}, wanted {site}")
+            raise Broken(f"the edge sent it to {decided.get('cluster')}, wanted {site}")
         served = _with_id(run.lab.pod_log(site, SIMULATORS), answer.request_id)
         if served is None:
             raise NotYet(f"no simulator in {site} has the request in its log")
@@ -131,33 +130,6 @@ def first_is(site: str) -> Holds:
 
 
 _AGAIN_S = 1.0
-REST_S = 4.0
-"""Longer than a hold-down of the lab: what is going to change by itself has changed by then."""
-
-
-def at_rest(edge: str = US) -> Show:
-    """Every candidate takes new work, the edge routes by that, and no revision has come for a while."""
-
-    def show(run: Run) -> Evidence:
-        try:
-            found = run.lab.rendered(edge)
-            serving = run.lab.edge_status(edge).serving
-        except (LabMissing, OverlayRejected, StatusRejected) as missing:
-            raise NotYet(str(missing)) from missing
-        shut = [c.cluster for c in found.candidates if c.admission is not Admission.NEW_AND_EXISTING]
-        sites = {c.site for c in found.candidates}
-        if shut or sites != {EAST, WEST} or len(found.candidates) != CANDIDATES:
-            raise NotYet(f"revision {found.revision}: {', '.join(shut) or 'not every provider'} is not open")
-        if serving is None or serving.revision != found.revision:
-            raise NotYet(f"the edge serves revision {serving and serving.revision}, not {found.revision}")
-        revision, since = run.memory.get("at rest", (None, 0.0))
-        if revision != found.revision:
-            revision, since = run.memory["at rest"] = (found.revision, time.monotonic())
-        if time.monotonic() - since < REST_S:
-            raise NotYet(f"revision {revision} is new")
-        return Evidence("every provider is open, and nothing has changed for a while", f"revision {revision}")
-
-    return show
 
 
 def revision_changed(edge: str = US) -> Show:
@@ -202,17 +174,15 @@ def accepted(edge: str = US) -> Show:
     return show
 
 
-def still_serves(name: str, edge: str = US) -> Show:
-    """The edge routes by the revision remembered under *name*, exactly."""
-
-    def show(run: Run) -> Evidence:
-        wanted = run.recall(name)
-        serving = run.lab.edge_status(edge).serving
-        if serving is None or serving.revision != wanted:
-            raise NotYet(f"the edge serves revision {serving and serving.revision}, wanted {wanted} to stay")
-        return Evidence("the last good overlay stays in use", f"revision {serving.revision}")
-
-    return show
+def serves_last_good(run: Run) -> Evidence:
+    """The edge serves the remembered overlay, or a newer one from the operator: load can reorder ranks."""
+    before = run.recall("revision_before")
+    good = {(n.revision, n.overlay.digest) for n in run.revisions if n.overlay and n.revision > before}
+    good.add((before, run.recall("digest_before")))
+    serving = run.lab.edge_status().serving
+    if serving is None or (serving.revision, serving.digest) not in good:
+        raise NotYet(f"the edge replaced revision {before} with an overlay that the operator did not render")
+    return Evidence("the last good overlay stays in use", f"revision {serving.revision}")
 
 
 def edge_rejected(edge: str = US, *, reason: RejectReason | None = None, again: Act | None = None) -> Show:
@@ -332,12 +302,6 @@ def ready(edge: str, *, wanted: bool) -> Show:
         return Evidence(f"the edge is {'ready' if wanted else 'out of rotation'}", word)
 
     return show
-
-
-def rendered_by(run: Run) -> str:
-    """The lease's holder in edge-control: which operator leads."""
-    leases = run.lab.kube(CONTROL).items("/apis/coordination.k8s.io/v1/namespaces/grid-system/leases")
-    return str(leases[0]["spec"].get("holderIdentity")) if leases else ""
 
 
 def _of(found: Overlay, site: str, names: Collection[str]) -> list[Candidate]:

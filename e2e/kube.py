@@ -22,6 +22,8 @@ Object = dict[str, Any]
 GRID = "/apis/grid.praxis-proxy.io/v1alpha1"
 CORE = "/api/v1/namespaces/grid-system"
 APPS = "/apis/apps/v1/namespaces/grid-system"
+POLICIES = "/apis/networking.k8s.io/v1/namespaces/grid-system/networkpolicies"
+LEASE = "/apis/coordination.k8s.io/v1/namespaces/grid-system/leases/grid-operator"
 
 
 class KubeRefused(Exception):
@@ -48,7 +50,8 @@ class Kube:
         )
         place = urlsplit(server["server"])
         name = server.get("tls-server-name") or place.hostname or ""
-        return cls(cluster, Connection(Endpoint(place.hostname or "", place.port or 443, name, ca, proof)))
+        endpoint = Endpoint(place.hostname or "", place.port or 443, name, ca, proof)
+        return cls(cluster, Connection(endpoint, retry_stale=True))
 
     def get(self, path: str) -> Object | None:
         """The object at a path; None where there is none. Raises KubeRefused."""
@@ -61,6 +64,11 @@ class Kube:
         query = f"?{urlencode({'labelSelector': selector})}" if selector else ""
         found = self.get(path + query)
         return list(found["items"]) if found is not None else []
+
+    def create(self, path: str, manifest: Object) -> Object:
+        headers = {"Content-Type": "application/json", "Accept": "application/json"}
+        answer = self.connection.ask("POST", path, json.dumps(manifest).encode(), headers)
+        return self._object(answer, "POST", path)
 
     def merge(self, path: str, change: Mapping[str, Any]) -> Object:
         """A merge patch."""

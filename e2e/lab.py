@@ -34,6 +34,12 @@ CANDIDATES = 3
 """Providers of the model: two in the east, one in the west."""
 CLUSTERS = (EAST, WEST, CONTROL)
 US, EU = "us-east", "eu-west"
+EDGE, SYNC = f"grid-edge-{US}", f"grid-overlay-sync-{US}"
+EAST_A, EAST_B, WEST_CLUSTER = f"gateway-{EAST}-a", f"gateway-{EAST}-b", f"gateway-{WEST}"
+EAST_CLUSTERS = (EAST_A, EAST_B)
+SIM_A, SIM_B = f"{EAST}/grid-system/deployment/sim-a", f"{EAST}/grid-system/deployment/sim-b"
+UPSTREAM_OF = {SIM_A: EAST_A, SIM_B: EAST_B}
+"""Workload -> the edge's upstream cluster that leads to it."""
 ADMIN_PORT = 9901
 SYNC_PORT = 9902
 GATEWAY_PORT = 8443
@@ -145,7 +151,10 @@ class Lab:
 
     def sync_status(self, edge: str = US) -> Any:
         address = self.addresses[f"grid-overlay-sync-{edge}"]
-        return ask(Endpoint(address, SYNC_PORT, address, None), "GET", "/status", timeout_s=3.0).json()
+        answer = ask(Endpoint(address, SYNC_PORT, address, None), "GET", "/status", timeout_s=3.0)
+        if answer.status != 200:
+            raise LabMissing(f"overlay-sync does not report its status: {answer.status or answer.error}")
+        return answer.json()
 
     def overlay_file(self, edge: str = US) -> Path:
         return self.state / "runtime" / f"edge-{edge}" / "overlay" / "grid-config.json"
@@ -206,10 +215,11 @@ class Client:
         session: str | None = None,
         headers: Mapping[str, str] | None = None,
         stream: bool = False,
+        prompt: str = "hello",
         key: str | None = None,
     ) -> Answer:
         """One chat completion."""
-        body = {"model": model, "messages": [{"role": "user", "content": "hello"}], "stream": stream}
+        body = {"model": model, "messages": [{"role": "user", "content": prompt}], "stream": stream}
         sent = {
             "Content-Type": "application/json",
             "Authorization": f"Bearer {self.key if key is None else key}",

@@ -7,7 +7,6 @@ run, 130 stopped.
 from __future__ import annotations
 
 import io
-import json
 import os
 import platform
 import shutil
@@ -15,24 +14,25 @@ import signal
 import sys
 import threading
 import time
-from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import IO, Any, cast
+from typing import IO, cast
 
 import click
 from rich.console import Console
 from rich.markup import escape
 
+from e2e.bounds import Bound, parse_bounds
 from e2e.forge_command import ForgeFailed
-from e2e.kube import CORE, KubeRefused
-from e2e.lab import CLUSTERS, EAST, EU, US, Lab, LabMissing
+from e2e.lab import EAST, EU, US, Lab, LabMissing
 from e2e.numbers import Spread, accept_delays, failover
-from e2e.play import Record, play_all
-from e2e.report.documents import API_VERSION, Result, as_json, as_junit, spreads
-from e2e.report.page import page
-from e2e.scenario import Done, Scenario, Step
+from e2e.play import play_all
+from e2e.report.documents import Result
+from e2e.report.files import keep_logs, read_report, write
+from e2e.report.terminal import print_step, print_summary
+from e2e.scenario import Scenario
 from e2e.scenarios import (
     affinity,
     boundary,
@@ -103,6 +103,13 @@ def list_() -> None:
         click.echo(f"{scenario.name:<{width}}  {scenario.intent}")
 
 
+def _bounds(_context: click.Context, _option: click.Parameter, values: Sequence[str]) -> dict[Bound, float]:
+    try:
+        return parse_bounds(values)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
+
+
 @main.command()
 @click.option("-c", "--config", type=click.Path(path_type=Path), default=Path("environments/grid-edge/forge.yaml"), help="The lab's file.", show_default=True)  # fmt: skip  # noqa: E501
 @click.option("--runtime", type=click.Choice(("auto", "docker", "embedded")), help="Instead of the file's.")
@@ -110,7 +117,26 @@ def list_() -> None:
 @click.option("--repeat", type=click.IntRange(1, 1000), default=1, help="Play them so many times.")
 @click.option("--keep", is_flag=True, help="Leave the lab running, also where this command brought it up.")
 @click.option("--out", type=click.Path(path_type=Path), default=Path("e2e-report"), help="Where the report goes.", show_default=True)  # fmt: skip  # noqa: E501
-def run(*, config: Path, runtime: str | None, only: str | None, repeat: int, keep: bool, out: Path) -> None:
+@click.option(
+    "--bound",
+    "bounds",
+    multiple=True,
+    metavar="NAME=SECONDS",
+    envvar="GRID_E2E_BOUNDS",
+    show_envvar=True,
+    callback=_bounds,
+    help=f"Fail if a measured time exceeds this. Repeatable. Names: {', '.join(Bound)}.",
+)
+def run(
+    *,
+    config: Path,
+    runtime: str | None,
+    only: str | None,
+    repeat: int,
+    keep: bool,
+    out: Path,
+    bounds: Mapping[Bound, float],
+) -> None:
     """Play scenarios; bring the lab up first where it is not, and down again then."""
     chosen = _choose(only)
     _must_be_writable(out)
@@ -120,7 +146,7 @@ def run(*, config: Path, runtime: str | None, only: str | None, repeat: int, kee
     cancel = _cancel_on_signals()
     try:
         with lab.for_this_run_alone():
-            code = _run(lab, chosen * repeat, console, cancel, keep=keep, out=out)
+            code = _run(lab, chosen * repeat, console, cancel, keep=keep, out=out, bounds=bounds)
     except LabMissing as missing:
         console.print(f"[red]the lab is not there as it should be:[/] {escape(str(missing))}")
         code = NO_LAB
@@ -130,14 +156,21 @@ def run(*, config: Path, runtime: str | None, only: str | None, repeat: int, kee
 
 
 def _run(
-    lab: Lab, chosen: Sequence[Scenario], console: Console, cancel: threading.Event, *, keep: bool, out: Path
+    lab: Lab,
+    chosen: Sequence[Scenario],
+    console: Console,
+    cancel: threading.Event,
+    *,
+    keep: bool,
+    out: Path,
+    bounds: Mapping[Bound, float],
 ) -> int:
     """The exit code. What this command began to bring up it takes down again, however it ended."""
     refuse_others(lab)
     ours = not (lab.state / "state.json").is_file()
     try:
         _bring_up(lab, console)
-        result = _play(lab, chosen, console, cancel)
+        result = _play(lab, chosen, console, cancel, bounds)
         _keep(lab, result, out)
     except ForgeFailed as failed:
         console.print(f"[red]the lab is not there as it should be:[/] {escape(str(failed))}")
@@ -148,7 +181,7 @@ def _run(
     finally:
         if ours and not keep:
             _take_down(lab, console)
-    _say(result, out, console)
+    print_summary(console, result, out)
     if keep or not ours:
         _how_to_look(lab, console)
     return 0 if result.ok else FAILED
@@ -185,27 +218,20 @@ def _take_down(lab: Lab, console: Console) -> None:
 @click.argument("folder", type=click.Path(path_type=Path, exists=True), default=Path("e2e-report"))
 def report(folder: Path) -> None:
     """Show what a run left in a folder."""
-    found = _report_in(folder)
+    found = read_report(folder)
     if found is None:
         raise click.UsageError(f"{folder} holds no report: there is no report.json of grid-e2e in it")
     for scenario in found["scenarios"]:
-        passed = sum(step["ok"] for step in scenario["steps"])
+        passed = sum(step["ok"] and not step.get("skipped") for step in scenario["steps"])
         state = "skipped" if scenario["skipped"] else "passed" if scenario["ok"] else "FAILED"
         click.echo(f"{scenario['name']:<22} {state:<8} {passed} of {len(scenario['steps'])} steps")
-        for step in scenario["steps"]:
+        for step in (*scenario["steps"], *scenario.get("verdicts", ())):
+            if step.get("skipped"):
+                click.echo(f"    {step['title']}\n        skipped: {step['skipped']}")
             if not step["ok"]:
                 click.echo(f"    {step['title']}\n        {step['fault']}")
     click.echo(f"see {folder / 'report.html'}")
     sys.exit(0 if found["ok"] else FAILED)
-
-
-def _report_in(folder: Path) -> dict[str, Any] | None:
-    """What a run wrote there; None where none did, or where it cannot be read."""
-    try:
-        found = json.loads((folder / "report.json").read_text(encoding="utf-8"))
-    except (OSError, ValueError):
-        return None
-    return found if isinstance(found, dict) and found.get("apiVersion") == API_VERSION else None
 
 
 def _choose(only: str | None) -> tuple[Scenario, ...]:
@@ -245,25 +271,15 @@ def _bring_up(lab: Lab, console: Console) -> None:
     lab.forge.shown("up")
 
 
-def _play(lab: Lab, chosen: Sequence[Scenario], console: Console, cancel: threading.Event) -> Result:
+def _play(
+    lab: Lab,
+    chosen: Sequence[Scenario],
+    console: Console,
+    cancel: threading.Event,
+    bounds: Mapping[Bound, float],
+) -> Result:
     begun = time.time()
-    told: set[int] = set()
-
-    def tell(scenario: Scenario, step: Step, done: Done | None) -> None:
-        if done is None:
-            if id(scenario) not in told or step is scenario.steps[0]:
-                told.add(id(scenario))
-                if step is scenario.steps[0]:
-                    console.print(f"\n[bold]{scenario.name}[/]  [dim]{scenario.intent}[/]")
-            return
-        sign = "[green]✓[/]" if done.ok else "[red]✗[/]"
-        console.print(f"  {sign} {escape(done.title)}  [dim]{done.ended_at - done.at:.2f} s[/]")
-        for evidence in done.evidence:
-            console.print(f"      {evidence.claim}: {evidence.seen}", style="dim", markup=False)
-        if done.fault:
-            console.print(f"      {done.fault}", style="red", markup=False)
-
-    records = play_all(lab, chosen, tell, cancel)
+    records = play_all(lab, chosen, partial(print_step, console), cancel, bounds)
     runtime = str(lab.describe()["runtime"])
     failovers = [f for r in records if r.played.scenario.name in _WITH_LOSS if (f := failover(r, EAST))]
     delays = [delay for record in records for delay in accept_delays(record)]
@@ -282,68 +298,6 @@ def _play(lab: Lab, chosen: Sequence[Scenario], console: Console, cancel: thread
 def _machine() -> tuple[str, ...]:
     system = f"{platform.system()} {platform.release()}"
     return f"{os.cpu_count()} cores", system, f"Python {platform.python_version()}"
-
-
-def write(result: Result, out: Path) -> None:
-    """The three documents, and a folder for every playing that failed. What an earlier run left there of
-    its failures goes: a report and the folders beside it are of one run."""
-    out.mkdir(parents=True, exist_ok=True)
-    if _report_in(out) is not None:
-        for old in (*out.glob("failed-*"), out / "logs"):
-            shutil.rmtree(old, ignore_errors=True)
-    (out / "report.json").write_text(as_json(result), encoding="utf-8")
-    (out / "junit.xml").write_text(as_junit(result), encoding="utf-8")
-    (out / "report.html").write_text(page(result), encoding="utf-8")
-    failed: Counter[str] = Counter()
-    for record in result.records:
-        if not record.played.ok:
-            name = record.played.scenario.name
-            failed[name] += 1
-            _failure(
-                record, out / (f"failed-{name}" if failed[name] == 1 else f"failed-{name}-{failed[name]}")
-            )
-
-
-def _failure(record: Record, folder: Path) -> None:
-    """Transcript and overlays by revision of a scenario that failed."""
-    folder.mkdir(parents=True, exist_ok=True)
-    lines = [f"{record.played.scenario.name}: {record.played.scenario.intent}"]
-    for step in record.played.steps:
-        lines.append(f"{'ok  ' if step.ok else 'FAIL'} {step.title}")
-        lines += [f"       {e.claim}: {e.seen}" for e in step.evidence]
-        lines += [f"       {step.fault}"] if step.fault else []
-    (folder / "transcript.txt").write_text("\n".join(lines) + "\n", encoding="utf-8")
-    for noted in record.noted:
-        if noted.overlay is not None:
-            name = f"overlay-{noted.place}-{noted.revision}.txt"
-            (folder / name).write_text(f"{noted.at}\n{noted.overlay}\n", encoding="utf-8")
-
-
-def keep_logs(lab: Lab, folder: Path) -> None:
-    """What every service and pod has said, a file each, before the lab goes. What cannot be had is left."""
-    folder.mkdir(parents=True, exist_ok=True)
-    with suppress(ForgeFailed, OSError):
-        for service in lab.forge.data("service", "list")["services"]:
-            text = lab.forge("service", "logs", service["name"], "--no-prefix")
-            (folder / f"{service['name']}.log").write_text(text, encoding="utf-8")
-    for cluster in CLUSTERS:
-        with suppress(KubeRefused, LabMissing, OSError):
-            kube = lab.kube(cluster)
-            for pod in kube.items(f"{CORE}/pods"):
-                name = pod["metadata"]["name"]
-                lines = "\n".join(kube.log(name))
-                (folder / f"{cluster}-{name}.log").write_text(lines + "\n", encoding="utf-8")
-
-
-def _say(result: Result, out: Path, console: Console) -> None:
-    passed = sum(r.played.ok and not r.played.skipped for r in result.records)
-    shade = "green" if result.ok else "red"
-    console.print(f"\n[{shade}]{passed} of {len(result.records)} scenarios passed[/]")
-    for name, spread in spreads(result.failovers).items():
-        if spread is not None:
-            unit = "" if name.endswith("_ms") else " s"
-            console.print(f"  failover {name}: p50 {spread.p50:.3f}{unit}, max {spread.max:.3f}{unit}")
-    console.print(f"report: {escape(str((out / 'report.html').absolute()))}")
 
 
 def forge_words(lab: Lab) -> str:

@@ -1,16 +1,22 @@
-"""Plays scenarios on a lab, with traffic through the edge and an eye on every overlay all the while."""
+"""Run scenarios under background traffic, record the overlay revisions, and add the verdicts."""
 
 from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from subprocess import TimeoutExpired
 
-from e2e.lab import US, Lab
-from e2e.scenario import Done, Mark, Played, Run, Scenario, Step, play
-from e2e.traffic import Sent, Traffic, located
-from e2e.watch import Noted, Watch
+from e2e.bounds import Bound
+from e2e.forge_command import ForgeFailed
+from e2e.lab import EDGE, Lab
+from e2e.observations import Kill, Mark, Noted, Sent, Timing
+from e2e.scenario import Done, Played, Run, Scenario, Step, play
+from e2e.traffic import Traffic, located
+from e2e.verdict import FailedRequest, failed_requests, judge_times, judge_traffic
+from e2e.watch import Watch
 
 Tell = Callable[[Scenario, Step, Done | None], None]
 
@@ -25,6 +31,12 @@ class Record:
     noted: tuple[Noted, ...]
     at: float
     ended_at: float
+    kills: tuple[Kill, ...] = ()
+    timings: tuple[Timing, ...] = ()
+
+    @property
+    def failed_requests(self) -> tuple[FailedRequest, ...]:
+        return failed_requests(self.sent, self.kills)
 
     @property
     def marks(self) -> tuple[Mark, ...]:
@@ -32,24 +44,33 @@ class Record:
 
 
 def play_all(
-    lab: Lab, scenarios: Sequence[Scenario], tell: Tell, cancel: threading.Event
+    lab: Lab,
+    scenarios: Sequence[Scenario],
+    tell: Tell,
+    cancel: threading.Event,
+    bounds: Mapping[Bound, float] | None = None,
 ) -> tuple[Record, ...]:
-    """Every scenario in its order; a failure of one does not keep the next from being played."""
+    """Run every scenario in order, also after one has failed. bounds: overrides of the defaults."""
     records = []
     for scenario in scenarios:
         if cancel.is_set():
             break
-        records.append(_record(lab, scenario, tell, cancel))
+        records.append(_record(scenario, Run(lab, cancel=cancel, bounds=bounds or {}), tell))
     return tuple(records)
 
 
-def _record(lab: Lab, scenario: Scenario, tell: Tell, cancel: threading.Event) -> Record:
-    traffic, watch, begun = Traffic(lab), Watch(lab), time.time()
-    run = Run(lab, cancel=cancel)
-    with watch.looking(), traffic.flowing():
+def _record(scenario: Scenario, run: Run, tell: Tell) -> Record:
+    traffic, begun = Traffic(run.lab), time.time()
+    with Watch(run.lab, run.revisions).looking(), traffic.flowing():
         played = play(scenario, run, lambda step, done: tell(scenario, step, done))
-    try:
-        sent = located(traffic.sent, lab.log(f"grid-edge-{US}", int(time.time() - begun) + 5))
-    except Exception:  # noqa: BLE001 - a lab that fell over has no log; what was sent is known anyway
-        sent = traffic.sent
-    return Record(played, sent, watch.noted, begun, time.time())
+    sent, ended = traffic.sent, time.time()
+    with suppress(ForgeFailed, TimeoutExpired):  # without the log, no failure is attributed to a kill
+        sent = located(sent, run.lab.log(EDGE, int(ended - begun) + 30))
+    if not played.skipped:
+        if sent:
+            run.measure(Bound.REQUEST, max(request.took_s for request in sent))
+        verdicts = (judge_traffic(sent, run.kills, ended), judge_times(run.measured, ended))
+        played = replace(played, verdicts=verdicts)
+        for verdict in verdicts:
+            tell(scenario, Step(verdict.title), verdict)
+    return Record(played, sent, tuple(run.revisions), begun, ended, tuple(run.kills), tuple(run.measured))

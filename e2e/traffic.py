@@ -14,24 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from e2e.lab import US, Lab
-
-
-@dataclass(frozen=True, slots=True)
-class Sent:
-    """One request. at: Unix seconds when it was sent. status: 0 where there was no answer. cluster: the
-    provider gateway that answered, empty while that is not known. attempts: how many were tried."""
-
-    at: float
-    took_s: float
-    status: int
-    request_id: str
-    error: str = ""
-    cluster: str = ""
-    attempts: int = 1
-
-    @property
-    def ok(self) -> bool:
-        return self.status == 200
+from e2e.observations import Sent
 
 
 @dataclass
@@ -42,17 +25,12 @@ class Traffic:
     edge: str = US
     connections: int = 4
     per_second: float = 40.0
-    session: str | None = None
     _sent: list[Sent] = field(default_factory=list)
     _stop: threading.Event = field(default_factory=threading.Event)
 
     @property
     def sent(self) -> tuple[Sent, ...]:
         return tuple(self._sent)
-
-    def since(self, at: float) -> tuple[Sent, ...]:
-        """Requests sent at or after an instant."""
-        return tuple(sent for sent in self._sent if sent.at >= at)
 
     @contextmanager
     def flowing(self) -> Iterator[Traffic]:
@@ -76,8 +54,9 @@ class Traffic:
         while not self._stop.wait(max(0.0, due - time.monotonic())):
             due = max(due + pause, time.monotonic() - pause)
             at = time.time()
-            answer = client.chat(session=self.session)
-            self._sent.append(Sent(at, answer.took_s, answer.status, answer.request_id, answer.error))
+            answer = client.chat()
+            error = answer.error or answer.code
+            self._sent.append(Sent(at, answer.took_s, answer.status, answer.request_id, error))
         client.connection.close()
 
 

@@ -35,6 +35,14 @@ class Answer:
     def json(self) -> Any:
         return json.loads(self.body)
 
+    @property
+    def code(self) -> str:
+        """The code of an OpenAI-style error; empty for any other response."""
+        try:
+            return str(self.json()["error"]["code"])
+        except (ValueError, KeyError, TypeError):
+            return ""
+
 
 @dataclass(frozen=True, slots=True)
 class Proof:
@@ -80,7 +88,8 @@ class Endpoint:
 class Connection:
     """One kept-alive connection. Not for several threads at once."""
 
-    def __init__(self, endpoint: Endpoint, timeout_s: float = 10.0) -> None:
+    def __init__(self, endpoint: Endpoint, timeout_s: float = 10.0, *, retry_stale: bool = False) -> None:
+        self._retry_stale = retry_stale
         self._endpoint = endpoint
         self._context = endpoint.context()
         self._timeout_s = timeout_s
@@ -93,15 +102,17 @@ class Connection:
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Answer:
-        """One request. A connection that had gone stale is made anew once, if nothing was sent on it
-        before; any other failure is an Answer of status 0."""
+        """Send one request; a transport failure is an Answer of status 0.
+
+        Only with `retry_stale` is it sent again, once, when the peer had closed a reused connection.
+        """
         begun = time.monotonic()
-        fresh = self._open is None
+        may_retry = self._retry_stale and self._open is not None
         try:
             return self._once(method, path, body, headers or {}, begun)
         except (OSError, http.client.HTTPException) as fault:
             self.close()
-            if fresh or not isinstance(fault, (http.client.RemoteDisconnected, ConnectionResetError)):
+            if not may_retry or not isinstance(fault, (http.client.RemoteDisconnected, ConnectionResetError)):
                 return Answer(0, error=_words(fault), took_s=time.monotonic() - begun)
         try:
             return self._once(method, path, body, headers or {}, begun)
@@ -157,15 +168,6 @@ def ask(
         return connection.ask(method, path, body, headers)
     finally:
         connection.close()
-
-
-def can_connect(address: str, port: int, timeout_s: float = 1.0) -> bool:
-    """Whether anything listens there."""
-    try:
-        socket.create_connection((address, port), timeout_s).close()
-    except OSError:
-        return False
-    return True
 
 
 def _words(fault: Exception) -> str:

@@ -11,8 +11,18 @@ from xml.etree import ElementTree as ET
 from e2e.numbers import Failover, Spread
 from e2e.play import Record
 from e2e.scenario import Done
+from e2e.verdict import FailedRequest
 
 API_VERSION = "e2e.praxis.dev/v1alpha1"
+STAGE_LABELS = {
+    "detected": "Detection and render",
+    "synced": "Overlay sync",
+    "accepted": "Gateway reload",
+    "converged": "Total convergence time",
+    "answered": "First response after the fault",
+    "slowest_ms": "Slowest request while converging",
+}
+_MIN_SAMPLES_FOR_P99 = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,24 +70,33 @@ def spreads(failovers: Sequence[Failover]) -> dict[str, Spread | None]:
     return {part: Spread.of([v for f in failovers if (v := getattr(f, part)) is not None]) for part in parts}
 
 
+def format_spread(spread: Spread, stage: str = "") -> str:
+    """Format only the statistics that the sample size supports."""
+    value = ("{:.0f} ms" if stage.endswith("_ms") else "{:.3f} s").format
+    if spread.count == 1:
+        return value(spread.max)
+    p99 = f", p99 {value(spread.p99)}" if spread.count >= _MIN_SAMPLES_FOR_P99 else ""
+    return f"median {value(spread.p50)}{p99}, max {value(spread.max)} ({spread.count} samples)"
+
+
 def as_junit(result: Result) -> str:
     """One suite a scenario, one case a step."""
     root = ET.Element("testsuites", name="grid-e2e")
     for record in result.records:
         played = record.played
-        steps = played.steps
+        steps = played.results
         suite = ET.SubElement(
             root,
             "testsuite",
             name=played.scenario.name,
-            tests=str(max(1, len(played.scenario.steps))),
+            tests=str(len(steps) + len(played.not_played)),
             failures=str(sum(not step.ok for step in steps)),
-            skipped=str(len(played.scenario.steps) if played.skipped else 0),
+            skipped=str(sum(bool(step.skipped) for step in steps) + len(played.not_played)),
             time=f"{record.ended_at - record.at:.3f}",
         )
         for step in steps:
             _case(suite, played.scenario.name, step)
-        for left in played.scenario.steps[len(steps) :]:
+        for left in played.not_played:
             case = ET.SubElement(suite, "testcase", classname=played.scenario.name, name=left.title)
             ET.SubElement(case, "skipped", message=played.skipped or "a step before it failed")
     return ET.tostring(root, encoding="unicode", xml_declaration=True)
@@ -88,6 +107,8 @@ def _case(suite: ET.Element, scenario: str, step: Done) -> None:
     case = ET.SubElement(suite, "testcase", classname=scenario, name=step.title, time=took)
     if not step.ok:
         ET.SubElement(case, "failure", message=step.fault[:500])
+    if step.skipped:
+        ET.SubElement(case, "skipped", message=step.skipped)
     out = ET.SubElement(case, "system-out")
     out.text = "\n".join(f"{e.claim}: {e.seen} ({e.within_s:.2f} s)" for e in step.evidence)
 
@@ -102,10 +123,28 @@ def _scenario(record: Record) -> dict[str, Any]:
         "at": record.at,
         "endedAt": record.ended_at,
         "steps": [_step(step) for step in played.steps],
-        "notPlayed": [step.title for step in played.scenario.steps[len(played.steps) :]],
+        "notPlayed": [step.title for step in played.not_played],
         "marks": [asdict(mark) for mark in played.marks],
         "requests": {"sent": len(record.sent), "failed": sum(not s.ok for s in record.sent)},
+        "verdicts": [_step(verdict) for verdict in played.verdicts],
+        "failedRequests": [_failed_request(failure) for failure in record.failed_requests],
+        "timings": [
+            {"name": t.name, "seconds": t.seconds, "bound": t.bound_s, "ok": t.ok} for t in record.timings
+        ],
         "revisions": [{"at": n.at, "place": n.place, "revision": n.revision} for n in record.noted],
+    }
+
+
+def _failed_request(failure: FailedRequest) -> dict[str, Any]:
+    request = failure.request
+    return {
+        "at": request.at,
+        "endedAt": request.ended_at,
+        "requestId": request.request_id,
+        "status": request.status,
+        "cluster": request.cluster,
+        "cause": failure.cause,
+        "inFlightAtKill": failure.in_flight,
     }
 
 
@@ -114,6 +153,7 @@ def _step(step: Done) -> dict[str, Any]:
         "title": step.title,
         "ok": step.ok,
         "fault": step.fault or None,
+        "skipped": step.skipped or None,
         "at": step.at,
         "endedAt": step.ended_at,
         "evidence": [asdict(evidence) for evidence in step.evidence],

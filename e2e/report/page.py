@@ -9,7 +9,7 @@ from html import escape
 
 from e2e.numbers import Spread
 from e2e.play import Record
-from e2e.report.documents import Result, spreads
+from e2e.report.documents import STAGE_LABELS, Result, format_spread, spreads
 from e2e.report.timeline import timeline
 from e2e.scenario import Done
 
@@ -30,19 +30,12 @@ details{border-bottom:1px solid var(--line);padding:.25rem 0}summary{cursor:poin
 pre{white-space:pre-wrap;font-size:12px;margin:.3rem 0 .3rem 1.4rem}
 """
 
-_NAMES = {
-    "answered": "first answer after the loss",
-    "detected": "loss noticed and rendered",
-    "synced": "rendered, to the edge's file",
-    "accepted": "in the file, to routed by",
-    "converged": "loss, to routed by: all of it",
-}
-
 
 def page(result: Result) -> str:
     """The page. It loads nothing from anywhere."""
     when = datetime.fromtimestamp(result.at, UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
-    steps = [step for record in result.records for step in record.played.steps]
+    steps = [step for record in result.records for step in record.played.results]
+    passed, skipped = sum(s.ok and not s.skipped for s in steps), sum(bool(s.skipped) for s in steps)
     verdict = "passed" if result.ok else "failed"
     return "".join(
         (
@@ -50,7 +43,8 @@ def page(result: Result) -> str:
             f"<style>{_STYLE}</style><h1>{escape(result.environment)}: ",
             f'<span class="{"ok" if result.ok else "bad"}">{verdict}</span></h1>',
             f'<p class="dim">{when} on {escape(result.runtime)}, {escape(result.machine)}. ',
-            f"{len(result.records)} scenarios, {sum(s.ok for s in steps)} of {len(steps)} steps passed.</p>",
+            f"{len(result.records)} scenarios, ",
+            f"{passed} of {len(steps)} checks passed, {skipped} skipped.</p>",
             *_limits(result),
             *_numbers(result),
             *(part for record in result.records for part in _scenario(record)),
@@ -73,11 +67,10 @@ def _numbers(result: Result) -> Iterator[str]:
     yield f"<h2>Failover</h2><p>{_times(len(result.failovers))}. "
     failed = sum(f.failed for f in result.failovers)
     elsewhere = sum(f.failed_elsewhere for f in result.failovers)
-    yield f"Requests that failed while the loss was noticed: {failed}; at any other time: {elsewhere}.</p>"
-    yield "<table><tr><th>part<th>p50<th>p99<th>max</tr>"
-    yield from (_row(text, found[name], "s") for name, text in _NAMES.items())
-    yield _row("slowest request meanwhile", found["slowest_ms"], "ms")
-    yield _row("render, to routed by, of any revision", result.accept, "s")
+    yield f"Failed requests: {failed} in flight at a killed process, {elsewhere} other.</p>"
+    yield "<table><tr><th>Stage<th>Time</tr>"
+    yield from (_row(label, found[stage], stage) for stage, label in STAGE_LABELS.items())
+    yield _row("Render to gateway reload, all revisions", result.accept)
     yield "</table>"
 
 
@@ -85,12 +78,20 @@ def _times(count: int) -> str:
     return "Once" if count == 1 else f"{count} times"
 
 
-def _row(text: str, spread: Spread | None, unit: str) -> str:
-    if spread is None:
-        return f"<tr><td>{escape(text)}<td colspan=3 class=dim>not seen</tr>"
-    digits = 0 if unit == "ms" else 3
-    cells = "".join(f'<td class="n">{v:.{digits}f} {unit}' for v in (spread.p50, spread.p99, spread.max))
-    return f"<tr><td>{escape(text)}{cells}</tr>"
+def _row(label: str, spread: Spread | None, stage: str = "") -> str:
+    value = "not measured" if spread is None else format_spread(spread, stage)
+    return f'<tr><td>{escape(label)}<td class="n">{value}</tr>'
+
+
+def _failed_requests(record: Record) -> Iterator[str]:
+    if failures := record.failed_requests:
+        yield f"<details><summary>Failed requests ({len(failures)})</summary>"
+        yield "<table><tr><th>Sent at<th>Request ID<th>Cause</tr>"
+        for failure in failures:
+            request, shade = failure.request, "dim" if failure.in_flight else "bad"
+            yield f'<tr><td class="n">{request.at - record.at:.3f} s<td>{escape(request.request_id)}'
+            yield f'<td class="{shade}">{escape(failure.cause)}</tr>'
+        yield "</table></details>"
 
 
 def _scenario(record: Record) -> Iterator[str]:
@@ -103,20 +104,23 @@ def _scenario(record: Record) -> Iterator[str]:
         yield f'<p class="dim">{escape(played.skipped)}</p>'
         return
     failed = sum(not s.ok for s in record.sent)
-    yield f'<p class="dim">{len(record.sent)} requests beside it, {failed} failed.</p>'
+    yield f'<p class="dim">{len(record.sent)} background requests, {failed} failed.</p>'
     yield timeline(record)
-    for step in played.steps:
+    yield from _failed_requests(record)
+    for step in played.results:
         yield from _step(step)
-    for left in played.scenario.steps[len(played.steps) :]:
+    for left in played.not_played:
         yield f'<details><summary class="dim">not played: {escape(left.title)}</summary></details>'
 
 
 def _step(step: Done) -> Iterator[str]:
-    sign, shade = ("✓", "ok") if step.ok else ("✗", "bad")
+    sign, shade = ("skipped:", "dim") if step.skipped else ("✓", "ok") if step.ok else ("✗", "bad")
     took = f"{step.ended_at - step.at:.2f} s"
-    opened = "" if step.ok else " open"
+    opened = " open" if step.fault or step.skipped else ""
     yield f'<details{opened}><summary><span class="{shade}">{sign}</span> {escape(step.title)} '
     yield f'<span class="dim">{took}</span></summary>'
+    if step.skipped:
+        yield f'<pre class="dim">{escape(step.skipped)}</pre>'
     if step.fault:
         yield f'<pre class="bad">{escape(step.fault)}</pre>'
     for evidence in step.evidence:

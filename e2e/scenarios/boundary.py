@@ -1,23 +1,15 @@
-"""What must not get through does not: the six security assertions, and the ways around them.
-
-"Not exposed" means that nothing listens for a provider on this machine's own addresses; a lab network
-lets its host in, so that reachability alone would prove nothing, and refusal is proved instead.
-"""
+"""The security boundary. Each rejection is paired with a positive control on the same address."""
 
 from __future__ import annotations
 
-import socket
-from collections.abc import Callable, Collection
-from pathlib import Path
+from collections.abc import Callable
 
-from e2e import actions, checks, guards
-from e2e.kube import APPS, CORE
-from e2e.lab import CLUSTERS, EAST, GATEWAY_PORT, US, WEST, Lab
+from e2e import actions, checks, guards, routing, steady_state
+from e2e.isolation import exposure, leaks, pods
+from e2e.kube import CORE
+from e2e.lab import EAST, GATEWAY_PORT, US, WEST
 from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Show, Step, eventually
 from e2e.wire import Endpoint, Proof, ask
-
-_PROVIDER_PORTS = (8000, 9901, 9902, 7946)
-"""Ports of simulators, admin pages, overlay-sync and membership; 8443 is an edge's on loopback too."""
 
 
 def gateway(run: Run, site: str, name: str | None = None, proof: Proof | None = None) -> Endpoint:
@@ -42,30 +34,12 @@ def _trusted(site: str) -> Show:
         answer = ask(place, "GET", "/v1/models", timeout_s=5.0)
         if answer.status == 0:
             raise NotYet(f"the handshake failed: {answer.error}")
-        if guards.code_of(answer) == "peer_not_trusted":
+        if answer.code == "peer_not_trusted":
             raise NotYet("the edge is not trusted")
-        seen = f"{answer.status} {guards.code_of(answer)}"
-        return Evidence("an edge's own certificate gets past the handshake and the trust of peers", seen)
+        seen = f"{answer.status} {answer.code}"
+        return Evidence(f"control: {site} accepts an edge's certificate", seen)
 
     return show
-
-
-def _pod(run: Run, site: str, selector: str) -> str:
-    pods = run.lab.kube(site).pods(selector)
-    addresses = [p["status"].get("podIP") for p in pods if p["status"].get("podIP")]
-    if not addresses:
-        raise Broken(f"no pod {selector} in {site}")
-    return str(addresses[0])
-
-
-def _gateway_pod(run: Run) -> Endpoint:
-    ca = run.lab.certificate("grid-ca") / "ca.crt"
-    return Endpoint(_pod(run, EAST, "app=provider-gateway"), GATEWAY_PORT, f"{EAST}.grid.internal", ca)
-
-
-def _simulator_pod(run: Run) -> Endpoint:
-    address = _pod(run, EAST, "app=sim-a")
-    return Endpoint(address, 8000, address, None)
 
 
 def _wrong_name(run: Run) -> Evidence:
@@ -77,137 +51,52 @@ def _wrong_name(run: Run) -> Evidence:
     return Evidence("a gateway cannot pass for another site", answer.error)
 
 
-def _own_addresses() -> tuple[str, ...]:
-    """This machine's addresses that others can reach: those its host name and its routes lead from."""
-    found = set()
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect(("192.0.2.1", 9))  # sends nothing: asks which address would be used
-            found.add(str(probe.getsockname()[0]))
-        except OSError:
-            pass
-    return tuple(sorted(found - {"127.0.0.1", "0.0.0.0"}))  # noqa: S104 - left out, not listened on
-
-
-def _host_places(_: Run) -> Collection[tuple[str, int]]:
-    outside = [(address, port) for address in _own_addresses() for port in (*_PROVIDER_PORTS, GATEWAY_PORT)]
-    return [*(("127.0.0.1", port) for port in _PROVIDER_PORTS), *outside]
-
-
-def _secrets(lab: Lab) -> Collection[str]:
-    names = ("demo-api-key", "provider-token", "affinity-key")
-    return [_read(lab.state / "secrets" / name / "value").strip() for name in names]
-
-
-def _texts(lab: Lab) -> dict[str, str]:
-    """Everything that people and machines are shown: place -> text."""
-    texts = {
-        "forge status": lab.forge("status", "--output", "json"),
-        "forge plan": lab.forge("plan", "--output", "json"),
-        "forge state": _read(lab.state / "state.json"),
-        "edge /status": lab.admin(US, "/status").body.decode(),
-        "edge /config": lab.admin(US, "/config").body.decode(),
-        "edge /metrics": lab.admin(US, "/metrics").body.decode(),
-        "overlay file": _read(lab.overlay_file()),
-    }
-    for service in ("grid-edge-us-east", "grid-overlay-sync-us-east"):
-        texts[f"log of {service}"] = lab.forge("service", "logs", service)
-    for cluster in CLUSTERS:
-        kube = lab.kube(cluster)
-        for config in kube.items(f"{CORE}/configmaps"):
-            texts[f"{cluster} ConfigMap {config['metadata']['name']}"] = str(config.get("data"))
-        for pod in kube.items(f"{CORE}/pods"):
-            name = pod["metadata"]["name"]
-            texts[f"{cluster} log of {name}"] = "\n".join(kube.log(name))
-            texts[f"{cluster} pod {name}"] = str(pod["spec"]) + str(pod["status"])
-    return texts
-
-
-def _read(path: Path) -> str:
-    return path.read_text(encoding="utf-8", errors="replace")
-
-
-def _not_the_clients(run: Run) -> Evidence:
-    """The model answers only for the provider's own token, and it answered; a client's key is no such
-    token, so it was not what the model was shown."""
-    direct = ask(
-        _simulator_pod(run),
-        "POST",
-        "/v1/chat/completions",
-        b'{"model":"shared-model","messages":[{"role":"user","content":"x"}]}',
-        {"Authorization": f"Bearer {run.lab.api_key()}", "Content-Type": "application/json"},
-        timeout_s=5.0,
+def _mutual_tls(site: str) -> tuple[Show, ...]:
+    return (
+        eventually(_trusted(site), 10),
+        guards.refused("no certificate", _gateway(site)),
+        guards.refused("certificate from another CA", _gateway(site, "public")),
+        guards.refused("certificate of another organization", _gateway(site, "stranger"), "peer_not_trusted"),
     )
-    if direct.status == 401:
-        return Evidence(
-            "the model refuses the client's key, and answers the edge's requests", "401 against 200"
-        )
-    if direct.status:
-        raise NotYet(f"the model took the client's key: {direct.status}")
-    if not _asks_for_a_token(run):
-        raise Broken("the model asks for no token, and cannot be reached to try")
-    return Evidence(
-        "the model is out of reach, asks for the provider's token, and answers the edge",
-        direct.error,
-    )
-
-
-def _asks_for_a_token(run: Run) -> bool:
-    """Whether the simulator of the east was started to answer for a token only."""
-    found = run.lab.kube(EAST).get(f"{APPS}/deployments/sim-a") or {}
-    containers = found.get("spec", {}).get("template", {}).get("spec", {}).get("containers") or []
-    return any("--bearer-file" in word for c in containers for word in c.get("args") or ())
 
 
 SCENARIO = Scenario(
     "boundary",
-    "Nothing gets to a provider but through an edge, and nothing secret gets out.",
+    "Providers can be used only through an edge, and no secret leaks.",
     (
-        Step("The lab is at rest.", (eventually(checks.at_rest(), 90),)),
+        steady_state.STEP,
         Step(
-            "unknown model fails cleanly",
-            act=actions.ask("unknown", model="a-model-nobody-has"),
+            "A request for an unknown model gets a 404 error.",
+            act=actions.ask("unknown", model="no-such-model"),
             shows=(checks.answered("unknown", 404), checks.error_code("unknown", "model_not_found")),
         ),
         Step(
-            "direct provider endpoints are unreachable from the host",
-            (guards.not_listening("nothing listens for a provider on this machine", _host_places),),
+            "Model servers are not published outside their cluster.",
+            (exposure.models_are_internal, exposure.only_edges_publish_ports),
         ),
         Step(
-            "missing/untrusted edge certificate is rejected by provider gateway",
-            (
-                eventually(_trusted(EAST), 10),
-                guards.refused("no certificate: refused", _gateway(EAST)),
-                guards.refused("wrong CA: refused", _gateway(EAST, "public")),
-                guards.refused("wrong organisation: refused", _gateway(EAST, "stranger"), "peer_not_trusted"),
-                _wrong_name,
-            ),
+            "Provider gateways accept only an edge's client certificate.",
+            (*_mutual_tls(EAST), *_mutual_tls(WEST), _wrong_name),
         ),
         Step(
-            "public/client authorization is not forwarded as a provider credential",
-            act=actions.ask("authorized"),
-            shows=(checks.answered("authorized"), _not_the_clients),
+            "The model server gets the provider's token, not the client's API key.",
+            act=pods.run_probes,
+            shows=(pods.client_key_rejected, routing.served_by(EAST)),
         ),
         Step(
-            "token bytes are absent from overlay, config, logs, and status",
-            (guards.absent("no secret is shown anywhere", _secrets, _texts),),
+            "No secret appears in logs, configuration, status or the overlay.",
+            (eventually(leaks.no_secret_visible("request"), routing.LOGGED_S),),
         ),
         Step(
-            "client-supplied location header does not change routing",
-            act=actions.ask("elsewhere", headers={"X-Region": "eu-west", "X-Country": "DE"}),
-            shows=(checks.answered("elsewhere"), eventually(checks.handled_by("elsewhere", EAST), 10)),
+            "A client cannot choose its region with a header.",
+            (routing.served_by(EAST, headers={"X-Region": "eu-west", "X-Country": "DE"}),),
         ),
+        Step("Connecting straight to a pod does not bypass authentication.", (pods.credentials_required,)),
         Step(
-            "a pod's own address is no way around: a gateway asks for a certificate, a model for its token",
-            (
-                guards.refused("the gateway's pod: refused", _gateway_pod),
-                guards.refused("the model's pod: refused", _simulator_pod, "invalid_api_key"),
-            ),
+            "The edge rejects an empty or wrong API key.",
+            act=actions.both(actions.ask("no key", key=""), actions.ask("wrong key", key="not-a-key")),
+            shows=(checks.answered("no key", 401), checks.answered("wrong key", 401)),
         ),
-        Step(
-            "a request without a key, or with a wrong one, is refused at the door",
-            act=actions.ask("wrong key", key="not-a-key"),
-            shows=(checks.answered("wrong key", 401),),
-        ),
+        Step("NetworkPolicies keep other pods away from the model server.", (pods.model_isolated,)),
     ),
 )

@@ -1,90 +1,117 @@
-"""edge-control is gone: the edge serves on from memory, leaves rotation when its overlay is too old, and
-cuts no stream."""
+"""Stop the control cluster until the overlay is stale, then start it and wait until it has rejoined."""
 
 from __future__ import annotations
 
-import json
+import math
 import threading
+import time
+from contextlib import closing
 
-from e2e import actions, checks
-from e2e.lab import CONTROL, EAST, MODEL, US
+from e2e import actions, checks, gossip, routing, steady_state, timed
+from e2e.bounds import Bound
+from e2e.lab import CONTROL, EAST, EDGE, SYNC, US, Lab
 from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
-from e2e.wire import Connection
+from e2e.wire import Answer
 
-NOT_READY_S = 90.0
-"""30 seconds of an overlay's life and 30 more until it is too old, and time to see it."""
-_TOKENS = 12_000
-
-
-def _begin_stream(run: Run) -> None:
-    """A stream that goes on while the overlay grows old, read in a thread of its own."""
-    lab = run.lab
-    connection = Connection(lab.public(US), timeout_s=120.0)
-    body = {
-        "model": MODEL,
-        "stream": True,
-        "max_tokens": _TOKENS,
-        "messages": [{"role": "user", "content": "word " * _TOKENS}],
-    }
-    headers = {"Content-Type": "application/json", "Authorization": f"Bearer {lab.api_key()}"}
-
-    def read() -> None:
-        run.memory["streamed"] = connection.ask(
-            "POST", "/v1/chat/completions", json.dumps(body).encode(), headers
-        )
-        connection.close()
-
-    thread = threading.Thread(target=read, daemon=True)
-    thread.start()
-    run.memory["stream"] = thread
+_STREAM_TOKENS = 600
+"""About three seconds at the simulator's default pace."""
 
 
-def _streamed(run: Run) -> Evidence:
-    thread: threading.Thread = run.recall("stream")
-    thread.join(120)
-    answer = run.memory.get("streamed")
-    if answer is None:
-        raise NotYet("the stream has not ended")
-    if answer.status != 200 or not answer.body.rstrip().endswith(b"data: [DONE]"):
-        raise Broken(f"the stream ended with {answer.status} {answer.error} {answer.body[-120:]!r}")
-    return Evidence(
-        "the stream that was open went on to its end", f"{answer.took_s:.0f} s, {len(answer.body)} bytes"
-    )
+class _Streams(threading.Thread):
+    """Stream completions back to back, so that one is open whenever the overlay goes stale."""
+
+    def __init__(self, lab: Lab) -> None:
+        super().__init__(daemon=True)
+        self._client = lab.client()
+        self._finishing = threading.Event()
+        self._results: list[tuple[float, Answer]] = []
+
+    def run(self) -> None:
+        with closing(self._client.connection):
+            while not self._finishing.is_set():
+                started_at = time.time()
+                answer = self._client.chat(stream=True, prompt="word " * _STREAM_TOKENS)
+                self._results.append((started_at, answer))
+                if answer.status != 200:
+                    return
+
+    def finish(self) -> list[tuple[float, Answer]]:
+        """Let the open stream end; return each stream's start time and response."""
+        self._finishing.set()
+        self.join(120)
+        return self._results
+
+
+def _start_streams(run: Run) -> None:
+    streams = run.memory["streams"] = _Streams(run.lab)
+    streams.start()
+
+
+def _stale(run: Run) -> Evidence:
+    status = run.lab.edge_status()
+    serving, age_s = status.serving, status.age_s
+    if serving is None or age_s is None:
+        raise Broken("the edge has dropped its overlay")
+    if status.ready:
+        run.memory["ready at age"] = age_s
+        raise NotYet(f"the edge is still ready with an overlay {age_s:.1f} s old")
+    reasons = ", ".join(status.not_ready)
+    stale_at = min(serving.accepted_at + run.configured().stale_after_s, serving.valid_until or math.inf)
+    if time.time() < stale_at:
+        raise Broken(f"the edge left rotation early, at an overlay age of {age_s:.1f} s: {reasons}")
+    run.memory["stale at"] = stale_at
+    # Stopping a cluster can outlast the overlay, so the age at this poll would blame the edge for that.
+    run.measure(Bound.UNREADY, max(run.memory.get("ready at age", 0), stale_at - serving.accepted_at))
+    return Evidence("the edge is not ready", f"{reasons} at an overlay age of {age_s:.1f} s")
+
+
+def _streams_completed(run: Run) -> Evidence:
+    results = run.recall("streams").finish()
+    for _, answer in results:
+        if answer.status != 200 or not answer.body.rstrip().endswith(b"data: [DONE]"):
+            raise Broken(f"a stream was cut: {answer.status} {answer.error} {answer.body[-120:]!r}")
+    if not any(at + answer.took_s > run.recall("stale at") for at, answer in results):
+        raise Broken("the stream that was open when the overlay went stale has not ended")
+    longest_s = max(answer.took_s for _, answer in results)
+    return Evidence("every stream ran to its end", f"{len(results)} streams of up to {longest_s:.1f} s")
 
 
 def _undo(run: Run) -> None:
+    if "streams" in run.memory:
+        run.memory["streams"].finish()
     actions.restore_all(run)
-    eventually(checks.ready(US, wanted=True), 90)(run)
+    gossip.revert_providers(run)
+    steady_state.restore(run)
 
 
 SCENARIO = Scenario(
     "control_plane_outage",
-    "Without a control plane the edge serves from memory, and says so when its overlay is too old.",
+    "The edge keeps serving while the control plane is down and while it comes back.",
     (
-        Step("The lab is at rest.", (eventually(checks.at_rest(), 90),)),
+        steady_state.STEP,
         Step(
-            "A long stream is open, and edge-control is stopped.",
-            act=actions.both(actions.remember_state(), _begin_stream, actions.fault("stop", CONTROL)),
+            "Start streaming, then stop the edge-control cluster.",
+            act=actions.both(actions.remember_processes, _start_streams, actions.fault("stop", CONTROL)),
         ),
+        Step("The edge keeps routing with its last overlay.", (routing.served_by(EAST),)),
         Step(
-            "The edge goes on answering from the overlay it has.",
-            act=actions.ask("during"),
-            shows=(checks.answered("during"), eventually(checks.handled_by("during", EAST), 10)),
+            "Once the overlay is stale, the edge reports not ready and still serves.",
+            (eventually(_stale, Bound.UNREADY), routing.served_by(EAST)),
         ),
+        Step("No stream is cut.", (_streams_completed,)),
         Step(
-            "When the overlay is too old, the edge leaves rotation; requests are still answered.",
-            (
-                eventually(checks.ready(US, wanted=False), NOT_READY_S),
-                lambda run: (actions.ask("old")(run), checks.answered("old")(run))[1],
+            "Start edge-control: its operator hears from both provider sites again.",
+            act=actions.both(gossip.change_providers, actions.restore(CONTROL)),
+            shows=(
+                eventually(gossip.change_received, Bound.REJOIN),
+                timed.observed(Bound.REJOIN, checks.accepted()),
             ),
         ),
-        Step("The stream that was open all the time ends whole.", (_streamed,)),
         Step(
-            "edge-control is back: the edge is ready again, without a restart.",
-            act=actions.restore(CONTROL),
-            shows=(
-                eventually(checks.ready(US, wanted=True), 90),
-                checks.nothing_restarted(("grid-edge-us-east",)),
+            "The edge is ready again, without a restart.",
+            (
+                eventually(checks.ready(US, wanted=True), Bound.PROPAGATION),
+                checks.nothing_restarted((EDGE, SYNC)),
             ),
         ),
     ),

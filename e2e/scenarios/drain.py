@@ -1,23 +1,20 @@
-"""A provider that is taken out by hand keeps its sessions first, then gives everything up."""
+"""Drain a site in two stages: new sessions first, then existing ones."""
 
 from __future__ import annotations
 
-from e2e import actions, checks
-from e2e.kube import GRID
+from e2e import actions, checks, routing, steady_state, timed
+from e2e.bounds import Bound
 from e2e.lab import EAST, WEST
-from e2e.scenario import Act, Run, Scenario, Step, eventually
+from e2e.scenario import Act, Run, Scenario, Step
 from grid.contract.overlay import Admission, Overlay
 
-SIMS = ("sim-a", "sim-b")
+PROVIDERS = ((EAST, "sim-a"), (EAST, "sim-b"))
 
 
 def _drain(how: str) -> Act:
     def act(run: Run) -> None:
-        for name in SIMS:
-            run.lab.kube(EAST).merge(
-                f"{GRID}/inferenceproviders/{name}", {"spec": {"trafficPolicy": {"drain": how}}}
-            )
-        run.mark("fault", f"drain {how} of the east")
+        run.mark("fault", f"drain {EAST}: {how}")
+        actions.set_drain(how, *PROVIDERS)(run)
 
     return act
 
@@ -30,52 +27,31 @@ def _all_are(state: Admission) -> checks.Holds:
     return holds
 
 
-def _undo(run: Run) -> None:
-    for name in SIMS:
-        run.lab.kube(EAST).merge(f"{GRID}/inferenceproviders/{name}", {"spec": {"trafficPolicy": None}})
-    eventually(checks.overlay("the east is open again", checks.open_to_new(EAST)), 60)(run)
-
-
 SCENARIO = Scenario(
     "drain",
-    "A provider that is drained by hand keeps its sessions first, and then gives everything up.",
+    "A drained provider keeps its sessions under `existingOnly` and gives them up under `all`.",
     (
-        Step("The lab is at rest.", (eventually(checks.at_rest(), 90),)),
+        steady_state.STEP,
+        Step("A session starts in provider-east.", (routing.served_by(EAST, session="existing"),)),
         Step(
-            "A session is bound to the east.",
-            act=actions.ask("bound", session="drained-session"),
-            shows=(checks.answered("bound"), eventually(checks.handled_by("bound", EAST), 10)),
-        ),
-        Step(
-            "drain existingOnly: the east takes no new work, its session stays.",
+            "Drain with existingOnly: that session stays, and a new one goes to provider-west.",
             act=_drain("existingOnly"),
             shows=(
-                eventually(
-                    checks.overlay("the east keeps what it has", _all_are(Admission.EXISTING_ONLY)), 15
+                timed.delivered(
+                    Bound.DRAIN, "provider-east takes no new sessions", _all_are(Admission.EXISTING_ONLY)
                 ),
-                eventually(checks.accepted(), 10),
-                lambda run: (
-                    actions.ask("still", session="drained-session")(run),
-                    checks.answered("still")(run),
-                )[1],
-                eventually(checks.handled_by("still", EAST), 10),
-                lambda run: (actions.ask("new", session="new-session")(run), checks.answered("new")(run))[1],
-                eventually(checks.handled_by("new", WEST), 10),
+                routing.served_by(EAST, session="existing"),
+                routing.served_by(WEST, session="new"),
             ),
         ),
         Step(
-            "drain all: the session moves too.",
+            "Drain with all: the existing session moves too.",
             act=_drain("all"),
             shows=(
-                eventually(checks.overlay("nobody is sent to the east", checks.gone_or_none(EAST)), 15),
-                eventually(checks.accepted(), 10),
-                lambda run: (
-                    actions.ask("moved", session="drained-session")(run),
-                    checks.answered("moved")(run),
-                )[1],
-                eventually(checks.handled_by("moved", WEST), 10),
+                timed.delivered(Bound.DRAIN, "provider-east takes no requests", checks.gone_or_none(EAST)),
+                routing.served_by(WEST, session="existing"),
             ),
         ),
     ),
-    undo=_undo,
+    undo=actions.both(actions.set_drain(None, *PROVIDERS), steady_state.restore),
 )

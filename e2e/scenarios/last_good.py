@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
-from e2e import actions, checks
-from e2e.lab import CONTROL, EAST, US, Lab
+from e2e import actions, checks, routing, steady_state, timed
+from e2e.bounds import Bound
+from e2e.lab import CONTROL, EAST, EDGE, SYNC, US, Lab
 from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
 from grid.contract.digest import content_digest
 from grid.contract.reasons import RejectReason
-
-RESTORED_S = 20.0
-"""overlay-sync checks its own output on every event and each two seconds."""
 
 
 def _document(lab: Lab) -> dict[str, Any]:
@@ -31,30 +30,30 @@ def _changed(lab: Lab, **fields: Any) -> str:
 
 
 SPOILED: dict[str, tuple[RejectReason, Callable[[Lab], str]]] = {
-    "nothing at all": (RejectReason.EMPTY, lambda _: ""),
-    "half of a document": (
+    "an empty file": (RejectReason.EMPTY, lambda _: ""),
+    "a truncated file": (
         RejectReason.MALFORMED_JSON,
         lambda lab: json.dumps(_document(lab))[: len(json.dumps(_document(lab))) // 2],
     ),
-    "no JSON": (RejectReason.MALFORMED_JSON, lambda _: "candidates: []"),
-    "another network's": (
+    "a file that is not JSON": (RejectReason.MALFORMED_JSON, lambda _: "candidates: []"),
+    "another network's overlay": (
         RejectReason.SCOPE_MISMATCH,
         lambda lab: _changed(lab, network="somebody-elses"),
     ),
-    "another gateway's": (
+    "another gateway's overlay": (
         RejectReason.SCOPE_MISMATCH,
         lambda lab: _changed(lab, consumer={"gateway": "another", "site": f"edge-{US}"}),
     ),
-    "a digest that does not fit": (RejectReason.DIGEST_MISMATCH, actions.tampered),
+    "a wrong digest": (RejectReason.DIGEST_MISMATCH, actions.tampered),
     "an older revision": (
         RejectReason.REVISION_ROLLBACK,
         lambda lab: _changed(lab, revision=1, generated_at="2020-01-01T00:00:00Z"),
     ),
-    "a candidate twice": (
+    "a duplicate candidate": (
         RejectReason.DUPLICATE_CANDIDATE,
         lambda lab: _changed(lab, candidates=_document(lab)["candidates"] * 2),
     ),
-    "a format nobody knows": (
+    "an unknown schema version": (
         RejectReason.UNSUPPORTED_SCHEMA_VERSION,
         lambda lab: _changed(lab, api_version="grid.praxis.fast/v9"),
     ),
@@ -69,39 +68,39 @@ def _spoil(what: str) -> Step:
         actions.replace_overlay_file(text(run.lab))(run)
 
     return Step(
-        f"The edge's file becomes {what}: it is refused, and the edge goes on as before.",
-        act=actions.both(actions.remember_state(), spoil),
+        f"The edge rejects {what} and keeps serving.",
+        act=actions.both(actions.remember_overlay, spoil),
         shows=(
             eventually(checks.edge_rejected(reason=reason, again=spoil), 20),
-            checks.still_serves("revision_before"),
-            lambda run: (actions.ask("answer")(run), checks.answered("answer")(run))[1],
-            eventually(_file_is_right, RESTORED_S),
+            eventually(checks.serves_last_good, 1),
+            _request_succeeds,
+            timed.observed(Bound.REPAIR, _file_is_right),
         ),
     )
 
 
+def _request_succeeds(run: Run) -> Evidence:
+    actions.ask("request")(run)
+    return checks.answered("request")(run)
+
+
 def _file_is_right(run: Run) -> Evidence:
-    """overlay-sync has put back what edge-control rendered."""
-    rendered = run.lab.rendered()
-    text = run.lab.overlay_file().read_bytes()
-    try:
-        document = json.loads(text)
-    except ValueError as fault:
-        raise NotYet("the file is still spoiled") from fault
-    if document.get("content_digest") != rendered.digest or document.get("network") != rendered.network:
-        raise NotYet("the file is still another one")
-    return Evidence("overlay-sync put the right overlay back", f"revision {rendered.revision}")
+    rendered = _document(run.lab)
+    with suppress(ValueError):
+        if json.loads(run.lab.overlay_file().read_bytes()) == rendered:
+            return Evidence("overlay-sync repaired the file", f"revision {rendered['revision']}")
+    raise NotYet("the file differs from the ConfigMap")
 
 
 def _edit(run: Run) -> None:
-    actions.remember_state()(run)
+    actions.remember_overlay(run)
     actions.patch_overlay(actions.tampered(run.lab))(run)
 
 
 def _restored(run: Run) -> Evidence:
     document = _document(run.lab)
     if document["content_digest"] == "sha256:" + "0" * 64:
-        raise NotYet("the ConfigMap is still as the hand left it")
+        raise NotYet("the ConfigMap is still corrupted")
     return Evidence("the operator restored its ConfigMap", f"revision {document['revision']}")
 
 
@@ -109,21 +108,20 @@ SCENARIO = Scenario(
     "last_good",
     "No document, however broken, takes the last good overlay away from the edge.",
     (
-        Step("The lab is at rest.", (eventually(checks.at_rest(), 90),)),
+        Step(steady_state.STEP.title, (steady_state.reached,), actions.remember_processes),
         *(_spoil(what) for what in SPOILED),
         Step(
-            "The overlay's ConfigMap is edited by hand: the operator restores it, the edge goes on.",
+            "The operator repairs a corrupted ConfigMap while the edge keeps serving.",
             act=_edit,
             shows=(
-                eventually(_restored, RESTORED_S),
-                eventually(checks.still_serves("revision_before"), 10),
-                lambda run: (actions.ask("last")(run), checks.answered("last")(run))[1],
-                eventually(checks.handled_by("last", EAST), 10),
+                timed.observed(Bound.REPAIR, _restored),
+                eventually(checks.serves_last_good, 1),
+                routing.served_by(EAST),
             ),
         ),
         Step(
-            "Nothing was restarted for any of it.",
-            (checks.nothing_restarted(("grid-edge-us-east", "grid-overlay-sync-us-east")),),
+            "The edge and overlay-sync are still the same processes.",
+            (checks.nothing_restarted((EDGE, SYNC)),),
         ),
     ),
 )

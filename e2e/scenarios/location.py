@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from e2e import actions, checks
+from e2e import checks, routing, steady_state
 from e2e.lab import EAST, EU, US, WEST
-from e2e.scenario import Evidence, NotYet, Run, Scenario, Show, Step, eventually
+from e2e.scenario import Evidence, NotYet, Run, Scenario, Show, Step
 
 SPOOFED = {
     "X-Region": "eu-west",
@@ -31,31 +31,18 @@ def _order(edge: str, site: str) -> Show:
 
 SCENARIO = Scenario(
     "location",
-    "The same state gives two edges two orders, and no header of a client changes either.",
+    "Each edge prefers its own region, whatever headers a client sends.",
     (
-        Step("The lab is at rest.", (eventually(checks.at_rest(), 90),)),
+        steady_state.STEP,
         Step(
-            "Both edges have an overlay with the same candidates, each in its own order.",
-            (
-                eventually(_same_candidates, 30),
-                eventually(_order(US, EAST), 30),
-                eventually(_order(EU, WEST), 30),
-            ),
+            "Both edges have the same candidates, each with its own region first.",
+            (_same_candidates, _order(US, EAST), _order(EU, WEST)),
         ),
-        Step(
-            "A request at the edge in us-east is handled in us-east.",
-            act=actions.ask("us", edge=US),
-            shows=(checks.answered("us"), eventually(checks.handled_by("us", EAST), 10)),
-        ),
-        Step(
-            "The same request at the edge in eu-west is handled in eu-west.",
-            act=actions.ask("eu", edge=EU),
-            shows=(checks.answered("eu"), eventually(checks.handled_by("eu", WEST), 10)),
-        ),
+        Step("The us-east edge routes to provider-east.", (routing.served_by(EAST, edge=US),)),
+        Step("The eu-west edge routes to provider-west.", (routing.served_by(WEST, edge=EU),)),
         Step(
             "Forged location, tenant, model and routing headers change nothing.",
-            act=actions.ask("spoofed", edge=US, headers=SPOOFED),
-            shows=(checks.answered("spoofed"), eventually(checks.handled_by("spoofed", EAST), 10)),
+            (routing.served_by(EAST, headers=SPOOFED),),
         ),
     ),
 )

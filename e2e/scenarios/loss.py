@@ -1,46 +1,31 @@
-"""A region is lost and comes back, and nothing else: short, to be repeated for the numbers of a failover."""
+"""Kill and restore a region. Short, so that it can be repeated to measure failover times."""
 
 from __future__ import annotations
 
-from e2e import actions, checks
-from e2e.lab import EAST
-from e2e.scenario import Run, Scenario, Step, eventually
-
-SIMS = (f"{EAST}/grid-system/deployment/sim-a", f"{EAST}/grid-system/deployment/sim-b")
-BOTH = ("gateway-provider-east-a", "gateway-provider-east-b")
-_is_back = checks.open_to_new(EAST, names=BOTH)
-
-
-def _undo(run: Run) -> None:
-    actions.restore_all(run)
-    eventually(checks.overlay("both are back", _is_back), 60)(run)
-
+from e2e import actions, checks, steady_state, timed
+from e2e.bounds import Bound
+from e2e.lab import EAST, EAST_CLUSTERS, SIM_A, SIM_B
+from e2e.scenario import Scenario, Step
 
 SCENARIO = Scenario(
     "loss",
-    "A region is lost, the next takes over, it comes back: what that takes.",
+    "Traffic leaves a region that crashes and returns when it recovers, both in bounded time.",
     (
-        Step("The lab is at rest.", (eventually(checks.at_rest(), 90),)),
+        steady_state.STEP,
         Step(
-            "The east is open, and the edge routes by that.",
-            (eventually(checks.overlay("both are open", _is_back), 60), eventually(checks.accepted(), 15)),
+            "Kill both model servers in provider-east: the edge routes around them.",
+            act=actions.fault("kill", SIM_A, SIM_B),
+            shows=(timed.delivered(Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed(EAST)),),
         ),
         Step(
-            "Both simulators of the east are killed: the edge routes around them.",
-            act=actions.fault("kill", *SIMS),
+            "Restore them: provider-east takes requests again.",
+            act=actions.restore(SIM_A, SIM_B),
             shows=(
-                eventually(checks.overlay("nobody in the east takes new work", checks.closed(EAST)), 15),
-                eventually(checks.accepted(), 15),
-            ),
-        ),
-        Step(
-            "They come back: the east takes work again.",
-            act=actions.restore(*SIMS),
-            shows=(
-                eventually(checks.overlay("both are open again", _is_back), 60),
-                eventually(checks.accepted(), 15),
+                timed.delivered(
+                    Bound.RECOVERY, "provider-east is open", checks.open_to_new(EAST, names=EAST_CLUSTERS)
+                ),
             ),
         ),
     ),
-    undo=_undo,
+    undo=steady_state.restore,
 )

@@ -1,63 +1,103 @@
-"""The operator that leads is killed: another takes over, and the overlay stays what it was."""
+"""Remove the leading operator and check that its successor keeps the routes."""
 
 from __future__ import annotations
 
-from e2e import actions, checks
-from e2e.kube import CORE
-from e2e.lab import CONTROL, EAST
+from e2e import actions, checks, gossip, routing, steady_state
+from e2e.bounds import Bound
+from e2e.kube import CORE, LEASE, Object
+from e2e.lab import CONTROL, EAST, US
 from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
+from grid.contract.instants import read_instant
+from grid.contract.overlay import Overlay
 
 LEADER = "app.kubernetes.io/name=grid-operator,grid.praxis-proxy.io/mesh=leader"
 
 
-def _kill(run: Run) -> None:
+def _lease(run: Run) -> Object:
+    return dict((run.lab.kube(CONTROL).get(LEASE) or {}).get("spec", {}))
+
+
+def _delete_leader(run: Run) -> None:
     kube = run.lab.kube(CONTROL)
     leaders = kube.pods(LEADER)
     if len(leaders) != 1:
-        raise Broken(f"{len(leaders)} pods lead")
-    run.memory["holder"] = checks.rendered_by(run)
-    run.memory["digest"] = run.lab.rendered().digest
+        raise Broken(f"{len(leaders)} pods carry the leader label")
+    run.memory["holder"] = _lease(run)["holderIdentity"]
+    run.memory["overlay"] = run.lab.rendered()
     name = leaders[0]["metadata"]["name"]
-    run.mark("fault", f"kill {name}")
+    run.mark("fault", f"delete {name}")
     kube.delete(f"{CORE}/pods/{name}", grace_s=0)
 
 
 def _another_leads(run: Run) -> Evidence:
-    now = checks.rendered_by(run)
-    if not now or now == run.recall("holder"):
-        raise NotYet(f"the lease is still {now or 'nobody'}'s")
+    lease = _lease(run)
+    holder = lease.get("holderIdentity")
+    if not holder or holder == run.recall("holder"):
+        raise NotYet("no other operator has taken the lease")
     leaders = run.lab.kube(CONTROL).pods(LEADER)
     if len(leaders) != 1:
-        raise NotYet(f"{len(leaders)} pods carry the leader's label")
-    return Evidence("another operator leads", now)
+        raise NotYet(f"{len(leaders)} pods carry the leader label")
+    acquired_at = run.memory["acquired at"] = read_instant(lease["acquireTime"])
+    run.measure(Bound.TAKEOVER, acquired_at - run.marks[-1].at)
+    return Evidence("another operator leads", holder)
 
 
-def _same_overlay(run: Run) -> Evidence:
-    found = run.lab.rendered()
-    if found.digest != run.recall("digest") or found.revision != run.recall("revision_before"):
-        raise NotYet(f"revision {run.recall('revision_before')} became {found.revision}")
-    return Evidence("the overlay is the same, not one revision later", f"revision {found.revision}")
+def _renewed(run: Run) -> Evidence:
+    def holds(overlay: Overlay) -> str | None:
+        return (
+            None
+            if (overlay.generated_at or 0) > run.recall("acquired at")
+            else "the new leader has not written it"
+        )
+
+    renewed = checks.overlay("the new leader renewed the overlay", holds)
+    return eventually(renewed, run.configured().max_age_s + run.bound(Bound.REJOIN))(run)
+
+
+def _same_routes(run: Run) -> Evidence:
+    """Compare every revision since the fault. Only ranks may differ: they follow the providers' load."""
+    before = run.recall("overlay")
+    routes = {(c.cluster, c.admission) for c in before.candidates}
+    current = run.lab.rendered()
+    for overlay in (
+        *(n.overlay for n in run.revisions if n.overlay and n.revision > before.revision),
+        current,
+    ):
+        if changed := routes ^ {(c.cluster, c.admission) for c in overlay.candidates}:
+            raise NotYet(f"revision {overlay.revision} changed {', '.join(sorted(dict(changed)))}")
+        if (overlay.revision or 0) < before.revision or (
+            overlay.revision == before.revision + 1 and overlay.digest == before.digest
+        ):
+            raise NotYet(f"revision {before.revision} was renumbered to {overlay.revision}")
+    return Evidence(
+        "no provider was dropped or closed", f"revision {before.revision}, now {current.revision}"
+    )
 
 
 SCENARIO = Scenario(
     "operator_restart",
-    "An operator that is killed is replaced, and the overlay does not change for it.",
+    "When the leading operator is lost, another takes over and no route is dropped.",
     (
-        Step("The lab is at rest.", (eventually(checks.at_rest(), 90),)),
+        steady_state.STEP,
         Step(
-            "The leading operator of edge-control is killed.",
-            act=actions.both(actions.remember_state(), _kill),
-            shows=(eventually(_another_leads, 30),),
+            "Force-delete the leading operator's pod: another takes the lease.",
+            act=_delete_leader,
+            shows=(eventually(_another_leads, Bound.TAKEOVER),),
         ),
         Step(
-            "The overlay stays what it was, and the edge goes on.",
+            "The new leader renews the overlay with the same providers.",
             (
-                _same_overlay,
-                lambda run: (actions.ask("after")(run), checks.answered("after")(run))[1],
-                eventually(checks.handled_by("after", EAST), 10),
-                checks.ready("us-east", wanted=True),
-                _same_overlay,
+                _renewed,
+                _same_routes,
+                eventually(checks.ready(US, wanted=True), Bound.PROPAGATION),
+                routing.served_by(EAST),
             ),
         ),
+        Step(
+            "The new leader hears from both provider sites.",
+            act=gossip.change_providers,
+            shows=(eventually(gossip.change_received, Bound.REJOIN),),
+        ),
     ),
+    undo=actions.both(gossip.revert_providers, steady_state.restore),
 )

@@ -60,6 +60,8 @@ def test_another_answer_means_that_it_came_past(wanted: str, code: str) -> None:
         guards.refused("refused", lambda _: place, wanted)(RUN)
 
 
-def test_no_answer_at_all_is_a_refusal() -> None:
+@pytest.mark.parametrize("code", ["", "peer_not_trusted"])
+def test_a_closed_port_is_not_a_rejection(code):
     place = Endpoint("127.0.0.1", free_port(), "localhost", None)
-    assert "Refused" in guards.refused("refused", lambda _: place)(RUN).seen
+    with pytest.raises(NotYet, match="ConnectionRefusedError"):
+        guards.refused("refused", lambda _: place, code)(RUN)

@@ -41,6 +41,8 @@ def test_the_plan_s_seventeen_steps_and_six_assertions_are_all_there() -> None:
         pytest.param(["run", "-c", str(ROOT / "environments/minimal/forge.yaml")], NO_LAB, "another environment", id="another lab"),
         pytest.param(["run", "--only", "nothing"], USAGE, "no scenario called nothing", id="no such scenario"),
         pytest.param(["run", "--only", " , "], USAGE, "no scenario is named", id="no scenario at all"),
+        pytest.param(["run", "--bound", "speed=1"], USAGE, "unknown bound 'speed'; choose from request,", id="no such bound"),
+        *(pytest.param(["run", "--bound", f"drain{value}"], USAGE, "positive number of seconds", id=f"drain{value}") for value in ("", "=0", "=-1", "=3s", "=nan", "=inf")),
     ],
 )  # fmt: skip
 def test_what_cannot_be_played_is_said(words: list[str], code: int, said: str) -> None:

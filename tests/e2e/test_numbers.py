@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from e2e.lab import EAST
 from e2e.numbers import Spread, accept_delays, failover
-from e2e.scenario import Mark
+from e2e.observations import SYNCED, Kill, Mark
 from e2e.traffic import located
 from tests.kit.records import BEGUN, loss, record, sent
 
@@ -28,14 +30,21 @@ def test_the_parts_add_up_to_the_whole() -> None:
     assert found.converged == pytest.approx(1.1)
     assert found.answered == pytest.approx(0.25)
     assert found.slowest_ms == pytest.approx(50)
-    assert (found.failed, found.failed_elsewhere) == (1, 0)
-
-
-def test_a_failure_outside_of_the_loss_is_counted_apart() -> None:
-    requests = (sent(BEGUN + 0.5, status=0), sent(BEGUN + 1.5))
-    found = failover(record(marks=(FAULT,), requests=requests, revisions=loss()), EAST)
-    assert found is not None
     assert (found.failed, found.failed_elsewhere) == (0, 1)
+
+
+def test_requests_in_flight_at_a_kill_are_counted_apart():
+    requests = [sent(BEGUN + at, status=502, cluster="a") for at in (0.5, 1.0, 1.5)]
+    killed = replace(record(marks=(FAULT,), requests=requests), kills=(Kill("a", FAULT.at, FAULT.at + 0.1),))
+    found = failover(killed, EAST)
+    assert (found.failed, found.failed_elsewhere) == (1, 2)
+
+
+def test_timestamps_out_of_order_are_not_clamped():
+    revisions = [replace(n, at=n.at - 0.3) if n.place == SYNCED else n for n in loss()]
+    found = failover(record(marks=(FAULT,), revisions=revisions), EAST)
+    assert found.synced == pytest.approx(-0.2)
+    assert found.detected + found.synced + found.accepted == pytest.approx(found.converged)
 
 
 def test_without_a_fault_there_was_no_failover() -> None:

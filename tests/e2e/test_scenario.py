@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from e2e.lab import Lab
-from e2e.scenario import Broken, Done, Evidence, NotYet, Run, Scenario, Step, eventually, play
+from e2e.scenario import Broken, Done, Evidence, NotYet, Run, Scenario, Skipped, Step, eventually, play
 
 LAB = Lab(Path("forge.yaml"))
 
@@ -105,3 +105,12 @@ def test_eventually_ends_with_the_run() -> None:
     run.cancel.set()
     with pytest.raises(Broken, match="stopped"):
         eventually(fails, 30)(run)
+
+
+def test_a_skipped_step_keeps_its_evidence_and_the_scenario_continues():
+    def skip(run):
+        raise Skipped("not on this runtime")
+
+    begun, ended, _ = told(Scenario("s", "i", (Step("a", (shown, skip)), Step("b"))))
+    assert begun == ["a", "b"]
+    assert (ended[0].skipped, len(ended[0].evidence)) == ("not on this runtime", 1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import secrets
 import shutil
 import threading
@@ -9,25 +10,29 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from e2e.actions import replace_file
 from e2e.lab import Lab
 from e2e.play import Record, play_all
+from e2e.report import files
 from e2e.scenario import Scenario
 from tests.kit.backends import free_port
-from tests.kit.two_clusters import replaced
 
 ROOT = Path(__file__).parents[2]
 WORDS = ("8443", "8444")
 """The ports that the file publishes on this machine."""
-SOONER = {
-    "manifests/network-control.yaml": (("maxAge: 30s", "maxAge: 16s"),),
-    "configs/praxis-edge.yaml": (
-        ("degraded_after_seconds: 20", "degraded_after_seconds: 4"),
-        ("not_ready_after_seconds: 30", "not_ready_after_seconds: 8"),
-    ),
-    "manifests/sim-a.yaml": (("args: [", "args: [--itl-ms=3, "),),
-    "manifests/sim-b.yaml": (("args: [", "args: [--itl-ms=3, "),),
-}
-"""An overlay is too old after 24 seconds, not 60, and the stream that outlives it is as much quicker."""
+SHORT_EXPIRY = (
+    ("manifests/network-control.yaml", r"maxAge: \w+", "maxAge: 16s"),
+    ("configs/praxis-edge.yaml", r"degraded_after_seconds: \d+", "degraded_after_seconds: 10"),
+    ("configs/praxis-edge.yaml", r"not_ready_after_seconds: \d+", "not_ready_after_seconds: 12"),
+)
+"""Overlays are renewed after 8 s and stale after 12 s, which shortens the scenarios that wait for either."""
+
+
+def substitute(path: Path, pattern: str, replacement: str) -> None:
+    """Replace a regular expression in a file; it must match."""
+    text, count = re.subn(pattern, replacement, path.read_text(encoding="utf-8"))
+    assert count, f"{pattern!r} is not in {path}"
+    replace_file(path, text)
 
 
 def copied(folder: Path) -> Path:
@@ -43,9 +48,8 @@ def copied(folder: Path) -> Path:
     assert "  name: grid-edge\n" in text
     text = text.replace("  name: grid-edge\n", f"  name: grid-{secrets.token_hex(4)}\n")
     config.write_text(text, encoding="utf-8")
-    for name, changes in SOONER.items():
-        for before, after in changes:
-            replaced(config.parent / name, before, after)
+    for name, pattern, replacement in SHORT_EXPIRY:
+        substitute(config.parent / name, pattern, replacement)
     return config
 
 
@@ -68,12 +72,5 @@ def played(lab: Lab, scenario: Scenario) -> Record:
 
 
 def transcript(record: Record) -> str:
-    """What was seen, for a test's failure."""
-    lines = []
-    for step in record.played.steps:
-        lines.append(f"{'ok  ' if step.ok else 'FAIL'} {step.title} ({step.ended_at - step.at:.1f} s)")
-        lines += [f"     {e.claim}: {e.seen}" for e in step.evidence]
-        lines += [f"     {step.fault}"] if step.fault else []
-    failed = [s for s in record.sent if not s.ok]
-    lines.append(f"{len(record.sent)} requests beside it, {len(failed)} failed: {failed[:5]}")
-    return "\n".join(lines)
+    """The start of the transcript, for an assertion's message."""
+    return "\n".join(files.transcript(record).splitlines()[:120])

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from e2e.lab import EAST, WEST
+from e2e.observations import ACCEPTED, RENDERED, SYNCED, Mark, Noted, Sent
 from e2e.play import Record
-from e2e.scenario import Done, Evidence, Mark, Played, Scenario, Step
-from e2e.traffic import Sent
-from e2e.watch import ACCEPTED, RENDERED, SYNCED, Noted
+from e2e.scenario import Done, Evidence, Played, Scenario, Step
 from grid.contract.overlay import Admission, Candidate, Format, Overlay
 
 BEGUN = 1_000.0
@@ -22,7 +21,7 @@ def overlay(revision: int, *, east: Admission = Admission.NEW_AND_EXISTING) -> O
 
 
 def noted(at: float, place: str, revision: int, *, east: Admission = Admission.NEW_AND_EXISTING) -> Noted:
-    return Noted(at, place, revision, overlay(revision, east=east))
+    return Noted(at, place, revision, overlay(revision, east=east) if place == RENDERED else None)
 
 
 def loss(at: float = BEGUN + 1.0) -> tuple[Noted, ...]:

@@ -1,0 +1,74 @@
+"""Upper bounds for the times that scenarios measure: names, defaults and `--bound` parsing."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class Bound(StrEnum):
+    """docs/verifier.md says where each measurement starts and ends."""
+
+    REQUEST = "request"
+    CONVERGENCE = "convergence"
+    PROPAGATION = "propagation"
+    RECOVERY = "recovery"
+    DRAIN = "drain"
+    REPAIR = "repair"
+    TAKEOVER = "takeover"
+    UNREADY = "unready"
+    REJOIN = "rejoin"
+
+
+@dataclass(frozen=True, slots=True)
+class LabTimings:
+    """The lab's configured times, in seconds.
+
+    detection_s: the longest that health checks need to fail a provider. max_age_s: an overlay's validity.
+    stale_after_s: the overlay age at which the edge stops being ready.
+    """
+
+    detection_s: float
+    hold_down_s: float
+    lease_s: float
+    max_age_s: float
+    stale_after_s: float
+
+
+# Default bound -> a margin for a busy machine, and the configured time that it is added to.
+_DEFAULTS: dict[Bound, tuple[float, Callable[[LabTimings], float] | None]] = {
+    Bound.REQUEST: (5, None),
+    Bound.CONVERGENCE: (5, lambda lab: lab.detection_s),
+    Bound.PROPAGATION: (3, None),
+    Bound.RECOVERY: (60, lambda lab: lab.hold_down_s),
+    Bound.DRAIN: (10, None),
+    Bound.REPAIR: (10, None),
+    Bound.TAKEOVER: (10, lambda lab: lab.lease_s),
+    Bound.UNREADY: (3, lambda lab: lab.stale_after_s),
+    Bound.REJOIN: (180, lambda lab: lab.lease_s),
+}
+
+
+def default_bound(name: Bound, timings: LabTimings | None) -> float:
+    """Return the default in seconds. timings: None if the lab's configuration could not be read."""
+    margin_s, configured = _DEFAULTS[name]
+    return margin_s + (configured(timings) if configured is not None and timings is not None else 0.0)
+
+
+def parse_bounds(assignments: Iterable[str]) -> dict[Bound, float]:
+    """Parse NAME=SECONDS pairs. Raises ValueError."""
+    bounds = {}
+    for assignment in assignments:
+        name, _, value = assignment.partition("=")
+        if name not in set(Bound):
+            raise ValueError(f"unknown bound {name!r}; choose from {', '.join(Bound)}")
+        try:
+            seconds = float(value)
+        except ValueError:
+            seconds = math.nan
+        if not 0 < seconds < math.inf:
+            raise ValueError(f"{assignment!r} needs a positive number of seconds, such as {name}=2.5")
+        bounds[Bound(name)] = seconds
+    return bounds

@@ -1,0 +1,75 @@
+"""What is recorded while a scenario runs. Instants are Unix seconds."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from grid.contract.overlay import Overlay
+
+RENDERED, SYNCED, ACCEPTED = "rendered", "synced", "accepted"
+
+
+@dataclass(frozen=True, slots=True)
+class Sent:
+    """One background request.
+
+    status: 0 without a response. error: the response's error code, or the transport error.
+    cluster, attempts: the provider tried last and how many were tried, from the edge's access log.
+    """
+
+    at: float
+    took_s: float
+    status: int
+    request_id: str
+    error: str = ""
+    cluster: str = ""
+    attempts: int = 1
+
+    @property
+    def ok(self) -> bool:
+        return self.status == 200
+
+    @property
+    def ended_at(self) -> float:
+        return self.at + self.took_s
+
+
+@dataclass(frozen=True, slots=True)
+class Noted:
+    """An overlay revision at one stage, with that component's timestamp. Only RENDERED has the overlay."""
+
+    at: float
+    place: str
+    revision: int
+    overlay: Overlay | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Mark:
+    """An event on the report's timeline."""
+
+    at: float
+    lane: str
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Kill:
+    """The provider behind the edge's upstream *cluster* died of SIGKILL between *at* and *gone_by*."""
+
+    cluster: str
+    at: float
+    gone_by: float
+
+
+@dataclass(frozen=True, slots=True)
+class Timing:
+    """A measured duration and the bound it must stay within."""
+
+    name: str
+    seconds: float
+    bound_s: float
+
+    @property
+    def ok(self) -> bool:
+        return 0 <= self.seconds <= self.bound_s
