@@ -20,7 +20,8 @@ _INSIDE_LAST = ("step", "certificate-secret")
 def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Step, ...]:
     """Steps in an order in which they could run one by one; KEEPs are left out.
 
-    A need of something that is kept needs no waiting and is dropped: it holds already.
+    A need of something that is kept needs no waiting and is dropped: it holds already. A kept
+    stack step passes on its own needs, so the steps around it stay in order.
     """
     active = {c.key: c for c in changes if c.verb is not Verb.KEEP}
     steps = {key: Step(change, _after(change, active, desired)) for key, change in active.items()}
@@ -49,7 +50,7 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
 
 def _after(change: Change, active: Mapping[Key, Change], desired: Mapping[Key, Desired]) -> tuple[Need, ...]:
     if change.verb in _MAKING and change.key in desired:
-        needs = [need for need in desired[change.key].needs if _is_made(active.get(need.key))]
+        needs = _active_needs(change.key, active, desired)
     else:
         needs = []
     if change.verb is Verb.REMOVE and change.key.kind in _INSIDE_LAST:
@@ -58,6 +59,17 @@ def _after(change: Change, active: Mapping[Key, Change], desired: Mapping[Key, D
         gone = [key for key, other in active.items() if other.verb is Verb.REMOVE]
         needs += [Need(user) for user in gone if _is_used_by(change.key, user)]
     return tuple(sorted(set(needs)))
+
+
+def _active_needs(key: Key, active: Mapping[Key, Change], desired: Mapping[Key, Desired]) -> list[Need]:
+    reached: set[Need] = set()
+    queue = list(desired[key].needs)
+    while queue:
+        need = queue.pop()
+        if need not in reached and need.key.kind == "step" and need.key not in active and need.key in desired:
+            queue += desired[need.key].needs
+        reached.add(need)
+    return [need for need in reached if _is_made(active.get(need.key))]
 
 
 def _takes_over(gone: Key, key: Key, change: Change) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from forge.plan.order import order
 from forge.plan.text import need_text
-from forge.plan.values import Change, Key, Verb
+from forge.plan.values import Change, Desired, Key, Need, Verb
 
 
 def test_a_step_goes_after_all_that_may_take_over_what_it_made() -> None:
@@ -25,3 +25,13 @@ def test_a_step_goes_after_all_that_may_take_over_what_it_made() -> None:
         "step/east/base/01-manifest <- step/east/base/02-manifest, step/east/site/01-exec",
         "step/west/old/01-wait <- step/west/base/02-manifest",
     ]
+
+
+def test_steps_stay_in_order_across_an_unchanged_step() -> None:
+    first, kept, last = (
+        Key("step", f"east/base/{name}") for name in ("01-manifest", "02-service", "03-wait")
+    )
+    needs = {first: (), kept: (Need(first),), last: (Need(kept),)}
+    desired = {key: Desired(key, "", "", None, needs[key]) for key in needs}
+    changes = [Change(Verb.KEEP if key == kept else Verb.UPDATE, key, "") for key in needs]
+    assert [step.after for step in order(changes, desired)] == [(), (Need(first),)]
