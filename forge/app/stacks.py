@@ -18,6 +18,7 @@ from forge.plan.lab_ports import ObjectRef
 from forge.plan.values import Key, Owner, Plan, Recorded
 from forge.stack.conditions import current_pods
 from forge.stack.readiness import ObjectLine, Readiness, readiness, with_pods
+from forge.stack.workloads import pod_selector
 
 if TYPE_CHECKING:
     from forge.plan.lab_ports import Kube, Object
@@ -146,8 +147,7 @@ def _line(kube: Kube, key: Key, ref: ObjectRef) -> ObjectLine:
 
 
 def _pods(kube: Kube, namespace: str, thing: Object) -> tuple[Object, ...]:
-    labels = ((thing.get("spec") or {}).get("selector") or {}).get("matchLabels") or {}
-    selector = ",".join(f"{key}={value}" for key, value in labels.items())
+    selector = pod_selector(thing)
     if not selector:
         return ()
     sets, pods = (kube.find(what, namespace, selector=selector) for what in ("replicasets", "pods"))

@@ -10,17 +10,19 @@ from forge.app.lab import Lab, now
 from forge.app.look import Sight, look
 from forge.app.up import DEFAULTS, Request
 from forge.app.wish import Opened, Wish
+from forge.app.workloads import workloads_of
 from forge.errors import ForgeError
 from forge.plan.faults import held
 from forge.plan.ports import Host, ProbeResult
 from forge.plan.resources import ServiceResource
 from forge.plan.standing import Status, row
 from forge.plan.values import Desired, Key, Observed, Owner, Phase
+from forge.stack.readiness import readiness
 from forge.state.model import State
 
 
 def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -> Status:
-    """Looks, and probes every service's health once. Takes no lock and changes nothing."""
+    """Observe the lab, probe services and check rollouts. Takes no lock and changes nothing."""
     state = lab.store.read()
     opened = request.opened(lab, state.owner if state is not None else Owner("", ""))
     wish, host, config_error = _wish(lab, state, note, opened)
@@ -33,7 +35,7 @@ def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -
     sight = Sight(host, doors, state.owner, now(), state.resources, held(state.faults))
     observed = look(sight, desired, wish.clusters if wish else {})
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
-    probes = _probe_all(host, desired, live)
+    probes = {**_probe_all(host, desired, live), **_rollouts(sight, live)}
     keys = dict.fromkeys([*desired, *state.resources, *live])
     rows = tuple(
         row(
@@ -64,6 +66,22 @@ def _wish(
             raise
         return None, opened.host(state.runtime), error
     return wish, host, None
+
+
+def _rollouts(sight: Sight, live: Mapping[Key, Observed]) -> Mapping[Key, ProbeResult]:
+    """The health of each step with workloads, ignoring those stopped by a fault."""
+    running = {
+        key.name for key, found in live.items() if key.kind == "cluster" and found.phase is Phase.RUNNING
+    }
+    results = {}
+    for key, record in sight.recorded.items():
+        if key.kind == "step" and key.cluster in running and key in live:
+            workloads = workloads_of(sight.lab.kube(str(key.cluster)), record)
+            states = [readiness(one) for one in workloads if one["metadata"]["uid"] not in sight.held]
+            problems = [reason for state, reason in states if not state.is_well]
+            if states:
+                results[key] = ProbeResult(not problems, "; ".join(problems))
+    return results
 
 
 def _probe_all(

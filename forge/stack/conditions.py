@@ -4,8 +4,8 @@
     available  ready  complete  X=False  a condition by its type, in any spelling; True unless said
     jsonpath={.status.phase}=Running     a value; without a value, that there is one
 
-As in kubectl a condition counts only once the controller has seen the object as it is now. Workloads
-without conditions (StatefulSet, DaemonSet, ReplicaSet) are available when their replicas are. LOST is
+As in kubectl a condition counts only once the controller has seen the object as it is now. A workload
+is available when its rollout is complete (rollout.py); a ReplicaSet, when its replicas are ready. LOST is
 what waiting does not heal: an image that cannot be had, a program that keeps crashing, a failed Job.
 """
 
@@ -18,6 +18,7 @@ from enum import StrEnum
 from typing import Any
 
 from forge.plan.lab_ports import Object
+from forge.stack import rollout
 from forge.stack.jsonpath import JsonPath, JsonPathBroken, parse
 
 HOPELESS = frozenset(
@@ -134,6 +135,13 @@ def _blamed(verdict: Verdict, condition: Condition, pods: Iterable[Object]) -> V
 
 
 def _of(condition: Condition, thing: Object) -> Verdict:
+    verdict = _of_status(condition, thing)
+    if verdict.standing is Standing.HOLDS and condition.is_workload and (reason := rollout.pending(thing)):
+        return Verdict(Standing.WAITING, f"{_title(thing)}: {reason}")
+    return verdict
+
+
+def _of_status(condition: Condition, thing: Object) -> Verdict:
     if condition.path is not None:
         return _of_value(condition.path, condition.value, thing)
     lost = _lost(condition, thing)
@@ -246,6 +254,8 @@ def current_pods(
     which is why it was changed. pods: all that its selector finds."""
     kind = workload.get("kind")
     meta = _mapping(workload.get("metadata"))
+    if _is_behind(_mapping(workload.get("status")), meta.get("generation")):
+        return ()  # the revision that it names is still the previous one
     label, wanted = "", ""
     if kind == "Deployment":
         revision = _mapping(meta.get("annotations")).get(_REVISION)
@@ -263,6 +273,9 @@ def current_pods(
     elif kind == "StatefulSet":
         label = "controller-revision-hash"
         wanted = str(_mapping(workload.get("status")).get("updateRevision", ""))
+    elif kind == "DaemonSet":
+        label = "pod-template-generation"
+        wanted = str(_mapping(meta.get("annotations")).get("deprecated.daemonset.template.generation", ""))
     found = [
         pod
         for pod in pods

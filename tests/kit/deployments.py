@@ -67,6 +67,8 @@ class Place:
         status = {
             "observedGeneration": thing["metadata"]["generation"],
             "replicas": count,
+            "updatedReplicas": count,
+            "availableReplicas": count,
             "conditions": [ready],
         }
         if thing.get("status") != status:

@@ -23,6 +23,7 @@ from forge.stack.conditions import (
     parse_condition,
 )
 from forge.stack.jsonpath import JsonPathBroken, parse
+from forge.stack.workloads import pod_selector
 
 _FIRST_S = 0.05
 _SLOWEST_S = 0.5
@@ -82,10 +83,9 @@ def _look(kube: Kube, step: WaitStep, condition: Condition) -> tuple[Verdict, tu
 
 def _pods(kube: Kube, workload: Object) -> tuple[Object, ...]:
     """The pods its present template made."""
-    labels = ((workload.get("spec") or {}).get("selector") or {}).get("matchLabels") or {}
-    if not labels:
+    selector = pod_selector(workload)
+    if not selector:
         return ()
-    selector = ",".join(f"{key}={value}" for key, value in labels.items())
     namespace = str(workload["metadata"].get("namespace", "default"))
     sets = kube.find("replicasets.apps", namespace, selector=selector)
     return current_pods(workload, sets, kube.find("pods", namespace, selector=selector))

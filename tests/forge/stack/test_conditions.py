@@ -29,7 +29,12 @@ def deployment(*conditions: tuple[str, str, str], generation: int = 1, observed:
             "generation": generation,
             "annotations": {REVISION: "2"},
         },
-        "status": {"observedGeneration": observed, "conditions": listed},
+        "status": {
+            "observedGeneration": observed,
+            "conditions": listed,
+            "updatedReplicas": 1,
+            "availableReplicas": 1,
+        },
     }
 
 
@@ -183,7 +188,7 @@ ROWS = [
     ),
     pytest.param(
         "ready",
-        [counted("DaemonSet", desiredNumberScheduled=1, numberAvailable=1)],
+        [counted("DaemonSet", desiredNumberScheduled=1, numberAvailable=1, updatedNumberScheduled=1)],
         [],
         HOLDS,
         "",

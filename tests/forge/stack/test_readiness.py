@@ -34,7 +34,15 @@ def condition(type_: str, status: str = "True", **rest: Any) -> dict[str, Any]:
         ),
         pytest.param(thing("ConfigMap"), "there", "", id="a ConfigMap"),
         pytest.param(thing("Widget"), "there", "", id="a kind nobody knows"),
-        pytest.param(thing("Deployment", condition("Available")), "ready", "", id="an available Deployment"),
+        pytest.param(
+            thing("Deployment", condition("Available")), "waiting", "0 of 1 are updated", id="old pods only"
+        ),
+        pytest.param(
+            thing("Deployment", condition("Available") | {"updatedReplicas": 1, "availableReplicas": 1}),
+            "ready",
+            "",
+            id="an available Deployment",
+        ),
         pytest.param(
             thing("Deployment", {**condition("Available"), "observedGeneration": 1}),
             "waiting",

@@ -1,0 +1,42 @@
+"""Fetch the live workloads that a step applied or installed with helm."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+from forge.errors import OperationFailed
+from forge.plan.lab_ports import Kube, Object, Release
+from forge.plan.values import Recorded
+from forge.stack.rollout import KINDS
+
+T = TypeVar("T")
+
+
+def workloads_of(kube: Kube, record: Recorded) -> Iterator[Object]:
+    """The step's Deployments, StatefulSets and DaemonSets that exist now."""
+    for ref in record.objects:
+        if ref.api_version == "apps/v1" and ref.kind in KINDS:
+            found = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
+            if found is not None:
+                yield found
+    for release in record.releases:
+        for kind in KINDS:
+            yield from _of_release(kube, release, kind)
+
+
+def unless_refused(read: Callable[[], T]) -> T | None:
+    """The result of *read*, or None if the API refuses it, as RBAC may in an existing cluster."""
+    try:
+        return read()
+    except OperationFailed as error:
+        if error.may_pass:
+            raise
+        return None
+
+
+def _of_release(kube: Kube, release: Release, kind: str) -> Iterator[Object]:
+    resource, selector = f"{kind.lower()}s.apps", "app.kubernetes.io/managed-by=Helm"
+    for found in unless_refused(lambda: kube.find(resource, release.namespace, selector=selector)) or ():
+        if (found["metadata"].get("annotations") or {}).get("meta.helm.sh/release-name") == release.name:
+            yield found
