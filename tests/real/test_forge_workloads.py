@@ -1,0 +1,143 @@
+"""Kills, rollouts and restarts on one real KIND node, judged by what the processes themselves record."""
+
+import secrets
+from dataclasses import dataclass
+
+import pytest
+import yaml
+
+from forge.host import docker_exec
+from forge.host.engine import Engine
+from tests.kit.images import python_image
+from tests.kit.praxis_forge import Forge
+
+pytestmark = pytest.mark.kind
+
+BASE = "praxis.test/workloads-base:dev"
+IMAGE = "praxis.test/workloads:dev"
+KINDS = ("Deployment", "StatefulSet", "DaemonSet")
+
+CONFIG = """\
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata: {name: %(name)s}
+spec:
+  runtime: {provider: docker, clusterPrefix: %(name)s}
+  network: {loadBalancer: {type: none}}
+  images: [{name: "%(image)s", build: {context: image}, load: all}]
+  clusters: [{name: east, nodeImage: "%(node)s", stacks: [app]}]
+  services: [{name: side, image: "%(image)s", args: [python3, /app.py, /tmp/side]}]
+  stacks:
+    app:
+      steps:
+        - {type: secret, name: env, files: {TOKEN: token}}
+        - {type: manifest, path: app.yaml}
+        - {type: wait, resource: deployment/deployment, condition: available, timeout: 120s}
+        - {type: wait, resource: statefulset/statefulset, condition: available, timeout: 120s}
+        - {type: wait, resource: daemonset/daemonset, condition: available, timeout: 120s}
+"""
+
+PROGRAM = """\
+import os, signal, socket, sys
+def record(text):
+    print(text, flush=True)
+    with open(sys.argv[1], "a") as file:
+        print(text, file=file)
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(record("SIGTERM")))
+record(f"start %s {os.environ.get('TOKEN')}")
+server = socket.create_server(("", 8080))
+while True:
+    server.accept()[0].close()
+"""
+
+
+def workload(kind, image):
+    name = kind.lower()
+    container = {
+        "name": "app",
+        "image": image,
+        "imagePullPolicy": "Never",
+        "command": ["python3", "/app.py", f"/trace/{name}"],
+        "envFrom": [{"secretRef": {"name": "env"}}],
+        "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1},
+        "lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", f"echo preStop >> /trace/{name}"]}}},
+        "volumeMounts": [{"name": "trace", "mountPath": "/trace"}],
+    }
+    volume = {"name": "trace", "hostPath": {"path": "/var/trace", "type": "DirectoryOrCreate"}}
+    pod = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container], "volumes": [volume]}}
+    surge = {"updateStrategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}}
+    spec = {"selector": {"matchLabels": {"app": name}}, "template": pod}
+    spec |= surge if kind == "DaemonSet" else {"replicas": 2}
+    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+@dataclass
+class Lab:
+    forge: Forge
+    engine: Engine
+    node: str
+
+    def write(self, path, text):
+        (self.forge.folder / path).write_text(text)
+
+    def write_workloads(self, broken=()):
+        objects = [workload(kind, "missing:1" if kind in broken else IMAGE) for kind in KINDS]
+        self.write("app.yaml", yaml.safe_dump_all(objects))
+
+    def on_node(self, *argv):
+        return docker_exec.run(self.engine, self.node, argv).out.splitlines()
+
+    def trace(self, name):
+        return self.on_node("cat", f"/var/trace/{name}")
+
+    def pids(self, name):
+        return self.on_node("pgrep", "-f", f"app.py /trace/{name}")
+
+
+@pytest.fixture(scope="module")
+def lab(docker, kind, tmp_path_factory):
+    python_image(docker, BASE)
+    folder, name = tmp_path_factory.mktemp("workloads"), f"w{secrets.token_hex(3)}"
+    forge = Forge(folder, {**kind.env, "XDG_STATE_HOME": str(folder / "xdg")}, timeout_s=500)
+    lab = Lab(forge, docker, f"{name}-east-control-plane")
+    (folder / "image").mkdir()
+    lab.write("image/Containerfile", f"FROM {BASE}\nCOPY app.py /app.py\n")
+    lab.write("image/app.py", PROGRAM % "v1")
+    lab.write("token", "first")
+    lab.write("forge.yaml", CONFIG % {"name": name, "image": IMAGE, "node": kind.node_image})
+    lab.write_workloads()
+    try:
+        forge("up")
+        yield lab
+    finally:
+        forge("down")
+
+
+@pytest.mark.parametrize("name", ["deployment", "statefulset"])
+def test_kill_gives_no_warning_and_no_restart(lab, name):
+    before = lab.trace(name)
+    assert len(lab.pids(name)) == 2
+    lab.forge("fault", "kill", f"east/{name}/{name}")
+    assert lab.pids(name) == []
+    assert lab.trace(name) == before
+    lab.forge("fault", "restore", "--all")
+    assert [line.split()[0] for line in lab.trace(name)[len(before) :]] == ["start", "start"]
+    assert lab.forge.data("plan")["changes"] == []
+
+
+def test_stop_runs_the_hook_and_sends_sigterm(lab):
+    before = len(lab.trace("deployment"))
+    lab.forge("fault", "stop", "east/deployment/deployment")
+    assert set(lab.trace("deployment")[before:]) == {"preStop", "SIGTERM"}
+    lab.forge("fault", "restore", "--all")
+
+
+def test_old_pods_do_not_make_a_broken_rollout_available(lab):
+    lab.write_workloads(broken=("Deployment", "DaemonSet"))
+    assert "ErrImageNeverPull" in lab.forge("up", check=6).stderr
+    assert (len(lab.pids("deployment")), len(lab.pids("daemonset"))) == (2, 1)
+    details = " ".join(row["healthDetail"] for row in lab.forge.data("status", check=6)["resources"])
+    assert [kind for kind in KINDS if kind in details] == ["Deployment", "DaemonSet"]
+    lab.write_workloads()
+    lab.forge("up")
+    lab.forge("status")
