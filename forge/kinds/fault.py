@@ -20,7 +20,7 @@ from forge.plan.kind import Site
 from forge.plan.lab_ports import Kube, Object, ObjectRef
 from forge.plan.lab_resources import Driver
 from forge.stack.conditions import Standing, judge, parse_condition
-from forge.stack.workloads import pod_selector
+from forge.stack.workloads import managers_before_scaling, pod_selector
 
 WITHOUT_WARNING: Final = "dev.praxis.forge/kill"
 """Annotation of a pod: when it is deleted, its processes get SIGKILL and nothing before it. Forge's own
@@ -79,21 +79,29 @@ def restore(fault: Fault, site: Site) -> int | None:
         site.progress("it is gone" if workload is None else "it is up already")
         return None
     untouched = generation(workload) == fault.generation + 1
-    scaled = generation(_scale(kube, fault, fault.replicas))
+    scaled = generation(_scale(kube, workload, fault.replicas))
     _await_available(kube, fault, site)
     return scaled if untouched else None
 
 
-def _scale(kube: Kube, fault: Fault, count: int) -> Object:
-    target = fault.target
-    change = {"spec": {"replicas": count}}
-    return kube.patch(API_VERSION, target.kind, target.namespace or "", target.name, change)
+def _scale(kube: Kube, workload: Object, count: int) -> Object:
+    """Set the replica count and give the field back to its previous managers.
+
+    Any write takes ownership of the fields it changes, which would make helm's next server-side apply
+    conflict. Only a separate write to `managedFields` undoes that.
+    """
+    meta = workload["metadata"]
+    address = (API_VERSION, workload["kind"], meta["namespace"], meta["name"])
+    scaled = kube.patch(*address, {"spec": {"replicas": count}})
+    if managers := managers_before_scaling(workload):
+        kube.patch(*address, {"metadata": {"managedFields": managers}})
+    return scaled
 
 
 def _scale_to_zero(kube: Kube, fault: Fault) -> None:
     workload = find(fault, kube)
     if workload is not None and replicas(workload):
-        _scale(kube, fault, 0)
+        _scale(kube, workload, 0)
 
 
 def _kill(kube: Kube, fault: Fault, selector: str, site: Site) -> None:

@@ -25,6 +25,9 @@ if TYPE_CHECKING:
     from forge.plan.resources import ImageResource
     from forge.plan.values import Key, Observed, Owner, Recorded
 
+FIELD_MANAGER = "praxis-forge"
+"""The field manager of every write to a Kubernetes API."""
+
 Object: TypeAlias = dict[str, Any]
 """One Kubernetes object, as its API gives and takes it."""
 

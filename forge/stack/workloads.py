@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from forge.plan.lab_ports import Object
+from forge.plan.lab_ports import FIELD_MANAGER, Object
 
 
 def pod_selector(workload: Object) -> str:
@@ -26,3 +26,16 @@ def _term(expression: Mapping[str, Any]) -> str:
             return str(key)
         case _:
             return f"!{key}"
+
+
+def managers_before_scaling(workload: Object) -> list[Object]:
+    """The workload's `managedFields`, without any claim on `spec.replicas` that an earlier fault left."""
+    return [_without_fault_claim(entry) for entry in workload["metadata"].get("managedFields") or ()]
+
+
+def _without_fault_claim(entry: Object) -> Object:
+    if (entry.get("manager"), entry.get("operation")) != (FIELD_MANAGER, "Update"):
+        return entry
+    fields = dict(entry.get("fieldsV1") or {})
+    spec = {name: inner for name, inner in fields.pop("f:spec", {}).items() if name != "f:replicas"}
+    return {**entry, "fieldsV1": {**fields, "f:spec": spec} if spec else fields}

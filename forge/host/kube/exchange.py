@@ -10,8 +10,9 @@ from forge.host.kube import discovery, faults
 from forge.host.kube.names import BUILTIN, ApiResource, Index
 from forge.host.kube.patience import Patience, may_pass
 from forge.host.kube.transport import JSON, Reply, Request, Stopped, Transport, Unreached
+from forge.plan.lab_ports import FIELD_MANAGER
 
-MANAGER = "praxis-forge"
+MANAGER = FIELD_MANAGER
 METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
 METADATA_LIST = METADATA.replace("Metadata;", "MetadataList;", 1)
 SINGLY = 3
