@@ -2,14 +2,14 @@
 
 The danger is that two readers see two models. So a client's own header goes first; the field must be one
 string of sane size; and a body in which its key stands twice, also spelled with escapes, is refused: JSON
-does not say which one counts (RFC 8259, 4).
+does not say which one counts (RFC 8259, 4). So is a key that a lenient parser would take for the field, such
+as `Model`.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final
 
@@ -21,12 +21,12 @@ from edge.setup import Setup
 
 _MAX_VALUE: Final = 256  # bytes; model names are an index key and a header here
 _REMEMBERED: Final = 1024
+_MAX_CACHED_KEY: Final = 64  # characters
 _LARGE: Final = 8 * 1024  # bytes; below it, looking for the key twice is the cheaper way
 _HUGE: Final = 64 * 1024  # bytes; above it, finding the ends of long strings is cheaper than parsing them
 _LONG: Final = 1024  # bytes of a string that is left out; a key, however it is escaped, is shorter
 _PER_QUOTE: Final = 4096  # bytes a quote has to stand for; with more quotes the parser is faster
 _MOST_BACKSLASHES: Final = 64  # in a row
-_UNSET: Final = msgspec.UNSET
 _BACKSLASH, _QUOTE = ord("\\"), ord('"')
 _MEMBERS: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _STRING: Final = msgspec.json.Decoder(str).decode
@@ -39,10 +39,8 @@ class Finder:
 
     def __init__(self, name: str, header: str) -> None:
         self.name, self.header = name, header.lower().encode()
-        member = ("value", str | msgspec.UnsetType, msgspec.UNSET)
-        self._decode: Callable[[bytes | bytearray], Any] = msgspec.json.Decoder(
-            msgspec.defstruct("Body", [member], rename={"value": name}, gc=False)
-        ).decode
+        self._is_alias = _alias_pattern(name).match
+        self._safe_keys = {name}
         self.sound: dict[str, bytes] = {}
         """Values that have been checked, as a header has them; a model is asked for again and again."""
         self._plain = json.dumps(name).encode()
@@ -54,44 +52,31 @@ class Finder:
     def find(self, body: bytes | bytearray) -> str | None:
         """The field's value, None when it is not there. Raises ValueError: what is wrong with it, or the
         JSON."""
-        try:
-            if len(body) > _LARGE:
-                value = self._in_large(body)
-            else:
-                if body.count(self._plain) > 1 or _BACKSLASH in body:
-                    self._refuse_repeated(body)
-                found = self._decode(body).value
-                value = None if found is _UNSET else found
-        except msgspec.ValidationError as error:
-            if str(error).endswith(f"`$.{self.name}`"):
-                raise ValueError(f"'{self.name}' must be a string") from None
-            raise
-        if value is not None and value not in self.sound:
+        body, members = _top_level(body)
+        if not self._safe_keys.issuperset(members):
+            self._refuse_aliases(members)
+        raw = members.get(self.name)
+        if raw is None:
+            return None
+        if len(body) <= _LARGE or self._has_room_for_duplicate(body, members):
+            self._refuse_repeated(body)
+        value = self._string(raw)
+        if value not in self.sound:
             self._check(value)
         return value
 
-    def _in_small(self, body: bytes | bytearray) -> str | None:
-        self._refuse_repeated(body)
-        found = self._decode(body).value
-        return None if found is _UNSET else found
+    def _refuse_aliases(self, members: dict[str, msgspec.Raw]) -> None:
+        """Raise ValueError if a backend could read another top-level key as this field."""
+        for key in members:
+            if key != self.name and self._is_alias(key):
+                raise ValueError(f"'{self.name}' must appear once, in exactly this spelling")
+            if len(self._safe_keys) < _REMEMBERED and len(key) <= _MAX_CACHED_KEY:
+                self._safe_keys.add(key)
 
-    def _in_large(self, body: bytes | bytearray) -> str | None:
-        """What makes a body large is a few long strings, which cannot be the key."""
-        skeleton = without_long_strings(body) if len(body) > _HUGE else None
-        if skeleton is None or len(skeleton) > _LARGE:
-            return self._in_many(body if skeleton is None else skeleton)
-        return self._in_small(skeleton)
-
-    def _in_many(self, body: bytes | bytearray) -> str | None:
-        """Looking for the key in all of a long text costs more than parsing it. But a second member of one
-        name writes over the first, so the text is longer than the members that are left by at least
-        `,"model":0`: where it is not, nothing was written over."""
-        members = _MEMBERS(body)
+    def _has_room_for_duplicate(self, body: bytes | bytearray, members: dict[str, msgspec.Raw]) -> bool:
+        """Avoid searching a large body: a duplicate makes it at least `,"model":0` longer than *members*."""
         shortest = 1 + sum(len(key.encode()) + 4 + memoryview(raw).nbytes for key, raw in members.items())
-        if len(body) - shortest >= len(self._plain) + 3:
-            self._refuse_repeated(body)
-        raw = members.get(self.name)
-        return None if raw is None else self._string(raw)
+        return len(body) - shortest >= len(self._plain) + 3
 
     def _string(self, raw: msgspec.Raw) -> str:
         try:
@@ -160,6 +145,27 @@ class JsonBodyField(_Kind):
                     exchange, 400, "model_required", f"'{finder.name}' is required.", param=finder.name
                 )
         return None
+
+
+def _alias_pattern(name: str) -> re.Pattern[str]:
+    """Match the keys that a lenient JSON parser takes for *name*.
+
+    Go, Java and .NET can ignore case; like them, `re` folds U+0130, U+0131, U+017F and U+212A to ASCII. C
+    parsers end a key at NUL. Go's json/v2 can also ignore `-` and `_`, which is checked only for the field
+    that authorization depends on: `id` beside `_id` is ordinary.
+    """
+    gap = "[-_]*+" if name == "model" else ""
+    return re.compile(gap + gap.join(name) + gap + r"(?:\x00|\Z)", re.IGNORECASE)
+
+
+def _top_level(body: bytes | bytearray) -> tuple[bytes | bytearray, dict[str, msgspec.Raw]]:
+    """Parse the outermost object, skipping long strings. Return the text that was parsed and its members."""
+    skeleton = without_long_strings(body) if len(body) > _HUGE else None
+    if skeleton is not None:
+        members = _MEMBERS(skeleton)
+        if "" not in members:  # otherwise a long key may have been emptied
+            return skeleton, members
+    return body, _MEMBERS(body)
 
 
 def _refused(exchange: Exchange, name: str, error: Exception) -> Response:

@@ -221,3 +221,42 @@ def _is_long(value: str) -> bool:
 )
 def test_what_is_left_to_the_parser(body: bytes) -> None:
     assert without_long_strings(body) is None
+
+
+@pytest.mark.parametrize(
+    ("field", "key"),
+    [
+        ("model", "Model"),
+        ("model", "MODEL"),
+        ("model", r"\u004dodel"),
+        ("model", r"m\u004Fde\u006c"),
+        ("model", "Mo_de-l"),
+        ("model", r"model\u0000x"),
+        pytest.param("model", "mo" + "_" * 2000 + "del", id="long key"),
+        ("task", "tas\N{KELVIN SIGN}"),
+        ("task", r"ta\u017fk"),
+        ("tier", "t\N{LATIN SMALL LETTER DOTLESS I}er"),
+        ("tier", r"T\u0130ER"),
+    ],
+)
+def test_another_spelling_of_the_key_is_refused(field: str, key: str) -> None:
+    exact, alias = f'"{field}":"a"', f'"{key}":"b"'
+    bench = Bench()
+    made = bench.build(JsonBodyField, field=field, header="X-Model", required=False)
+    statuses = {
+        f"{exact},{alias}": 400,
+        f"{alias},{exact}": 400,
+        alias: 400,
+        f'{exact},"nested":{{{alias}}}': None,
+        f'{exact},"text":"{key}"': None,
+    }
+    for prompt in (b"", LONG, HUGE):
+        for members, status in statuses.items():
+            body = b'{%b,"prompt":"%b"}' % (members.encode(), prompt)
+            assert status_of(on_body(bench.exchange(made, body=body))) == status, (members, len(prompt))
+
+
+@pytest.mark.parametrize("key", ["models", "Model_id", "base_model", "mode", ""])
+def test_similar_keys_are_accepted(key: str) -> None:
+    for prompt in (b"", LONG, HUGE):
+        assert run(b'{"model":"m","%b":"%b"}' % (key.encode(), prompt)) == (None, "m", "m")
