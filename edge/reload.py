@@ -4,7 +4,7 @@ Directories are watched, not files: an editor, a kubelet and our own writers rep
 link beside it) rather than write into it. After an event there is a short silence to wait for, then all
 contents are compared by digest, so that an event that changed nothing costs nothing. What is not sound is
 logged and counted once, and tried again when something changes that it was made of; the configuration in use
-stays whole.
+stays whole, except that API keys removed from the files are revoked.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from watchfiles import awatch
 
 from edge.built import Built, digest
 from edge.config.problems import ConfigRejected
+from edge.revocation import removed_keys
 from grid.telemetry.metrics import Counter
 
 log = logging.getLogger("edge.reload")
@@ -57,6 +58,7 @@ class Reloader:
     last_rejection: str | None = None
     asked: asyncio.Event = field(default_factory=asyncio.Event)
     _refused: Refused = Refused()
+    _has_revoked: bool = False  # then even the original files need a rebuild, to restore their keys
 
     def ask(self) -> None:
         """Look now, and say again what is wrong (SIGHUP)."""
@@ -80,7 +82,7 @@ class Reloader:
         own, whole = await self._look()
         if not self._is_news(own, whole):
             self.counter.add("unchanged")
-            if own == before.digest:
+            if own == before.digest and not self._has_revoked:
                 self._refused = Refused()
             return False
         try:
@@ -91,16 +93,18 @@ class Reloader:
                 built = replace(built, digest="")
             await self.apply(built)
         except ConfigRejected as rejected:
-            self._reject(Refused(rejected.files, own, whole, tuple(map(str, rejected.problems))))
+            await self._reject(Refused(rejected.files, own, whole, tuple(map(str, rejected.problems))))
             return False
         except OSError as error:  # an address may become free without a word
-            self._reject(Refused(frozenset(), own, "", (f"cannot bind: {error}",)))
+            await self._reject(Refused(frozenset(), own, "", (f"cannot bind: {error}",)))
             return False
         except Exception as error:  # a file that trips over a bug of ours must not end what serves
             log.exception("reload failed")
-            self._reject(Refused(frozenset(), own, whole, (f"cannot be built: {type(error).__name__}",)))
+            await self._reject(
+                Refused(frozenset(), own, whole, (f"cannot be built: {type(error).__name__}",))
+            )
             return False
-        self.built, self._refused = built, Refused()
+        self.built, self._refused, self._has_revoked = built, Refused(), False
         self.loaded_at = self.wall()
         self.counter.add("applied")
         if not built.digest:
@@ -108,8 +112,20 @@ class Reloader:
         log.info("configuration applied", extra={"digest": built.digest})
         return True
 
-    def _reject(self, refused: Refused) -> None:
-        """Says it, unless this is another try at what was said already."""
+    async def _revoke_removed_keys(self) -> None:
+        try:
+            removed = await asyncio.to_thread(removed_keys, self.built)
+        except Exception:  # as in reload: no file may stop the gateway
+            log.exception("checking for revoked API keys failed")
+            return
+        for auth, digests in removed:
+            auth.revoke(digests)
+            self._has_revoked = True
+            log.warning("API keys revoked", extra={"filter": auth.place, "count": len(digests)})
+
+    async def _reject(self, refused: Refused) -> None:
+        """Revoke removed API keys, and report the rejection unless it repeats the last one."""
+        await self._revoke_removed_keys()
         before, looked_at = self._refused, self._files
         self._refused = refused
         if self._files != looked_at:  # its digest is of other files: look once more, now at the right ones
@@ -133,7 +149,7 @@ class Reloader:
         return own, own if self._files == self.built.files else await asyncio.to_thread(digest, self._files)
 
     def _is_news(self, own: str, whole: str) -> bool:
-        return own != self.built.digest and whole != self._refused.whole
+        return (own != self.built.digest or self._has_revoked) and whole != self._refused.whole
 
     async def _watch(self) -> None:
         """Watches the folders of all files read; begins anew when a reload reads others.

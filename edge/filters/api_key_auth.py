@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
@@ -40,21 +40,29 @@ class _Kind:
 @dataclass(frozen=True, slots=True, repr=False)
 class ApiKeyAuth(_Kind):
     """tenants: digest of a key -> tenant. is_bearer: the key stands in Authorization, after `Bearer`. known:
-    headers whose key was found -> tenant, in memory until there are too many or the configuration changes."""
+    headers whose key was found -> tenant, in memory until there are too many or the configuration changes.
+    place: identifies the filter across reloads. file_digests: the keys that came from the key file."""
 
-    tenants: Mapping[bytes, str]
+    tenants: dict[bytes, str]
     header: bytes
     is_bearer: bool
     demo_tenant: str | None
+    place: str
+    file_digests: frozenset[bytes]
     known: dict[bytes, str] = field(default_factory=dict)
 
     @classmethod
     def build(cls, options: Options, setup: Setup) -> ApiKeyAuth:
-        keys = [*options.keys, *(_read(setup, options.file) if options.file else ())]
-        if not keys:
-            raise Unusable(f"{options.file} holds no key", "file")
-        tenants, header = _by_digest(keys), options.header.lower().encode()
-        return cls(tenants, header, header == _AUTHORIZATION, options.demo_tenant)
+        in_file = _read(setup, options.file) if options.file else []
+        tenants, header = _by_digest([*options.keys, *in_file]), options.header.lower().encode()
+        file_digests = frozenset(_by_digest(in_file))
+        return cls(tenants, header, header == _AUTHORIZATION, options.demo_tenant, setup.place, file_digests)
+
+    def revoke(self, digests: Iterable[bytes]) -> None:
+        """Stop accepting these keys. Call it on the event loop's thread."""
+        for digest in digests:
+            self.tenants.pop(digest, None)
+        self.known.clear()
 
     def on_head(self, exchange: Exchange) -> Response | None:
         fields = exchange.request.fields
@@ -107,6 +115,8 @@ def _read(setup: Setup, file: str) -> list[Key]:
             ".".join(map(str, e["loc"])) or "the whole" for e in error.errors(include_input=False)[:8]
         )
         raise Unusable(f"{file} is not a list of keys: see {places}", "file") from None
+    except json.JSONDecodeError as error:
+        raise Unusable(f"{file} is not JSON: see line {error.lineno}, column {error.colno}", "file") from None
     except ValueError:
         raise Unusable(f"{file} is not JSON", "file") from None
 

@@ -48,6 +48,6 @@ class Options(Strict):
 
     @model_validator(mode="after")
     def _something(self) -> Options:
-        if self.file is None and not self.keys:
+        if not self.file and "keys" not in self.model_fields_set:
             raise ValueError("needs file or keys")
         return self

@@ -93,7 +93,7 @@ def test_keys_come_from_a_file_too(tmp_path: Path) -> None:
         pytest.param(None, "cannot be read", id="no file"),
         pytest.param("{", "is not JSON", id="not JSON"),
         pytest.param('{"keys": [{"sha256": "canary", "tenant": "a"}]}', "see keys.0.sha256", id="not a hash"),
-        pytest.param('{"keys": []}', "holds no key", id="no keys"),
+        pytest.param("{}", "see keys", id="no list"),
         pytest.param(
             json.dumps({"keys": [KEYS[0], {"sha256": digest("key-a"), "tenant": "b"}]}),
             "two tenants",

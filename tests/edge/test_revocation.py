@@ -1,0 +1,112 @@
+"""A removed API key stops working, whether or not the rest of the configuration is valid."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+
+import pytest
+
+from tests.kit import raw_http
+from tests.kit.backends import backend
+from tests.kit.edges import edge, write
+from tests.kit.eventually import eventually
+
+CONFIG = """
+listeners: [{name: main, address: "127.0.0.1:0", filter_chains: [main]}]
+filter_chains:
+  - name: main
+    filters:
+      - {filter: api_key_auth, %s}
+      - {filter: static_response, status: 200}
+"""
+MISSING_CERTIFICATE = "[main], tls: {certificates: [{cert_path: absent.crt, key_path: absent.key}]}"
+both_sources = pytest.mark.parametrize("source", ["file", "inline"])
+
+
+def entries(keys):
+    return [{"sha256": hashlib.sha256(key.encode()).hexdigest(), "tenant": key} for key in keys]
+
+
+def configure(folder, source, listed):
+    """Write the key file and return the configuration text."""
+    (folder / "keys.json").write_text(json.dumps({"keys": listed}))
+    return CONFIG % ("file: keys.json" if source == "file" else f"keys: {json.dumps(listed)}")
+
+
+async def accepted(gateway):
+    """Return which of the keys a, b and c work."""
+    found = ""
+    for key in "abc":
+        async with raw_http.client(gateway.port()) as client:
+            reply = await client.exchange(raw_http.get(b"/", b"Authorization: Bearer " + key.encode()))
+        found += {200: key, 401: ""}[reply.status]
+    return found
+
+
+@both_sources
+async def test_the_last_key_can_be_revoked(tmp_path, source):
+    async with edge(tmp_path, configure(tmp_path, source, entries("a"))) as gateway:
+        assert await accepted(gateway) == "a"
+        write(tmp_path, configure(tmp_path, source, []))
+        assert await gateway.reloader.reload()
+        assert await accepted(gateway) == ""
+
+
+@both_sources
+@pytest.mark.parametrize("fault", ["certificate", "typo", "port", "entry"])
+async def test_a_rejected_reload_revokes_keys_but_adds_none(tmp_path, source, fault):
+    async with backend() as other, edge(tmp_path, configure(tmp_path, source, entries("ab"))) as gateway:
+        assert await accepted(gateway) == "ab"
+        text = configure(tmp_path, source, entries("bc") + ([{"sha256": "x"}] if fault == "entry" else []))
+        broken = {
+            "certificate": text.replace("[main]", MISSING_CERTIFICATE),
+            "typo": text.replace("status", "staus"),
+            "port": text.replace(":0", f":{other.port}"),
+            "entry": text,
+        }
+        write(tmp_path, broken[fault])
+        assert not await gateway.reloader.reload()
+        assert await accepted(gateway) == "b"
+
+        write(tmp_path, configure(tmp_path, source, entries("ab")))
+        assert await gateway.reloader.reload()
+        assert await accepted(gateway) == "ab"
+
+
+async def test_the_key_file_is_watched_while_the_configuration_is_not_yaml(tmp_path, caplog):
+    async with edge(tmp_path, configure(tmp_path, "file", entries("ab")), follow=True) as gateway:
+        write(tmp_path, "listeners: [")
+        await eventually(lambda: gateway.reloader.rejections > 0, "the rejection")
+        configure(tmp_path, "file", entries("b"))
+        await eventually(lambda: "API keys revoked" in caplog.text, "the revocation")
+        assert await accepted(gateway) == "b"
+
+
+@pytest.mark.parametrize("content", ["", '{"keys": [', "{}", "[]", '{"keys": null}'])
+async def test_a_broken_key_file_keeps_its_keys_and_does_not_block_inline_revocation(tmp_path, content):
+    configure(tmp_path, "file", entries("a"))
+    async with edge(tmp_path, CONFIG % f"file: keys.json, keys: {entries('b')}") as gateway:
+        assert await accepted(gateway) == "ab"
+        (tmp_path / "keys.json").write_text(content)
+        write(tmp_path, CONFIG % "file: keys.json")
+        assert not await gateway.reloader.reload()
+        assert await accepted(gateway) == "a"
+
+
+@pytest.mark.parametrize(
+    ("source", "word"),
+    [
+        ("file", "file:"),
+        ("file", "keys.json"),
+        ("inline", "keys"),
+        ("inline", "sha256"),
+        ("inline", "api_key_auth"),
+    ],
+)
+async def test_a_typo_revokes_nothing(tmp_path, source, word):
+    text = configure(tmp_path, source, entries("ab"))
+    async with edge(tmp_path, text) as gateway:
+        write(tmp_path, text.replace(word, "x" + word))
+        assert not await gateway.reloader.reload()
+        assert await accepted(gateway) == "ab"
