@@ -9,6 +9,9 @@ one filter and None until it has run; `edge.order` refuses a chain in which that
     on_reply    the head about to be written, local or upstream's, of every answer; last filter first
     on_end      once for every request, whether the filter was reached or not: release, count, log
     on_refused  for bytes that never became a request, in place of all others: log
+
+The body phase has two parts. Filters up to the one that sets `next_upstream` run once per request. The
+filters after it run once per attempt, each time on the request as it was before any of them changed it.
 """
 
 from __future__ import annotations
@@ -72,6 +75,23 @@ class Attempt:
     cause: Cause
 
 
+class _Checkpoint:
+    """The request before the per-attempt filters ran. start: index of the first of them in `Chain.body`."""
+
+    __slots__ = ("body", "fields", "start", "target")
+
+    def __init__(self, request: Request, start: int) -> None:
+        self.start = start
+        self.target = request.target
+        self.fields = request.fields.copy()
+        self.body = request.body  # not copied: a filter may replace the body but not edit it in place
+
+    def restore(self, request: Request) -> None:
+        request.set_target(self.target)
+        request.fields = self.fields.copy()
+        request.body = self.body
+
+
 class Exchange(Handler):
     """One request on its way through; the engine calls it through `edge.wire.ports.Handler`.
 
@@ -83,6 +103,8 @@ class Exchange(Handler):
 
     __slots__ = (
         "_chain",
+        "_checkpoint",
+        "_skip_cause",
         "allowed_models",
         "attempts",
         "candidate",
@@ -118,6 +140,8 @@ class Exchange(Handler):
 
     def __init__(self, chain: Chain, request: Request, peer: Peer, clock: Callable[[], float]) -> None:
         self._chain = chain
+        self._checkpoint: _Checkpoint | None = None
+        self._skip_cause: Cause | None = None
         self.request = request
         self.peer = peer
         self.clock = clock
@@ -185,14 +209,50 @@ class Exchange(Handler):
     def on_body(self) -> Response | Cluster:
         """Run the body phase, as on_head; the cluster that was chosen, or the answer."""
         try:
-            for on_body in self._chain.body:
-                response = on_body(self)
-                if response is not None:
-                    return response
+            return self._run_body(0)
         except Exception:
             log.exception("filter failed")
             return refuse(self, 500, "internal_error")
+
+    def skip_candidate(self, cause: Cause) -> None:
+        """Fail over from a per-attempt filter. The response it returns is used if no candidate is left."""
+        self._skip_cause = cause
+
+    def clear_route(self) -> None:
+        """Discard an earlier filter's candidate and its credential, before routing the request elsewhere."""
+        if self._checkpoint is not None:
+            self._checkpoint.restore(self.request)
+        self._checkpoint = self.next_upstream = self.upstream = self.candidate = self.credential = None
+        self.trusts_unsent = False
+
+    def _run_body(self, start: int) -> Response | Cluster:
+        """Run the body filters from index *start*, saving the request once a route offers failover."""
+        filters = self._chain.body
+        for index in range(start, len(filters)):
+            if self.next_upstream is not None and self._checkpoint is None:
+                self._checkpoint = _Checkpoint(self.request, index)
+            response = filters[index](self)
+            if response is not None:
+                cause, self._skip_cause = self._skip_cause, None
+                if cause is None:
+                    return response
+                return self._next_attempt(RemoteFault(cause, unsent=True)) or response
         return self.upstream or refuse(self, 404, "no_route")
+
+    def _next_attempt(self, fault: RemoteFault) -> Response | Cluster | None:
+        """Restore the request and run the per-attempt filters for the next candidate, if there is one."""
+        if self.next_upstream is None:
+            return None
+        failed, checkpoint = Attempt(self.cluster, self.candidate, fault.cause), self._checkpoint
+        if checkpoint is not None:
+            checkpoint.restore(self.request)
+        upstream = self.next_upstream(fault)
+        if upstream is None:
+            return None
+        self.attempts = (*self.attempts, failed)
+        self.fault = self.refusal = None
+        self.upstream = upstream
+        return upstream if checkpoint is None else self._run_body(checkpoint.start)
 
     def balance_key(self, key_from: KeyFrom) -> bytes:
         """The header, or the path without it; the session, or the client's address without one."""
@@ -210,18 +270,12 @@ class Exchange(Handler):
     def on_unsent(self, fault: RemoteFault) -> Response | Cluster:
         """Another cluster when the routing filter has one left, else 502, 503 or 504."""
         self.fault = fault
-        failed = Attempt(self.cluster, self.candidate, fault.cause)
         try:
-            other = self.next_upstream(fault) if self.next_upstream else None
+            outcome = self._next_attempt(fault)
         except Exception:
             log.exception("choosing another upstream failed")
             return refuse(self, 500, "internal_error")
-        if other is not None:
-            self.attempts = (*self.attempts, failed)
-            self.fault = None  # whether the request failed is for the next one to say
-            self.upstream = other
-            return other
-        return self.on_failed(fault)
+        return outcome or self.on_failed(fault)
 
     def on_failed(self, fault: RemoteFault) -> Response:
         """502, 503 or 504 without a word of topology."""
@@ -236,6 +290,7 @@ class Exchange(Handler):
 
     def on_reply(self, reply: Reply) -> None:
         """Run the reply phase, last filter first: the outermost has the last word."""
+        self._checkpoint = None  # or a long stream would keep the request body in memory
         self.reply_at = self.clock()
         self.status = reply.status
         for on_reply in self._chain.reply:

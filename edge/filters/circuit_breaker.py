@@ -11,11 +11,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
-from edge.chain import Attempt, Exchange, Response, Traits, refuse
+from edge.chain import Exchange, Response, Traits, refuse
 from edge.filters.options.circuit_breaker import Options
 from edge.setup import Setup, Unusable
 from edge.wire.breaker import Breaker, BreakerSettings, admit, forget_probe, record
-from edge.wire.faults import Cause, RemoteFault
+from edge.wire.faults import Cause
 
 _STATE: Final = ((b"x-circuit-state", b"open"),)
 
@@ -47,12 +47,12 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class CircuitBreaker(_Kind):
-    """rules: by cluster. asked: requests let through -> the rule for where they went. probes: those of them
-    that are to find out whether it is back."""
+    """rules: by cluster. asked: admitted requests -> the rule and index of the admitted attempt. probes:
+    those of them that are half-open probes."""
 
     rules: Mapping[str, Rule]
     now: Callable[[], float]
-    asked: dict[Exchange, Rule] = field(default_factory=dict)
+    asked: dict[Exchange, tuple[Rule, int]] = field(default_factory=dict)
     probes: set[Exchange] = field(default_factory=set)
 
     @classmethod
@@ -71,19 +71,18 @@ class CircuitBreaker(_Kind):
         return cls(rules, setup.now)
 
     def on_body(self, exchange: Exchange) -> Response | None:
-        """A route that has another cluster left goes there; only the last one's open circuit is an answer."""
-        while True:
-            rule = self.rules.get(exchange.cluster or "")
-            if rule is None:
-                return None
-            if rule.circuit.breaker.opened_at is None:
-                self.asked[exchange] = rule
-                return None
-            wait_s = self._enter(exchange, rule)
-            if wait_s is None:
-                return None
-            if not _gave_way(exchange):
-                return refuse(exchange, 503, "circuit_open", retry_after_s=wait_s, fields=_STATE)
+        """Admit one attempt. An open circuit fails over, or responds with 503 if no candidate is left."""
+        if exchange.attempts:
+            self.on_end(exchange)  # record the previous attempt
+        rule = self.rules.get(exchange.cluster or "")
+        if rule is None:
+            return None
+        wait_s = None if rule.circuit.breaker.opened_at is None else self._enter(exchange, rule)
+        if wait_s is None:
+            self.asked[exchange] = rule, len(exchange.attempts)
+            return None
+        exchange.skip_candidate(Cause.NO_ENDPOINT)
+        return refuse(exchange, 503, "circuit_open", retry_after_s=wait_s, fields=_STATE)
 
     def _enter(self, exchange: Exchange, rule: Rule) -> int | None:
         """None when the request may go where the circuit is open; else after how many seconds one may."""
@@ -91,16 +90,16 @@ class CircuitBreaker(_Kind):
         rule.circuit.breaker = admission.after
         if not admission.allowed:
             return admission.retry_after_s
-        self.asked[exchange] = rule
         if admission.probe:
             self.probes.add(exchange)
         return None
 
     def on_end(self, exchange: Exchange) -> None:
-        rule = self.asked.pop(exchange, None)
-        if rule is None:
+        admitted = self.asked.pop(exchange, None)
+        if admitted is None:
             return
-        circuit, ok = rule.circuit, _verdict(exchange, rule.name)
+        rule, attempt = admitted
+        circuit, ok = rule.circuit, _verdict(exchange, attempt)
         breaker = circuit.breaker
         probe = bool(self.probes) and exchange in self.probes
         if probe:
@@ -113,23 +112,10 @@ class CircuitBreaker(_Kind):
             circuit.breaker = forget_probe(breaker)
 
 
-def _gave_way(exchange: Exchange) -> bool:
-    """Whether the route chose another cluster instead."""
-    failed = Attempt(exchange.cluster, exchange.candidate, Cause.NO_ENDPOINT)
-    fault = RemoteFault(Cause.NO_ENDPOINT, unsent=True)
-    if exchange.next_upstream is None or exchange.next_upstream(fault) is None:
-        return False
-    exchange.attempts = (*exchange.attempts, failed)
-    return True
-
-
-def _verdict(exchange: Exchange, cluster: str) -> bool | None:
-    """Whether *cluster* did its work; None when it was not asked, or the client left before it could
-    tell."""
-    if exchange.attempts:
-        for attempt in exchange.attempts:
-            if attempt.cluster == cluster:
-                return None if attempt.cause is Cause.FULL else False
+def _verdict(exchange: Exchange, attempt: int) -> bool | None:
+    """Whether the attempt with this index succeeded; None if it says nothing about its cluster."""
+    if attempt < len(exchange.attempts):
+        return None if exchange.attempts[attempt].cause is Cause.FULL else False
     if exchange.fault is not None:
         return None if exchange.fault.cause is Cause.FULL else False
     if exchange.refusal is not None or exchange.status is None:

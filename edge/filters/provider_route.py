@@ -70,6 +70,8 @@ class ProviderRoute(_Kind):
         return cls(options.provider_id.encode(), routes, options.emit_demo_attribution)
 
     def on_body(self, exchange: Exchange) -> Response | None:
+        if exchange.next_upstream is not None:
+            exchange.clear_route()
         fields = exchange.request.fields
         candidate, request_id, revision = (
             fields.get(name, b"") for name in (_CANDIDATE, _REQUEST_ID, _REVISION)

@@ -81,6 +81,8 @@ class Router(_Kind):
         cluster = self.chosen.get(key) or self._choose(exchange)
         if cluster is None:
             return refuse(exchange, 404, "no_route")
+        if exchange.next_upstream is not None:
+            exchange.clear_route()
         exchange.cluster = cluster
         return None
 

@@ -105,6 +105,10 @@ class Request:
             path = self._path = self.target.partition(b"?")[0]
         return path
 
+    def set_target(self, target: bytes) -> None:
+        """Replace the target, and with it `path`."""
+        self.target, self._path = target, None
+
     def set(self, name: bytes, value: bytes) -> None:
         """Replace field *name* (lower case). Raises UnsafeField; then nothing was changed."""
         check_field(name, value)

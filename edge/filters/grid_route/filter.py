@@ -77,6 +77,8 @@ class GridRoute(_Kind):
         return cls(options, file, view, _routing(options, affinity, setup), affinity, header, traits)
 
     def on_body(self, exchange: Exchange) -> Response | None:
+        if exchange.next_upstream is not None:
+            exchange.clear_route()
         fields = exchange.request.fields
         if not self.harmless.issuperset(fields):
             self._strip(fields)

@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-import copy
-from dataclasses import replace
 from typing import Final
 
 from edge.chain import Exchange
@@ -101,8 +99,7 @@ class Trip:
         if not self._attempts.may_try(now) or self._place(now) is not None:
             return None
         routing.metrics.failovers.add(failed.name, failed.site, fault.cause)
-        cluster = routing.clusters.get(self._onward.cluster)
-        return cluster and _within(cluster, self._exchange.first_byte_s)
+        return routing.clusters.get(self._onward.cluster)
 
     def record(self) -> str:
         """The decision as members of a log line."""
@@ -165,13 +162,3 @@ class Trip:
             fields = exchange.request.fields
             for name in (CANDIDATE, REQUEST_ID, REVISION):
                 fields.pop(name, None)
-
-
-def _within(cluster: Cluster, first_byte_s: float | None) -> Cluster:
-    """The same endpoints and connections under the request's own timeout, where it has one."""
-    if first_byte_s is None:
-        return cluster
-    made = copy.copy(cluster)
-    within = min(first_byte_s, cluster.timeouts.first_byte_s)
-    made.timeouts = replace(cluster.timeouts, first_byte_s=within)
-    return made

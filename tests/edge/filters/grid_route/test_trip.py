@@ -114,18 +114,6 @@ def test_the_log_line_says_what_was_decided_and_by_which_overlay(lab: Lab) -> No
     }
 
 
-def test_failover_keeps_the_request_s_own_timeout(lab: Lab) -> None:
-    route = lab.filter()
-    exchange, _ = lab.ask(route)
-    exchange.first_byte_s = 7.0
-    assert exchange.next_upstream is not None
-    second = exchange.next_upstream(REFUSED)
-    assert second is not None
-    known = route.routing.clusters[second.name]
-    assert (second.timeouts.first_byte_s, known.timeouts.first_byte_s) == (7.0, 300.0)
-    assert second.endpoints is known.endpoints
-
-
 @pytest.mark.parametrize(
     ("options", "later_s"),
     [pytest.param({"max_attempts": 1}, 0, id="attempts"), pytest.param({"attempts_secs": 2.0}, 2, id="time")],
