@@ -87,10 +87,13 @@ def render(
     previous: Overlay | None,
     now: float,
     memo: Memo | None = None,
+    *,
+    renew: bool = True,
 ) -> Rendered:
     """The overlay *target* should have at *now*.
 
     offers: by (kind, name). previous: the overlay it was given last, whose order and revision carry on.
+    renew: whether unchanged content gets a new validity once half of it has passed.
     """
     memo = Memo() if memo is None else memo
     if memo.target != target or memo.preference != preference:
@@ -100,7 +103,11 @@ def render(
     if memo.laid is None or not _are_one(memo.laid.shelves, shelves):
         memo.laid = _lay(target, shelves)
     laid, digest = memo.laid, memo.laid.digest
-    if previous is not None and previous.digest == digest and not _is_aged(previous, target.max_age_s, now):
+    if (
+        previous is not None
+        and previous.digest == digest
+        and not (renew and _is_aged(previous, target.max_age_s, now))
+    ):
         return Rendered(previous, due=False, dropped=laid.dropped, duplicates=laid.duplicates)
     overlay = Overlay(
         format=Format.V1ALPHA2,

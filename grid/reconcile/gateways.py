@@ -9,11 +9,11 @@ not what it should be, and is written again.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from grid.contract.names import INFERENCE_MODEL, overlay_configmap
-from grid.contract.overlay import Overlay, Scope, is_identifier
+from grid.contract.overlay import Admission, Candidate, Overlay, Scope, is_identifier
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected
 from grid.contract.status import GatewayStatus, Loaded
@@ -24,6 +24,7 @@ from grid.crd.site import GridSite
 from grid.overlay.render import Memo, render
 from grid.overlay.target import DEFAULT_MAX_AGE_S, SHORTEST_MAX_AGE_S, Rendered, Target
 from grid.reconcile.actions import WriteOverlay
+from grid.reconcile.retention import Retained
 from grid.reconcile.world import Stored
 from grid.scoring.admission import Reason
 from grid.scoring.distance import NOWHERE, Place, distance
@@ -46,6 +47,7 @@ class Desk:
     distributed: the revision its ConfigMap last held, "" if none is known.
     counted: how far the revisions had come where the overlay itself is lost; 0 if it is not.
     settled: its ConfigMap held the text, all of it, when it was last looked at.
+    retained: candidates of the overlay found at start-up that no report has confirmed yet.
     """
 
     overlay: Overlay | None = None
@@ -54,6 +56,7 @@ class Desk:
     counted: int = 0
     settled: bool = False
     memo: Memo = field(default_factory=Memo)
+    retained: Retained = field(default_factory=Retained)
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +143,9 @@ def take_over(gateway: Gateway, stored: Stored | None) -> Desk:
     overlay = read_stored(stored, gateway.target)
     if stored is None or overlay is None:
         return Desk(counted=max(stored.revision if stored else 0, _shown(gateway)))
-    return Desk(overlay, stored.text or "", overlay.label, settled=True)
+    return Desk(
+        overlay, stored.text or "", overlay.label, settled=True, retained=Retained(overlay.candidates)
+    )
 
 
 def _shown(gateway: Gateway) -> int:
@@ -164,7 +169,9 @@ def serve(
     now: float,
 ) -> Outcome:
     """Renders for one gateway and says what is to be written."""
-    rendered = render(gateway.target, offers, preference, desk.overlay, now, desk.memo)
+    rendered = render(
+        gateway.target, offers, preference, desk.overlay, now, desk.memo, renew=not desk.retained.overdue
+    )
     if desk.overlay is None and desk.counted:
         counted = replace(rendered.overlay, revision=desk.counted + 1)
         rendered = replace(rendered, overlay=counted)
@@ -183,7 +190,7 @@ def serve(
     return Outcome(
         gateway=gateway,
         rendered=rendered,
-        desk=Desk(overlay, text, distributed, settled=is_stored, memo=desk.memo),
+        desk=Desk(overlay, text, distributed, settled=is_stored, memo=desk.memo, retained=desk.retained),
         phase=phase,
         write=None if is_stored else _configmap(gateway, overlay, text, restored=is_changed, anew=is_fixed),
         accepted=_label(status.accepted) if status else "",
@@ -232,22 +239,29 @@ def _phase(overlay: Overlay, *, is_distributed: bool, status: GatewayStatus | No
     return "Serving" if is_serving else "Accepted"
 
 
-def with_ghosts(
-    offers: Offers, stored: Overlay, sites: Mapping[str, GridSite], preference: Preference, view: View
+def with_stored(
+    offers: Offers,
+    stored: Iterable[Candidate],
+    sites: Mapping[str, GridSite],
+    preference: Preference,
+    view: View,
+    routable: Container[str] | None = None,
 ) -> Offers:
     """*offers* and, for each stored candidate nothing is known of yet, an offer made from it.
 
     A new operator has not heard the mesh; what it has not heard of is not gone.
+    routable: the sites that pass the trust gate; None for all.
     """
     known = {(offer.place.site, offer.cluster) for same in offers.values() for offer in same}
     found = {capability: list(same) for capability, same in offers.items()}
-    for candidate in stored.candidates:
+    for candidate in stored:
         if candidate.kind != INFERENCE_MODEL or (candidate.site, candidate.cluster) in known:
             continue
         site = sites.get(candidate.site)
         place = place_of(site) if site else Place(candidate.site)
         locality = preference.weights.locality * LOCALITY[Category.REMOTE][distance(view.place, place)]
-        ghost = Offer(
+        is_open = candidate.admission is Admission.NEW_AND_EXISTING
+        offer = Offer(
             kind=candidate.kind,
             name=candidate.name,
             place=place,
@@ -256,9 +270,11 @@ def with_ghosts(
             category=Category.REMOTE,
             freshness=Freshness.FRESH if candidate.fresh else Freshness.STALE,
             admission=candidate.admission,
-            reason=Reason.AWAITING_SAMPLE,
+            # A workload gateway would reopen a closed candidate that only awaits a sample.
+            reason=Reason.AWAITING_SAMPLE if is_open else Reason.STALE,
+            trusted=routable is None or candidate.site in routable,
             base=(candidate.score or locality) - locality,
             credential=candidate.credential,
         )
-        found.setdefault((ghost.kind, ghost.name), []).append(ghost)
+        found.setdefault((offer.kind, offer.name), []).append(offer)
     return found

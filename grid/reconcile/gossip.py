@@ -96,6 +96,10 @@ class Listener:
             self._all = tuple(each for site, same in offered if not self._has_left(site) for each in same)
         return self._all
 
+    def reported(self) -> Iterable[str]:
+        """The sites whose list of providers has arrived, even an empty one."""
+        return self._offered.keys()
+
     def certificate(self, site: str) -> bytes:
         return self.heard.certs.get(site, b"")
 

@@ -47,6 +47,10 @@ class Mesh(Protocol):
         """By (network, site)."""
         ...
 
+    def reported(self) -> frozenset[tuple[str, str]]:
+        """Each (network, site) whose list of providers has arrived, even an empty one."""
+        ...
+
     def heard(self) -> bool:
         """Whether a first exchange with the grid has been made, or there is nobody to make it with."""
         ...
@@ -81,6 +85,9 @@ class Alone:
 
     def members(self) -> Mapping[tuple[str, str], Member]:
         return {}
+
+    def reported(self) -> frozenset[tuple[str, str]]:
+        return frozenset()
 
     def heard(self) -> bool:
         return True

@@ -113,6 +113,11 @@ class Meshing:
             for site, member in line.listener.members.items()
         }
 
+    def reported(self) -> frozenset[tuple[str, str]]:
+        return frozenset(
+            (name, site) for name, line in self._lines.items() for site in line.listener.reported()
+        )
+
     def certificates(self) -> Mapping[tuple[str, str], bytes]:
         return {
             (name, site): pem

@@ -14,7 +14,7 @@ from grid.contract.names import label_value, overlay_configmap
 from grid.contract.overlay import ADMISSION_ORDER, Admission
 from grid.crd.network import GridNetwork
 from grid.crd.site import GridSite
-from grid.reconcile import policy, statuses
+from grid.reconcile import policy, retention, statuses
 from grid.reconcile.actions import Action
 from grid.reconcile.admitting import Kept, Key, Rules, Standpoint, by_capability, key_of, step
 from grid.reconcile.gateways import (
@@ -27,12 +27,14 @@ from grid.reconcile.gateways import (
     place_of,
     serve,
     take_over,
-    with_ghosts,
+    with_stored,
 )
 from grid.reconcile.sites import Standing
-from grid.reconcile.world import Capacity, Stored, World
+from grid.reconcile.world import Capacity, Member, Membership, Stored, World
 from grid.scoring.admission import Admitted, Reason, unseen
 from grid.scoring.distance import Place
+from grid.scoring.gates import refuse
+from grid.scoring.offer import View
 
 GatewayKey = tuple[str, str, str]
 
@@ -85,12 +87,18 @@ def decide_network(
     }
     grace = not world.settled and now < world.started_at + policy.startup_grace_s(network)
     told = [c for c in world.capacities if c.network == name and c.site != world.site]
-    seeds = _stored_admissions(desks) if grace or not memory.providers else {}
+    awaited = {candidate.site for desk in desks.values() for candidate in desk.retained.candidates}
+    seeds = _stored_admissions(desks) if grace or awaited or not memory.providers else {}
     shown = {} if memory.providers else _shown_admissions(world)
     rules, before = policy.rules(network), memory.rules.get(name)
     if before == rules:
         rules = before  # the very object: what was made by it is seen to be as it was
-    ground = Ground(world, by_name, standings, rules, seeds, shown, grace)
+    for key, desk in desks.items():
+        if desk.retained.candidates:
+            desks[key] = replace(
+                desk, retained=retention.update(desk.retained, world, name, own, rules.ttl_s, now)
+            )
+    ground = Ground(world, by_name, standings, rules, seeds, shown, grace, awaited)
     mine = [*((c, False) for c in own if c.network == name), *((c, True) for c in told)]
     kept = _admit_all(mine, ground, memory, now)
     stamp = now + world.ahead_s
@@ -178,7 +186,7 @@ def _stored_admissions(desks: Mapping[GatewayKey, Desk]) -> dict[tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Ground:
-    """What all providers of a network are judged on."""
+    """What all providers of a network are judged on. awaited: the sites with retained candidates."""
 
     world: World
     sites: Mapping[str, GridSite]
@@ -187,6 +195,7 @@ class Ground:
     seeds: Mapping[tuple[str, str], Admission]
     shown: Mapping[str, Admission]
     grace: bool
+    awaited: set[str]
 
     def graces(self, capacity: Capacity, kept: Kept | None) -> bool:
         """Only what was routed to when this operator began; what is new to it is closed until it is known."""
@@ -197,6 +206,9 @@ class Ground:
     def standpoint(self, capacity: Capacity, *, told: bool, grace: bool) -> Standpoint:
         site = self.sites.get(capacity.site)
         member = self.world.members.get((capacity.network, capacity.site)) if told else None
+        if told and member is None and capacity.site in self.awaited:
+            # A relayed report can arrive before the news that its site is a member.
+            member = Member(Membership.ALIVE, self.world.started_at)
         stands = self.standings.get(capacity.site)
         return Standpoint(
             place=place_of(site) if site else Place(capacity.site),
@@ -262,10 +274,20 @@ def _serve_all(
         if ground.grace:
             # What has not been measured yet has no score that could outdo another's.
             preference = replace(preference, dead_band=math.inf)
-        mine = offers
+        mine, view = offers, gateway.target.view
+        if desk.retained.overdue and _any_eligible(offers, view):
+            # Local providers need a valid overlay, so only the unconfirmed candidates expire.
+            desk = replace(desk, retained=retention.Retained())
+        if desk.retained.candidates:
+            routable = retention.routable_sites(desk.retained, ground.standings) & ground.sites.keys()
+            mine = with_stored(mine, desk.retained.candidates, ground.sites, preference, view, routable)
         if ground.grace and desk.overlay is not None:
-            mine = with_ghosts(offers, desk.overlay, ground.sites, preference, gateway.target.view)
+            mine = with_stored(mine, desk.overlay.candidates, ground.sites, preference, view)
         status = ground.world.gateways.get((gateway.ref.namespace, gateway.ref.name))
         outcome = serve(gateway, mine, preference, desk, stored.get(gateway.configmap), status, now)
         failed = ground.world.unwritten.get(gateway.configmap, "") if outcome.write else ""
         yield replace(outcome, failed=failed) if failed else outcome
+
+
+def _any_eligible(offers: Offers, view: View) -> bool:
+    return any(refuse(offer, view) is None for same in offers.values() for offer in same)

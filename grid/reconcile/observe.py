@@ -189,6 +189,7 @@ class Observer:
             unread=self.prober.unread(),
             capacities=self.mesh.capacities(),
             members=self.mesh.members(),
+            reported=self.mesh.reported(),
             reached=dict(self.reacher.reached),
             identity=self._own_identity(self._own_site()),
             gateways=dict(self.reacher.gateways),

@@ -145,6 +145,8 @@ def _is_as_proved(site: GridSite) -> bool:
 def _probed(before: str, reach: Reach | None, member: Member | None) -> Standing:
     if reach is None:
         # A restarted operator has not probed yet; what was proved stands until then.
+        if before == "Unreachable":
+            return Standing(before, "AwaitingProbe")
         return (
             Standing(ACTIVE, Trust.VERIFIED) if before == ACTIVE else Standing("Connecting", "AwaitingProbe")
         )

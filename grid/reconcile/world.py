@@ -24,6 +24,8 @@ from grid.scoring.signals import Category, Signals
 
 # The Secret with an operator's certificate, in its own namespace, and the key the grid's CA is under.
 SITE_SECRET, CA_KEY = "site-tls", "ca.crt"
+# How long a report on a provider stays fresh by default.
+FRESH_FOR_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +69,7 @@ class Capacity:
     signals: Signals = field(default_factory=Signals)
     age_s: float = 0.0
     at: float = 0.0
-    fresh_for_s: float = 30.0
+    fresh_for_s: float = FRESH_FOR_S
     credential: Credential | None = None
 
 
@@ -174,6 +176,7 @@ class World:
     health, readings: of this cluster's providers, by name; absent before the first.
     unread: why this cluster's providers gave no reading of late, by name; absent where they do.
     capacities: what other sites offer. members: by (network, site). reached: by site, absent if never probed.
+    reported: each (network, site) whose list of providers has arrived, even an empty one.
     identity: what the check of our own certificate found; None while there is no GridSite to check it for.
     gateway: where our own is to be reached, `host:port`; empty where that is not known. meshes: by network.
     certificates: what sites announced as theirs, PEM, by (network, site).
@@ -208,6 +211,7 @@ class World:
     started_at: float = 0.0
     settled: bool = True
     ahead_s: float = 0.0
+    reported: frozenset[tuple[str, str]] = frozenset()
 
     def has_mesh(self, network: str) -> bool:
         """Whether *network* wants a mesh; whether one runs, its standing says."""

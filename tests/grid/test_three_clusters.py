@@ -119,6 +119,39 @@ async def test_an_operator_that_restarts_takes_nothing_from_the_overlay(three: G
     assert after.revision == (before.revision or 0) + 1, "nothing but west-b was news"
 
 
+async def test_a_restarted_operator_keeps_its_routes_until_its_address_is_announced(three: Grid) -> None:
+    """The peers send nothing to the control site's address, and west removes its provider meanwhile."""
+    control, both = three.control, ["gateway-east-a", "gateway-west-a"]
+    assert control.operator is not None
+    await control.operator.stop()
+    for site in (three.east, three.west):
+        await site.sever([control.address])
+    await three.west.client.delete(INFERENCE_PROVIDER, "west-a")
+    await control.start()
+
+    async def mesh_condition() -> tuple[str, str]:
+        condition = await control.condition("MeshRunning")
+        assert await three.told() == both
+        return condition
+
+    await soon(mesh_condition, ("False", "NobodyAnswers"))  # the start-up grace has ended by then
+    revision = int(await three.revision())
+    await three.east.sever([])
+    await soon(three.told, ["gateway-east-a"])
+    assert int(await three.revision()) == revision + 1, "east stayed open throughout"
+
+
+async def test_routes_survive_a_restart_of_all_operators_with_one_late(three: Grid) -> None:
+    await asyncio.gather(
+        *(site.operator.stop() for site in (three.control, three.east, three.west) if site.operator)
+    )
+    await three.east.provide("east-b")
+    await asyncio.gather(three.control.start(), three.east.start())
+    await soon(three.told, ["gateway-east-a", "gateway-east-b", "gateway-west-a"])
+    await three.doors[WEST].aclose()
+    await soon(three.told, ["gateway-east-a", "gateway-east-b"])
+
+
 async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinned(tmp_path: Path) -> None:
     async with grid(tmp_path, declared=False) as made:
         await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
