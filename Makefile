@@ -11,10 +11,10 @@ LAB_RUNTIME ?= embedded
 PIP    := PRAXIS_COMPILE=0 $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help lab lab-down image compiled test test-compiled test-long lint format bench bench-edge oracle clean
+.PHONY: help lab lab-down image compiled real-tools test test-slow test-real test-compiled test-long lint format bench bench-edge oracle clean
 
 help: ## show this
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
+	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
 
 # What running needs, and what working on it needs beside that.
 $(READY): pyproject.toml
@@ -71,11 +71,30 @@ test-compiled: compiled ## run the gateway's tests against what was compiled: TE
 	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m edge --version | grep compiled
 	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m tests.run -q -n $(JOBS) --dist loadscope -m 'not long' $(TESTED)
 
-test: $(TOOLS) ## run the tests
-	$(BIN)/python -m tests.run -n $(JOBS) --dist loadscope -m 'not long'
+PYTEST   := $(BIN)/python -m tests.run
+PARALLEL := -n $(JOBS) --dist loadscope
+REAL     := docker or kind or apiserver
+# In a network namespace with no way out; a missing tool is a failure, not a skip.
+ISOLATED := PRAXIS_TEST_DOCKER=require tests/real/isolated $(PYTEST)
+# These mostly wait for one small cluster to boot, so two run at a time. Labs get the whole machine.
+DRIVER   := tests/forge/host/clusters/test_kind.py tests/forge/host/clusters/test_leftovers_in_kind.py
 
-test-long: $(TOOLS) ## run the exhaustive tests too
-	$(BIN)/python -m tests.run -n $(JOBS) --dist loadscope
+test: $(TOOLS) ## run the tests that need neither root nor Docker
+	$(PYTEST) $(PARALLEL) -m 'not (long or slow or $(REAL))'
+
+test-slow: $(TOOLS) ## run the slower tests on the embedded runtime
+	$(PYTEST) $(PARALLEL) -m 'slow and not (long or $(REAL))'
+
+real-tools: $(TOOLS) ## install Docker, kind, Kubernetes and helm for test-real (Debian, as root)
+	tests/real/install $(BIN)/python
+
+test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm and KIND (as root)
+	$(ISOLATED) $(PARALLEL) -m '(docker or apiserver) and not (kind or long)'
+	$(ISOLATED) -n 2 -m 'kind and not long' $(DRIVER)
+	$(ISOLATED) -m 'kind and not long' $(addprefix --ignore=,$(DRIVER))
+
+test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
+	$(PYTEST) $(PARALLEL) -m 'not ($(REAL))'
 
 lint: $(TOOLS) ## formatting, lint, types, import contracts
 	$(BIN)/ruff format --check .

@@ -5,12 +5,13 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
 from forge.host.engine import Engine
 from tests.kind.fixtures import left_over, use_test_node
-from tests.kit import two_clusters
+from tests.kit import docker_engine, two_clusters
 from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge
 from tests.kit.two_clusters import said
@@ -73,13 +74,14 @@ def test_addresses_are_of_the_lab_s_own_network_and_disjoint(lab: Two) -> None:
     assert len(addresses) == 2
 
 
-def test_a_node_that_was_stopped_is_started_with_all_it_had(lab: Two) -> None:
-    (node,) = [c for c in lab.engine.get("/containers/json") if c["Names"][0].endswith("-east-control-plane")]
-    lab.engine.post(f"/containers/{node['Id']}/stop", {"t": 5})
-    assert planned(lab)[0] == "start cluster/east"
+def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two) -> None:
+    home = docker_engine.Home(Path(lab.engine.socket_path).parent)
+    docker_engine.halt(home)
+    docker_engine.launch(home)
+    assert {"start cluster/east", "start cluster/west"} <= set(planned(lab))
     lab.forge("up")
-    assert planned(lab) == []
     assert said(lab.port) == WHOLE
+    assert planned(lab) == []
 
 
 def test_a_workload_held_down_is_restored_by_up(lab: Two) -> None:

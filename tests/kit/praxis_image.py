@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import shutil
 from importlib import metadata
 from pathlib import Path
 
@@ -15,6 +16,7 @@ BASE = "praxis.test/praxis-base:dev"
 
 def prepared(engine: Engine, context: Path) -> str:
     """The base, made present, and the wheels in the build's context. Gives the base's reference."""
+    shutil.rmtree(context / "wheelhouse", ignore_errors=True)  # copied from a checkout that ran `make image`
     wheelhouse.make(context / "wheelhouse")
     base(engine, BASE)
     return BASE

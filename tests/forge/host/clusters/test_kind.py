@@ -16,6 +16,7 @@ import pytest
 from forge.errors import Interrupted, NotOurs, OperationFailed, ToolMissing
 from forge.host import docker_labels
 from forge.host.clusters import kubeconfig, nodes
+from forge.host.clusters.boot import NodeBoot
 from forge.host.clusters.drivers import open_clusters
 from forge.host.engine import Engine
 from forge.plan.lab_ports import Access, Clusters
@@ -156,8 +157,12 @@ class TestKindClusters(ClustersContract):
         assert (found.phase, found.id) == (Phase.STOPPED, identity)
         file = clusters.access("east").kubeconfig
         file.write_bytes(kubeconfig.read(file).at("https://127.0.0.1:1").text())
+        present = nodes.find(docker)[wanted.full_name]
+        nodes.start(docker, present)  # as a restart policy does
+        booting = NodeBoot.inspect(docker, present)
         clusters.start(found, wanted, silent, threading.Event())
-        assert look(wanted)[EAST].id == identity
+        assert NodeBoot.inspect(docker, present) == booting, "nodes that were only booting were restarted"
+        assert (look(wanted)[EAST].phase, look(wanted)[EAST].id) == (Phase.RUNNING, identity)
         assert clusters.access("east").server == server
 
     def test_a_node_that_stands_still_is_named_and_started(
