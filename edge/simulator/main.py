@@ -42,7 +42,7 @@ async def _run(settings: Settings) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
-    await Process(Simulator(settings, time.monotonic, time.time)).run(stop)
+    await Process(Simulator(settings, time.monotonic, time.time), linger_s=2.0).run(stop)
 
 
 if __name__ == "__main__":

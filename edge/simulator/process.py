@@ -23,10 +23,13 @@ _DRAIN_S = 2.0
 
 @dataclass(slots=True)
 class Process:
-    """A running simulator. port: of the API, kept over a `down`."""
+    """A running simulator. port: of the API, kept over a `down`. linger_s: how long open connections may
+    still send requests after a stop."""
 
     simulator: Simulator
     port: int = 0
+    linger_s: float = 0.0
+    _stopping: bool = False
     _runner: web.AppRunner | None = None
     _listener: asyncio.Server | None = None
     _admin: AdminServer | None = None
@@ -39,8 +42,10 @@ class Process:
     async def run(self, stop: asyncio.Event, ready: asyncio.Event | None = None) -> None:
         """Serves until *stop* is set. Raises OSError when an address cannot be bound."""
         settings = self.simulator.settings
+        app = self.simulator.app()
+        app.on_response_prepare.append(self._close_if_stopping)
         self._runner = web.AppRunner(
-            self.simulator.app(), access_log=None, handler_cancellation=True, shutdown_timeout=_DRAIN_S
+            app, access_log=None, handler_cancellation=True, shutdown_timeout=_DRAIN_S
         )
         await self._runner.setup()
         try:
@@ -54,11 +59,30 @@ class Process:
                 follower = group.create_task(self._follow_faults())
                 await stop.wait()
                 follower.cancel()
+            await self._drain()
         finally:
             self._close_listener()
             if self._admin is not None:
                 await self._admin.close()
             await self._runner.cleanup()
+
+    async def _drain(self) -> None:
+        """Let keep-alive connections end with a response. Closing one at once would lose a request that is
+        already on its way, and a gateway cannot retry that."""
+        self._stopping = True
+        self._close_listener()
+        server = self._runner.server if self._runner else None
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self.linger_s):
+                while server is not None:
+                    await asyncio.sleep(0.02)  # first, so that a connection just accepted is counted
+                    if not server.connections:
+                        return
+
+    async def _close_if_stopping(self, _: web.Request, response: web.StreamResponse) -> None:
+        if self._stopping:
+            response.headers["Connection"] = "close"
+            response.force_close()
 
     async def _follow_faults(self) -> None:
         """Comes back from `down` when it is switched off or its time is over."""
