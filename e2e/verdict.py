@@ -37,8 +37,12 @@ def failed_requests(sent: Sequence[Sent], kills: Sequence[Kill]) -> tuple[Failed
 
 
 def _in_flight(failed: Sequence[Sent], kill: Kill) -> list[Sent]:
-    # 502 means that the backend had the request. A 503 never reached it and should have been retried.
-    cut = [r for r in failed if r.status == 502 and r.cluster == kill.cluster and r.ended_at >= kill.at]
+    # Only a reset means that the backend had the request. If it never did, the edge should have retried.
+    cut = [
+        r
+        for r in failed
+        if r.error == "upstream_reset" and r.cluster == kill.cluster and r.ended_at >= kill.at
+    ]
     # The first broken response proves that the process is dead, usually before `fault kill` returns.
     dead_by = min([kill.gone_by, *(request.ended_at for request in cut)])
     return [request for request in cut if request.at <= dead_by]

@@ -34,7 +34,9 @@ def test_the_parts_add_up_to_the_whole() -> None:
 
 
 def test_requests_in_flight_at_a_kill_are_counted_apart():
-    requests = [sent(BEGUN + at, status=502, cluster="a") for at in (0.5, 1.0, 1.5)]
+    requests = [
+        replace(sent(BEGUN + at, status=502, cluster="a"), error="upstream_reset") for at in (0.5, 1.0, 1.5)
+    ]
     killed = replace(record(marks=(FAULT,), requests=requests), kills=(Kill("a", FAULT.at, FAULT.at + 0.1),))
     found = failover(killed, EAST)
     assert (found.failed, found.failed_elsewhere) == (1, 2)

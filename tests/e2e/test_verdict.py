@@ -11,8 +11,8 @@ from e2e.verdict import failed_requests, judge_times, judge_traffic
 KILL = Kill("east-a", at=10.0, gone_by=11.0)
 
 
-def failed(at, took_s=0.1, status=502, cluster="east-a"):
-    return Sent(at, took_s, status, f"id-{at}", "some_code", cluster)
+def failed(at, took_s=0.1, status=502, cluster="east-a", error="upstream_reset"):
+    return Sent(at, took_s, status, f"id-{at}", error, cluster)
 
 
 @pytest.mark.parametrize("at", [9.95, 10.5, 10.95])
@@ -20,7 +20,9 @@ def test_a_request_in_flight_at_the_kill_passes_and_is_listed(at):
     verdict = judge_traffic([failed(at)], [KILL], 0)
     assert verdict.ok
     assert verdict.evidence[-1].claim == f"request id-{at}"
-    assert verdict.evidence[-1].seen == "502 some_code from east-a, in flight when the provider was killed"
+    assert (
+        verdict.evidence[-1].seen == "502 upstream_reset from east-a, in flight when the provider was killed"
+    )
 
 
 @pytest.mark.parametrize(
@@ -31,8 +33,8 @@ def test_a_request_in_flight_at_the_kill_passes_and_is_listed(at):
         pytest.param(failed(11.01), [KILL], id="sent after the kill"),
         pytest.param(failed(10.5, cluster="east-b"), [KILL], id="another provider"),
         pytest.param(failed(10.5, cluster=""), [KILL], id="not in the edge's log"),
-        pytest.param(failed(10.5, status=503), [KILL], id="never reached the provider"),
-        pytest.param(failed(10.5, status=0), [KILL], id="no response from the edge"),
+        pytest.param(failed(10.5, error="upstream_connect_failed"), [KILL], id="never reached the provider"),
+        pytest.param(failed(10.5, status=0, error="TimeoutError"), [KILL], id="no response from the edge"),
     ],
 )
 def test_any_other_failure_fails_the_scenario(sent, kills):
