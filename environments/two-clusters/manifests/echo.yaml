@@ -28,7 +28,8 @@ spec:
         - name: PEER
           valueFrom: {configMapKeyRef: {name: peers, key: PEER, optional: true}}
         ports: [{containerPort: 8080}]
-        readinessProbe: {httpGet: {path: /alive, port: 8080}, periodSeconds: 1}
+        readinessProbe: {httpGet: {path: /alive, port: 8080}, periodSeconds: 1, timeoutSeconds: 3}
+        resources: {requests: {cpu: 100m}}
         volumeMounts:
         - {name: program, mountPath: /srv, readOnly: true}
         - {name: tls, mountPath: /tls, readOnly: true}
