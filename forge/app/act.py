@@ -67,12 +67,13 @@ class Limits:
 @dataclass(frozen=True, slots=True)
 class Tools:
     """What an actor works with. settle: a thing whose values are known only now, with them; raises
-    ForgeError where they still are not."""
+    ForgeError where they still are not. is_outdated: whether a service's image or watched files changed."""
 
     host: Host
     lab: Lab
     settle: Callable[[Desired], Desired] = lambda desired: desired
     facts: Callable[[], Facts] = Facts
+    is_outdated: Callable[[Desired], bool] = lambda _: False
 
 
 class Actor:
@@ -169,7 +170,7 @@ class Actor:
         found = self._observed.get(desired.key)
         if found is None or catalog.looks(desired) or found.phase not in _STANDING:
             return False
-        return found.fingerprint == desired.fingerprint
+        return found.fingerprint == desired.fingerprint and not self._tools.is_outdated(desired)
 
     def _apply(self, change: Change, desired: Desired, site: Site) -> Made:
         kind = catalog.BY_NAME[desired.key.kind]

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 from forge.app import wish as wishes
 from forge.app.lab import Lab, now
 from forge.app.look import Sight, look
+from forge.app.restarts import Restarts
 from forge.app.up import DEFAULTS, Request
 from forge.app.wish import Opened, Wish
 from forge.app.workloads import workloads_of
@@ -15,7 +17,8 @@ from forge.errors import ForgeError
 from forge.plan.faults import held
 from forge.plan.ports import Host, ProbeResult
 from forge.plan.resources import ServiceResource
-from forge.plan.standing import Status, row
+from forge.plan.restarts import RestartTrigger
+from forge.plan.standing import Row, Status, row
 from forge.plan.values import Desired, Key, Observed, Owner, Phase
 from forge.stack.readiness import readiness
 from forge.state.model import State
@@ -49,6 +52,8 @@ def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -
         )
         for key in keys
     )
+    triggers = Restarts(lab.state_dir, sight, wish, observed).triggers() if wish else []
+    rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
     last = state.last_operation
     operation = f"{last.command} {last.outcome}" if last is not None else ""
     name = state.owner.environment
@@ -66,6 +71,11 @@ def _wish(
             raise
         return None, opened.host(state.runtime), error
     return wish, host, None
+
+
+def _with_changed_inputs(resource: Row, triggers: list[RestartTrigger]) -> Row:
+    drift = dict.fromkeys(t.drift for t in triggers if t.key == resource.key and t.changed)
+    return replace(resource, drift=(*resource.drift, *drift))
 
 
 def _rollouts(sight: Sight, live: Mapping[Key, Observed]) -> Mapping[Key, ProbeResult]:

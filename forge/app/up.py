@@ -14,6 +14,7 @@ from forge.app import wish as wishes
 from forge.app.doors import Doors, Opener
 from forge.app.lab import Lab, now
 from forge.app.look import Sight, look
+from forge.app.restarts import Restarts
 from forge.app.wish import Wish
 from forge.errors import ForgeError, UsageError
 from forge.plan.diff import diff
@@ -22,12 +23,12 @@ from forge.plan.faults import Fault, Part, held, to_end, told
 from forge.plan.kind import Context, Made
 from forge.plan.order import order
 from forge.plan.run import Event, Outcome
-from forge.plan.values import Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Step, Verb
 
 if TYPE_CHECKING:
     from forge.app.recorder import Recorder
     from forge.plan import kind
-    from forge.plan.ports import Cancel, Host
+    from forge.plan.ports import Cancel, Host, Progress
     from forge.spec.model import Environment
     from forge.state.model import State
 
@@ -56,6 +57,7 @@ class Prepared:
     state: State | None
     observed: Mapping[Key, Observed]
     plan: Plan
+    restarts: Restarts
     partial: bool = False
 
 
@@ -170,9 +172,10 @@ def _prepare(lab: Lab, state: State | None, note: Callable[[str], None], request
     sight = Sight(host, opened.doors(wish.runtime), owner, now(), recorded, held(faults))
     found = look(sight, wish.desired, wish.clusters, partial=bool(request.only))
     observed = _watched(found, wish, request.only)
-    changes = told(faults, diff(owner, wish.desired.values(), observed, recorded))
+    restarts = Restarts(lab.state_dir, sight, wish, observed)
+    changes = told(faults, diff(owner, wish.desired.values(), observed, recorded, restarts.triggers()))
     return Prepared(
-        lab, wish, host, opened, state, observed, _plan(wish, changes), partial=bool(request.only)
+        lab, wish, host, opened, state, observed, _plan(wish, changes), restarts, partial=bool(request.only)
     )
 
 
@@ -258,10 +261,16 @@ def _run(prepared: Prepared, listener: Listener, cancel: Cancel, request: Reques
     for cluster in wish.clusters.values():
         doors.clusters.update_images(cluster)
     late = Late(prepared, recorder, doors)
-    tools = Tools(prepared.host, doors, late.settle, late.facts)
+    tools = Tools(prepared.host, doors, late.settle, late.facts, prepared.restarts.is_outdated)
     limits = Limits(timeout_s=request.timeout_s)
     actor = Actor(tools, recorder, wish.desired, prepared.observed, cancel, limits)
-    work = Work(actor.act, actor.await_gate, listener.event, time.monotonic)
+    prepared.restarts.begin(plan.steps)
+
+    def act(step: Step, progress: Progress) -> None:
+        actor.act(step, progress)
+        prepared.restarts.after(step.change.key, recorder.state.resources, progress)
+
+    work = Work(act, actor.await_gate, listener.event, time.monotonic)
     outcome = apply(plan.steps, wish.desired, work, parallel=request.parallel, cancel=cancel)
     _forget_ended(recorder, prepared, outcome)
     _end(recorder, outcome)

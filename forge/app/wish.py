@@ -265,6 +265,7 @@ def _to_json(desired: Desired) -> dict[str, Any]:
         "owned": desired.owned,
         "inPlace": desired.in_place,
         "follows": [str(key) for key in desired.follows],
+        "watched": list(desired.watched),
     }
 
 
@@ -281,6 +282,7 @@ def _from_json(value: Mapping[str, Any]) -> Desired:
         owned=value["owned"],
         in_place=value["inPlace"],
         follows=tuple(map(Key.parse, value["follows"])),
+        watched=tuple(value["watched"]),
     )
 
 

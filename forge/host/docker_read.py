@@ -52,6 +52,7 @@ def service(
         exit_code=last_exit if runs_again(found) or started is None else _exit_code(state),
         address=_address(found),
         detail=detail,
+        image_id=str(found.get("Image") or ""),
     )
 
 

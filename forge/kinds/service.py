@@ -71,6 +71,7 @@ def _desired(service: Service, spec: Environment, context: Context) -> Desired:
         start=service.auto_start,
         gated=service.health_check is not None and service.health_gate,
         replaces_with=(_LAB,) if attached else (),
+        watched=tuple(_mount(v, context).source for v in service.volumes if v.restart_on_change),
     )
 
 

@@ -9,9 +9,10 @@ was cut off while making a thing, that its gate was passed, that a user stopped 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from forge.errors import NotOurs
+from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase, Verb
 
 _KIND_ORDER = (
@@ -34,6 +35,7 @@ def diff(
     desired: Iterable[Desired],
     observed: Mapping[Key, Observed],
     recorded: Mapping[Key, Recorded],
+    triggers: Sequence[RestartTrigger] = (),
 ) -> tuple[Change, ...]:
     """One change a key, KEEP included, that takes the machine from *observed* to *desired*.
 
@@ -49,6 +51,10 @@ def diff(
     changes = _without_the_gone(changes, observed)
     _spread_replacements(wanted, observed, changes)
     _spread_looks(wanted, changes)
+    while (restarted := with_restarts(changes, triggers)) != changes:
+        changes = restarted
+        _spread_looks(wanted, changes)
+    changes = with_causes(changes, triggers)
     _recheck_health(wanted, observed, changes)
     return tuple(sorted(changes.values(), key=lambda c: _place(c.key)))
 

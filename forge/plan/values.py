@@ -102,7 +102,8 @@ class Desired:
     owned: False for an image, which is only made present: it carries no label and is never replaced
     nor removed. in_place: a difference is mended where it stands (UPDATE) and nothing is taken away
     for it. follows: keys whose making may change what this one is made of, or what it looks at:
-    where one of them is made, this one is looked at again.
+    where one of them is made, this one is looked at again. watched: absolute paths whose change replaces
+    a service.
     """
 
     key: Key
@@ -116,6 +117,7 @@ class Desired:
     owned: bool = True
     in_place: bool = False
     follows: tuple[Key, ...] = ()
+    watched: tuple[str, ...] = ()
 
 
 class Phase(StrEnum):
@@ -137,7 +139,8 @@ class Observed:
     owner: None when it carries no ownership label. fingerprint: the label's, None without one.
     id: the engine's own id. pid: None where nothing runs. started_at: Unix seconds. exit_code:
     of the last run. address: on the lab network. detail: one line for people. kept: it is somebody
-    else's (an existing cluster), and removing it removes Forge's traces only.
+    else's (an existing cluster), and removing it removes Forge's traces only. image_id: the image
+    that a container was created from.
     """
 
     key: Key
@@ -152,6 +155,7 @@ class Observed:
     address: str | None = None
     detail: str = ""
     kept: bool = False
+    image_id: str = ""
 
 
 class RecordPhase(StrEnum):

@@ -80,6 +80,10 @@ class Volume(Shape):
     )
     target: AbsolutePath = Field(description="Absolute path inside the service.")
     read_only: Flag = Field(default=False, description="Whether the service is kept from writing there.")
+    restart_on_change: Flag = Field(
+        default=False,
+        description="Whether `up` replaces the service when these files changed after it started.",
+    )
 
 
 class HealthCheck(Shape):

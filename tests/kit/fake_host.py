@@ -56,6 +56,7 @@ class Thing:
     pid: int = 0
     restarts: int = 0
     lines: list[LogLine] = field(default_factory=list)
+    image_id: str = ""
 
 
 def _set() -> threading.Event:
@@ -75,6 +76,7 @@ class Machine:
     networks: dict[str, Thing] = field(default_factory=dict)
     containers: dict[str, Thing] = field(default_factory=dict)
     images: set[str] = field(default_factory=lambda: {"app:1"})
+    image_ids: dict[str, str] = field(default_factory=dict)
     taken: dict[str, str] = field(default_factory=dict)
     ports: dict[int, str] = field(default_factory=dict)
     slow: float = 0.0
@@ -117,7 +119,7 @@ class FakeHost:
             images = {key: name for key, name in wanted.items() if key.kind == "image"}
             for key, reference in images.items():
                 if reference in self.machine.images:
-                    seen[key] = Observed(key, None, None, Phase.PRESENT, id=f"sha256:{reference}")
+                    seen[key] = Observed(key, None, None, Phase.PRESENT, id=self._image_id(reference))
         return seen
 
     def survey(self, ports: Collection[tuple[str, int]]) -> Survey:
@@ -148,7 +150,10 @@ class FakeHost:
                     raise OperationFailed("FG0303", f"{key} is missing", hint="build it")
                 progress("pulling")
                 raise OperationFailed("FG0303", f"cannot pull {key}", why="no registry answers")
-            return f"sha256:{wanted.reference}"
+            return self._image_id(wanted.reference)
+
+    def _image_id(self, reference: str) -> str:
+        return self.machine.image_ids.get(reference, f"sha256:{reference}")
 
     def create_service(
         self, key: Key, wanted: ServiceResource, owner: Owner, fingerprint: str, cancel: Cancel
@@ -166,6 +171,7 @@ class FakeHost:
             if wanted.args[:1] and wanted.args[0].startswith("no-such-program"):
                 raise OperationFailed("FG0302", f"cannot start {key}", why=f"{wanted.args[0]}: not found")
             thing = Thing(wanted.container, self._id(), owner, fingerprint, wanted, key)
+            thing.image_id = self._image_id(wanted.image)
             self._start(thing)
             self.machine.containers[wanted.container] = thing
         if self.machine.slow:
@@ -278,6 +284,7 @@ class FakeHost:
             restarts=thing.restarts,
             exit_code=code,
             address=address,
+            image_id=thing.image_id,
         )
 
     def _phase(self, thing: Thing) -> tuple[Phase, int | None]:

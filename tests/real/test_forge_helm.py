@@ -106,3 +106,12 @@ def test_a_fault_drops_the_claim_that_an_older_forge_left(release):
 
 def test_status_reports_the_rollout_of_a_release(release):
     assert f"unhealthy: Deployment {release.namespace}/web" in release.forge("status", check=6).stdout
+
+
+def test_a_release_rolls_only_when_its_environment_changes(release):
+    template = release.spec()["template"]
+    release.up(mode="b")
+    restarted = release.spec()["template"]
+    assert restarted != template
+    release.up(mode="b", replicas=2)
+    assert release.spec()["template"] == restarted

@@ -141,3 +141,40 @@ def test_old_pods_do_not_make_a_broken_rollout_available(lab):
     lab.write_workloads()
     lab.forge("up")
     lab.forge("status")
+
+
+def planned_causes(lab):
+    return "\n".join(change["cause"] for change in lab.forge.data("plan")["changes"])
+
+
+def last_starts(lab):
+    """The (version, token) that the newest process of each workload started with."""
+    starts = [[line for line in lab.trace(kind.lower()) if line.startswith("start")] for kind in KINDS]
+    return [lines[-1].split()[1:] for lines in starts]
+
+
+def test_changed_source_reaches_pods_and_services(lab):
+    lab.write("image/app.py", PROGRAM % "v2")
+    causes = planned_causes(lab)
+    assert f"replaced if image {IMAGE} changes" in causes
+    assert all(f"restarts {kind} default/{kind.lower()} if image {IMAGE}" in causes for kind in KINDS)
+    lab.forge("up")
+    assert [version for version, _ in last_starts(lab)] == ["v2"] * 3
+    assert "start v2" in lab.forge("service", "logs", "side").stdout
+    assert planned_causes(lab) == ""
+
+
+def test_a_changed_secret_reaches_pods(lab):
+    lab.write("token", "second")
+    assert "restarts Deployment default/deployment if Secret env changes" in planned_causes(lab)
+    lab.forge("up")
+    assert [token for _, token in last_starts(lab)] == ["second"] * 3
+    assert planned_causes(lab) == ""
+
+
+def test_a_rebuild_with_the_same_image_id_restarts_nothing(lab):
+    before = lab.pids("statefulset"), lab.forge.data("service", "list")
+    lab.write("image/unused", "not copied into the image")
+    assert "if image" in planned_causes(lab)
+    lab.forge("up")
+    assert (lab.pids("statefulset"), lab.forge.data("service", "list")) == before

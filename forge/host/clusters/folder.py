@@ -3,6 +3,7 @@
 about.json    what was begun or made: driver, names, owner, fingerprint, id
 kubeconfig    Forge's own access to it (0600), once it is made
 node-starts.json  KIND: when its nodes last started
+inputs.*      digests of what its workloads were started with, and their key
 images.json   embedded: what stands for which image
 data/         embedded: the daemon's own
 """

@@ -1,0 +1,99 @@
+"""Track the start-up inputs of a lab's services and workloads through one plan and its run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from forge.app.look import Sight
+from forge.app.wish import Wish
+from forge.app.workload_restarts import WorkloadRestarts
+from forge.host.clusters.input_digests import InputDigests
+from forge.host.file_times import changed_since
+from forge.plan.ports import Progress
+from forge.plan.restarts import RestartTrigger
+from forge.plan.values import Desired, Key, Observed, Phase, Recorded, Step
+
+_FILE_WRITERS = ("authority", "certificate", "secret", "step")
+
+
+class Restarts:
+    """`triggers` serves `plan` and `status`. A run then calls `begin`, and `after` for every action."""
+
+    def __init__(self, state_dir: Path, sight: Sight, wish: Wish, observed: Mapping[Key, Observed]) -> None:
+        self._sight = sight
+        self._desired = wish.desired
+        self._observed = observed
+        self._pending: set[Key] = set()
+        self._image_ids = {key: found.id for key, found in observed.items() if key.kind == "image"}
+        self._clusters = {k.name: WorkloadRestarts(InputDigests(state_dir, k.name)) for k in wish.clusters}
+        for key, cluster in wish.clusters.items():
+            for reference, argv in cluster.images.items():
+                self._clusters[key.name].set_image(reference, repr(argv))  # embedded: the image is its argv
+        for key, desired in wish.desired.items():
+            if key.kind == "load" and (loaded := observed.get(key) or sight.recorded.get(key)):
+                self._clusters[str(key.cluster)].set_image(desired.name, loaded.id)
+
+    def triggers(self) -> list[RestartTrigger]:
+        """Observe the inputs of everything that has been started. Changes nothing."""
+        found = [trigger for desired in self._desired.values() for trigger in self._of_service(desired)]
+        with ThreadPoolExecutor() as pool:
+            return found + [
+                trigger for part in pool.map(self._of_cluster, self._clusters) for trigger in part
+            ]
+
+    def is_outdated(self, desired: Desired) -> bool:
+        """Whether a service's inputs differ, at this point of the run, from those it started with."""
+        return any(trigger.changed for trigger in self._of_service(desired))
+
+    def begin(self, steps: Iterable[Step]) -> None:
+        self._pending = {step.change.key for step in steps}
+        for cluster in self._clusters.values():
+            cluster.save_baseline()
+
+    def after(self, key: Key, records: Mapping[Key, Recorded], progress: Progress) -> None:
+        """Restart the workloads that an action outdated. Those of later steps wait for their own turn."""
+        self._pending.discard(key)
+        record = records.get(key)
+        if record is not None and key.kind == "image":
+            self._image_ids[key] = record.id
+        if record is None or key.cluster is None:
+            return
+        cluster = self._clusters[key.cluster]
+        if key.kind == "load":
+            cluster.set_image(record.name, record.id)
+        keys = [k for k in self._desired if k.cluster == key.cluster] if _writes_inputs(record) else [key]
+        steps = [records[k] for k in keys if k.kind == "step" and k in records and k not in self._pending]
+        if steps:
+            cluster.restart_changed(self._sight.lab.kube(key.cluster), steps, progress)
+
+    def _of_cluster(self, name: str) -> list[RestartTrigger]:
+        cluster = self._observed.get(Key("cluster", name))
+        if cluster is None or cluster.phase is not Phase.RUNNING or cluster.owner != self._sight.owner:
+            return []
+        records = [
+            record
+            for key, record in self._sight.recorded.items()
+            if key.cluster == name and (key in self._desired or key in self._observed)
+        ]
+        return self._clusters[name].observe(self._sight.lab.kube(name), records) if records else []
+
+    def _of_service(self, desired: Desired) -> Iterator[RestartTrigger]:
+        found = self._observed.get(desired.key)
+        if desired.key.kind != "service" or found is None or not desired.start:
+            return
+        for image in (need.key for need in desired.needs if need.key.kind == "image" and found.image_id):
+            changed = self._image_ids.get(image, found.image_id) != found.image_id
+            yield RestartTrigger(desired.key, f"image {image.name}", changed, (image,))
+        writers = tuple(need.key for need in desired.needs if need.key.kind in _FILE_WRITERS)
+        for path in desired.watched:
+            changed = found.started_at is not None and changed_since(Path(path), found.started_at)
+            yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
+
+
+def _writes_inputs(record: Recorded) -> bool:
+    """Whether the resource may have written an image, a ConfigMap or a Secret."""
+    runs_commands = bool(record.releases) or record.key.name.endswith(("-exec", "-for-each"))
+    applies = any(ref.kind in ("ConfigMap", "Secret") for ref in record.objects)
+    return record.key.kind == "load" or runs_commands or applies

@@ -1,0 +1,125 @@
+"""Detect and restart the workloads of one cluster whose start-up inputs have changed."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import cache
+from typing import Final
+
+from forge.app.lab import now
+from forge.app.workloads import unless_refused, workloads_of
+from forge.host.clusters.input_digests import InputDigests
+from forge.plan.lab_ports import Kube, Object
+from forge.plan.ports import Progress
+from forge.plan.restarts import RestartTrigger
+from forge.plan.values import Key, Recorded
+from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
+
+RESTARTED_AT: Final = "dev.praxis.forge/restarted-at"
+"""The pod template annotation that starts a rollout."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Workload:
+    """current: the digest of each input now. started: by input id, those it was last started with."""
+
+    step: Recorded
+    kind: str
+    namespace: str
+    name: str
+    uid: str
+    current: Mapping[PodInput, str]
+    started: Mapping[str, str]
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}/{self.name}"
+
+    @property
+    def changed(self) -> list[PodInput]:
+        return [one for one, digest in self.current.items() if self.started.get(one.id, digest) != digest]
+
+    @property
+    def digests(self) -> dict[str, str]:
+        return {one.id: digest for one, digest in self.current.items()}
+
+
+class WorkloadRestarts:
+    """Compares inputs with the stored digests. An input without one is assumed to be up to date."""
+
+    def __init__(self, store: InputDigests) -> None:
+        self._store = store
+        self._image_ids: dict[str, str] = {}
+        self._observed: list[_Workload] = []
+        self._lock = threading.Lock()
+
+    def set_image(self, reference: str, image_id: str) -> None:
+        """Note the image that new pods would get for a reference."""
+        if image_id:
+            self._image_ids[short_reference(reference)] = image_id
+
+    def observe(self, kube: Kube, records: Iterable[Recorded]) -> list[RestartTrigger]:
+        """Return a trigger for every input of the records' workloads. Changes nothing."""
+        records = tuple(records)
+        self._observed = list(self._read(kube, records))
+        return [
+            RestartTrigger(
+                workload.step.key,
+                f"{one.kind} {one.name}",
+                one in workload.changed,
+                _producers(one, workload, records),
+                str(workload),
+            )
+            for workload in self._observed
+            for one in workload.current
+        ]
+
+    def save_baseline(self) -> None:
+        """Store the observed inputs that have no digest yet, before a run changes them."""
+        for workload in self._observed:
+            self._store.put(workload.uid, {**workload.digests, **workload.started})
+
+    def restart_changed(self, kube: Kube, records: Iterable[Recorded], progress: Progress) -> None:
+        """Digests are saved after the restart, so an interrupted run can repeat one but never lose it."""
+        with self._lock:
+            for workload in self._read(kube, records):
+                if sources := dict.fromkeys(f"{one.kind} {one.name}" for one in workload.changed):
+                    progress(f"restarting {workload}: {', '.join(sources)} changed")
+                    stamp = {RESTARTED_AT: datetime.fromtimestamp(now(), UTC).isoformat()}
+                    patch = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
+                    kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
+                self._store.put(workload.uid, workload.digests)
+
+    def _read(self, kube: Kube, records: Iterable[Recorded]) -> Iterator[_Workload]:
+        @cache
+        def fetch(kind: str, namespace: str, name: str) -> Object | None:
+            return unless_refused(lambda: kube.get("v1", kind, namespace, name))
+
+        def digest(one: PodInput, namespace: str) -> str | None:
+            if one.kind == IMAGE:
+                content = self._image_ids.get(one.name)
+            else:
+                content = one.content(fetch(one.kind, namespace, one.name))
+            return None if content is None else self._store.digest(content)
+
+        for record in records:
+            for found in workloads_of(kube, record) if record.key.kind == "step" else ():
+                namespace, name, uid = (found["metadata"][field] for field in ("namespace", "name", "uid"))
+                started = self._store.get(uid)
+                # A required input that is missing keeps its digest: new pods could not start without it.
+                current = {
+                    one: value
+                    for one in pod_inputs(found)
+                    if (value := digest(one, namespace) or started.get(one.id))
+                }
+                yield _Workload(record, found["kind"], namespace, name, uid, current, started)
+
+
+def _producers(one: PodInput, workload: _Workload, records: Iterable[Recorded]) -> tuple[Key, ...]:
+    if one.kind == IMAGE:
+        return tuple(r.key for r in records if r.key.kind == "load" and short_reference(r.name) == one.name)
+    identity = ("", one.kind, workload.namespace, one.name)
+    applied = tuple(r.key for r in records if any(ref.identity == identity for ref in r.objects))
+    return applied or ((workload.step.key,) if workload.step.releases else ())

@@ -1,0 +1,65 @@
+"""Plan restarts for inputs that programs read only at start-up, which fingerprints do not cover."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from forge.plan.values import Change, Key, Verb
+
+_WRITES = (Verb.CREATE, Verb.UPDATE, Verb.REPLACE)
+
+
+@dataclass(frozen=True, slots=True)
+class RestartTrigger:
+    """One start-up input of a service or workload.
+
+    key: the service, or the step that applied the workload. source: the input, such as `image app:1`.
+    changed: it already differs from what the program started with. producers: resources that write it.
+    workload: such as `Deployment shop/web`; empty for a service.
+    """
+
+    key: Key
+    source: str
+    changed: bool
+    producers: tuple[Key, ...] = ()
+    workload: str = ""
+
+    @property
+    def drift(self) -> str:
+        return f"{self.source} changed after {self.workload or 'it'} started"
+
+
+def with_restarts(changes: Mapping[Key, Change], triggers: Iterable[RestartTrigger]) -> dict[Key, Change]:
+    """Schedule each resource whose input has changed or may change during the run."""
+    result = dict(changes)
+    for trigger in triggers:
+        change = result.get(trigger.key)
+        if change is None or change.verb not in (Verb.KEEP, Verb.WAIT, Verb.START):
+            continue
+        if _is_rewritten(trigger, changes) or (trigger.changed and trigger.workload):
+            result[trigger.key] = Change(Verb.UPDATE, trigger.key, "")
+        elif trigger.changed:
+            result[trigger.key] = Change(Verb.REPLACE, trigger.key, trigger.drift)
+    return result
+
+
+def with_causes(changes: Mapping[Key, Change], triggers: Sequence[RestartTrigger]) -> dict[Key, Change]:
+    """Add to the cause of each update what it restarts, and why."""
+    result = dict(changes)
+    for key, change in changes.items():
+        if change.verb is Verb.UPDATE:
+            causes = [change.cause, *(_cause(t, changes) for t in triggers if t.key == key)]
+            result[key] = replace(change, cause="; ".join(dict.fromkeys(filter(None, causes))))
+    return result
+
+
+def _cause(trigger: RestartTrigger, changes: Mapping[Key, Change]) -> str:
+    action = f"restarts {trigger.workload}" if trigger.workload else "replaced"
+    if _is_rewritten(trigger, changes):
+        return f"{action} if {trigger.source} changes"
+    return f"{action} because {trigger.source} changed" if trigger.changed else ""
+
+
+def _is_rewritten(trigger: RestartTrigger, changes: Mapping[Key, Change]) -> bool:
+    return any(key in changes and changes[key].verb in _WRITES for key in trigger.producers)

@@ -1,0 +1,70 @@
+"""Find the images, ConfigMaps and Secrets that a workload's pods read at start-up."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from forge.plan.lab_ports import Object
+
+RESTART_ON_MOUNT_CHANGE: Final = "dev.praxis.forge/restart-on-mount-change"
+"""Annotation of a workload or its pod template: "true" makes mounted ConfigMaps and Secrets inputs too."""
+
+IMAGE: Final = "image"
+_PREFIXES: Final = {"ConfigMap": "configMap", "Secret": "secret"}
+
+
+@dataclass(frozen=True, slots=True)
+class PodInput:
+    """kind: `image`, `ConfigMap` or `Secret`. key: the one entry that is read; empty for all."""
+
+    kind: str
+    name: str
+    key: str = ""
+    optional: bool = False
+
+    @property
+    def id(self) -> str:
+        return f"{self.kind}/{self.name}/{self.key}"
+
+    def content(self, source: Object | None) -> str | None:
+        """What a pod would read from the ConfigMap or Secret; None if it could not start."""
+        data = {**(source.get("data") or {}), **(source.get("binaryData") or {})} if source else {}
+        if not self.optional and (source is None or (self.key and self.key not in data)):
+            return None
+        return json.dumps(data.get(self.key) if self.key else data, sort_keys=True)
+
+
+def pod_inputs(workload: Object) -> Iterator[PodInput]:
+    template = (workload.get("spec") or {}).get("template") or {}
+    pod = template.get("spec") or {}
+    for container in (*(pod.get("initContainers") or ()), *(pod.get("containers") or ())):
+        yield PodInput(IMAGE, short_reference(container.get("image", "")))
+        for entry in container.get("envFrom") or ():
+            yield from _references(entry, "Ref")
+        for entry in container.get("env") or ():
+            yield from _references(entry.get("valueFrom") or {}, "KeyRef")
+    if _opts_in(workload) or _opts_in(template):
+        for volume in pod.get("volumes") or ():
+            for entry in (volume, *((volume.get("projected") or {}).get("sources") or ())):
+                yield from _references(entry, "")
+
+
+def short_reference(image: str) -> str:
+    """One spelling for equal references: `app` for `docker.io/library/app:latest`."""
+    return image.removeprefix("docker.io/").removeprefix("library/").removesuffix(":latest")
+
+
+def _references(entry: Object, suffix: str) -> Iterator[PodInput]:
+    for kind, prefix in _PREFIXES.items():
+        reference = entry.get(prefix + suffix) or {}
+        if name := reference.get("name") or reference.get("secretName"):
+            for item in reference.get("items") or (reference,):
+                yield PodInput(kind, name, item.get("key", ""), bool(reference.get("optional")))
+
+
+def _opts_in(holder: Object) -> bool:
+    annotations = (holder.get("metadata") or {}).get("annotations") or {}
+    return bool(annotations.get(RESTART_ON_MOUNT_CHANGE) == "true")
