@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-from forge.errors import ForgeError, ToolMissing, UsageError
+from forge.errors import ForgeError, OperationFailed, ToolMissing, UsageError
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
 
 if TYPE_CHECKING:
-    from forge.plan.ports import Host
+    from forge.plan.ports import Cancel, Host
     from forge.spec.model import EnvironmentSpec
     from forge.state.model import State
 
@@ -122,15 +122,19 @@ def _nearest(cwd: Path) -> Path:
 
 
 def choose_runtime(
-    lab: Lab, spec: EnvironmentSpec | None, state: State | None, note: Callable[[str], None]
+    lab: Lab,
+    spec: EnvironmentSpec | None,
+    state: State | None,
+    note: Callable[[str], None],
+    pull: Cancel | None = None,
 ) -> str:
     """The runtime of a run: the flag's, else the file's, else where the lab already is, else what
     this machine has. spec: None where the file cannot be read. Raises UsageError FG0403 when that is
-    not where the lab is up now."""
+    not where the lab is up now. pull: allows `auto` to pull node images, and cancels that."""
     asked = lab.options.runtime or (spec.runtime.provider if spec is not None else "auto")
     current = state.runtime if state is not None and state.resources else ""
     if asked == "auto":
-        return current or _detect(spec, note)
+        return current or _detect(spec, note, pull)
     if asked == "podman":
         raise ToolMissing(
             "FG0404",
@@ -148,8 +152,8 @@ def choose_runtime(
     return asked
 
 
-def _detect(spec: EnvironmentSpec | None, note: Callable[[str], None]) -> str:
-    """docker, where all that the file needs of it is there. Says which, and why not docker."""
+def _detect(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
+    """Choose docker unless the engine, kind or a node image is unavailable, and report the reason."""
     from forge.host.containers import engine_reachable
 
     if not engine_reachable():
@@ -157,11 +161,16 @@ def _detect(spec: EnvironmentSpec | None, note: Callable[[str], None]) -> str:
         return "embedded"
     made = [c for c in spec.clusters if c.driver != "existing"] if spec is not None else []
     if made:
-        from forge.host.clusters.tools import missing_for_kind
+        from forge.host.clusters.tools import missing_node_images, pull_node_image
 
-        missing = missing_for_kind(tuple(c.node_image for c in made))
-        if missing:
-            note(f"runtime: embedded ({missing})")
+        try:
+            for image in missing_node_images((c.node_image, c.kind_config) for c in made):
+                if pull is None:
+                    note(f"`up` will pull node image {image}, and use the embedded runtime if that fails")
+                else:
+                    pull_node_image(image, note, pull)
+        except (ToolMissing, OperationFailed) as error:
+            note(f"runtime: embedded (a container engine answers, but {error.what}: {error.why})")
             return "embedded"
     note("runtime: docker (a container engine answers)")
     return "docker"

@@ -135,7 +135,7 @@ def up(lab: Lab, listener: Listener, cancel: Cancel, request: Request = DEFAULTS
     name = _name(lab, request)
     with lab.locked(name, "praxis-forge up", listener.note, cancel.is_set):
         state = lab.store.read_or_new(name)
-        prepared = _prepare(lab, state, listener.note, request)
+        prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
         if prepared.plan.is_empty and _is_recorded(prepared):
             return prepared.plan, Outcome((), {}, {}, {})
@@ -158,13 +158,15 @@ def _name(lab: Lab, request: Request) -> str:
     return load(lab.config, environ=os.environ).environment.metadata.name
 
 
-def _prepare(lab: Lab, state: State | None, note: Callable[[str], None], request: Request) -> Prepared:
+def _prepare(
+    lab: Lab, state: State | None, note: Callable[[str], None], request: Request, pull: Cancel | None = None
+) -> Prepared:
     opened = request.opened(lab, state.owner if state is not None else Owner("", ""))
     wish = wishes.remembered(lab, state, opened.doors)
     if wish is not None:
         host = opened.host(wish.runtime)
     else:
-        wish, host = wishes.read(lab, state, opened, note)
+        wish, host = wishes.read(lab, state, opened, note, pull)
     owner = state.owner if state is not None else Owner(wish.environment, "")
     recorded = state.resources if state is not None else {}
     faults = state.faults if state is not None else ()

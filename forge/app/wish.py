@@ -29,7 +29,7 @@ from forge.plan.values import Allocation, Condition, Desired, Key, Need
 if TYPE_CHECKING:
     from forge.plan import kind
     from forge.plan.allocate import Wanted
-    from forge.plan.ports import Host
+    from forge.plan.ports import Cancel, Host
     from forge.spec.model import Environment
     from forge.state.model import State
 
@@ -122,9 +122,12 @@ def remember(lab: Lab, wish: Wish, state: State, doors: Doors) -> None:
         path.unlink(missing_ok=True)
 
 
-def read(lab: Lab, state: State | None, opened: Opened, note: Note) -> tuple[Wish, Host]:
+def read(
+    lab: Lab, state: State | None, opened: Opened, note: Note, pull: Cancel | None = None
+) -> tuple[Wish, Host]:
     """The wish as the file says it now, with every address chosen. Looks at the machine for room
-    only when something new needs some. Raises ConfigErrors, UsageError, OperationFailed."""
+    only when something new needs some. pull: see `choose_runtime`.
+    Raises ConfigErrors, UsageError, OperationFailed."""
     from forge import catalog
     from forge.spec.load import load
 
@@ -139,7 +142,7 @@ def read(lab: Lab, state: State | None, opened: Opened, note: Note) -> tuple[Wis
             hint="run `praxis-forge down` first, or restore the name",
             changed=False,
         )
-    runtime = choose_runtime(lab, spec.spec, state, note)
+    runtime = choose_runtime(lab, spec.spec, state, note, pull)
     host = opened.host(runtime)
     allocation = _allocation(spec, runtime, state, host)
     doors = opened.doors(runtime)

@@ -48,7 +48,7 @@ class Runtime(Shape):
     """What the lab runs on."""
 
     provider: Literal["auto", "docker", "podman", "embedded"] = Field(
-        default="auto", description="auto takes docker, then podman, then embedded, and says which."
+        default="auto", description="auto takes docker if it can run the lab, else embedded, and says why."
     )
     cluster_prefix: Label = Field(default="forge", description="What names of KIND clusters begin with.")
 

@@ -1,41 +1,73 @@
-"""Whether this machine could make KIND clusters, for the choice of a runtime."""
+"""Check for the kind command and its node images, and pull the images."""
 
 from __future__ import annotations
 
+import mmap
 import os
-from collections.abc import Collection
+import re
+import time
+from collections.abc import Iterable, Mapping
 from pathlib import Path
+from typing import Any
 
-from forge.errors import ForgeError
+from forge.host import docker_image
 from forge.host.clusters.kind_command import program
 from forge.host.docker_socket import engine_socket
 from forge.host.engine import Engine, EngineRefused
+from forge.plan.ports import Cancel, Progress
+from forge.plan.resources import ImageResource
 
-_DEFAULT = "kindest/node"
+_DEFAULT_IMAGE = re.compile(rb"kindest/node:v[0-9.]+@sha256:[0-9a-f]{64}")
+_PROGRESS_INTERVAL_S = 2.0
 
 
-def missing_for_kind(node_images: Collection[str | None]) -> str:
-    """Why KIND clusters with these node images (None: kind's own) cannot be made here without a
-    download; empty where they can. One line."""
+def default_node_image(kind: str) -> str | None:
+    """The image compiled into a kind binary, which has no command to print it. None for a wrapper script."""
     try:
-        program(os.environ)
-        return _missing_image(Engine(engine_socket(os.environ, Path.home())), node_images)
-    except ForgeError as error:
-        return f"a container engine answers, but {error.what}"
+        with Path(kind).open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
+            found = _DEFAULT_IMAGE.search(data)
+            return found[0].decode() if found else None
+    except (OSError, ValueError):
+        return None
 
 
-def _missing_image(engine: Engine, node_images: Collection[str | None]) -> str:
-    tags = {tag for image in engine.get("/images/json") for tag in image.get("RepoTags") or ()}
-    for wanted in dict.fromkeys(node_images):
-        if wanted is None and not any(tag.partition(":")[0] == _DEFAULT for tag in tags):
-            return f"a container engine and kind are here, but no {_DEFAULT} image is; pull one to use them"
-        if wanted is not None and not _is_there(engine, wanted):
-            return f"a container engine and kind are here, but the node image {wanted} is not"
-    return ""
+def missing_node_images(clusters: Iterable[tuple[str | None, Mapping[str, Any] | None]]) -> tuple[str, ...]:
+    """The node images that the engine lacks, for clusters given as (nodeImage, kindConfig).
+
+    Raises ToolMissing FG0700 without the kind command.
+    """
+    kind = program(os.environ)
+    named = dict.fromkeys(
+        image or (node.get("image") if isinstance(node, Mapping) else None)
+        for image, config in clusters
+        for node in (config or {}).get("nodes") or (None,)
+    )
+    images = (image or default_node_image(kind) for image in named)
+    return tuple(image for image in images if image and not _is_present(image))
 
 
-def _is_there(engine: Engine, reference: str) -> bool:
+def pull_node_image(reference: str, note: Progress, cancel: Cancel) -> None:
+    """Pull with a progress line every few seconds. Raises OperationFailed, Interrupted."""
+    due = 0.0
+
+    def progress(text: str) -> None:
+        nonlocal due
+        if time.monotonic() >= due:
+            due = time.monotonic() + _PROGRESS_INTERVAL_S
+            note(f"node image {reference.partition('@')[0]}: {text}")
+
     try:
-        return engine.find(f"/images/{reference}/json") is not None
+        docker_image.ensure(_engine(), ImageResource(reference), progress, cancel)
+    except EngineRefused as refused:
+        raise docker_image.missing(reference, refused.message) from refused
+
+
+def _is_present(reference: str) -> bool:
+    try:
+        return docker_image.identity(_engine(), reference) is not None
     except EngineRefused:
         return False
+
+
+def _engine() -> Engine:
+    return Engine(engine_socket(os.environ, Path.home()))
