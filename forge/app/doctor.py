@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,13 +11,16 @@ from forge.app import lab as labs
 from forge.app import wish as wishes
 from forge.app.lab import Lab
 from forge.app.up import Request
-from forge.app.wish import Wish
-from forge.errors import ForgeError
+from forge.app.wish import Opened, Wish
+from forge.errors import ForgeError, ToolMissing
 from forge.host import machine
+from forge.host.clusters.tools import missing_node_images
 from forge.plan.checkup import Facts, Finding, Needs, Severity, checkup
+from forge.plan.lab_resources import Driver
+from forge.plan.memory import memory_needed
 from forge.plan.ports import Host, PortHolder
 from forge.plan.resources import ImageResource, ServiceResource
-from forge.plan.values import Owner
+from forge.plan.values import Key, Observed, Owner
 from forge.state.lock import host_directory
 from forge.state.model import State
 
@@ -49,12 +52,30 @@ def doctor(lab: Lab, note: Callable[[str], None], open_host: labs.HostOpener = l
     runtime = wish.runtime if wish else labs.choose_runtime(lab, None, state, note)
     host = opened.host(runtime)
     facts = _facts(lab, host, wish, state)
-    services = sum(1 for d in wish.desired.values() if isinstance(d.resource, ServiceResource)) if wish else 0
-    return Report(runtime, checkup(facts, Needs(runtime, services)), error)
+    services = sum(key.kind == "service" for key in wish.desired) if wish else 0
+    memory = memory_needed(wish.desired.values(), _observe(opened, wish, state)) if wish else 0
+    return Report(runtime, checkup(facts, Needs(runtime, services, memory)), error)
+
+
+def _observe(opened: Opened, wish: Wish, state: State | None) -> Mapping[Key, Observed]:
+    """The lab's services and its own clusters; nothing if the runtime does not respond."""
+    if state is None:
+        return {}
+    services = {key: one.name for key, one in wish.desired.items() if key.kind == "service"}
+    clusters = {key: one for key, one in wish.clusters.items() if one.driver is not Driver.EXISTING}
+    records = {key: record for key, record in state.resources.items() if key in clusters}
+    try:
+        return {
+            **opened.host(wish.runtime).observe(state.owner, services),
+            **opened.doors(wish.runtime).clusters.observe(state.owner, clusters, records),
+        }
+    except ForgeError:
+        return {}
 
 
 def _facts(lab: Lab, host: Host, wish: Wish | None, state: State | None) -> Facts:
     engine, engine_error = _engine(host)
+    node_images, kind_error = _check_kind(wish) if engine and wish else ((), "")
     return Facts(
         system=machine.system(),
         disk_free=machine.disk_free(lab.state_dir),
@@ -67,7 +88,8 @@ def _facts(lab: Lab, host: Host, wish: Wish | None, state: State | None) -> Fact
         engine_error=engine_error,
         state_writable=machine.not_writable((lab.state_dir, host_directory())),
         missing_programs=_missing_programs(wish),
-        missing_images=_missing_images(host, wish) if engine else (),
+        missing_images=(*_missing_images(host, wish), *node_images) if engine else (),
+        kind_error=kind_error,
         held_ports=_held_ports(host, wish, state) if engine else (),
     )
 
@@ -88,14 +110,22 @@ def _missing_programs(wish: Wish | None) -> dict[str, str] | None:
     return machine.missing_programs(wanted, str(Path(sys.executable).parent))
 
 
-def _missing_images(host: Host, wish: Wish | None) -> tuple[str, ...]:
-    images = {
-        k: d.name for k, d in (wish.desired if wish else {}).items() if isinstance(d.resource, ImageResource)
-    }
+def _check_kind(wish: Wish) -> tuple[tuple[ImageResource, ...], str]:
+    """The missing node images, and why kind cannot be run (empty if it can)."""
+    clusters = [(c.node_image, c.kind_config) for c in wish.clusters.values() if c.driver is Driver.KIND]
+    try:
+        return tuple(map(ImageResource, missing_node_images(clusters) if clusters else ())), ""
+    except ToolMissing as error:
+        return (), error.why or error.what
+
+
+def _missing_images(host: Host, wish: Wish | None) -> tuple[ImageResource, ...]:
+    desired = wish.desired if wish else {}
+    images = {key: d.resource for key, d in desired.items() if isinstance(d.resource, ImageResource)}
     if not images:
         return ()
-    present = host.observe(Owner("", ""), images)
-    return tuple(name for key, name in images.items() if key not in present)
+    present = host.observe(Owner("", ""), {key: image.reference for key, image in images.items()})
+    return tuple(image for key, image in images.items() if key not in present)
 
 
 def _held_ports(host: Host, wish: Wish | None, state: State | None) -> tuple[PortHolder, ...]:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from forge.plan.ports import PortHolder
+from forge.plan.resources import ImageResource, PullPolicy
 
 
 class Severity(StrEnum):
@@ -37,7 +38,8 @@ class Facts:
     system: `Linux`, ... disk_free, memory_available: bytes. inotify_*: the kernel's limits.
     file_limit: open files of one process (hard limit). cgroup: 1 or 2. engine: a line on the
     engine, or None when none answers; engine_error: why. missing_programs: argv[0]s that are not
-    on PATH, with who wants them. missing_images: references that are not present.
+    on PATH, with who wants them. missing_images: those that the engine lacks, node images included.
+    kind_error: why the kind command cannot be run, if the lab needs it.
     """
 
     system: str
@@ -51,24 +53,23 @@ class Facts:
     engine_error: str = ""
     state_writable: str | None = None
     missing_programs: Mapping[str, str] | None = None
-    missing_images: tuple[str, ...] = ()
+    missing_images: tuple[ImageResource, ...] = ()
+    kind_error: str = ""
     held_ports: tuple[PortHolder, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """What the file asks of a machine. services: how many."""
+    """What the file asks of a machine. services: how many. memory: bytes for what is not running yet."""
 
     runtime: str
     services: int
-    missing_images_can_be_pulled: bool = True
+    memory: int = 0
 
 
 _MIB = 1024 * 1024
 MIN_DISK = 200 * _MIB
 """State, logs (10 MB a service at most) and room to breathe."""
-SERVICE_MEMORY = 20 * _MIB
-"""A small Python service; less than this each and the lab will swap or be killed."""
 MIN_INOTIFY_INSTANCES = 128
 """The kernel's default. Labs with clusters want 512."""
 MIN_FILES = 1024
@@ -78,7 +79,7 @@ def checkup(facts: Facts, needs: Needs) -> tuple[Finding, ...]:
     """Every finding, in the order in which a person would mend them."""
     findings: list[Finding] = [_runtime(facts, needs)]
     findings += _programs(facts)
-    findings += _images(facts, needs)
+    findings += map(_missing_image, facts.missing_images)
     findings += _ports(facts.held_ports)
     findings.append(_state(facts))
     findings.append(_disk(facts))
@@ -114,6 +115,9 @@ def _runtime(facts: Facts, needs: Needs) -> Finding:
 
 
 def _programs(facts: Facts) -> list[Finding]:
+    if facts.kind_error:
+        fix = "install kind (https://kind.sigs.k8s.io), or use --runtime embedded"
+        return [Finding("programs", Severity.ERROR, facts.kind_error, fix)]
     if facts.missing_programs is None:
         return []
     if not facts.missing_programs:
@@ -129,12 +133,16 @@ def _programs(facts: Facts) -> list[Finding]:
     ]
 
 
-def _images(facts: Facts, needs: Needs) -> list[Finding]:
-    severity = Severity.WARNING if needs.missing_images_can_be_pulled else Severity.ERROR
-    return [
-        Finding("images", severity, f"{image} is not present", f"docker pull {image}  (or `up` pulls it)")
-        for image in facts.missing_images
-    ]
+def _missing_image(image: ImageResource) -> Finding:
+    name = image.reference
+    if image.build is not None:
+        return Finding("images", Severity.OK, f"{name} is not built yet; `up` builds it")
+    if image.pull is PullPolicy.NEVER:
+        fix = "build it or `docker load` it, or give it a `build` under spec.images"
+        return Finding("images", Severity.ERROR, f"{name} is not present and has `pull: never`", fix)
+    return Finding(
+        "images", Severity.WARNING, f"{name} is not present", f"docker pull {name}  (or `up` pulls it)"
+    )
 
 
 def _ports(held: tuple[PortHolder, ...]) -> list[Finding]:
@@ -169,10 +177,12 @@ def _disk(facts: Facts) -> Finding:
 def _memory(facts: Facts, needs: Needs) -> Finding:
     if facts.memory_available is None:
         return Finding("memory", Severity.WARNING, "available memory is unknown", "check it with free")
-    wanted = needs.services * SERVICE_MEMORY
-    found = f"{facts.memory_available // _MIB} MiB available, about {wanted // _MIB} MiB wanted"
+    wanted = needs.memory
+    found = f"{facts.memory_available // _MIB} MiB available, about {wanted // _MIB} MiB more wanted"
     if facts.memory_available < wanted:
-        return Finding("memory", Severity.WARNING, found, "stop other programs, or start fewer services")
+        return Finding(
+            "memory", Severity.WARNING, found, "stop other programs, or use fewer nodes and services"
+        )
     return Finding("memory", Severity.OK, found)
 
 

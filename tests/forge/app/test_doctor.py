@@ -1,0 +1,57 @@
+"""`doctor` counts clusters in its memory estimate, and its advice fits where an image comes from."""
+
+import pytest
+
+from forge.app.doctor import doctor
+from tests.kit.labs import HEAD, FakeLab, file
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    monkeypatch.setenv("FORGE_KIND", str(tmp_path / "no-kind"))
+    return FakeLab(tmp_path)
+
+
+def finding(lab, check):
+    report = doctor(lab.lab, lab.notes.append, lab.open_host)
+    assert report.config_error is None
+    return next(one for one in report.findings if one.check == check)
+
+
+@pytest.mark.parametrize(
+    ("runtime", "clusters", "mebibytes"),
+    [
+        ("docker", "{name: a}, {name: b}, {name: c}", 2400),
+        ("docker", "{name: a, nodes: {workers: 2}}", 1400),
+        ("docker", "{name: a, kindConfig: {nodes: [{role: control-plane}, {role: worker}]}}", 1100),
+        ("docker", "{name: a, driver: existing, context: work}", 0),
+        ("embedded", "{name: a}", 300),
+    ],
+)
+def test_memory_counts_cluster_nodes(lab, runtime, clusters, mebibytes):
+    lab.write(f"{HEAD.replace('docker', runtime)}  clusters: [{clusters}]\n")
+    assert f"about {mebibytes} MiB" in finding(lab, "memory").found
+
+
+def test_memory_leaves_out_what_already_runs(lab):
+    lab.write(file("name: web, args: [sleep]"))
+    assert "about 50 MiB" in finding(lab, "memory").found
+    lab.up()
+    assert "about 0 MiB" in finding(lab, "memory").found
+
+
+@pytest.mark.parametrize(
+    ("origin", "severity"),
+    [("build: {context: .}", "ok"), ("pull: never", "error"), ("pull: missing", "warning")],
+)
+def test_only_an_image_that_can_be_pulled_gets_pull_advice(lab, origin, severity):
+    lab.machine.images.clear()
+    lab.write(file("name: web") + f"  images: [{{name: 'app:1', {origin}}}]\n")
+    (lab.folder / "Containerfile").write_text("FROM scratch")
+    found = finding(lab, "images")
+    assert (found.severity, "docker pull" in found.fix) == (severity, severity == "warning")
+
+
+def test_kind_clusters_need_the_kind_command(lab):
+    lab.write(HEAD + "  clusters: [{name: a}]\n")
+    assert "install kind" in finding(lab, "programs").fix
