@@ -55,7 +55,7 @@ spec:
       network: environment
       dependsOn: [api, {name: init, condition: completed}]
       ports: [{bindAddress: 127.0.0.1, host: 8080, container: 80, protocol: tcp}]
-      volumes: [{source: .forge/runtime/web, target: /etc/web, readOnly: true}]
+      volumes: [{source: .forge/runtime/web, target: /etc/web, readOnly: true, restartOnChange: true}]
       env: {EMPTY: "", CLUSTER: "{{ cluster.name }}"}
       args: ["--listen={{ services.web.address }}"]
       restart: on-failure
