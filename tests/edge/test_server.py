@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 import httpx
@@ -279,14 +280,18 @@ async def test_too_many_connections_over_all_listeners(tmp_path: Path) -> None:
 async def test_who_waits_for_nothing_makes_room_when_descriptors_are_short(tmp_path: Path) -> None:
     most = measure(0).descriptors + 100
     text = static("one").rstrip() + f"\n    runtime: {{max_open_files: {most}}}\n"
-    async with edge(tmp_path, text) as made:
+    async with edge(tmp_path, text) as made, AsyncExitStack() as stack:
         waiting = [await asyncio.open_connection("127.0.0.1", made.port()) for _ in range(60)]
+        for _, writer in waiting:
+            stack.callback(writer.close)
         await eventually(lambda: made.server.closed_by == "file_descriptors", "shed")
         await eventually(lambda: made.server.closed_by is None, "over")
         assert 0 < made.server.connections()["main"] < 60
+        # The clients' ends count too, in this process. Left open, they would keep it exactly at the limit.
+        for reader, writer in waiting:
+            if reader.at_eof():
+                writer.close()
         assert (await get(made)).text == "one"
-        for _, writer in waiting:
-            writer.close()
 
 
 async def test_tracing_and_other_end_to_end_fields_pass_through(tmp_path: Path) -> None:

@@ -123,7 +123,7 @@ filter_chains:
         routes: [{{candidate_id: c, model: m, paths: [/provider], cluster: east}}]
         conditions: [{{when: {{path: /provider}}}}]
       - filter: circuit_breaker
-        clusters: [{{name: east, consecutive_failures: 1, recovery_window_secs: 1}}]
+        clusters: [{{name: east, consecutive_failures: 2, recovery_window_secs: 1}}]
       - filter: credential_inject
         credentials: [{{name: sim, file: {token}}}]
         default: default/sim/token
