@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -143,6 +144,7 @@ def test_evidence_names_what_was_restarted(lab: Forge) -> None:
     assert {d["service"] for d in lab.data("evidence", "diff", "before", check=3)["differences"]} == {"web"}
 
 
+@pytest.mark.skipif(shutil.which("ss") is None, reason="ss is not installed")
 def test_published_on_loopback_only(lab: Forge) -> None:
     """On the host, the port is bound to the one address that the file names."""
     lab("up")
@@ -155,6 +157,7 @@ def test_published_on_loopback_only(lab: Forge) -> None:
 
 @pytest.mark.parametrize("points", [pytest.param(range(1, 40), marks=pytest.mark.long, id="every point"), pytest.param((1, 3, 4, 6, 8), id="a sample")])  # fmt: skip
 @pytest.mark.parametrize("command", ["up", "down"])
+@pytest.mark.slow
 def test_killed_after_an_entry_of_the_journal(tmp_path: Path, command: str, points: range) -> None:
     """kill -9 of the command, for real: `up` converges, `down` leaves nothing."""
     for point in points:

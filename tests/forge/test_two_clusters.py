@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import os
 import secrets
+import shutil
 import signal
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +18,7 @@ from tests.kit.praxis_forge import Forge, processes_with
 from tests.kit.two_clusters import CLUSTERS, copied, replaced, said
 
 WHOLE = "door > west > east"
+needs_kubectl = pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed")
 
 
 def kubectl(lab: Forge, cluster: str, *words: str) -> str:
@@ -36,24 +39,34 @@ def planned(lab: Forge) -> list[str]:
     return [f"{c['verb']} {c['kind']}/{c['name']}" for c in changes]
 
 
-@pytest.fixture
-def empty(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Forge, int]]:
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
-    folder = tmp_path / "lab"
+@contextmanager
+def new_lab(parent: Path) -> Iterator[tuple[Forge, int]]:
+    folder = parent / "lab"
     port = copied(folder, f"two-{secrets.token_hex(4)}")
-    lab = Forge(folder, {"FORGE_RUNTIME": "embedded"}, timeout_s=240)
-    yield lab, port
-    lab("down")
+    lab = Forge(folder, {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(parent / "xdg")}, timeout_s=240)
+    try:
+        yield lab, port
+    finally:
+        lab("down")
     assert not (folder / ".forge").exists()
     assert processes_with(str(folder)) == {}
 
 
 @pytest.fixture
-def lab(empty: tuple[Forge, int]) -> tuple[Forge, int]:
-    empty[0]("up")
-    return empty
+def empty(tmp_path: Path) -> Iterator[tuple[Forge, int]]:
+    with new_lab(tmp_path) as made:
+        yield made
 
 
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Forge, int]]:
+    """One running lab. Each test that uses it leaves it complete and with an empty plan."""
+    with new_lab(tmp_path_factory.mktemp("running")) as made:
+        made[0]("up")
+        yield made
+
+
+@needs_kubectl
 def test_it_comes_up_once_and_stays_as_it_is(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     assert said(port) == WHOLE
@@ -65,6 +78,7 @@ def test_it_comes_up_once_and_stays_as_it_is(lab: tuple[Forge, int]) -> None:
     assert (pods(forge), forge.data("service", "list")) == before
 
 
+@needs_kubectl
 def test_only_what_changed_is_done_again(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     before = pods(forge)
@@ -81,6 +95,7 @@ def test_only_what_changed_is_done_again(lab: tuple[Forge, int]) -> None:
     assert said(port) == WHOLE
 
 
+@needs_kubectl
 def test_what_a_hand_changed_or_deleted_is_put_back(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     kubectl(forge, "east", "delete", "service", "echo", "-n", "echo")
@@ -104,14 +119,18 @@ def test_what_a_hand_changed_or_deleted_is_put_back(lab: tuple[Forge, int]) -> N
     assert said(port) == WHOLE
 
 
+@needs_kubectl
 def test_what_others_write_beside_it_is_left(lab: tuple[Forge, int]) -> None:
     forge, _ = lab
     kubectl(forge, "east", "annotate", "deployment", "echo", "-n", "echo", "somebody=else")
     assert planned(forge) == []
 
 
-def test_a_step_that_leaves_the_file_takes_its_objects_along(lab: tuple[Forge, int]) -> None:
-    forge, _ = lab
+@needs_kubectl
+@pytest.mark.slow
+def test_a_step_that_leaves_the_file_takes_its_objects_along(empty: tuple[Forge, int]) -> None:
+    forge, _ = empty
+    forge("up")
     replaced(forge.folder / "forge.yaml", "stacks: [namespace, peers, echo]", "stacks: [namespace, echo]")
     assert "remove step/west/peers/01-configmap" in planned(forge)
     forge("up")
@@ -138,6 +157,7 @@ def test_a_cluster_that_is_stopped_is_started_and_looked_at(lab: tuple[Forge, in
     assert said(port) == WHOLE
 
 
+@needs_kubectl
 def test_a_workload_held_down_is_restored_by_up(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     forge("fault", "kill", "east/echo/deployment/echo")
@@ -165,6 +185,7 @@ def test_the_graph_names_the_edge_between_the_clusters(empty: tuple[Forge, int])
         pytest.param("service/door", signal.SIGTERM, id="a service starts, SIGTERM"),
     ],
 )
+@pytest.mark.slow
 def test_up_goes_on_where_a_signal_cut_it_off(
     empty: tuple[Forge, int], told: str, number: signal.Signals
 ) -> None:
@@ -188,6 +209,7 @@ def write_points() -> list[Any]:
 
 
 @pytest.mark.parametrize("point", write_points())
+@pytest.mark.slow
 def test_killed_at_any_write_of_its_journal_up_converges(empty: tuple[Forge, int], point: int) -> None:
     forge, port = empty
     was_killed = forge.killed_at(point, "up")
@@ -198,11 +220,13 @@ def test_killed_at_any_write_of_its_journal_up_converges(empty: tuple[Forge, int
 
 
 @pytest.mark.parametrize("point", write_points())
+@pytest.mark.slow
 def test_killed_at_any_write_of_its_journal_down_leaves_nothing(empty: tuple[Forge, int], point: int) -> None:
     """The fixture's own `down` ends it, and looks for what is left."""
     empty[0].killed_at(point, "up")
 
 
+@pytest.mark.slow
 def test_two_ups_at_once_are_one_after_the_other(empty: tuple[Forge, int]) -> None:
     forge, port = empty
     with forge.running("up") as first:

@@ -114,6 +114,7 @@ def clusters(tmp_path: Path) -> Iterator[dict[str, Cluster]]:
         yield made
 
 
+@pytest.mark.slow
 def test_what_is_deployed_is_one_grid(clusters: dict[str, Cluster]) -> None:
     control, west = clusters[CONTROL], clusters[WEST]
     for cluster in clusters.values():

@@ -17,8 +17,9 @@ from typing import Any
 
 import httpx
 import pytest
+import pytest_asyncio
 
-from grid.kube.port import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER
+from grid.kube.port import GRID_NETWORK, GRID_SITE
 from tests.kit import simulators
 from tests.kit.grids import CONTROL, EAST, EDGE, KEY, WEST, Grid, Site, declare, grid, pins, seal
 from tests.kit.operators import overlay_of
@@ -36,59 +37,86 @@ async def soon(look: Callable[[], Awaitable[Any]], expected: Any) -> None:
         await asyncio.sleep(0.02)
 
 
+async def start_all(made: Grid) -> Grid:
+    """Start the operators and wait until the edge's overlay has one provider each from east and west."""
+    await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
+    await made.east.provide("east-a")
+    await made.west.provide("west-a")
+    await soon(made.told, ["gateway-east-a", "gateway-west-a"])
+    return made
+
+
 @pytest.fixture
 async def three(tmp_path: Path) -> AsyncIterator[Grid]:
-    """All three run, west and east offer a provider each, and the edge is told of both."""
     async with grid(tmp_path) as made:
-        await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
-        await made.east.provide("east-a")
-        await made.west.provide("west-a")
-        await soon(made.told, ["gateway-east-a", "gateway-west-a"])
-        yield made
+        yield await start_all(made)
 
 
-async def test_what_west_declares_and_removes_edge_control_follows(three: Grid) -> None:
-    await soon(lambda: three.control.phase(WEST), "Active")
-    await soon(lambda: three.control.phase(CONTROL), "Active")
-    assert three.control.operator is not None
-    scraped = (await three.control.operator.get("/metrics")).text
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def module_grid(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Grid]:
+    async with grid(tmp_path_factory.mktemp("grid"), swim_port=7947) as made:
+        yield await start_all(made)
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def shared(module_grid: Grid) -> Grid:
+    """Like `three`, for tests that leave all operators and gateways running and connected."""
+    made = module_grid
+    for site, provider in ((made.east, "east-a"), (made.west, "west-a")):
+        for name in site.providers - {provider}:
+            await site.remove_provider(name)
+        await site.provide(provider)
+    for site in (made.east, made.west, made.control):
+        await soon(site.members, dict.fromkeys({EAST, WEST, CONTROL} - {site.name}, "alive"))
+    await soon(made.told, ["gateway-east-a", "gateway-west-a"])
+    return made
+
+
+@pytest.mark.asyncio(loop_scope="module")
+async def test_what_west_declares_and_removes_edge_control_follows(shared: Grid) -> None:
+    await soon(lambda: shared.control.phase(WEST), "Active")
+    await soon(lambda: shared.control.phase(CONTROL), "Active")
+    assert shared.control.operator is not None
+    scraped = (await shared.control.operator.get("/metrics")).text
     assert 'grid_mesh_members{network="production",state="alive"} 2.0' in scraped
     assert 'grid_mesh_agreed_age_seconds{network="production"}' in scraped
-    found = await three.control.client.get(GRID_SITE, WEST)
+    found = await shared.control.client.get(GRID_SITE, WEST)
     assert found["spec"]["gatewayEndpoint"]["tls"]["serverName"] == "provider-west.grid.internal"
-    await three.west.provide("west-b")
-    await soon(three.told, ["gateway-east-a", "gateway-west-a", "gateway-west-b"])
-    await three.west.provide("west-b", trafficPolicy={"drain": "existingOnly"})
-    await soon(three.told, ["=gateway-west-b", "gateway-east-a", "gateway-west-a"])
-    await three.west.client.delete(INFERENCE_PROVIDER, "west-b")
-    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
+    await shared.west.provide("west-b")
+    await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-b"])
+    await shared.west.provide("west-b", trafficPolicy={"drain": "existingOnly"})
+    await soon(shared.told, ["=gateway-west-b", "gateway-east-a", "gateway-west-a"])
+    await shared.west.remove_provider("west-b")
+    await soon(shared.told, ["gateway-east-a", "gateway-west-a"])
 
 
-async def test_a_site_whose_network_goes_has_left_and_one_that_is_told_to_end_has_not(three: Grid) -> None:
-    assert three.east.operator is not None
-    assert await three.east.operator.stop() == 0
-    assert (await three.control.members())[EAST] in {"alive", "suspect"}
-    await three.east.start()
-    await three.west.client.delete(GRID_NETWORK, "production")
-    await soon(three.told, ["gateway-east-a"])
-    await soon(three.control.members, {EAST: "alive", WEST: "left"})
-    await soon(lambda: three.control.phase(WEST), "Left")
-    await declare(three.west.client, GRID_NETWORK, "production", three.west.wanted)
-    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
+@pytest.mark.asyncio(loop_scope="module")
+async def test_a_site_whose_network_goes_has_left_and_one_that_is_told_to_end_has_not(shared: Grid) -> None:
+    assert shared.east.operator is not None
+    assert await shared.east.operator.stop() == 0
+    assert (await shared.control.members())[EAST] in {"alive", "suspect"}
+    await shared.east.start()
+    await shared.west.client.delete(GRID_NETWORK, "production")
+    await soon(shared.told, ["gateway-east-a"])
+    await soon(shared.control.members, {EAST: "alive", WEST: "left"})
+    await soon(lambda: shared.control.phase(WEST), "Left")
+    await declare(shared.west.client, GRID_NETWORK, "production", shared.west.wanted)
+    await soon(shared.told, ["gateway-east-a", "gateway-west-a"])
 
 
-async def test_pressure_measured_in_west_closes_its_provider_in_the_overlay(three: Grid) -> None:
+@pytest.mark.asyncio(loop_scope="module")
+async def test_pressure_measured_in_west_closes_its_provider_in_the_overlay(shared: Grid) -> None:
     async with simulators.running(pool="west-m") as simulator:
         endpoint = f"http://127.0.0.1:{simulator.port}"
-        await three.west.provide(
+        await shared.west.provide(
             "west-m", endpoint=endpoint, metricsConfig={}, healthCheck={"interval": "200ms"}
         )
-        await soon(three.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
+        await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
         await press(simulator.admin_port, 64)
-        await soon(three.told, ["=gateway-west-m", "gateway-east-a", "gateway-west-a"])
+        await soon(shared.told, ["=gateway-west-m", "gateway-east-a", "gateway-west-a"])
         await press(simulator.admin_port, None)
-        await soon(three.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
-    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
+        await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
+    await soon(shared.told, ["gateway-east-a", "gateway-west-a"])
 
 
 async def press(port: int, queue: int | None) -> None:
@@ -99,165 +127,60 @@ async def press(port: int, queue: int | None) -> None:
         assert answer.is_success
 
 
-async def test_an_operator_that_restarts_takes_nothing_from_the_overlay(three: Grid) -> None:
-    before = await overlay_of(three.control.api, EDGE)
-    assert before is not None
-    assert three.control.operator is not None
-    await three.control.operator.kill()
-    again = await three.control.start()
-    await soon(again.leads, True)
-
-    async def knows() -> dict[str, str]:
-        assert await three.told() == ["gateway-east-a", "gateway-west-a"]
-        return await three.control.members()
-
-    await soon(knows, {EAST: "alive", WEST: "alive"})
-    await three.west.provide("west-b")
-    await soon(three.told, ["gateway-east-a", "gateway-west-a", "gateway-west-b"])
-    after = await overlay_of(three.control.api, EDGE)
-    assert after is not None
-    assert after.revision == (before.revision or 0) + 1, "nothing but west-b was news"
-
-
-async def test_a_restarted_operator_keeps_its_routes_until_its_address_is_announced(three: Grid) -> None:
+@pytest.mark.asyncio(loop_scope="module")
+async def test_a_restarted_operator_keeps_its_routes_until_its_address_is_announced(shared: Grid) -> None:
     """The peers send nothing to the control site's address, and west removes its provider meanwhile."""
-    control, both = three.control, ["gateway-east-a", "gateway-west-a"]
+    control, both = shared.control, ["gateway-east-a", "gateway-west-a"]
     assert control.operator is not None
     await control.operator.stop()
-    for site in (three.east, three.west):
+    for site in (shared.east, shared.west):
         await site.sever([control.address])
-    await three.west.client.delete(INFERENCE_PROVIDER, "west-a")
+    await shared.west.remove_provider("west-a")
     await control.start()
 
     async def mesh_condition() -> tuple[str, str]:
         condition = await control.condition("MeshRunning")
-        assert await three.told() == both
+        assert await shared.told() == both
         return condition
 
     await soon(mesh_condition, ("False", "NobodyAnswers"))  # the start-up grace has ended by then
-    revision = int(await three.revision())
-    await three.east.sever([])
-    await soon(three.told, ["gateway-east-a"])
-    assert int(await three.revision()) == revision + 1, "east stayed open throughout"
+    revision = int(await shared.revision())
+    await shared.east.sever([])
+    await soon(shared.told, ["gateway-east-a"])
+    assert int(await shared.revision()) == revision + 1, "east stayed open throughout"
+    await shared.west.sever([])
 
 
-async def test_routes_survive_a_restart_of_all_operators_with_one_late(three: Grid) -> None:
-    await asyncio.gather(
-        *(site.operator.stop() for site in (three.control, three.east, three.west) if site.operator)
-    )
-    await three.east.provide("east-b")
-    await asyncio.gather(three.control.start(), three.east.start())
-    await soon(three.told, ["gateway-east-a", "gateway-east-b", "gateway-west-a"])
-    await three.doors[WEST].aclose()
-    await soon(three.told, ["gateway-east-a", "gateway-east-b"])
-
-
-async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinned(tmp_path: Path) -> None:
-    async with grid(tmp_path, declared=False) as made:
-        await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
-        await made.west.provide("west-a")
-        await soon(lambda: made.control.phase(WEST), "Connecting")
-        found = await made.control.client.get(GRID_SITE, WEST)
-        assert found["spec"]["region"] == "eu-west"
-        assert found["spec"]["gatewayEndpoint"]["tls"]["serverName"] == "provider-west.grid.internal"
-        assert await made.told() == []
-        await declare(
-            made.control.client,
-            GRID_SITE,
-            WEST,
-            {"gridNetworkRef": "production", "trust": pins(made.east.leaf)},
-        )
-        await soon(lambda: made.control.condition("Ready", WEST), ("False", "PinMismatch"))
-        assert await made.told() == []
-        await declare(
-            made.control.client,
-            GRID_SITE,
-            WEST,
-            {"gridNetworkRef": "production", "trust": pins(made.west.leaf)},
-        )
-        await soon(lambda: made.control.phase(WEST), "Active")
-        await soon(made.told, ["gateway-west-a"])
-        await soon(lambda: made.control.certificate(WEST), made.west.leaf.certificate.read_text())
-
-
-async def test_a_malformed_key_is_said_and_the_site_stays_out(tmp_path: Path) -> None:
-    async with grid(tmp_path) as made:
-        await seal(made.west.client, b"too short")
-        await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
-        await soon(lambda: made.west.condition("MeshRunning"), ("False", "SwimKeyMalformed"))
-        await soon(lambda: made.control.condition("MeshRunning"), ("True", "Running"))
-        await soon(made.control.members, {EAST: "alive"})
-
-
-async def test_a_site_that_is_lost_takes_nothing(three: Grid) -> None:
-    assert three.west.operator is not None
-    await three.doors[WEST].aclose()
-    await three.west.operator.kill()
-    await soon(three.told, ["gateway-east-a"])
-    await soon(three.control.members, {EAST: "alive", WEST: "dead"})
-    await soon(lambda: three.control.phase(WEST), "Unreachable")
-
-
-async def test_an_operator_that_is_lost_before_a_gateway_that_answers_keeps_its_sessions_for_a_while(
-    three: Grid,
-) -> None:
-    assert three.west.operator is not None
-    await three.west.operator.kill()
-    await soon(three.told, ["=gateway-west-a", "gateway-east-a"])
-    await declare(three.control.client, GRID_NETWORK, "production", three.control.network_spec(ttl_s=1))
-    await soon(three.told, ["gateway-east-a"])
-    await three.west.start()
-    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
-    await soon(three.control.members, {EAST: "alive", WEST: "alive"})
-
-
-async def test_a_partition_closes_the_far_side_to_new_work_and_heals_to_one_state(three: Grid) -> None:
-    await three.control.sever([three.west.address])
-    await three.west.sever([three.control.address])
-    await three.east.sever([three.west.address])
-    await soon(three.told, ["=gateway-west-a", "gateway-east-a"])
-    await three.west.provide("west-during")
+@pytest.mark.asyncio(loop_scope="module")
+async def test_a_partition_closes_the_far_side_to_new_work_and_heals_to_one_state(shared: Grid) -> None:
+    await shared.control.sever([shared.west.address])
+    await shared.west.sever([shared.control.address])
+    await shared.east.sever([shared.west.address])
+    await soon(shared.told, ["=gateway-west-a", "gateway-east-a"])
+    await shared.west.provide("west-during")
 
     async def lives() -> bool:
         """A leader that lost its lease meanwhile, on a machine with much to do, has not heard of it at all."""
-        return (await three.control.members()).get(WEST) == "alive"
+        return (await shared.control.members()).get(WEST) == "alive"
 
     await soon(lives, False)
-    assert await three.told() == ["=gateway-west-a", "gateway-east-a"], "the last state is kept"
-    for site in (three.control, three.west, three.east):
+    assert await shared.told() == ["=gateway-west-a", "gateway-east-a"], "the last state is kept"
+    for site in (shared.control, shared.west, shared.east):
         await site.sever([])
-    await soon(three.told, ["gateway-east-a", "gateway-west-a", "gateway-west-during"])
-    for site in (three.control, three.west, three.east):
+    await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-during"])
+    for site in (shared.control, shared.west, shared.east):
         others = {EAST, WEST, CONTROL} - {site.name}
         await soon(site.members, dict.fromkeys(sorted(others), "alive"))
 
 
-async def test_an_operator_that_is_stopped_and_goes_on_is_one_of_them_again(three: Grid) -> None:
-    assert three.west.operator is not None
-    three.west.operator.process.send_signal(signal.SIGSTOP)
-    await soon(three.told, ["=gateway-west-a", "gateway-east-a"])
-    three.west.operator.process.send_signal(signal.SIGCONT)
-    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
-    await soon(three.west.members, {EAST: "alive", CONTROL: "alive"})
-
-
-async def test_a_leader_that_was_stopped_past_its_lease_takes_nothing_from_the_overlay(three: Grid) -> None:
-    """It leads again, since nobody else wants to, and meets the others anew."""
-    assert three.control.operator is not None
-    await three.control.operator.kill()
-    leader = await three.control.start(GRID_LEASE_S="2")
-    await soon(leader.leads, True)
-    await soon(three.control.members, {EAST: "alive", WEST: "alive"})
-    before = await incarnation(three.control)
-    leader.process.send_signal(signal.SIGSTOP)
-    await soon(lambda: dead_to(three.west, CONTROL), True)
-    leader.process.send_signal(signal.SIGCONT)
-
-    async def knows() -> tuple[bool, dict[str, str]]:
-        assert await three.told() == ["gateway-east-a", "gateway-west-a"]
-        return await incarnation(three.control) > before, await three.control.members()
-
-    await soon(knows, (True, {EAST: "alive", WEST: "alive"}))
+@pytest.mark.asyncio(loop_scope="module")
+async def test_an_operator_that_is_stopped_and_goes_on_is_one_of_them_again(shared: Grid) -> None:
+    assert shared.west.operator is not None
+    shared.west.operator.process.send_signal(signal.SIGSTOP)
+    await soon(shared.told, ["=gateway-west-a", "gateway-east-a"])
+    shared.west.operator.process.send_signal(signal.SIGCONT)
+    await soon(shared.told, ["gateway-east-a", "gateway-west-a"])
+    await soon(shared.west.members, {EAST: "alive", CONTROL: "alive"})
 
 
 async def incarnation(site: Site) -> int:
@@ -269,15 +192,6 @@ async def incarnation(site: Site) -> int:
 
 async def dead_to(site: Site, other: str) -> bool:
     return (await site.members()).get(other) == "dead"
-
-
-async def test_two_that_are_killed_at_once_come_back(three: Grid) -> None:
-    assert three.west.operator is not None
-    assert three.east.operator is not None
-    await asyncio.gather(three.west.operator.kill(), three.east.operator.kill())
-    await soon(three.told, ["=gateway-east-a", "=gateway-west-a"])
-    await asyncio.gather(three.west.start(), three.east.start())
-    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
 
 
 def storm(address: str, stop: threading.Event) -> None:
@@ -296,20 +210,21 @@ def storm(address: str, stop: threading.Event) -> None:
                 time.sleep(0.001)
 
 
-async def test_a_storm_on_the_port_keeps_nobody_from_speaking(three: Grid) -> None:
+@pytest.mark.asyncio(loop_scope="module")
+async def test_a_storm_on_the_port_keeps_nobody_from_speaking(shared: Grid) -> None:
     stop = threading.Event()
-    storming = asyncio.get_running_loop().run_in_executor(None, storm, three.west.address, stop)
+    storming = asyncio.get_running_loop().run_in_executor(None, storm, shared.west.address, stop)
     try:
         for number in range(5):
-            await three.west.provide(f"west-{number}")
+            await shared.west.provide(f"west-{number}")
             await soon(
-                three.told,
+                shared.told,
                 ["gateway-east-a", *(f"gateway-west-{n}" for n in range(number + 1)), "gateway-west-a"],
             )
     finally:
         stop.set()
         await storming
-    assert await three.control.members() == {EAST: "alive", WEST: "alive"}
+    assert await shared.control.members() == {EAST: "alive", WEST: "alive"}
 
 
 @pytest.mark.long
@@ -342,3 +257,129 @@ async def counted(site: Site, series: str) -> float:
 
 async def rekeyed(site: Site) -> float:
     return await counted(site, 'grid_mesh_events{event="rekeyed",network="production"}')
+
+
+@pytest.mark.slow
+async def test_an_operator_that_restarts_takes_nothing_from_the_overlay(three: Grid) -> None:
+    before = await overlay_of(three.control.api, EDGE)
+    assert before is not None
+    assert three.control.operator is not None
+    await three.control.operator.kill()
+    again = await three.control.start()
+    await soon(again.leads, True)
+
+    async def knows() -> dict[str, str]:
+        assert await three.told() == ["gateway-east-a", "gateway-west-a"]
+        return await three.control.members()
+
+    await soon(knows, {EAST: "alive", WEST: "alive"})
+    await three.west.provide("west-b")
+    await soon(three.told, ["gateway-east-a", "gateway-west-a", "gateway-west-b"])
+    after = await overlay_of(three.control.api, EDGE)
+    assert after is not None
+    assert after.revision == (before.revision or 0) + 1, "nothing but west-b was news"
+
+
+@pytest.mark.slow
+async def test_routes_survive_a_restart_of_all_operators_with_one_late(three: Grid) -> None:
+    await asyncio.gather(
+        *(site.operator.stop() for site in (three.control, three.east, three.west) if site.operator)
+    )
+    await three.east.provide("east-b")
+    await asyncio.gather(three.control.start(), three.east.start())
+    await soon(three.told, ["gateway-east-a", "gateway-east-b", "gateway-west-a"])
+    await three.doors[WEST].aclose()
+    await soon(three.told, ["gateway-east-a", "gateway-east-b"])
+
+
+@pytest.mark.slow
+async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinned(tmp_path: Path) -> None:
+    async with grid(tmp_path, declared=False) as made:
+        await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
+        await made.west.provide("west-a")
+        await soon(lambda: made.control.phase(WEST), "Connecting")
+        found = await made.control.client.get(GRID_SITE, WEST)
+        assert found["spec"]["region"] == "eu-west"
+        assert found["spec"]["gatewayEndpoint"]["tls"]["serverName"] == "provider-west.grid.internal"
+        assert await made.told() == []
+        await declare(
+            made.control.client,
+            GRID_SITE,
+            WEST,
+            {"gridNetworkRef": "production", "trust": pins(made.east.leaf)},
+        )
+        await soon(lambda: made.control.condition("Ready", WEST), ("False", "PinMismatch"))
+        assert await made.told() == []
+        await declare(
+            made.control.client,
+            GRID_SITE,
+            WEST,
+            {"gridNetworkRef": "production", "trust": pins(made.west.leaf)},
+        )
+        await soon(lambda: made.control.phase(WEST), "Active")
+        await soon(made.told, ["gateway-west-a"])
+        await soon(lambda: made.control.certificate(WEST), made.west.leaf.certificate.read_text())
+
+
+@pytest.mark.slow
+async def test_a_malformed_key_is_said_and_the_site_stays_out(tmp_path: Path) -> None:
+    async with grid(tmp_path) as made:
+        await seal(made.west.client, b"too short")
+        await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
+        await soon(lambda: made.west.condition("MeshRunning"), ("False", "SwimKeyMalformed"))
+        await soon(lambda: made.control.condition("MeshRunning"), ("True", "Running"))
+        await soon(made.control.members, {EAST: "alive"})
+
+
+@pytest.mark.slow
+async def test_a_site_that_is_lost_takes_nothing(three: Grid) -> None:
+    assert three.west.operator is not None
+    await three.doors[WEST].aclose()
+    await three.west.operator.kill()
+    await soon(three.told, ["gateway-east-a"])
+    await soon(three.control.members, {EAST: "alive", WEST: "dead"})
+    await soon(lambda: three.control.phase(WEST), "Unreachable")
+
+
+@pytest.mark.slow
+async def test_an_operator_that_is_lost_before_a_gateway_that_answers_keeps_its_sessions_for_a_while(
+    three: Grid,
+) -> None:
+    assert three.west.operator is not None
+    await three.west.operator.kill()
+    await soon(three.told, ["=gateway-west-a", "gateway-east-a"])
+    await declare(three.control.client, GRID_NETWORK, "production", three.control.network_spec(ttl_s=1))
+    await soon(three.told, ["gateway-east-a"])
+    await three.west.start()
+    await soon(three.told, ["gateway-east-a", "gateway-west-a"])
+    await soon(three.control.members, {EAST: "alive", WEST: "alive"})
+
+
+@pytest.mark.slow
+async def test_a_leader_that_was_stopped_past_its_lease_takes_nothing_from_the_overlay(three: Grid) -> None:
+    """It leads again, since nobody else wants to, and meets the others anew."""
+    assert three.control.operator is not None
+    await three.control.operator.kill()
+    leader = await three.control.start(GRID_LEASE_S="2")
+    await soon(leader.leads, True)
+    await soon(three.control.members, {EAST: "alive", WEST: "alive"})
+    before = await incarnation(three.control)
+    leader.process.send_signal(signal.SIGSTOP)
+    await soon(lambda: dead_to(three.west, CONTROL), True)
+    leader.process.send_signal(signal.SIGCONT)
+
+    async def knows() -> tuple[bool, dict[str, str]]:
+        assert await three.told() == ["gateway-east-a", "gateway-west-a"]
+        return await incarnation(three.control) > before, await three.control.members()
+
+    await soon(knows, (True, {EAST: "alive", WEST: "alive"}))
+
+
+@pytest.mark.slow
+async def test_two_that_are_killed_at_once_come_back(three: Grid) -> None:
+    assert three.west.operator is not None
+    assert three.east.operator is not None
+    await asyncio.gather(three.west.operator.kill(), three.east.operator.kill())
+    await soon(three.told, ["=gateway-east-a", "=gateway-west-a"])
+    await asyncio.gather(three.west.start(), three.east.start())
+    await soon(three.told, ["gateway-east-a", "gateway-west-a"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,7 +13,7 @@ import yaml
 
 from forge.embedded import daemon
 from grid.kube.client import Client, connect
-from grid.kube.port import Kind
+from grid.kube.port import Document, Kind
 
 NAMESPACE = Kind("Namespace", "", "v1", "namespaces")
 CRD = Kind("CustomResourceDefinition", "apiextensions.k8s.io", "v1", "customresourcedefinitions")
@@ -48,5 +49,10 @@ async def embedded_api(folder: Path, port: int = 0) -> AsyncIterator[EmbeddedApi
 async def prepare(client: Client) -> None:
     """The namespace and the CRDs."""
     await client.apply(NAMESPACE, {"metadata": {"name": SYSTEM}})
-    for file in sorted(CRDS.glob("*.yaml")):
-        await client.apply(CRD, yaml.safe_load(file.read_text(encoding="utf-8")))
+    for definition in _definitions():
+        await client.apply(CRD, definition)
+
+
+@functools.cache
+def _definitions() -> list[Document]:
+    return [yaml.safe_load(file.read_text(encoding="utf-8")) for file in sorted(CRDS.glob("*.yaml"))]

@@ -45,6 +45,7 @@ class Site:
     leaf: Leaf
     operator: Operator | None = None
     wanted: dict[str, Any] = field(default_factory=dict)
+    providers: set[str] = field(default_factory=set)
     life: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
 
     @property
@@ -73,6 +74,11 @@ class Site:
             **spec,
         }
         await declare(self.client, INFERENCE_PROVIDER, name, whole)
+        self.providers.add(name)
+
+    async def remove_provider(self, name: str) -> None:
+        await self.client.delete(INFERENCE_PROVIDER, name)
+        self.providers.remove(name)
 
     async def phase(self, site: str) -> str:
         """What this cluster holds of a site."""
@@ -167,7 +173,7 @@ def network_spec(*seeds: str, gateways: bool = False, **spec: Any) -> dict[str, 
 
 
 @contextlib.asynccontextmanager
-async def grid(folder: Path, *, declared: bool = True) -> AsyncIterator[Grid]:
+async def grid(folder: Path, *, declared: bool = True, swim_port: int = 7946) -> AsyncIterator[Grid]:
     """Everything up but the operators. declared: whether provider sites are, in edge-control."""
     authority = Authority(folder)
     leaves = {name: authority.leaf(name, names=(f"{name}.grid.internal",)) for name in REGIONS}
@@ -187,7 +193,11 @@ async def grid(folder: Path, *, declared: bool = True) -> AsyncIterator[Grid]:
             stack.push_async_callback(client.close)
             tls = identity(folder / f"{name}-tls", authority, leaves[name])
             site = Site(
-                name, EmbeddedApi(cluster.kubeconfig, client), tls, f"{block}.{number}:7946", leaves[name]
+                name,
+                EmbeddedApi(cluster.kubeconfig, client),
+                tls,
+                f"{block}.{number}:{swim_port}",
+                leaves[name],
             )
             sites[name] = site
             stack.push_async_callback(site.life.aclose)

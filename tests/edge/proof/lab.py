@@ -79,7 +79,7 @@ class Program:
     async def start(self) -> None:
         """Until its listeners are open."""
         self._spawn()
-        async with httpx.AsyncClient(timeout=5) as client:
+        async with httpx.AsyncClient(timeout=5, verify=False) as client:  # no TLS: skip loading the CAs
             await soon(lambda: self._answers(client), f"{self.name} answers")
 
     def _spawn(self) -> None:

@@ -51,6 +51,7 @@ async def test_a_candidate_whose_cluster_is_not_configured_never_blocks_the_upda
         assert [line["count"] for line in said] == [1]
 
 
+@pytest.mark.slow
 async def test_expiry_may_refuse_new_requests_and_cuts_no_stream(tmp_path: Path) -> None:
     async with lab(tmp_path, itl_ms=1_500) as made:
         made.reconfigure("hard_expiry: serve", "hard_expiry: reject")
@@ -169,12 +170,14 @@ async def test_provider_killed_under_load_only_in_flight_requests_fail(tmp_path:
         assert {attempt["fault"] for line in moved for attempt in line["attempts"]} <= {
             "connect_failed",
             "tls_failed",
+            "no_endpoint",  # once the health check has noticed
         }
 
 
 @pytest.mark.parametrize(
     "times", [pytest.param(2, id="a sample"), pytest.param(30, id="many", marks=pytest.mark.long)]
 )
+@pytest.mark.slow
 async def test_a_provider_gateway_restarted_in_order_under_load_fails_no_request(
     tmp_path: Path, times: int
 ) -> None:
@@ -188,6 +191,7 @@ async def test_a_provider_gateway_restarted_in_order_under_load_fails_no_request
         assert {A, B, FAR} <= {line.get("cluster") for line in logged(made.edge.log)}
 
 
+@pytest.mark.slow
 async def test_an_edge_restarted_in_order_breaks_no_connection_it_has_taken(tmp_path: Path) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         async with loaded(made, 16) as load:
@@ -322,6 +326,7 @@ async def test_readiness_is_of_the_overlay_s_age_and_of_a_drain(tmp_path: Path) 
     "sessions",
     [pytest.param(1_500, id="a sample"), pytest.param(25_000, id="20,000 and more", marks=pytest.mark.long)],
 )
+@pytest.mark.slow
 async def test_sessions_without_end_are_bounded(tmp_path: Path, sessions: int) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         await placed(made, CORPUS[:8])

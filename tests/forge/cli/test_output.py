@@ -31,7 +31,21 @@ def lab(tmp_path: Path) -> Iterator[Forge]:
     (tmp_path / "forge.yaml").write_text(FILE)
     forge = Forge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg")})
     yield forge
-    forge("down", check=None)
+    if (tmp_path / ".forge").exists():
+        forge("down", check=None)
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
+    """One running lab for all tests that leave the service `one` alone."""
+    folder = tmp_path_factory.mktemp("running")
+    (folder / "forge.yaml").write_text(FILE.replace("name: output", "name: output-shared"))
+    forge = Forge(folder, {"XDG_STATE_HOME": str(folder / "xdg")})
+    try:
+        forge("up")
+        yield forge
+    finally:
+        forge("down", check=None)
 
 
 @pytest.mark.parametrize(
@@ -54,9 +68,10 @@ def lab(tmp_path: Path) -> Iterator[Forge]:
     ],
     ids=" ".join,
 )
-def test_json_alone_on_stdout(lab: Forge, words: list[str]) -> None:
+def test_json_alone_on_stdout(lab: Forge, running: Forge, words: list[str]) -> None:
     if words[0] in ("service", "evidence"):
-        lab("up")
+        lab = running
+    if words == ["evidence", "diff"]:
         lab("evidence", "mark")
     document = json.loads(lab(*words, "-o", "json", check=None).stdout)
     assert (document["apiVersion"], document["kind"]) == ("forge.praxis.dev/output/v1alpha1", "CommandResult")
@@ -176,20 +191,17 @@ def _read(descriptor: int) -> bytes:
         pytest.param(["--since", "2100-01-01T00:00:00Z"], "", id="of the future"),
     ],
 )
-def test_logs(lab: Forge, words: list[str], expected: str) -> None:
-    lab("up")
-    assert lab("service", "logs", *words).stdout == expected
+def test_logs(running: Forge, words: list[str], expected: str) -> None:
+    assert running("service", "logs", *words).stdout == expected
 
 
-def test_logs_with_times(lab: Forge) -> None:
-    lab("up")
-    line = lab("service", "logs", "one", "--timestamps", "--tail", "1").stdout
+def test_logs_with_times(running: Forge) -> None:
+    line = running("service", "logs", "one", "--timestamps", "--tail", "1").stdout
     assert re.fullmatch(r"one \| \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z err\n", line)
 
 
-def test_a_since_that_cannot_be_read_says_what_can(lab: Forge) -> None:
-    lab("up")
-    assert "10s, 5m, 2h" in lab("service", "logs", "--since", "yesterday", check=2).stderr
+def test_a_since_that_cannot_be_read_says_what_can(running: Forge) -> None:
+    assert "10s, 5m, 2h" in running("service", "logs", "--since", "yesterday", check=2).stderr
 
 
 def test_init_writes_a_file_that_comes_up(tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ LAB: dict[str, Any] = {
     "admissionPolicy": {"pressure": {"minimumStateDuration": "1s", "recoveryHoldDown": "3s"}},
 }
 
-pytestmark = pytest.mark.skipif(not KUBECTL, reason="no kubectl on this machine")
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not KUBECTL, reason="no kubectl on this machine")]
 
 
 def secret(name: str, **data: bytes) -> dict[str, Any]:

@@ -99,6 +99,7 @@ def hosts() -> Iterator[Hosts]:
         made.remove()
 
 
+@pytest.mark.slow
 async def test_five_hosts_part_and_heal(hosts: Hosts) -> None:
     async with all_started(hosts.starts()) as five:
         await eventually(lambda: is_one(five), "everybody knows everybody", within_s=60)
@@ -124,6 +125,7 @@ async def test_five_hosts_part_and_heal(hosts: Hosts) -> None:
         pytest.param(STATISTIC, "xt_statistic (iptables) is not in this kernel", id="iptables statistic"),
     ],
 )
+@pytest.mark.slow
 async def test_five_hosts_hold_together_under_loss(hosts: Hosts, argv: tuple[str, ...], missing: str) -> None:
     if shutil.which(argv[0]) is None or not hosts.lose(*argv):
         pytest.skip(missing)
