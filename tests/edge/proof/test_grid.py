@@ -170,7 +170,7 @@ async def test_provider_killed_under_load_only_in_flight_requests_fail(tmp_path:
         assert {attempt["fault"] for line in moved for attempt in line["attempts"]} <= {
             "connect_failed",
             "tls_failed",
-            "no_endpoint",  # once the health check has noticed
+            "no_endpoint",  # once the circuit breaker has opened
         }
 
 
