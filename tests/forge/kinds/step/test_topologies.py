@@ -42,6 +42,7 @@ def without_tools(environment: Environment) -> set[str]:
     return {name for name, stack in stacks if not any(step.type in TOOLS for step in stack.steps)}
 
 
+@pytest.mark.slow
 @pytest.mark.shared
 @pytest.mark.parametrize("name", sorted(APPLIED))
 def test_their_stacks_apply(name: str, lab: StepLab, node: EmbeddedNode, kube: ApiKube) -> None:
