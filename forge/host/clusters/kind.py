@@ -117,8 +117,14 @@ class KindClusters:
             look = self._look(owner, one, present)
             if look.owner != owner:
                 raise _not_ours("cannot make it", wanted.full_name, look.owner)
-            nodes.remove(self._engine, present)
+            self._remove_nodes(one, present)
         folder.remove()
+
+    def _remove_nodes(self, one: Asked, present: Sequence[Node]) -> None:
+        nodes.remove(self._engine, present)
+        if present and not one.is_whole:
+            # The engine lists a container that it is still creating, but answers 404 to its removal.
+            nodes.remove_all(self._engine, one.full_name)
 
     @contextmanager
     def _turn(self, name: str, progress: Progress, cancel: Cancel) -> Iterator[None]:
@@ -246,7 +252,7 @@ class KindClusters:
     def remove(self, one: Asked, owner: Owner | None) -> None:
         present = nodes.find(self._engine, one.full_name).get(one.full_name, ())
         self._refuse_foreign(one, present, owner, "cannot remove it")
-        nodes.remove(self._engine, present)
+        self._remove_nodes(one, present)
         one.folder.remove()
 
     def _refuse_foreign(self, one: Asked, present: Sequence[Node], owner: Owner | None, what: str) -> None:

@@ -233,6 +233,7 @@ class TestKindClusters(ClustersContract):
         with _network_of(docker, owner) as name:
             body = {
                 "Image": wanted.node_image,
+                "Entrypoint": ["sleep", "infinity"],
                 "Labels": {nodes.CLUSTER: wanted.full_name, nodes.ROLE: "control-plane"},
                 "HostConfig": {"NetworkMode": name},
             }
