@@ -250,7 +250,7 @@ def nothing_restarted(services: Collection[str]) -> Show:
     """Id, PID, start time and restart count of services are what they were at the mark."""
 
     def show(run: Run) -> Evidence:
-        differences = run.lab.forge.data("evidence", "diff", MARK, codes=(0, 1))["differences"]
+        differences = run.lab.forge.data("evidence", "diff", MARK, codes=(0, 3))["differences"]
         mine = [d for d in differences if d["service"] in services]
         if mine:
             first = mine[0]

@@ -67,8 +67,8 @@ def _record(scenario: Scenario, run: Run, tell: Tell) -> Record:
     with suppress(ForgeFailed, TimeoutExpired):  # without the log, no failure is attributed to a kill
         sent = located(sent, run.lab.log(EDGE, int(ended - begun) + 30))
     if not played.skipped:
-        if sent:
-            run.measure(Bound.REQUEST, max(request.took_s for request in sent))
+        if durations := [request.took_s for request in sent if request.ok]:
+            run.measure(Bound.REQUEST, max(durations))
         verdicts = (judge_traffic(sent, run.kills, ended), judge_times(run.measured, ended))
         played = replace(played, verdicts=verdicts)
         for verdict in verdicts:

@@ -24,8 +24,9 @@ def _document(lab: Lab) -> dict[str, Any]:
 
 
 def _changed(lab: Lab, **fields: Any) -> str:
-    """The overlay in force with other fields, and a digest that fits them: nothing else is wrong with it."""
-    document = {**_document(lab), **fields}
+    """Build the next revision with other fields and a matching digest, so that nothing else is wrong."""
+    current = _document(lab)
+    document = {**current, "revision": current["revision"] + 1, **fields}
     return json.dumps({**document, "content_digest": content_digest(document)})
 
 

@@ -42,3 +42,5 @@ def test_a_promise_is_kept(lab: Lab, scenario: Scenario) -> None:
     record = played(lab, scenario)
     assert record.played.ok, transcript(record)
     assert len(record.played.steps) == len(scenario.steps)
+    # The test node's network plug-in enforces no policies; nothing else may be skipped.
+    assert all(step.title.startswith("NetworkPolicies") for step in record.played.steps if step.skipped)
