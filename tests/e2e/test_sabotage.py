@@ -1,0 +1,140 @@
+"""For each promise, a lab that is broken in that one way fails the check that is meant to notice."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import threading
+from dataclasses import dataclass, field, replace
+
+import pytest
+
+from e2e import actions, checks
+from e2e.kube import APPS, CORE
+from e2e.lab import CONTROL, EAST, EDGE, SYNC, WEST
+from e2e.main import SCENARIOS
+from e2e.play import play_all
+from e2e.scenario import Act, eventually
+from e2e.verdict import TIMES, TRAFFIC
+from tests.kit.grid_labs import brought_up, copied, substitute, transcript
+
+EDGE_CONFIG, PROVIDER_CONFIG = "configs/praxis-edge.yaml", "configs/praxis-provider.yaml"
+NO_AFFINITY = (EDGE_CONFIG, r"( +)algorithm: rendezvous", r"\1enabled: false")
+WRONG_KEY_HASH = hashlib.sha256(b"not-a-key").hexdigest()
+
+
+@dataclass(frozen=True)
+class Sabotage:
+    """The check whose title starts with *fails* must fail with a message that matches *reason*.
+
+    edit: (file, pattern, replacement), applied before `up`. before: (start of a step's title, action).
+    """
+
+    scenario: str
+    fails: str
+    reason: str
+    edit: tuple[str, str, str] | None = None
+    before: tuple[str, Act] | None = None
+    bounds: dict[str, float] = field(default_factory=dict)
+
+
+def forge(*arguments):
+    return lambda run: run.lab.forge(*arguments)
+
+
+def patch(cluster, path, change):
+    return lambda run: run.lab.kube(cluster).merge(path, change)
+
+
+def stop_operator(cluster):
+    return forge("fault", "kill", f"{cluster}/grid-system/deployment/grid-operator")
+
+
+def leak_api_key(run):
+    patch(WEST, f"{CORE}/configmaps/provider-gateway", {"data": {"note": run.lab.api_key()}})(run)
+
+
+def drop_west(run):
+    actions.set_drain("all", (WEST, "sim-west"))(run)
+    eventually(checks.overlay("west is dropped", checks.gone_or_none(WEST)), 60)(run)
+
+
+def ignore_overlay_age(run):
+    config = run.lab.state / "runtime/edge-us-east/config/praxis.yaml"
+    substitute(config, r"not_ready_after_seconds: \d+", "not_ready_after_seconds: 3600")
+
+
+ROLLOUT = {"spec": {"template": {"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}}}}}
+SAMPLE = {
+    "no-retries": Sabotage("failover", TRAFFIC, r"requests failed: \d+ x 503", (EDGE_CONFIG, r"max_attempts: \d+", "max_attempts: 1")),
+    "slow-reload": Sabotage("drain", TIMES, "propagation took", (EDGE_CONFIG, r"debounce_ms: \d+", "debounce_ms: 3200")),
+    "model-without-auth": Sabotage("boundary", "The model server gets", "client key: got 200", ("manifests/sim-a.yaml", r", --bearer-file=[\w/]+", "")),
+}  # fmt: skip
+OTHERS = {
+    "no-new-overlay": Sabotage("failover", "6.", "still open", before=("5.", stop_operator(CONTROL))),
+    "no-overlay-sync": Sabotage("failover", "7.", "overlay-sync", before=("5.", forge("fault", "stop", SYNC))),
+    "edge-restarted": Sabotage("failover", "10.", rf"^{EDGE}: \w+ \S+ -> ", before=("10.", forge("service", "restart", EDGE))),
+    "gateway-redeployed": Sabotage("failover", "11.", "provider-gateway", before=("11.", patch(EAST, f"{APPS}/deployments/provider-gateway", ROLLOUT))),
+    "region-stays-closed": Sabotage("loss", "Restore them", "not open", before=("Restore them", actions.set_drain("all", (EAST, "sim-a"))), bounds={"recovery": 15}),
+    "slow-model": Sabotage("location", TIMES, "request took", ("manifests/sim-a.yaml", r"args: \[", "args: [--ttft-ms=6500, ")),
+    "wrong-region": Sabotage("location", "Both edges", "provider-east comes first", ("manifests/sites.yaml", r"eu-west\n  zone: eu-west-3", r"us-east\n  zone: us-east-3")),
+    "no-affinity": Sabotage("affinity", "Each session", "wrong provider", NO_AFFINITY),
+    "one-provider-unused": Sabotage("affinity", "Sessions spread", "went to gateway-provider-east-a,", (PROVIDER_CONFIG, r"cluster: sim-b\n", r"cluster: sim\n")),
+    "bindings-expire": Sabotage("affinity", "Restore the provider", "east-a -> gateway-provider-east-b", (EDGE_CONFIG, "algorithm: rendezvous", "ttl_secs: 1")),
+    "drain-drops-sessions": Sabotage("drain", "Drain with existingOnly", "sent it to gateway-provider-west", NO_AFFINITY),
+    "drain-ignored": Sabotage("drain", "Drain with all", "is existing_only", before=("Drain with all", stop_operator(CONTROL))),
+    "foreign-overlay": Sabotage("last_good", "The edge rejects another network", "wanted scope_mismatch", (EDGE_CONFIG, r" +network: production\n", "")),
+    "file-not-repaired": Sabotage("last_good", "The edge rejects an empty", "differs from the ConfigMap", before=("The edge rejects an empty", forge("fault", "stop", SYNC))),
+    "configmap-not-repaired": Sabotage("last_good", "The operator repairs", "still corrupted", before=("The operator repairs", stop_operator(CONTROL))),
+    "no-successor": Sabotage("operator_restart", "Force-delete", "no other operator", ("forge.yaml", "operators: 2", "operators: 1"), ("Force-delete", patch(CONTROL, f"{CORE}/configmaps/grid-operator-env", {"data": {"GRID_LEASE_S": "invalid"}}))),
+    "route-dropped": Sabotage("operator_restart", "The new leader renews", "changed gateway-provider-west", before=("The new leader renews", drop_west)),
+    "stale-overlay-refused": Sabotage("control_plane_outage", TRAFFIC, r"\d+ x 503", (EDGE_CONFIG, r"( +)hard_expiry: serve", r"\1hard_expiry: reject\n\1expires_after_seconds: 12")),
+    "ready-too-long": Sabotage("control_plane_outage", TIMES, "unready took", ("manifests/network-control.yaml", r"maxAge: \w+", "maxAge: 22s"), ("Start streaming", ignore_overlay_age)),
+    "streams-cut": Sabotage("control_plane_outage", "No stream", "a stream was cut", (EDGE_CONFIG, " read_timeout_ms: 60000", " total_timeout_ms: 2000")),
+    "peer-never-heard": Sabotage("control_plane_outage", "Start edge-control", "state of gateway-provider-west", before=("Start edge-control", stop_operator(WEST)), bounds={"rejoin": 40}),
+    "unknown-model-forbidden": Sabotage("boundary", "A request for an unknown", "status 403", (EDGE_CONFIG, r'demo: \["\*"\]', "demo: [shared-model]")),
+    "model-published": Sabotage("boundary", "Model servers are not", "LoadBalancer Service sim", ("manifests/sim.yaml", r"  selector: \{app", r"  type: LoadBalancer\n\g<0>")),
+    "stranger-trusted": Sabotage("boundary", "Provider gateways", "another organization: got", (PROVIDER_CONFIG, r"( +)trusted_peers:\n", r"\g<0>\1  - {organization: somebody-else}\n")),
+    "secret-leaked": Sabotage("boundary", "No secret", "demo-api-key is visible in provider-west ConfigMap", before=("No secret", leak_api_key)),
+    "wrong-key-accepted": Sabotage("boundary", "The edge rejects", "status 200, wanted 401", ("configs/api-keys.json", r"\[", f'[{{"sha256": "{WRONG_KEY_HASH}", "tenant": "demo"}}, ')),
+}  # fmt: skip
+
+
+def sabotaged_scenario(sabotage):
+    """Add the sabotage's action to its scenario. The lab is thrown away, so nothing is undone."""
+    scenario = next(s for s in SCENARIOS if s.name == sabotage.scenario)
+    steps = list(scenario.steps)
+    if sabotage.before:
+        title, action = sabotage.before
+        (index,) = (i for i, step in enumerate(steps) if step.title.startswith(title))
+        steps[index] = replace(steps[index], act=actions.both(action, steps[index].act))
+    return replace(scenario, steps=tuple(steps), undo=actions.both())
+
+
+def test_every_scenario_has_a_sabotage_that_names_one_of_its_checks():
+    sabotages = (SAMPLE | OTHERS).values()
+    assert {sabotage.scenario for sabotage in sabotages} == {scenario.name for scenario in SCENARIOS}
+    for sabotage in sabotages:
+        titles = [TRAFFIC, TIMES, *(step.title for step in sabotaged_scenario(sabotage).steps)]
+        assert sum(title.startswith(sabotage.fails) for title in titles) == 1, sabotage
+
+
+@pytest.mark.parametrize(
+    "sabotage",
+    [
+        *(pytest.param(sabotage, id=name, marks=pytest.mark.slow) for name, sabotage in SAMPLE.items()),
+        *(pytest.param(sabotage, id=name, marks=pytest.mark.long) for name, sabotage in OTHERS.items()),
+    ],
+)
+def test_a_broken_lab_fails_for_the_right_reason(sabotage, tmp_path):
+    config = copied(tmp_path)
+    if sabotage.edit:
+        name, pattern, replacement = sabotage.edit
+        substitute(config.parent / name, pattern, replacement)
+    with brought_up(config, "embedded") as lab:
+        scenario = sabotaged_scenario(sabotage)
+        (record,) = play_all(lab, [scenario], lambda *_: None, threading.Event(), sabotage.bounds)
+    (tmp_path / "transcript.txt").write_text(transcript(record))
+    faults = [done.fault for done in record.played.results if done.title.startswith(sabotage.fails)]
+    assert re.search(sabotage.reason, "".join(faults)), transcript(record)
+    assert not record.played.ok
