@@ -103,7 +103,7 @@ SCENARIO = Scenario(
             "Start edge-control: its operator hears from both provider sites again.",
             act=actions.both(gossip.change_providers, actions.restore(CONTROL)),
             shows=(
-                eventually(gossip.change_received, Bound.REJOIN),
+                gossip.change_received,
                 timed.observed(Bound.REJOIN, checks.accepted()),
             ),
         ),

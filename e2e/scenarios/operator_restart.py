@@ -96,7 +96,7 @@ SCENARIO = Scenario(
         Step(
             "The new leader hears from both provider sites.",
             act=gossip.change_providers,
-            shows=(eventually(gossip.change_received, Bound.REJOIN),),
+            shows=(gossip.change_received,),
         ),
     ),
     undo=actions.both(gossip.revert_providers, steady_state.restore),
