@@ -16,6 +16,7 @@ from forge.errors import ForgeError, Interrupted, Unhealthy
 from forge.host.clusters.api import Api, Silent, Stranger
 from forge.plan.ports import Cancel, Progress
 
+_NO_ANSWER = "its API to answer"
 _FIRST_S = 0.01
 _SLOWEST_S = 0.25
 TIMEOUT_S = 300.0
@@ -46,9 +47,11 @@ def wait(
             raise error
         if time.monotonic() > until:
             raise _late(wanted.name, missing, timeout_s)
-        if missing != said and pause >= _SLOWEST_S:
+        # A booting node's connection errors alternate; report only the first.
+        topic = _NO_ANSWER if missing.startswith(_NO_ANSWER) else missing
+        if topic != said and pause >= _SLOWEST_S:
             progress(f"waiting for {missing}")
-            said = missing
+            said = topic
         if cancel.wait(pause):
             raise stopped(wanted.name)
         pause = min(_SLOWEST_S, pause * 1.5)
@@ -65,7 +68,7 @@ def look(api: Api, wanted: Wanted) -> str:
         account = api.get("/api/v1/namespaces/default/serviceaccounts/default")[0]
         return "" if account == 200 else "the default ServiceAccount"
     except (Silent, Stranger) as error:
-        return f"its API to answer ({error})"
+        return f"{_NO_ANSWER} ({error})"
 
 
 def _nodes(listed: Any, wanted: int) -> str:
