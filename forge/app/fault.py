@@ -256,10 +256,9 @@ def _workload(scene: Scene, target: Target, how: How) -> Act:
     count = faults.replicas(thing)
     if not count and not _is_held(scene, name):
         raise _nothing_there(name, "it asks for no replicas")
-    new = Fault(name, how, now(), count, meta["uid"], faults.generation(thing))
 
     def act() -> Fault:
-        fault = scene.recorder.faulted(new)
+        fault = scene.recorder.faulted(Fault(name, how, now(), count, meta["uid"], faults.generation(thing)))
         faults.hold(fault, scene.site(name))
         return fault
 

@@ -266,6 +266,12 @@ def test_restoring_that_was_cut_off_goes_on(settled: Forge) -> None:
     assert point > 1
 
 
+def test_each_fault_is_dated_when_its_turn_comes(settled: Forge) -> None:
+    first, second = settled.data("fault", "stop", "idle", f"west/{SIM}")["faults"]
+    settled("fault", "restore", "--all")
+    assert (first["name"], first["at"] < second["at"]) == ("service/idle", True)
+
+
 def test_a_whole_cluster_is_stopped_and_restored(settled: Forge) -> None:
     before = {c["name"]: c["id"] for c in settled.data("cluster", "list")["clusters"]}
     settled("fault", "stop", "west")
