@@ -110,7 +110,7 @@ spec:
             GRID_SITE: provider-east
             GRID_SWIM_ADVERTISE: "{{ captures.provider-east.swim-ip }}:7946"
             GRID_GATEWAY_SERVICE: grid-system/provider-gateway:8443
-            GRID_LEASE_S: "10"
+            GRID_LEASE_S: "20"
     place-provider-west:
       steps:
         - type: configmap
@@ -120,7 +120,7 @@ spec:
             GRID_SITE: provider-west
             GRID_SWIM_ADVERTISE: "{{ captures.provider-west.swim-ip }}:7946"
             GRID_GATEWAY_SERVICE: grid-system/provider-gateway:8443
-            GRID_LEASE_S: "10"
+            GRID_LEASE_S: "20"
     place-edge-control:
       steps:
         - type: configmap

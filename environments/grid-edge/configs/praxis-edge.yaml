@@ -73,7 +73,7 @@ filter_chains:
           hard_expiry: serve
         spread: round_robin
         max_attempts: 3
-        attempts_secs: 5
+        attempts_secs: 10
       - filter: circuit_breaker
         clusters:
           - {name: gateway-provider-east, consecutive_failures: 10, recovery_window_secs: 2}
@@ -86,7 +86,7 @@ filter_chains:
 clusters:
   - name: gateway-provider-east
     endpoints: ["{{ captures.provider-east.gateway-ip }}:8443"]
-    connection_timeout_ms: 1000
+    connection_timeout_ms: 3000
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000
     max_connections: 512
@@ -99,7 +99,7 @@ clusters:
   # Two providers behind one gateway: the same address, a cluster for each, so that each has its own health.
   - name: gateway-provider-east-a
     endpoints: ["{{ captures.provider-east.gateway-ip }}:8443"]
-    connection_timeout_ms: 1000
+    connection_timeout_ms: 3000
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000
     max_connections: 512
@@ -111,7 +111,7 @@ clusters:
         key_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.key"
   - name: gateway-provider-east-b
     endpoints: ["{{ captures.provider-east.gateway-ip }}:8443"]
-    connection_timeout_ms: 1000
+    connection_timeout_ms: 3000
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000
     max_connections: 512
@@ -123,7 +123,7 @@ clusters:
         key_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.key"
   - name: gateway-provider-west
     endpoints: ["{{ captures.provider-west.gateway-ip }}:8443"]
-    connection_timeout_ms: 1000
+    connection_timeout_ms: 3000
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000
     max_connections: 512

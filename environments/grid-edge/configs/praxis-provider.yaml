@@ -72,19 +72,19 @@ filter_chains:
 clusters:
   - name: sim-a
     endpoints: ["${SIM_A_SERVICE_HOST:-127.0.0.1}:${SIM_A_SERVICE_PORT:-9}"]
-    connection_timeout_ms: 500
+    connection_timeout_ms: 1500
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000
     max_connections: 512
   - name: sim-b
     endpoints: ["${SIM_B_SERVICE_HOST:-127.0.0.1}:${SIM_B_SERVICE_PORT:-9}"]
-    connection_timeout_ms: 500
+    connection_timeout_ms: 1500
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000
     max_connections: 512
   - name: sim
     endpoints: ["${SIM_SERVICE_HOST:-127.0.0.1}:${SIM_SERVICE_PORT:-9}"]
-    connection_timeout_ms: 500
+    connection_timeout_ms: 1500
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000
     max_connections: 512
