@@ -44,7 +44,7 @@ def stop(flags: Common, *, names: tuple[str, ...], grace: float, timeout: float)
 @options.timeout
 @common("config", "state_dir", "output", "lock_timeout")
 def kill(flags: Common, *, names: tuple[str, ...], timeout: float) -> None:
-    """Kill services or workloads with SIGKILL and keep them down until `fault restore`.
+    """SIGKILL services or workloads; keep them down until restored.
 
     Returns when the processes have exited. In an `existing` cluster, pods get SIGTERM first.
     """
