@@ -12,6 +12,7 @@ import pytest
 from forge.host.engine import Engine
 from tests.kind.fixtures import left_over, use_test_node
 from tests.kit import docker_engine, two_clusters
+from tests.kit.host_contract import eventually
 from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge
 from tests.kit.two_clusters import said
@@ -88,4 +89,11 @@ def test_a_workload_held_down_is_restored_by_up(lab: Two) -> None:
     lab.forge("fault", "stop", "east/echo/deployment/echo")
     lab.forge("up")
     assert planned(lab) == []
-    assert said(lab.port) == WHOLE
+
+    def response() -> str | None:
+        try:
+            return said(lab.port)
+        except OSError:  # kube-proxy adds a ready pod to its Service a moment after the rollout
+            return None
+
+    assert eventually(response) == WHOLE
