@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import uvloop
 
 from forge.embedded import jsonlog
+from forge.embedded.process import linux
 from forge.errors import ForgeError, LockHeld, OperationFailed
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ def main() -> int:
         from forge.embedded import command  # all that is heavy, under these conditions
     settings = command.parse(sys.argv[1:])
     try:
+        linux.require()
         _make(settings.folder)
         with _only_one(settings), asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             jsonlog.configure(settings.folder / "log")

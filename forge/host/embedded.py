@@ -21,7 +21,7 @@ import sys
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
-from forge.embedded.process import environ
+from forge.embedded.process import environ, linux
 from forge.embedded.process.client import Client
 from forge.errors import OperationFailed, ToolMissing
 from forge.host import as_process, beside, blocks
@@ -66,11 +66,10 @@ class EmbeddedHost:
 
     def describe(self) -> str:
         """Raises ToolMissing where every service cannot have an address of its own."""
+        linux.require()
         try:
             with socket.socket() as trial:
                 trial.bind((_TRIAL_ADDRESS, 0))
-            if sys.platform != "linux":
-                raise OSError(f"{sys.platform} is not Linux")
         except OSError as error:
             raise ToolMissing(
                 "FG0502",
@@ -83,6 +82,7 @@ class EmbeddedHost:
         return f"embedded runtime: processes on this machine (Linux {release}), without isolation"
 
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
+        linux.require()
         found = {o.key: o for o in self._networks(owner, set(wanted.values()))}
         images = self._images()
         found |= {key: _image(key, name) for key, name in wanted.items() if name in images}

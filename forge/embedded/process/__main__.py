@@ -19,8 +19,9 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from forge.embedded.process import descriptors, predecessor, wire
+from forge.embedded.process import descriptors, linux, predecessor, wire
 from forge.embedded.process.daemon import Daemon
+from forge.errors import ToolMissing
 
 _LOCK_S = 30.0
 """Another daemon that is ending holds the lock until its processes are gone: their grace, and more."""
@@ -34,6 +35,10 @@ def main() -> int:
     parser.add_argument("--scope", required=True, help="what marks its processes: the environment's id")
     parser.add_argument("--foreground", action="store_true", help="do not detach")
     args = parser.parse_args()
+    try:
+        linux.require()
+    except ToolMissing as error:
+        sys.exit(f"{error.what}: {error.why}")
     files = wire.Files(args.dir.absolute())
     files.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     files.folder.chmod(0o700)

@@ -9,13 +9,14 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import subprocess
 import sys
 import time
 from pathlib import Path
 from typing import Any
 
 import forge
-from forge.embedded.process import wire
+from forge.embedded.process import linux, wire
 from forge.embedded.process.spec import ProcessSpec, Status, plain
 from forge.errors import OperationFailed
 
@@ -140,8 +141,7 @@ class Client:
         return dict(json.loads(line)) if line.endswith(b"\n") else None
 
     def _start_daemon(self, scope: str) -> None:
-        import subprocess
-
+        linux.require()
         argv = [sys.executable, "-P", "-m", "forge.embedded.process"]
         argv += ["--dir", str(self._files.folder), "--scope", scope]
         try:

@@ -12,6 +12,8 @@ import signal
 from contextlib import suppress
 from pathlib import Path
 
+from forge.embedded.process import linux
+
 _PROC = Path("/proc")
 
 
@@ -24,10 +26,10 @@ def end(folder: Path, timeout_s: float) -> None:
 
 
 def _end(entry: Path, folder: Path, timeout_s: float) -> None:
-    handle = os.pidfd_open(int(entry.name))
+    handle = linux.pidfd_open(int(entry.name))
     try:
         if _serves(entry, folder):  # looked at again: the handle may be of a later process with its id
-            signal.pidfd_send_signal(handle, signal.SIGTERM)
+            linux.pidfd_send_signal(handle, signal.SIGTERM)
             select.select([handle], [], [], timeout_s)
     finally:
         os.close(handle)

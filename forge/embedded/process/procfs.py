@@ -16,6 +16,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from forge.embedded.process import linux
+
 MARKER = "PRAXIS_FORGE_ID"
 
 _PROC = Path("/proc")
@@ -97,7 +99,7 @@ def _kill_known(who: Identity) -> bool:
 @contextlib.contextmanager
 def _handle(pid: int) -> Iterator[int | None]:
     try:
-        fd = os.pidfd_open(pid)
+        fd = linux.pidfd_open(pid)
     except OSError:
         yield None
         return
@@ -109,7 +111,7 @@ def _handle(pid: int) -> Iterator[int | None]:
 
 def _signal(fd: int) -> bool:
     try:
-        signal.pidfd_send_signal(fd, signal.SIGKILL)
+        linux.pidfd_send_signal(fd, signal.SIGKILL)
     except OSError:
         return False
     return True

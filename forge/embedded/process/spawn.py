@@ -1,26 +1,23 @@
-"""The fork: a process in its own session that dies with the supervisor, its output on two pipes.
+"""Start a child in its own session, with stdout and stderr on pipes. Works on any POSIX system.
 
-PR_SET_PDEATHSIG must be set between fork and exec. Doing it in a preexec_fn costs 2 ms a start against
-10 ms for a wrapper program, and is safe here: it calls one C function resolved beforehand, takes no
-lock and allocates nothing that another thread could hold. The signal follows the *thread* that forked.
+On Linux the child is also killed when the thread that started it exits.
 """
 
 from __future__ import annotations
 
 import contextlib
-import ctypes
+import errno
 import os
 import shutil
 import signal
 import subprocess
+import threading
 import warnings
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from forge.embedded.process import linux
 from forge.errors import OperationFailed
-
-_PR_SET_PDEATHSIG = 1
-_prctl = ctypes.CDLL(None, use_errno=True).prctl
 
 
 class Child:
@@ -36,8 +33,9 @@ class Child:
 
     def signal(self, number: int) -> None:
         """To the process itself, as an engine does; nothing when it has ended."""
-        with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self.exited, number)
+        if self._popen.returncode is None:  # the PID cannot be reused before the child is reaped
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, number)
 
     def kill_group(self) -> None:
         """SIGKILL to whatever is left in its group, itself included."""
@@ -92,7 +90,7 @@ def _fork(
     groups: Sequence[int],
     output: tuple[int, int],
 ) -> subprocess.Popen[bytes]:
-    with warnings.catch_warnings():  # 3.12 warns of any fork beside threads; see the head of this file
+    with warnings.catch_warnings():  # 3.12 warns of any fork beside threads; see parent_death_hook
         warnings.simplefilter("ignore", DeprecationWarning)
         return subprocess.Popen(
             list(argv),
@@ -103,7 +101,7 @@ def _fork(
             stdout=output[0],
             stderr=output[1],
             start_new_session=True,
-            preexec_fn=_die_with(os.getpid()),  # noqa: PLW1509 - see the head of this file
+            preexec_fn=linux.parent_death_hook(),  # noqa: PLW1509 - see parent_death_hook
             extra_groups=sorted({*os.getgroups(), *groups}) if groups and os.geteuid() == 0 else None,
         )
 
@@ -111,20 +109,28 @@ def _fork(
 def _watch(popen: subprocess.Popen[bytes]) -> int:
     """A descriptor of the process. Raises OSError when there is none left: then it does not run either."""
     try:
-        return os.pidfd_open(popen.pid)
+        return _exit_descriptor(popen)
     except OSError:
         popen.kill()
         popen.wait()
         raise
 
 
-def _die_with(parent: int) -> Callable[[], None]:
-    def in_child() -> None:
-        _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-        if os.getppid() != parent:  # it died before the call
-            os._exit(1)
+def _exit_descriptor(popen: subprocess.Popen[bytes]) -> int:
+    """Return a pidfd or, on systems without one, a pipe that a thread closes when the child exits."""
+    try:
+        return linux.pidfd_open(popen.pid)
+    except OSError as error:
+        if error.errno not in (errno.ENOSYS, errno.EPERM):  # EPERM: blocked by an old seccomp profile
+            raise
+    reader, writer = os.pipe()
 
-    return in_child
+    def close_on_exit() -> None:
+        popen.wait()
+        os.close(writer)
+
+    threading.Thread(target=close_on_exit, name=f"wait-{popen.pid}", daemon=True).start()
+    return reader
 
 
 def _refused(name: str, why: str) -> OperationFailed:

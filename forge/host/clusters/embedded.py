@@ -18,7 +18,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import forge
-from forge.embedded.process import environ
+from forge.embedded.process import environ, linux
 from forge.embedded.process.client import Client
 from forge.embedded.process.spec import Backoff, ProcessSpec, Restart, Status
 from forge.embedded.process.spec import Phase as ProcessPhase
@@ -56,6 +56,7 @@ class EmbeddedClusters:
         self._is_last_to_use = is_last_to_use
 
     def observe(self, owner: Owner, these: Sequence[Asked]) -> dict[Key, Observed]:  # noqa: ARG002 - each says its own
+        linux.require()
         present = [one for one in these if one.about is not None]
         if not present:
             return {}
