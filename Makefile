@@ -1,60 +1,55 @@
-# Everything a checkout can do. Needs Python 3.11 or newer and make; the rest goes into .venv.
+# Needs Python 3.11 or newer and make; the rest goes into .venv.
 PYTHON ?= python3
 VENV   ?= .venv
 BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
 TOOLS  := $(VENV)/.tools
 JOBS   ?= auto
-# embedded needs no container engine; docker makes KIND clusters; auto takes docker where all of it is there.
+# embedded needs no container engine; docker makes KIND clusters; auto uses docker if it and kind are available.
 LAB_RUNTIME ?= embedded
-# What is installed here is a link to the sources: nothing is compiled, so no compiler need be fetched.
+# An editable install is never compiled, so do not download mypyc for it.
 PIP    := PRAXIS_COMPILE=0 $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help lab lab-down image compiled real-tools test test-slow test-real test-compiled test-long lint format bench bench-edge oracle clean
+.PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long lint format bench bench-edge oracle clean
 
-help: ## show this
+help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
 
-# What running needs, and what working on it needs beside that.
-$(READY): pyproject.toml
+$(READY): pyproject.toml requirements/runtime.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 	  || { echo "Python 3.11 or newer is needed; say which one with: make PYTHON=python3.12 ..." >&2; exit 1; }
 	@echo "preparing $(VENV) (once; a minute or two)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(PIP) --editable .
+	@$(PIP) -r requirements/runtime.txt --editable .
 	@touch $@
 
-$(TOOLS): $(READY)
-	@echo "installing the tools of development (once)"
-	@$(PIP) --editable '.[dev]'
+$(TOOLS): $(READY) requirements/dev.txt
+	@echo "installing development tools (once)"
+	@$(PIP) -r requirements/dev.txt
 	@touch $@
 
-# What the image is built on must have the Python that made its wheels.
-IMAGES    := environments/grid-edge/images
-GRID_BASE ?= python:$(shell $(PYTHON) -c 'import sys; print("%d.%d" % sys.version_info[:2])')-slim
-export GRID_BASE
-
-lab: $(READY) $(if $(filter-out embedded,$(LAB_RUNTIME)),image) ## bring the grid up, take a region away from it, show what happens
+lab: $(READY) ## start the lab and run the failover scenario
 	@$(BIN)/grid-e2e run --config environments/grid-edge/forge.yaml --runtime $(LAB_RUNTIME) --only failover --keep
 
-lab-down: $(READY) ## take the lab down again
+lab-down: $(READY) ## delete the lab
 	@$(BIN)/praxis-forge --config environments/grid-edge/forge.yaml down
 
-# PRAXIS_COMPILE: 1 compiles the gateway or fails, 0 does not, auto does where there is a C compiler.
-PRAXIS_COMPILE ?= auto
+image: ## build the container image (the lab builds it by itself)
+	docker build -f grid/deploy/Containerfile -t praxis-grid/praxis:dev \
+	  $(if $(GRID_BASE),--build-arg BASE=$(GRID_BASE)) --build-arg PRAXIS_COMPILE .
+
+LOCK := $(BIN)/uv pip compile pyproject.toml --quiet --universal --python-version 3.11 --no-annotate \
+  --custom-compile-command 'make lock'
+
+lock: ## rewrite requirements/ from pyproject.toml; LOCK_FLAGS=--upgrade takes newer versions
+	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	@$(PIP) uv
+	$(LOCK) $(LOCK_FLAGS) --extra dev -o requirements/dev.txt
+	$(LOCK) -c requirements/dev.txt -o requirements/runtime.txt
+
 WHEEL := $(BIN)/python -m pip wheel --quiet --disable-pip-version-check
-
-image: $(READY) ## make the wheels that the lab's image is built from (for Docker)
-	@echo "making wheels in $(IMAGES)/wheelhouse"
-	@rm -rf $(IMAGES)/wheelhouse
-	@PRAXIS_COMPILE=$(PRAXIS_COMPILE) $(WHEEL) --wheel-dir $(IMAGES)/wheelhouse . \
-	  || { [ $(PRAXIS_COMPILE) = auto ] && PRAXIS_COMPILE=0 $(WHEEL) --wheel-dir $(IMAGES)/wheelhouse .; }
-	@ls $(IMAGES)/wheelhouse/praxis_grid-*-none-any.whl >/dev/null 2>&1 \
-	  && echo "the gateway in it is interpreted: there is no C compiler, no Python.h or no mypy" \
-	  || echo "the gateway in it is compiled"
-
-# Unpacked where nothing else looks: a library beside the sources would be taken in their place.
+# Outside the source tree, where Python would import the compiled modules in place of edited sources.
 NATIVE := .native/praxis
 TESTED ?= tests/edge
 
@@ -67,7 +62,7 @@ compiled: $(TOOLS) ## compile the gateway into .native, for test-compiled and fo
 	@printf '#!/bin/sh\nPYTHONPATH=%s exec %s "$$@"\n' $(CURDIR)/$(NATIVE) $(CURDIR)/$(BIN)/python > .native/python
 	@chmod +x .native/python
 
-test-compiled: compiled ## run the gateway's tests against what was compiled: TESTED=tests/edge/wire for a part
+test-compiled: compiled ## run the gateway's tests against the compiled build: TESTED=tests/edge/wire for a part
 	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m edge --version | grep compiled
 	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m tests.run -q -n $(JOBS) --dist loadscope -m 'not long' $(TESTED)
 
@@ -112,7 +107,7 @@ bench: $(TOOLS) ## run the benchmarks, side by side with a bare interpreter or a
 bench-edge: compiled ## run the gateway's benchmark against nginx and others, interpreted and compiled
 	EDGE_BENCH_COMPILED=$(CURDIR)/.native/python $(BIN)/python -m tests.bench edge
 
-oracle: $(TOOLS) ## replay recorded Kubernetes API answers, print each topic's share
+oracle: $(TOOLS) ## replay recorded Kubernetes API responses and print the match rate by topic
 	$(BIN)/python -m tests.kit.oracle
 
 clean: ## remove the virtual environment and the caches

@@ -4,12 +4,11 @@
     PRAXIS_COMPILE=1      compile, or fail
     PRAXIS_COMPILE=0      the wheel is pure Python, as an editable install always is
 
-Installers show nothing of a build that succeeds, so why a gateway is not compiled is written into its wheel,
-for `praxis-edge --version` and its log to say.
+Installers hide the output of a successful build, so the reason for not compiling goes into the wheel, where
+`praxis-edge --version` and the start-up log read it.
 
-The modules are those `[tool.hatch.build.targets.wheel.hooks.custom]` lists, compiled by mypyc into one group,
-so that calls between them are direct. Nothing is written beside the sources: the work is done on a copy, and
-what comes of it goes into the wheel alone. mypy is a requirement of the build only where it is used.
+mypyc compiles the modules listed in `[tool.hatch.build.targets.wheel.hooks.custom]` as one group, so calls
+between them are direct. It works on a temporary copy and leaves the source tree unchanged.
 """
 
 from __future__ import annotations
@@ -26,9 +25,9 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 _GROUP = "praxis_edge"
-# mypy is the one the tests ran with, since what it makes is what runs. It reads the types of what the modules
-# import; without them the code is right, and a little slower.
-_NEEDS = (
+# mypy generates the code that runs, so it is held at the tested version. The libraries supply types to it;
+# without them the result is correct but slower.
+_BUILD_REQUIREMENTS = (
     "mypy~=2.5.0",
     "setuptools>=69",
     "httptools>=0.6.4",
@@ -37,39 +36,39 @@ _NEEDS = (
     "pydantic>=2.9",
 )
 _MYPY = "[mypy]\nignore_missing_imports = true\nfollow_imports = silent\ncache_dir = .mypy_cache\n"
-_WHY_NOT = "edge/interpreted.txt"
+_REASON_FILE = "edge/interpreted.txt"
 
 
 class CannotCompile(Exception):
-    """What was missing on this machine."""
+    """A prerequisite of mypyc is missing."""
 
 
-class Compile(BuildHookInterface[Any]):
+class MypycBuildHook(BuildHookInterface[Any]):
     """Adds the compiled modules to the wheel; their sources are in it too, for whoever reads a traceback."""
 
     PLUGIN_NAME = "custom"
     _folder: Path | None = None
 
     def dependencies(self) -> list[str]:
-        return list(_NEEDS) if _wish() != "0" and not _why_not() else []
+        return list(_BUILD_REQUIREMENTS) if _compile_mode() != "0" and not _missing_prerequisite() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        if version == "editable" or _wish() == "0":
+        if version == "editable" or _compile_mode() == "0":
             return
         folder = self._folder = Path(tempfile.mkdtemp(prefix="praxis-compile-"))
         try:
-            if why_not := _why_not():
-                raise CannotCompile(why_not)
+            if reason := _missing_prerequisite():
+                raise CannotCompile(reason)
             made = _compile(Path(self.root), folder, self.config["modules"])
         except (Exception, SystemExit) as error:  # a compiler may fail in any way, and mypy exits
-            if _wish() != "auto":
+            if _compile_mode() != "auto":
                 self.finalize(version, build_data, "")
                 raise
             is_plain = isinstance(error, CannotCompile)
-            why_not = str(error) if is_plain else f"compiling failed, {type(error).__name__}: {error}"
-            self.app.display_warning(f"the gateway is not compiled: {why_not}")
-            (folder / "why").write_text(f"{why_not}\n", "utf-8")
-            build_data["force_include"][str(folder / "why")] = _WHY_NOT
+            reason = str(error) if is_plain else f"compiling failed, {type(error).__name__}: {error}"
+            self.app.display_warning(f"the gateway is not compiled: {reason}")
+            (folder / "why").write_text(f"{reason}\n", "utf-8")
+            build_data["force_include"][str(folder / "why")] = _REASON_FILE
             return
         build_data["force_include"] |= {str(path): name for path, name in made}
         build_data["pure_python"] = False
@@ -80,12 +79,12 @@ class Compile(BuildHookInterface[Any]):
             shutil.rmtree(self._folder, ignore_errors=True)
 
 
-def _wish() -> str:
+def _compile_mode() -> str:
     return os.environ.get("PRAXIS_COMPILE") or "auto"
 
 
-def _why_not() -> str | None:
-    """What was missing, in a few words; None when nothing is."""
+def _missing_prerequisite() -> str | None:
+    """The reason that mypyc cannot run here, or None."""
     if sys.implementation.name != "cpython":
         return f"{sys.implementation.name} is not CPython"
     compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
@@ -96,7 +95,7 @@ def _why_not() -> str | None:
 
 
 def _compile(root: Path, folder: Path, patterns: list[str]) -> list[tuple[Path, str]]:
-    """(shared library, its path in the wheel), all of them."""
+    """Run mypyc and return each shared library with its path in the wheel."""
     from mypyc.build import mypycify  # a requirement of this build only
 
     source, out = folder / "source", folder / "out"
@@ -117,7 +116,7 @@ def _compile(root: Path, folder: Path, patterns: list[str]) -> list[tuple[Path, 
             group_name=_GROUP,
             multi_file=True,
         )
-        command = _building(extensions)
+        command = _build_command(extensions)
         command.build_lib, command.build_temp = str(out), str(folder / "objects")
         command.ensure_finalized()
         command.run()
@@ -126,13 +125,12 @@ def _compile(root: Path, folder: Path, patterns: list[str]) -> list[tuple[Path, 
     return [(path, path.relative_to(out).as_posix()) for path in sorted(out.rglob("*")) if path.is_file()]
 
 
-def _building(extensions: list[Any]) -> Any:
-    """setuptools' command that builds *extensions*, with all cores: it would compile one source after the
-    other, which takes a minute and more."""
+def _build_command(extensions: list[Any]) -> Any:
+    """A parallel `build_ext`: setuptools compiles one extension's sources serially, which takes minutes."""
     from setuptools import Distribution
     from setuptools.command.build_ext import build_ext
 
-    cores = len(os.sched_getaffinity(0))
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
     class BuildOnAllCores(build_ext):
         def build_extensions(self) -> None:

@@ -15,15 +15,15 @@ spec:
     loadBalancer: {type: metallb, poolSize: 16}
 
   inputs:
-    # What the image is built on. Its Python must be the one that made images/wheelhouse: see `make image`.
     - {name: GRID_BASE, default: "python:3.12-slim"}
+    - {name: PRAXIS_COMPILE, default: auto}  # 0 builds faster, with an interpreted gateway
   images:
     # One image holds every entry point. Without an engine it is a name for "run the command itself".
     - name: praxis-grid/praxis:dev
       build:
-        context: images
+        context: ../..
         file: ../../grid/deploy/Containerfile
-        args: {BASE: "${env:GRID_BASE}", LEAN: "1"}
+        args: {BASE: "${env:GRID_BASE}", PRAXIS_COMPILE: "${env:PRAXIS_COMPILE}", LEAN: "1"}
       process: []
       load: [all]
 

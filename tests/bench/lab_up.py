@@ -33,7 +33,7 @@ def main() -> None:
             config = grid_labs.copied(Path(folder))
             fixtures.use_test_node(config, webhook_delay_s=10)
             env = {**os.environ, **fixtures.prepare(home.engine).env, "XDG_STATE_HOME": folder}
-            env["GRID_BASE"] = praxis_image.prepared(home.engine, config.parent / "images")
+            env["GRID_BASE"] = praxis_image.prepared(home.engine, Path(folder))
             for number in range(1, ROUNDS + 1):
                 bare, up = bare_clusters(env, folder), lab(env, config)
                 print(

@@ -22,12 +22,11 @@ def lab(docker: Engine, kind, tmp_path_factory: pytest.TempPathFactory) -> Itera
     folder = tmp_path_factory.mktemp("grid")
     config = copied(folder)
     use_test_node(config, webhook_delay_s=10, announce_delay_s=30)
-    context = config.parent / "images"
     with pytest.MonkeyPatch.context() as patch:
         for name, value in kind.env.items():
             patch.setenv(name, value)
         patch.setenv("XDG_STATE_HOME", str(folder / "xdg"))
-        patch.setenv("GRID_BASE", prepared(docker, context))
+        patch.setenv("GRID_BASE", prepared(docker, folder))
         before = left_over(docker)
         with brought_up(config, "docker") as lab:
             yield lab

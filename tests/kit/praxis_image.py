@@ -1,4 +1,4 @@
-"""What the project's one image is built with here, where no registry is asked: its base and its wheels."""
+"""The base image and build context for building the project's image offline."""
 
 from __future__ import annotations
 
@@ -11,12 +11,16 @@ from forge.host.engine import Engine
 from tests.kit import wheelhouse
 from tests.kit.images import compiled, import_tree, library_files, python_files, tar
 
+ROOT = Path(__file__).parents[2]
 BASE = "praxis.test/praxis-base:dev"
 
 
 def prepared(engine: Engine, context: Path) -> str:
-    """The base, made present, and the wheels in the build's context. Gives the base's reference."""
-    shutil.rmtree(context / "wheelhouse", ignore_errors=True)  # copied from a checkout that ran `make image`
+    """Copy the sources and dependency wheels into *context*, import the base image and return its name."""
+    for package in ("forge", "grid", "edge", "e2e", "requirements"):
+        shutil.copytree(ROOT / package, context / package, dirs_exist_ok=True)
+    for file in (".dockerignore", "LICENSE", "README.md", "hatch_build.py", "pyproject.toml"):
+        shutil.copy(ROOT / file, context)
     wheelhouse.make(context / "wheelhouse")
     base(engine, BASE)
     return BASE

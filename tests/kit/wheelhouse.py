@@ -1,8 +1,4 @@
-"""Wheels of this checkout and of all it needs, out of what is installed here: no index is asked.
-
-A wheel is a zip archive of an installed distribution's own files and its metadata; of this project, which is
-installed as a link to the checkout, the packages themselves. Scripts are made anew by whoever installs it.
-"""
+"""Repack the installed dependencies as wheels, so that the image builds without a package index."""
 
 from __future__ import annotations
 
@@ -17,36 +13,32 @@ from packaging.requirements import Requirement
 from packaging.tags import sys_tags
 
 PROJECT = "praxis-grid"
-ROOT = Path(__file__).parents[2]
-PACKAGES = ("forge", "grid", "edge", "e2e")
 _LEFT_OUT = {"RECORD", "INSTALLER", "REQUESTED", "direct_url.json"}
 
 
 def make(folder: Path) -> None:
-    """Fills *folder* with a wheel for the project and for everything it needs to run."""
+    """Fill *folder* with wheels of the project's runtime and build dependencies."""
     folder.mkdir(parents=True)
-    for name in sorted(needed(PROJECT)):
+    for name in sorted((needed(PROJECT) | needed("hatchling")) - {PROJECT}):
         found = metadata.distribution(name)
-        files = dict(_project(found) if name == PROJECT else _installed(found))
+        files = dict(_installed(found))
         tag = _tag(found)
         title = f"{found.metadata['Name'].replace('-', '_')}-{found.version}"
         _wheel(folder / f"{title}-{tag}.whl", files, _info(found))
 
 
 def needed(name: str) -> set[str]:
-    """The distribution and all it requires on this machine, extras left out; by canonical name."""
-    found: set[str] = set()
-    waiting = [name]
+    """The distribution and all it requires on this machine, by canonical name."""
+    found: set[tuple[str, str]] = set()
+    waiting = [(name, "")]
     while waiting:
-        one = _canonical(waiting.pop())
-        if one in found:
+        if (item := waiting.pop()) in found:
             continue
-        found.add(one)
-        for text in metadata.requires(one) or ():
-            requirement = Requirement(text)
-            if requirement.marker is None or requirement.marker.evaluate({"extra": ""}):
-                waiting.append(requirement.name)
-    return found
+        found.add(item)
+        for requirement in map(Requirement, metadata.requires(item[0]) or ()):
+            if requirement.marker is None or requirement.marker.evaluate({"extra": item[1]}):
+                waiting += [(requirement.name, extra) for extra in ("", *requirement.extras)]
+    return {_canonical(name) for name, _ in found}
 
 
 def _canonical(name: str) -> str:
@@ -72,14 +64,6 @@ def _installed(found: metadata.Distribution) -> Iterator[tuple[str, Path]]:
         inside = ".." not in file.parts and "__pycache__" not in file.parts
         if inside and path.is_file() and not (file.parts[0] == _info(found) and file.name in _LEFT_OUT):
             yield str(file), path
-
-
-def _project(found: metadata.Distribution) -> Iterator[tuple[str, Path]]:
-    yield from ((name, path) for name, path in _installed(found) if name.startswith(_info(found)))
-    for package in PACKAGES:
-        for path in sorted((ROOT / package).rglob("*")):
-            if path.is_file() and "__pycache__" not in path.parts:
-                yield str(path.relative_to(ROOT)), path
 
 
 def _wheel(path: Path, files: dict[str, Path], info: str) -> None:

@@ -9,10 +9,9 @@ from pathlib import Path
 import pytest
 
 from forge.host.engine import Engine
-from tests.kit import wheelhouse
 from tests.kit.docker_engine import new_name
 from tests.kit.images import PREFIX
-from tests.kit.praxis_image import base
+from tests.kit.praxis_image import prepared
 
 pytestmark = pytest.mark.docker
 CONTAINERFILE = Path(__file__).parents[3] / "grid" / "deploy" / "Containerfile"
@@ -36,13 +35,12 @@ def docker(engine: Engine, *words: str) -> str:
 @pytest.fixture(scope="module")
 def image(docker_engine: Engine, tmp_path_factory: pytest.TempPathFactory) -> str:
     context = tmp_path_factory.mktemp("image")
-    wheelhouse.make(context / "wheelhouse")
     name = new_name()
-    base(docker_engine, f"{name}:base")
+    base = prepared(docker_engine, context)
     docker(
         docker_engine,
         *("build", "-f", str(CONTAINERFILE), "--network", "none"),
-        *("--build-arg", f"BASE={name}:base", "-t", f"{name}:dev", str(context)),
+        *("--build-arg", f"BASE={base}", "-t", f"{name}:dev", str(context)),
     )
     return f"{name}:dev"
 
@@ -71,5 +69,6 @@ def test_nothing_runs_as_root(docker_engine: Engine, image: str) -> None:
 
 def test_no_wheel_is_left_in_it(docker_engine: Engine, image: str) -> None:
     said = docker(docker_engine, "run", "--rm", image, "python3", "-c", "import os; print(os.listdir('/'))")
-    assert "wheelhouse" not in said
+    assert "inputs" not in said
+    assert "source" not in said
     assert PREFIX.split("/")[1] in said
