@@ -36,6 +36,7 @@ from forge.host.engine import Engine, EngineRefused
 
 PREFIX = "praxis-engine-"
 _SHIM = Path(__file__).parents[1] / "kind" / "runc-without-sys-resource"
+_PROXY = Path(__file__).parents[1] / "real" / "docker-proxy-as-nobody"
 _START_S = 60.0
 _CAP_SYS_RESOURCE = 24
 _SUBNETS = tuple(f"10.{second}.{third}.1/24" for second in (231, 233) for third in range(256))
@@ -189,6 +190,7 @@ def _command(home: Home) -> list[str]:
         "dockerd",
         f"--host=unix://{home.socket}",
         f"--bridge={home.bridge}",
+        f"--userland-proxy-path={_PROXY}",
         *(f"--{name}={home.path / file}" for name, file in own.items()),
         *("--iptables=false", "--ip6tables=false", "--ip-forward=false", "--ip-masq=false"),
     ]
