@@ -1,35 +1,43 @@
-"""A command of this machine, read line by line while it runs, ended with all of its children in time.
+"""Run cancellable subprocesses that never outlive Forge, on any POSIX system.
 
-    ended = run(argv, env, folder, tell, cancel)     code, or None where cancel ended it; the last lines
-    ended.pasteable                                  `$ kind create cluster --name 'x'`
-
-It dies with this process, whatever ends that: nothing goes on behind the back of a killed Forge.
+Each command joins the process group of a watchdog shell, which kills the group when its stdin closes.
+That works after a SIGKILL of Forge too, and needs neither prctl nor pidfd.
 """
 
 from __future__ import annotations
 
+import math
 import os
-import select
+import selectors
 import shlex
+import signal
+import subprocess
+import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
+from typing import IO
 
-from forge.embedded.process import spawn
+from forge.errors import OperationFailed
 from forge.plan.ports import Cancel
 
-_TICK_S = 0.1
+_POLL_S = 0.1
 _KEPT_LINES = 200
+_DRAIN_S = 1.0
+"""Limit for reading after the exit, since a grandchild may keep writing to the pipes."""
+
+_WATCHDOG = ("/bin/sh", "-c", "trap '' HUP TERM TTIN TTOU; read _; kill -s KILL 0")
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """code: its exit code, None where it was killed because of cancel. lines: the last it wrote."""
+    """A finished command. code: None if it was cancelled. lines: the tail of its output."""
 
     argv: tuple[str, ...]
     code: int | None
-    lines: tuple[str, ...] = field(default=())
+    lines: tuple[str, ...] = ()
 
     @property
     def pasteable(self) -> str:
@@ -40,57 +48,120 @@ class Ended:
         return self.lines[-1] if self.lines else ""
 
 
-def run(
-    argv: Sequence[str], env: Mapping[str, str], folder: Path, tell: Callable[[str], None], cancel: Cancel
-) -> Ended:
-    """Runs it to its end, or kills all of it once cancel is set. folder: where it runs. tell: gets each
-    line. Raises OperationFailed when it cannot be started."""
-    child = spawn.start(Path(argv[0]).name, argv, env, str(folder))
-    lines: deque[str] = deque(maxlen=_KEPT_LINES)
-    ended = False
-    try:
-        ended = _follow(child, lines, tell, cancel)
-    finally:
-        child.kill_group()  # all that is left of it, itself included
-        code = child.collect()
-        os.close(child.stdout)
-        os.close(child.stderr)
-    return Ended(tuple(argv), code if ended else None, tuple(lines))
+@dataclass(frozen=True, slots=True)
+class CommandOutput:
+    """The full output of a command. code: None if it was cancelled or timed out."""
+
+    code: int | None
+    out: str
+    err: str
+
+    @property
+    def text(self) -> str:
+        return (self.err or self.out).strip()
 
 
-def _follow(child: spawn.Child, lines: deque[str], tell: Callable[[str], None], cancel: Cancel) -> bool:
-    """Reads until it has ended; False where cancel was set before that."""
-    rest = {child.stdout: b"", child.stderr: b""}
-    while not select.select([child.exited], [], [], 0)[0]:
-        if cancel.is_set():
-            return False
-        readable = select.select([child.exited, *rest], [], [], _TICK_S)[0]
-        for pipe in readable:
-            if pipe in rest:
-                _take(pipe, rest, lines, tell)
-    for pipe in tuple(rest):
-        _take(pipe, rest, lines, tell)
-        _line(rest.get(pipe, b""), lines, tell)
-    return True
+class RunningCommand:
+    """A started subprocess. code: its exit code (128 + N for signal N), once `lines` has seen it exit."""
+
+    def __init__(self, popen: subprocess.Popen[bytes]) -> None:
+        self._popen = popen
+        self.code: int | None = None
+
+    def lines(self, cancel: Cancel | None = None, timeout_s: float = math.inf) -> Iterator[tuple[str, bytes]]:
+        """Yield (`stdout` or `stderr`, line with its newline) until exit, cancellation or timeout."""
+        partial = {"stdout": b"", "stderr": b""}
+        for stream, chunk in self._chunks(cancel, time.monotonic() + timeout_s):
+            *complete, partial[stream] = (partial[stream] + chunk).split(b"\n")
+            yield from ((stream, line + b"\n") for line in complete)
+        yield from ((stream, line) for stream, line in partial.items() if line)
+
+    def _chunks(self, cancel: Cancel | None, deadline: float) -> Iterator[tuple[str, bytes]]:
+        with selectors.DefaultSelector() as selector:
+            for stream, pipe in (("stdout", self._popen.stdout), ("stderr", self._popen.stderr)):
+                if pipe is not None:
+                    selector.register(pipe, selectors.EVENT_READ, stream)
+            while (code := self._popen.poll()) is None:
+                if time.monotonic() >= deadline or (cancel is not None and cancel.is_set()):
+                    return
+                if selector.get_map():
+                    yield from _read_ready(selector, _POLL_S)
+                else:
+                    with suppress(subprocess.TimeoutExpired):
+                        self._popen.wait(_POLL_S)
+            self.code = code if code >= 0 else 128 - code
+            deadline = time.monotonic() + _DRAIN_S
+            while chunks := _read_ready(selector, 0):
+                yield from chunks
+                if time.monotonic() >= deadline:
+                    return
+
+    def output(self, cancel: Cancel | None = None, timeout_s: float = math.inf) -> CommandOutput:
+        """Collect both streams until exit, cancellation or timeout."""
+        streams = {"stdout": bytearray(), "stderr": bytearray()}
+        for stream, chunk in self._chunks(cancel, time.monotonic() + timeout_s):
+            streams[stream] += chunk
+        return CommandOutput(self.code, *(data.decode("utf-8", "replace") for data in streams.values()))
 
 
-def _take(pipe: int, rest: dict[int, bytes], lines: deque[str], tell: Callable[[str], None]) -> None:
-    """What is there to read now; a pipe that has ended is asked no more."""
-    while True:
+def _read_ready(selector: selectors.BaseSelector, timeout_s: float) -> list[tuple[str, bytes]]:
+    chunks = []
+    for key, _ in selector.select(timeout_s):
+        if chunk := os.read(key.fd, 1024 * 1024):
+            chunks.append((key.data, chunk))
+        else:
+            selector.unregister(key.fileobj)
+    return chunks
+
+
+@contextmanager
+def start(
+    argv: Sequence[str],
+    env: Mapping[str, str] | None = None,
+    cwd: Path | str | None = None,
+    *,
+    stdin: IO[bytes] | int = subprocess.DEVNULL,
+    stdout: IO[bytes] | int = subprocess.PIPE,
+) -> Iterator[RunningCommand]:
+    """Start a command, and kill its process group on leaving the block. Raises OperationFailed FG0503."""
+    pipe, null = subprocess.PIPE, subprocess.DEVNULL
+    with ExitStack() as stack:
         try:
-            piece = os.read(pipe, 64 * 1024)
-        except BlockingIOError:
-            return
-        if not piece:
-            _line(rest.pop(pipe), lines, tell)
-            return
-        *whole, rest[pipe] = (rest[pipe] + piece).split(b"\n")
-        for line in whole:
-            _line(line, lines, tell)
+            watchdog = subprocess.Popen(_WATCHDOG, stdin=pipe, stdout=null, stderr=null, process_group=0)
+            group = stack.enter_context(watchdog).pid
+            popen = subprocess.Popen(
+                argv, env=env, cwd=cwd, stdin=stdin, stdout=stdout, stderr=pipe, process_group=group
+            )
+        except (OSError, ValueError) as error:  # ValueError: a NUL byte in an argument
+            raise OperationFailed(
+                "FG0503",
+                f"cannot start {Path(argv[0]).name!r}",
+                why=str(error),
+                hint="check that the program is installed and executable",
+                changed=False,
+            ) from error
+        stack.enter_context(popen)
+        try:
+            yield RunningCommand(popen)
+        finally:
+            # A command such as `timeout` moves into a process group of its own.
+            for leader in (group, popen.pid) if popen.returncode is None else (group,):
+                with suppress(ProcessLookupError, PermissionError):
+                    os.killpg(leader, signal.SIGKILL)
 
 
-def _line(raw: bytes, lines: deque[str], tell: Callable[[str], None]) -> None:
-    text = raw.decode("utf-8", "replace").rstrip()
-    if text:
-        lines.append(text)
-        tell(text)
+def run(
+    argv: Sequence[str],
+    env: Mapping[str, str] | None,
+    cwd: Path | None,
+    on_line: Callable[[str], None],
+    cancel: Cancel,
+) -> Ended:
+    """Run a command until it exits or is cancelled, passing each non-empty output line to *on_line*."""
+    tail: deque[str] = deque(maxlen=_KEPT_LINES)
+    with start(argv, env, cwd) as running:
+        for _, line in running.lines(cancel):
+            if text := line.decode("utf-8", "replace").rstrip():
+                tail.append(text)
+                on_line(text)
+    return Ended(tuple(argv), running.code, tuple(tail))

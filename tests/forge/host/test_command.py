@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import sys
 import threading
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 from forge.embedded.process import procfs
 from forge.errors import OperationFailed
 from forge.host import command
+from tests.kit.desktop import without_linux_calls
 from tests.kit.host_contract import eventually
 
 
@@ -66,6 +68,26 @@ def test_cancelled_it_is_killed_with_its_children(tmp_path: Path) -> None:
 def test_what_does_not_exist_is_refused(tmp_path: Path) -> None:
     with pytest.raises(OperationFailed, match="no-such"):
         command.run(["/no-such"], os.environ, tmp_path, print, threading.Event())
+
+
+def test_a_command_and_its_children_die_with_a_killed_forge(tmp_path: Path) -> None:
+    code = (
+        "import threading; from forge.host import command\n"
+        "command.run(['sh', '-c', 'sleep 600 & echo $$ $!; wait'], None, None, print, threading.Event())"
+    )
+    env = os.environ | without_linux_calls(tmp_path)
+    with subprocess.Popen([sys.executable, "-uc", code], stdout=subprocess.PIPE, env=env) as forge:
+        shell, child = map(int, forge.stdout.readline().split())
+        forge.kill()
+    eventually(lambda: is_gone(shell) and is_gone(child))
+
+
+@pytest.mark.parametrize(
+    "script", ["exec sleep 600", "exec sleep 600 >&- 2>&-", "exec timeout 600 sleep 600"]
+)
+def test_a_timeout_gives_no_exit_code(script: str) -> None:
+    with command.start(["sh", "-c", script]) as running:
+        assert running.output(timeout_s=0.1).code is None
 
 
 def is_gone(pid: int) -> bool:
