@@ -17,9 +17,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from forge.errors import ForgeError, Interrupted
-from forge.plan.ports import Cancel, Progress
-from forge.plan.run import Event, Happening, Outcome, Timing
-from forge.plan.text import need_text
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.reports.run import RunOutcome, StepEvent, StepEventType, StepTiming
+from forge.plan.reports.text import need_text
 from forge.plan.values import Condition, Desired, Key, Need, Step, Verb
 
 _EVERY_CONDITION = frozenset(Condition)
@@ -36,13 +36,13 @@ class Work:
 
     act: Callable[[Step, Progress], None]
     await_gate: Callable[[Key, Condition, Progress], None]
-    tell: Callable[[Event], None]
+    tell: Callable[[StepEvent], None]
     now: Callable[[], float]
 
 
 def apply(
     steps: tuple[Step, ...], desired: Mapping[Key, Desired], work: Work, *, parallel: int, cancel: Cancel
-) -> Outcome:
+) -> RunOutcome:
     """Runs the steps as far as they can be run, and says how each ended.
 
     A step's ForgeErrors are in the outcome. Anything else that one raises is a bug and comes
@@ -107,7 +107,7 @@ class _Walk:
         lost = next((n for n in step.after if n.key in self._failed or n.key in self._skipped), None)
         if lost is not None and step.change.verb is not Verb.REMOVE:
             fate = "failed" if lost.key in self._failed else "was not made"
-            self._skip(step, Happening.SKIPPED, f"needs {need_text(lost)}, which {fate}")
+            self._skip(step, StepEventType.SKIPPED, f"needs {need_text(lost)}, which {fate}")
         elif len(self._acting) < self._parallel and all(map(self._holds, step.after)):
             self._begin(step)
 
@@ -125,11 +125,11 @@ class _Walk:
         if before:
             self._waited_for[key] = max(before, key=lambda k: self._ended[k])
         self._acting.add(key)
-        self._tell(step, Happening.STARTED)
+        self._tell(step, StepEventType.STARTED)
         if step.change.verb is Verb.WAIT:
             self._signals.put(_Signal(key, None, None))
         else:
-            self._spawn(key, None, lambda: self._work.act(step, self._progress(step, Happening.PROGRESS)))
+            self._spawn(key, None, lambda: self._work.act(step, self._progress(step, StepEventType.PROGRESS)))
 
     def take_next(self) -> None:
         """Takes in one worker's report: an action that ended opens its gates, a gate that was
@@ -154,17 +154,17 @@ class _Walk:
             and signal.key not in self._skipped
         ):
             self._ended[signal.key] = now
-            self._tell(step, Happening.DONE)
+            self._tell(step, StepEventType.DONE)
 
     def _take_error(self, step: Step, error: BaseException, now: float) -> None:
         key = step.change.key
         if isinstance(error, Interrupted):
-            self._skip(step, Happening.STOPPED, "the run was stopped")
+            self._skip(step, StepEventType.STOPPED, "the run was stopped")
         elif not isinstance(error, ForgeError):
             self.bug = self.bug or error
         elif key not in self._failed:
             self._failed[key] = error
-            self._tell(step, Happening.FAILED, error.why or error.what)
+            self._tell(step, StepEventType.FAILED, error.why or error.what)
         self._ended.setdefault(key, now)
 
     def _open_gates(self, step: Step) -> None:
@@ -172,13 +172,13 @@ class _Walk:
         if not gates:
             self._reached[key] = _EVERY_CONDITION
             return
-        self._tell(step, Happening.ACTED)
+        self._tell(step, StepEventType.ACTED)
         self._open[key] = len(gates)
         for condition in sorted(gates):
             self._spawn(key, condition, lambda c=condition: self._await(step, c))  # type: ignore[misc]
 
     def _await(self, step: Step, condition: Condition) -> None:
-        self._work.await_gate(step.change.key, condition, self._progress(step, Happening.GATE))
+        self._work.await_gate(step.change.key, condition, self._progress(step, StepEventType.GATE))
 
     def _spawn(self, key: Key, condition: Condition | None, call: Callable[[], None]) -> None:
         def run() -> None:
@@ -191,30 +191,30 @@ class _Walk:
 
         threading.Thread(target=run, name=f"{key} {condition or 'action'}", daemon=True).start()
 
-    def _skip(self, step: Step, happening: Happening, why: str) -> None:
+    def _skip(self, step: Step, happening: StepEventType, why: str) -> None:
         if step.change.key not in self._skipped:
             self._skipped[step.change.key] = why
             self._tell(step, happening, why)
 
-    def _progress(self, step: Step, happening: Happening) -> Progress:
+    def _progress(self, step: Step, happening: StepEventType) -> Progress:
         return lambda text: self._tell(step, happening, text)
 
-    def _tell(self, step: Step, happening: Happening, text: str = "") -> None:
-        self._work.tell(Event(self._elapsed(), step.change.key, step.change.verb, happening, text))
+    def _tell(self, step: Step, happening: StepEventType, text: str = "") -> None:
+        self._work.tell(StepEvent(self._elapsed(), step.change.key, step.change.verb, happening, text))
 
     def _elapsed(self) -> float:
         return self._work.now() - self._epoch
 
-    def outcome(self, *, cancelled: bool) -> Outcome:
+    def outcome(self, *, cancelled: bool) -> RunOutcome:
         for key in self._steps:
             if key not in self._ended:
                 self._skipped.setdefault(key, "the run was stopped")
-        return Outcome(
+        return RunOutcome(
             done=tuple(k for k in self._ended if k not in self._failed and k not in self._skipped),
             failed=dict(self._failed),
             skipped=dict(self._skipped),
             timings={
-                key: Timing(self._started[key], self._acted.get(key, end), end, self._waited_for.get(key))
+                key: StepTiming(self._started[key], self._acted.get(key, end), end, self._waited_for.get(key))
                 for key, end in self._ended.items()
             },
             cancelled=cancelled,

@@ -11,15 +11,15 @@ from dataclasses import replace
 from importlib import import_module
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from forge.plan.kind import Context, Kind
-from forge.plan.lab_ports import Files
-from forge.plan.lab_resources import ClusterResource, StepResource
+from forge.plan.interfaces.files import Files
+from forge.plan.interfaces.resource_kind import PlanContext, ResourceKind
+from forge.plan.resources import ClusterResource, StepResource
 from forge.plan.values import Desired, Key
 
 if TYPE_CHECKING:  # reading the model takes longer than everything a run without changes does
     from forge.spec.model import Environment
 
-Settle: TypeAlias = "Callable[[Environment, Context, Key], Desired]"
+Settle: TypeAlias = "Callable[[Environment, PlanContext, Key], Desired]"
 """What a kind whose values may come late has beside its four verbs."""
 
 KINDS: Mapping[str, str] = {
@@ -32,17 +32,17 @@ KINDS: Mapping[str, str] = {
     "balancer": "forge.kinds.load_balancer",
     "load": "forge.kinds.image_load",
     "certificate-secret": "forge.kinds.certificate_secret",
-    "step": "forge.kinds.step.kind",
+    "step": "forge.kinds.steps.kind",
     "service": "forge.kinds.service",
 }
 """kind -> its module, in the order in which plans list them."""
 
 
-class _ByName(Mapping[str, Kind]):
+class _ByName(Mapping[str, ResourceKind]):
     """kind -> its module, imported when it is asked for."""
 
-    def __getitem__(self, name: str) -> Kind:
-        return cast("Kind", import_module(KINDS[name]))  # a module with the four verbs
+    def __getitem__(self, name: str) -> ResourceKind:
+        return cast("ResourceKind", import_module(KINDS[name]))  # a module with the four verbs
 
     def __iter__(self) -> Iterator[str]:
         return iter(KINDS)
@@ -51,15 +51,15 @@ class _ByName(Mapping[str, Kind]):
         return len(KINDS)
 
 
-BY_NAME: Mapping[str, Kind] = _ByName()
+BY_NAME: Mapping[str, ResourceKind] = _ByName()
 
 
-def desire(spec: Environment, context: Context) -> dict[Key, Desired]:
+def desire(spec: Environment, context: PlanContext) -> dict[Key, Desired]:
     """Everything the file asks for, by key, in the order of KINDS, with all it waits for."""
-    from forge.stack.edges import with_edges
+    from forge.stack.dependencies import with_dependencies
 
     desired = {d.key: d for name in _used(spec) for d in BY_NAME[name].desire(spec, context)}
-    return with_edges(spec, desired, steps(spec, context.files), context.files)
+    return with_dependencies(spec, desired, steps(spec, context.files), context.files)
 
 
 def steps(spec: Environment, files: Files | None = None) -> tuple[tuple[Key, StepResource], ...]:
@@ -72,9 +72,9 @@ def steps(spec: Environment, files: Files | None = None) -> tuple[tuple[Key, Ste
     return flatten(spec, files)
 
 
-def settle(spec: Environment, context: Context, desired: Desired) -> Desired:
+def settle(spec: Environment, context: PlanContext, desired: Desired) -> Desired:
     """The thing with all its values, now that what it is made of is there. Raises ForgeError."""
-    settled: Settle | None = getattr(BY_NAME[desired.key.kind], "settled", None)
+    settled: Settle | None = getattr(BY_NAME[desired.key.kind], "resolve", None)
     return desired if settled is None else _kept(settled(spec, context, desired.key), desired)
 
 
@@ -88,12 +88,12 @@ def looks(desired: Desired) -> bool:
     authority may be another one now."""
     if desired.key.kind == "certificate":
         return True
-    from forge.stack.edges import LOOKS
+    from forge.stack.dependencies import RERUN_TYPES
 
     return (
         desired.key.kind == "step"
         and isinstance(desired.resource, StepResource)
-        and (desired.resource.step.type in LOOKS)
+        and (desired.resource.step.type in RERUN_TYPES)
     )
 
 

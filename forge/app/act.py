@@ -12,15 +12,15 @@ from typing import TypeVar
 from forge import catalog
 from forge.app.recorder import Recorder
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
-from forge.plan.facts import Facts
+from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import Fault
-from forge.plan.gate import Judgement, Look, Standing, judge
-from forge.plan.kind import Lab, Made, Site
-from forge.plan.lab_ports import ObjectRef
-from forge.plan.lab_resources import StepResource
-from forge.plan.ports import Cancel, Host, ProbeResult, Progress
-from forge.plan.resources import HealthCheck, ServiceResource
+from forge.plan.health_gate import GateResult, GateState, ServiceSample, evaluate_gate
+from forge.plan.interfaces.host import Host, ProbeResult
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters
+from forge.plan.objects import ObjectRef
+from forge.plan.resources import HealthCheck, ServiceResource, StepResource
 from forge.plan.values import Change, Condition, Desired, Key, Observed, Phase, Step, Verb
 
 T = TypeVar("T")
@@ -70,9 +70,9 @@ class Tools:
     ForgeError where they still are not. is_outdated: whether a service's image or watched files changed."""
 
     host: Host
-    lab: Lab
+    lab: LabAdapters
     settle: Callable[[Desired], Desired] = lambda desired: desired
-    facts: Callable[[], Facts] = Facts
+    facts: Callable[[], RuntimeFacts] = RuntimeFacts
     is_outdated: Callable[[Desired], bool] = lambda _: False
 
 
@@ -151,7 +151,7 @@ class Actor:
         made = self._try(lambda: self._apply(change, desired, site), progress, cancel)
         self._recorder.created(desired, made)
 
-    def _made_before(self, key: Key, site: Site) -> Site:
+    def _made_before(self, key: Key, site: ApplyContext) -> ApplyContext:
         """The site with what the record knows of the thing. A file that another step writes as well is
         that one's."""
         records = self._recorder.state.resources
@@ -163,7 +163,7 @@ class Actor:
             return site
         others = {r.name for k, r in records.items() if k.kind == "step" and k != key}
         wrote = record.name if key.kind == "step" and record.name not in others else ""
-        return replace(site, previous=record.objects, wrote=wrote, installed=record.releases)
+        return replace(site, previous=record.objects, previous_file=wrote, installed=record.releases)
 
     def _is_as_it_should(self, desired: Desired) -> bool:
         """Whether what stands there is what is wanted, now that all its values are known."""
@@ -172,11 +172,11 @@ class Actor:
             return False
         return found.fingerprint == desired.fingerprint and not self._tools.is_outdated(desired)
 
-    def _apply(self, change: Change, desired: Desired, site: Site) -> Made:
+    def _apply(self, change: Change, desired: Desired, site: ApplyContext) -> ApplyResult:
         kind = catalog.BY_NAME[desired.key.kind]
         found = self._observed.get(desired.key)
         made = kind.apply(change, desired, found, site)
-        return made if isinstance(made, Made) else Made(made)
+        return made if isinstance(made, ApplyResult) else ApplyResult(made)
 
     def _try(self, call: Callable[[], T], progress: Progress, cancel: Cancel) -> T:
         for attempt in range(self._limits.retries):
@@ -189,9 +189,9 @@ class Actor:
                 cancel.wait(0.5 * 2**attempt)
         return call()
 
-    def _site(self, progress: Progress, cancel: Cancel) -> Site:
+    def _site(self, progress: Progress, cancel: Cancel) -> ApplyContext:
         owner = self._recorder.state.owner
-        return Site(self._host, owner, progress, cancel, self._tools.lab, self._tools.facts)
+        return ApplyContext(self._host, owner, progress, cancel, self._tools.lab, self._tools.facts)
 
     def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
         """Blocks until the service has reached condition. Raises Unhealthy FG0402 with its last log
@@ -201,20 +201,20 @@ class Actor:
         if not isinstance(resource, ServiceResource):
             return
         judgement = self._wait(key, resource, condition, progress)
-        if judgement.standing is Standing.LOST:
+        if judgement.state is GateState.FAILED:
             raise self._unhealthy(key, resource, judgement)
         if condition is Condition.HEALTHY or not desired.gated:
             self._recorder.ready(key)
 
     def _wait(
         self, key: Key, resource: ServiceResource, condition: Condition, progress: Progress
-    ) -> Judgement:
+    ) -> GateResult:
         begun = time.monotonic()
         watch = _Watch(self._host, key, resource, begun)
         poll, told = _FIRST_POLL_S, ""
         while True:
             judgement = watch.look(condition)
-            if judgement.standing is not Standing.WAITING:
+            if judgement.state is not GateState.WAITING:
                 return judgement
             if judgement.detail != told:
                 told = judgement.detail
@@ -223,10 +223,10 @@ class Actor:
                 raise _interrupted(key)
             if time.monotonic() - begun > self._limits.timeout_s:
                 detail = f"not ready within {self._limits.timeout_s:g} s (--timeout): {told}"
-                return Judgement(Standing.LOST, detail)
+                return GateResult(GateState.FAILED, detail)
             poll = min(poll * 1.5, _SLOWEST_POLL_S)
 
-    def _unhealthy(self, key: Key, resource: ServiceResource, judgement: Judgement) -> Unhealthy:
+    def _unhealthy(self, key: Key, resource: ServiceResource, judgement: GateResult) -> Unhealthy:
         return Unhealthy(
             "FG0402",
             f"{key} did not come up",
@@ -247,7 +247,7 @@ def _own_limit_s(desired: Desired | None) -> float:
     timeout = resource.step.timeout if isinstance(resource, StepResource) else None
     if timeout is None or not isinstance(resource, StepResource):
         return 0.0
-    from forge.spec.shape import seconds
+    from forge.spec.fields import seconds
 
     return seconds(timeout) * (1 + resource.step.retries) + _MARGIN_S
 
@@ -281,22 +281,22 @@ class _Watch:
         self._probing: _Probing | None = None
         self._last_detail = ""
 
-    def look(self, condition: Condition) -> Judgement:
+    def look(self, condition: Condition) -> GateResult:
         result, counted = self._result()
         observed = self._host.inspect_service(self._key, self._resource.container)
         now = time.monotonic()
         if observed is not None and self._restarts is None:
             self._restarts = observed.restarts
         restarts = observed.restarts - (self._restarts or 0) if observed is not None else 0
-        look = Look(observed, now - self._begun, restarts)
+        look = ServiceSample(observed, now - self._begun, restarts)
         check = self._resource.health
         if condition is Condition.HEALTHY and check is not None and observed is not None and _is_up(observed):
             self._probe(observed, check, now)
             if result is not None and (result.ok or counted):
-                look = Look(observed, now - self._begun, restarts, result.ok, result.detail)
-        judgement = judge(condition, check, look, self._failures)
+                look = ServiceSample(observed, now - self._begun, restarts, result.ok, result.detail)
+        judgement = evaluate_gate(condition, check, look, self._failures)
         self._failures = judgement.failures
-        if judgement.standing is Standing.WAITING and look.probe_ok is None and self._last_detail:
+        if judgement.state is GateState.WAITING and look.probe_ok is None and self._last_detail:
             return replace(judgement, detail=self._last_detail)
         self._last_detail = judgement.detail if look.probe_ok is False else self._last_detail
         return judgement

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 from forge.app.lab import Lab
 from forge.app.up import DEFAULTS, Request
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
-from forge.plan.clusters import ClusterLine
+from forge.plan.reports.clusters import ClusterSummary
 from forge.plan.values import Key, Observed, Owner, Recorded
 from forge.state.model import State
 
 if TYPE_CHECKING:
-    from forge.plan import kind
-    from forge.plan.kubeconfigs import Document
-    from forge.plan.ports import Cancel
+    from forge.plan.interfaces import resource_kind
+    from forge.plan.interfaces.progress import Cancel
+    from forge.plan.kubeconfigs import KubeconfigDocument
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class Found:
     """The clusters of a lab that is up, as recorded."""
 
     state: State
-    doors: kind.Lab
+    doors: resource_kind.LabAdapters
     recorded: Mapping[Key, Recorded]
 
 
@@ -38,7 +38,7 @@ def _found(lab: Lab, request: Request) -> Found:
     return Found(state, doors, {k: r for k, r in state.resources.items() if k.kind == "cluster"})
 
 
-def clusters(lab: Lab, request: Request = DEFAULTS) -> tuple[ClusterLine, ...]:
+def clusters(lab: Lab, request: Request = DEFAULTS) -> tuple[ClusterSummary, ...]:
     """The clusters that are recorded, as they are now. Raises UsageError FG0401 when nothing is up."""
     found = _found(lab, request)
     if not found.recorded:
@@ -47,33 +47,35 @@ def clusters(lab: Lab, request: Request = DEFAULTS) -> tuple[ClusterLine, ...]:
     return tuple(_line(found, key, live.get(key)) for key in sorted(found.recorded))
 
 
-def _line(found: Found, key: Key, live: Observed | None) -> ClusterLine:
+def _line(found: Found, key: Key, live: Observed | None) -> ClusterSummary:
     full_name, pool = found.recorded[key].name, found.state.allocation.pools.get(key.name, "")
     try:
         access = found.doors.clusters.access(key.name)
     except ForgeError:
-        return ClusterLine(key.name, full_name, live, pool=pool)
-    return ClusterLine(key.name, full_name, live, access.context, access.server, str(access.kubeconfig), pool)
+        return ClusterSummary(key.name, full_name, live, pool=pool)
+    return ClusterSummary(
+        key.name, full_name, live, access.context, access.server, str(access.kubeconfig), pool
+    )
 
 
 def kubeconfig(
     lab: Lab, names: Sequence[str], *, network: bool = False, request: Request = DEFAULTS
-) -> Document:
+) -> KubeconfigDocument:
     """One document with these clusters, or all. network: with the addresses by which other clusters and
     services of the lab reach them."""
     return _document(_found(lab, request), names, network=network)
 
 
-def _document(found: Found, names: Sequence[str], *, network: bool) -> Document:
+def _document(found: Found, names: Sequence[str], *, network: bool) -> KubeconfigDocument:
     from forge.host.clusters import kubeconfig as files
-    from forge.plan.kubeconfigs import together
+    from forge.plan.kubeconfigs import combine_kubeconfigs
 
     documents = []
     for name in _chosen(found, names):
         access = found.doors.clusters.access(name)
         config = files.read(access.kubeconfig, access.context)
         documents.append(json.loads((config.at(access.network_server) if network else config).text()))
-    return together(documents)
+    return combine_kubeconfigs(documents)
 
 
 def _chosen(found: Found, names: Sequence[str]) -> tuple[str, ...]:
@@ -105,14 +107,14 @@ def merge(
     Raises NotOurs FG0777 where names are taken, OperationFailed FG0778, FG0786; nothing was changed then.
     """
     from forge.host import kubeconfigs as files
-    from forge.plan.kubeconfigs import clashes, merged
+    from forge.plan.kubeconfigs import conflicting_entries, merge_entries
 
     found = _found(lab, request)
     owner, new = found.state.owner, _document(found, names, network=network)
     file = files.users_file(environ, Path.home()).absolute()
 
-    def into(document: Document) -> Document:
-        taken = clashes(document, new, owner)
+    def into(document: KubeconfigDocument) -> KubeconfigDocument:
+        taken = conflicting_entries(document, new, owner)
         if taken:
             raise NotOurs(
                 "FG0777",
@@ -121,7 +123,7 @@ def merge(
                 hint="remove them, or use another file: praxis-forge cluster kubeconfig --out-file PATH",
                 changed=False,
             )
-        return merged(document, new, owner)
+        return merge_entries(document, new, owner)
 
     _remember(lab, file)
     files.change(file, into)
@@ -153,12 +155,12 @@ def unmerge(lab: Lab, owner: Owner, note: Callable[[str], None]) -> None:
     """Takes the environment's clusters out of every kubeconfig they were put into. What cannot be
     changed is told and left: stale entries do no harm to anything that `down` does."""
     from forge.host import kubeconfigs as files
-    from forge.plan.kubeconfigs import without
+    from forge.plan.kubeconfigs import remove_entries
 
     for file in _merged_into(lab):
         try:
             if Path(file).exists():
-                files.change(Path(file), lambda document: without(document, owner))
+                files.change(Path(file), lambda document: remove_entries(document, owner))
         except ForgeError as error:
             note(f"this environment's clusters are still in {file}: {error.why or error.what}")
     with suppress(OSError):

@@ -15,11 +15,10 @@ from forge.app.wish import Opened, Wish
 from forge.errors import ForgeError, ToolMissing
 from forge.host import machine
 from forge.host.clusters.tools import missing_node_images
-from forge.plan.checkup import Facts, Finding, Needs, Severity, checkup
-from forge.plan.lab_resources import Driver
-from forge.plan.memory import memory_needed
-from forge.plan.ports import Host, PortHolder
-from forge.plan.resources import ImageResource, ServiceResource
+from forge.plan.interfaces.host import Host, PortHolder
+from forge.plan.reports.doctor import DoctorFinding, HostFacts, HostRequirements, Severity, diagnose
+from forge.plan.reports.memory import memory_needed
+from forge.plan.resources import Driver, ImageResource, ServiceResource
 from forge.plan.values import Key, Observed, Owner
 from forge.state.lock import host_directory
 from forge.state.model import State
@@ -30,7 +29,7 @@ class Report:
     """config_error: why the file itself cannot be used; the machine's findings are there anyway."""
 
     runtime: str
-    findings: tuple[Finding, ...]
+    findings: tuple[DoctorFinding, ...]
     config_error: ForgeError | None = None
 
     @property
@@ -54,7 +53,7 @@ def doctor(lab: Lab, note: Callable[[str], None], open_host: labs.HostOpener = l
     facts = _facts(lab, host, wish, state)
     services = sum(key.kind == "service" for key in wish.desired) if wish else 0
     memory = memory_needed(wish.desired.values(), _observe(opened, wish, state)) if wish else 0
-    return Report(runtime, checkup(facts, Needs(runtime, services, memory)), error)
+    return Report(runtime, diagnose(facts, HostRequirements(runtime, services, memory)), error)
 
 
 def _observe(opened: Opened, wish: Wish, state: State | None) -> Mapping[Key, Observed]:
@@ -73,10 +72,10 @@ def _observe(opened: Opened, wish: Wish, state: State | None) -> Mapping[Key, Ob
         return {}
 
 
-def _facts(lab: Lab, host: Host, wish: Wish | None, state: State | None) -> Facts:
+def _facts(lab: Lab, host: Host, wish: Wish | None, state: State | None) -> HostFacts:
     engine, engine_error = _engine(host)
     node_images, kind_error = _check_kind(wish) if engine and wish else ((), "")
-    return Facts(
+    return HostFacts(
         system=machine.system(),
         disk_free=machine.disk_free(lab.state_dir),
         memory_available=machine.memory_available(),

@@ -9,8 +9,12 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 if TYPE_CHECKING:
     from forge.app.lab import Lab
-    from forge.plan import kind
-    from forge.plan.lab_ports import Balancers, Clusters, Files, Images, Kube, Material, Tools
+    from forge.plan.interfaces import resource_kind
+    from forge.plan.interfaces.clusters import Balancers, Clusters, Images
+    from forge.plan.interfaces.files import Files
+    from forge.plan.interfaces.key_material import KeyMaterial
+    from forge.plan.interfaces.kube import Kube
+    from forge.plan.interfaces.tools import Tools
     from forge.plan.values import Owner
 
 T = TypeVar("T")
@@ -45,7 +49,7 @@ class Doors:
         return self._open("balancers", MetalLB)
 
     @property
-    def material(self) -> Material:
+    def material(self) -> KeyMaterial:
         from forge.host.material.store import open_material
 
         return self._open("material", lambda: open_material(self._state_dir))
@@ -80,5 +84,5 @@ class Doors:
             return cast("T", self._opened[name])  # each name has one maker
 
 
-Opener: TypeAlias = "Callable[[Lab, str, Owner], kind.Lab]"
+Opener: TypeAlias = "Callable[[Lab, str, Owner], resource_kind.Lab]"
 """(lab, runtime, owner) -> its doors."""

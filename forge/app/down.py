@@ -23,9 +23,9 @@ from forge.app.wish import Opened
 from forge.apply import Work, apply
 from forge.errors import ForgeError
 from forge.plan.diff import removal
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.order import removal_order
-from forge.plan.ports import Cancel
-from forge.plan.run import Outcome
+from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Plan
 from forge.state import registry
 from forge.state.model import State
@@ -44,7 +44,7 @@ def down(
     parallel: int = 8,
     dry_run: bool = False,
     request: Request = DEFAULTS,
-) -> tuple[Plan, Outcome] | None:
+) -> tuple[Plan, RunOutcome] | None:
     """Removes everything of this environment; None where nothing is recorded.
 
     When nothing of it is left, its state goes too. Raises ForgeError for what stops it before it
@@ -57,7 +57,7 @@ def down(
     if dry_run:
         plan, _ = _plan(state, opened)
         listener.plan(plan)
-        return replace(plan, steps=()), Outcome((), {}, {}, {})
+        return replace(plan, steps=()), RunOutcome((), {}, {}, {})
     with lab.locked(state.owner.environment, "praxis-forge down", listener.note, cancel.is_set):
         state = lab.store.read()
         if state is None:
@@ -90,12 +90,12 @@ def _run(
     cancel: Cancel,
     parallel: int,
     opened: Opened,
-) -> Outcome:
+) -> RunOutcome:
     recorder = Recorder(lab.store, state, now, needed=False)
     recorder.began("down", state.runtime, state.allocation)
     if not state.runtime:
         _forget(lab.store, state.kept)
-        return Outcome((), {}, {}, {})
+        return RunOutcome((), {}, {}, {})
     host = opened.host(state.runtime)
     doors = opened.doors(state.runtime)
     let_go(Scene(recorder, host, doors, listener.note, cancel), observed)

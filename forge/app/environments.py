@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from forge.errors import ForgeError
-from forge.plan.environments import EnvironmentLine, Standing, unknown
+from forge.plan.reports.environments import EnvironmentStatus, EnvironmentSummary, unregistered_environments
 from forge.plan.values import Owner
 from forge.state import registry
 from forge.state.registry import Entry
@@ -16,11 +16,11 @@ from forge.state.store import StateStore
 Note = Callable[[str], None]
 
 
-def environments(note: Note) -> tuple[EnvironmentLine, ...]:
+def environments(note: Note) -> tuple[EnvironmentSummary, ...]:
     """All that this user noted, and all that the container engine has things of. Changes nothing."""
     engine = _on_engine(note)
     known = {e.environment_id: _line(e, engine) for e in registry.entries()}
-    return (*known.values(), *unknown(known, engine))
+    return (*known.values(), *unregistered_environments(known, engine))
 
 
 def _on_engine(note: Note) -> Mapping[Owner, int]:
@@ -37,19 +37,21 @@ def _on_engine(note: Note) -> Mapping[Owner, int]:
         return {}
 
 
-def _line(entry: Entry, engine: Mapping[Owner, int]) -> EnvironmentLine:
+def _line(entry: Entry, engine: Mapping[Owner, int]) -> EnvironmentSummary:
     owner = Owner(entry.environment, entry.environment_id)
     state = None
     with suppress(ForgeError):
         state = StateStore(Path(entry.state_dir)).read()
     on_engine = engine.get(owner, 0)
     if state is None or state.owner != owner:
-        standing = Standing.ORPHAN if _is_gone(entry, has_state=state is not None) else Standing.UP
-        return EnvironmentLine(owner, standing, entry.runtime, entry.state_dir, None, on_engine)
+        standing = (
+            EnvironmentStatus.ORPHAN if _is_gone(entry, has_state=state is not None) else EnvironmentStatus.UP
+        )
+        return EnvironmentSummary(owner, standing, entry.runtime, entry.state_dir, None, on_engine)
     last = state.last_operation
     told = f"{last.command} {last.outcome}" if last is not None else ""
-    return EnvironmentLine(
-        owner, Standing.UP, state.runtime, entry.state_dir, len(state.resources), on_engine, told
+    return EnvironmentSummary(
+        owner, EnvironmentStatus.UP, state.runtime, entry.state_dir, len(state.resources), on_engine, told
     )
 
 
@@ -59,17 +61,17 @@ def _is_gone(entry: Entry, *, has_state: bool) -> bool:
     return has_state or not Path(entry.state_dir).is_dir()
 
 
-def collect(note: Note, *, dry_run: bool = False) -> tuple[tuple[EnvironmentLine, tuple[str, ...]], ...]:
+def collect(note: Note, *, dry_run: bool = False) -> tuple[tuple[EnvironmentSummary, tuple[str, ...]], ...]:
     """Takes away what orphans left; gives each with the names of what went. What only the engine knows
     is left: nobody here can tell whether its folder is gone.
 
     On the embedded runtime nothing is left: its supervisor ends with its folder.
     """
-    orphans = [line for line in environments(note) if line.standing is Standing.ORPHAN]
+    orphans = [line for line in environments(note) if line.state is EnvironmentStatus.ORPHAN]
     return tuple((line, () if dry_run else _collect(line)) for line in orphans)
 
 
-def _collect(line: EnvironmentLine) -> tuple[str, ...]:
+def _collect(line: EnvironmentSummary) -> tuple[str, ...]:
     gone: tuple[str, ...] = ()
     if line.on_engine:
         from forge.host import leftovers

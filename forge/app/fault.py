@@ -15,17 +15,19 @@ from forge.app.lab import Lab, now
 from forge.app.recorder import Recorder
 from forge.app.up import DEFAULTS, Listener, Request, up
 from forge.errors import ForgeError, UsageError
-from forge.plan.facts import Facts
-from forge.plan.faults import API_VERSION, Fault, How, Part, Target, meant, parse
-from forge.plan.kind import Site
+from forge.plan.facts import RuntimeFacts
+from forge.plan.faults import API_VERSION, Fault, FaultMode, FaultTarget, TargetType, matching_faults, parse
+from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.values import Key, Observed, Phase, Plan
 from forge.state.model import State
 
 if TYPE_CHECKING:
-    from forge.plan import kind
-    from forge.plan.lab_ports import Kube, Object
-    from forge.plan.ports import Cancel, Host
-    from forge.plan.run import Outcome
+    from forge.plan.interfaces import resource_kind
+    from forge.plan.interfaces.host import Host
+    from forge.plan.interfaces.kube import Kube
+    from forge.plan.interfaces.progress import Cancel
+    from forge.plan.objects import Object
+    from forge.plan.reports.run import RunOutcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +36,7 @@ class Scene:
 
     recorder: Recorder
     host: Host
-    doors: kind.Lab
+    doors: resource_kind.LabAdapters
     note: Callable[[str], None]
     cancel: Cancel
     grace_s: float = 10.0
@@ -43,11 +45,11 @@ class Scene:
     def state(self) -> State:
         return self.recorder.state
 
-    def site(self, name: str) -> Site:
+    def site(self, name: str) -> ApplyContext:
         def progress(text: str) -> None:
             self.note(f"{name}: {text}")
 
-        return Site(self.host, self.state.owner, progress, self.cancel, self.doors, Facts)
+        return ApplyContext(self.host, self.state.owner, progress, self.cancel, self.doors, RuntimeFacts)
 
 
 def listed(lab: Lab) -> tuple[Fault, ...]:
@@ -59,7 +61,7 @@ def listed(lab: Lab) -> tuple[Fault, ...]:
 def hold(
     lab: Lab,
     names: Sequence[str],
-    how: How,
+    how: FaultMode,
     listener: Listener,
     cancel: Cancel,
     *,
@@ -88,7 +90,7 @@ def restore(
     cancel: Cancel,
     *,
     request: Request = DEFAULTS,
-) -> tuple[Plan, Outcome] | None:
+) -> tuple[Plan, RunOutcome] | None:
     """Ends these faults, or all where none is named; None where nothing is held down."""
     held = lab.state().faults
     wanted = tuple(f for name in names for f in _meant(held, name)) if names else held
@@ -118,7 +120,7 @@ def let_go(scene: Scene, observed: Mapping[Key, Observed]) -> None:
 
 
 def _meant(held: tuple[Fault, ...], name: str) -> tuple[Fault, ...]:
-    found = meant(held, _target(name))
+    found = matching_faults(held, _target(name))
     if not found:
         there = ", ".join(fault.name for fault in held) or "nothing"
         raise UsageError(
@@ -143,7 +145,7 @@ def _scene(
         yield Scene(recorder, host, doors, listener.note, cancel, grace_s)
 
 
-def _target(name: str) -> Target:
+def _target(name: str) -> FaultTarget:
     try:
         return parse(name)
     except ValueError as error:
@@ -159,12 +161,12 @@ def _target(name: str) -> Target:
 Act = Callable[[], Fault]
 
 
-def _understood(scene: Scene, name: str, how: How) -> Act:
+def _understood(scene: Scene, name: str, how: FaultMode) -> Act:
     """What is to be done for one name. Looks, and changes nothing."""
     target = _target(name)
-    if target.part is Part.WORKLOAD:
+    if target.type is TargetType.WORKLOAD:
         return _workload(scene, target, how)
-    parts = (Part.SERVICE, Part.CLUSTER) if target.part is Part.EITHER else (target.part,)
+    parts = (TargetType.SERVICE, TargetType.CLUSTER) if target.type is TargetType.EITHER else (target.type,)
     keys = [
         Key(part.value, target.name)
         for part in parts
@@ -179,11 +181,13 @@ def _understood(scene: Scene, name: str, how: How) -> Act:
             hint=f"write service/{target.name} or cluster/{target.name}",
             changed=False,
         )
-    return _service(scene, keys[0], how) if keys[0].kind == Part.SERVICE else _cluster(scene, keys[0], how)
+    return (
+        _service(scene, keys[0], how) if keys[0].kind == TargetType.SERVICE else _cluster(scene, keys[0], how)
+    )
 
 
 def _unknown(scene: Scene, name: str) -> UsageError:
-    kinds = (Part.SERVICE, Part.CLUSTER)
+    kinds = (TargetType.SERVICE, TargetType.CLUSTER)
     there = ", ".join(sorted(key.name for key in scene.state.resources if key.kind in kinds)) or "none"
     return UsageError(
         "FG0780",
@@ -197,7 +201,7 @@ def _is_held(scene: Scene, name: str) -> bool:
     return any(fault.name == name for fault in scene.state.faults)
 
 
-def _service(scene: Scene, key: Key, how: How) -> Act:
+def _service(scene: Scene, key: Key, how: FaultMode) -> Act:
     thing = scene.host.inspect_service(key, scene.state.resources[key].name)
     runs = thing is not None and thing.phase in (Phase.RUNNING, Phase.STARTING)
     if not runs and not _is_held(scene, str(key)):
@@ -207,14 +211,14 @@ def _service(scene: Scene, key: Key, how: How) -> Act:
         fault = scene.recorder.faulted(Fault(str(key), how, now()))
         scene.recorder.stopped(key)
         if thing is not None and runs:
-            scene.host.stop_service(thing, 0.0 if how is How.KILL else scene.grace_s)
+            scene.host.stop_service(thing, 0.0 if how is FaultMode.KILL else scene.grace_s)
         return fault
 
     return act
 
 
-def _cluster(scene: Scene, key: Key, how: How) -> Act:
-    if how is How.KILL:
+def _cluster(scene: Scene, key: Key, how: FaultMode) -> Act:
+    if how is FaultMode.KILL:
         raise UsageError(
             "FG0783",
             f"{key} can be stopped, not killed",
@@ -244,7 +248,7 @@ def _cluster(scene: Scene, key: Key, how: How) -> Act:
     return act
 
 
-def _workload(scene: Scene, target: Target, how: How) -> Act:
+def _workload(scene: Scene, target: FaultTarget, how: FaultMode) -> Act:
     from forge.kinds import fault as faults
 
     if Key("cluster", target.cluster) not in scene.state.resources:
@@ -259,13 +263,13 @@ def _workload(scene: Scene, target: Target, how: How) -> Act:
 
     def act() -> Fault:
         fault = scene.recorder.faulted(Fault(name, how, now(), count, meta["uid"], faults.generation(thing)))
-        faults.hold(fault, scene.site(name))
+        faults.inject(fault, scene.site(name))
         return fault
 
     return act
 
 
-def _found(scene: Scene, target: Target, kube: Kube) -> Object:
+def _found(scene: Scene, target: FaultTarget, kube: Kube) -> Object:
     """The workload, in the namespace that was named or wherever this lab has one of that name.
     Raises UsageError FG0780."""
     spaces = [target.namespace] if target.namespace else _namespaces(scene.state, target)
@@ -285,7 +289,7 @@ def _found(scene: Scene, target: Target, kube: Kube) -> Object:
     )
 
 
-def _namespaces(state: State, target: Target) -> list[str]:
+def _namespaces(state: State, target: FaultTarget) -> list[str]:
     """Where this lab made one of that kind and name; else the default namespace."""
     records: Mapping[Key, object] = state.resources
     spaces = {

@@ -17,7 +17,8 @@ from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
 
 if TYPE_CHECKING:
-    from forge.plan.ports import Cancel, Host
+    from forge.plan.interfaces.host import Host
+    from forge.plan.interfaces.progress import Cancel
     from forge.spec.model import EnvironmentSpec
     from forge.state.model import State
 

@@ -16,7 +16,8 @@ from forge.app import lab as labs
 from forge.app.lab import Lab
 from forge.app.services import Found, choose, look
 from forge.errors import ForgeError, OperationFailed
-from forge.plan.ports import Cancel, Host, LogLine
+from forge.plan.interfaces.host import Host, LogLine
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key, Observed, RecordPhase
 
 _MANY_FAILURES = 5

@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
 from forge.errors import ForgeError
-from forge.plan import kind
-from forge.plan.lab_resources import ClusterResource
-from forge.plan.ports import Host
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.host import Host
+from forge.plan.resources import ClusterResource
 from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 
 _ON_DISK = frozenset({"authority", "certificate", "secret"})
@@ -26,7 +26,7 @@ class Sight:
     purpose: what was done to them is as it should be."""
 
     host: Host
-    lab: kind.Lab
+    lab: resource_kind.LabAdapters
     owner: Owner
     now: float
     recorded: Mapping[Key, Recorded] = field(default_factory=dict)
@@ -121,7 +121,7 @@ def _untouched(sight: Sight, cluster: str, records: Mapping[Key, Recorded]) -> I
     now = sight.lab.kube(cluster).observe(refs) if refs else {}
     for key, record in records.items():
         alive = all(
-            ref in now and (ref.is_as_left(now[ref]) or now[ref].uid == ref.uid in sight.held)
+            ref in now and (ref.is_unchanged(now[ref]) or now[ref].uid == ref.uid in sight.held)
             for ref in record.objects
         )
         if alive and (not _is_a_file(record) or sight.lab.files.exists(record.name)):

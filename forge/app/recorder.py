@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from forge.errors import OperationFailed
-from forge.plan.faults import Fault, added, without
-from forge.plan.kind import Intent, Made
-from forge.plan.lab_ports import ObjectRef, Release
+from forge.plan.faults import Fault, with_fault, without_fault
+from forge.plan.interfaces.resource_kind import ApplyIntent, ApplyResult
+from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.values import Allocation, Desired, Key, Recorded, RecordPhase
 from forge.state.model import Operation, State
 from forge.state.store import StateStore
@@ -67,7 +67,7 @@ class Recorder:
         )
         self._put(record)
 
-    def intends(self, key: Key, intent: Intent) -> None:
+    def intends(self, key: Key, intent: ApplyIntent) -> None:
         """Beside what the thing had made before in that very cluster. Writes nothing where nothing is new."""
 
         def extended(record: Recorded) -> Recorded:
@@ -83,7 +83,7 @@ class Recorder:
         if record is not None and extended(record) != record:
             self._write(lambda s: _given(s, key, intent.releases).with_record(extended(s.resources[key])))
 
-    def created(self, desired: Desired, made: Made) -> None:
+    def created(self, desired: Desired, made: ApplyResult) -> None:
         record = Recorded(
             desired.key,
             RecordPhase.CREATED,
@@ -106,12 +106,12 @@ class Recorder:
 
     def faulted(self, fault: Fault) -> Fault:
         """Before it is made. Gives it as it is to be ended: with what an earlier one remembered."""
-        self._write(lambda state: replace(state, faults=added(state.faults, fault)))
+        self._write(lambda state: replace(state, faults=with_fault(state.faults, fault)))
         return next(f for f in self.state.faults if f.name == fault.name)
 
     def restored(self, fault: Fault) -> None:
         """After it was ended."""
-        self._write(lambda state: replace(state, faults=without(state.faults, fault.name)))
+        self._write(lambda state: replace(state, faults=without_fault(state.faults, fault.name)))
 
     def left(self, now: Mapping[ObjectRef, ObjectRef]) -> None:
         """Objects are not as they were recorded, and that is as it should be: whoever recorded them need
@@ -136,7 +136,7 @@ class Recorder:
         if record is not None:
             self._write(lambda state: state.with_record(change(state.resources[key])))
 
-    def releases(self, cluster: str | None) -> frozenset[Release]:
+    def releases(self, cluster: str | None) -> frozenset[HelmRelease]:
         """All that Forge had helm install in a cluster."""
         records = self.state.resources.values()
         return frozenset(r for record in records if record.key.cluster == cluster for r in record.releases)
@@ -152,7 +152,7 @@ class Recorder:
                 self.state = changed
 
 
-def _given(state: State, key: Key, releases: tuple[Release, ...]) -> State:
+def _given(state: State, key: Key, releases: tuple[HelmRelease, ...]) -> State:
     """A release belongs to the step that installs it last: steps are known by their place, and one that is
     put in moves all after it."""
     for other, record in state.resources.items():

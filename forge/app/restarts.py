@@ -11,7 +11,7 @@ from forge.app.wish import Wish
 from forge.app.workload_restarts import WorkloadRestarts
 from forge.host.clusters.input_digests import InputDigests
 from forge.host.file_times import changed_since
-from forge.plan.ports import Progress
+from forge.plan.interfaces.progress import Progress
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Desired, Key, Observed, Phase, Recorded, Step
 

@@ -11,8 +11,9 @@ from forge.app.lab import Lab, now
 from forge.app.recorder import Recorder
 from forge.app.up import Listener, Request, plan, up
 from forge.errors import LockHeld, UsageError
-from forge.plan.ports import Cancel, Host
-from forge.plan.run import Outcome
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Phase, Plan, Recorded
 from forge.state.model import State
 
@@ -97,14 +98,14 @@ def _stop_one(host: Host, recorder: Recorder, thing: Observed, grace_s: float) -
 
 def start(
     lab: Lab, names: Sequence[str], listener: Listener, cancel: Cancel, request: Request
-) -> tuple[Plan, Outcome]:
+) -> tuple[Plan, RunOutcome]:
     """Starts services and what they need, and waits for their gates, as `up` does."""
     return up(lab, listener, cancel, _only(request, names))
 
 
 def restart(
     lab: Lab, names: Sequence[str], listener: Listener, cancel: Cancel, request: Request
-) -> tuple[Plan, Outcome]:
+) -> tuple[Plan, RunOutcome]:
     """Stops, then starts. What a service depends on is not restarted.
 
     Raises ForgeError before anything is stopped where it could not be started again.

@@ -14,16 +14,17 @@ from forge.app.lab import Lab
 from forge.app.up import DEFAULTS, Listener, Prepared, Request
 from forge.app.wish import Note
 from forge.errors import UsageError
-from forge.plan.lab_ports import ObjectRef
+from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Owner, Plan, Recorded
 from forge.stack.conditions import current_pods
-from forge.stack.readiness import ObjectLine, Readiness, readiness, with_pods
+from forge.stack.readiness import ObjectStatus, Readiness, has_pods, readiness
 from forge.stack.workloads import pod_selector
 
 if TYPE_CHECKING:
-    from forge.plan.lab_ports import Kube, Object
-    from forge.plan.ports import Cancel
-    from forge.plan.run import Outcome
+    from forge.plan.interfaces.kube import Kube
+    from forge.plan.interfaces.progress import Cancel
+    from forge.plan.objects import Object
+    from forge.plan.reports.run import RunOutcome
 
 _AT_ONCE = 8
 
@@ -68,7 +69,7 @@ def apply(
     listener: Listener,
     cancel: Cancel,
     request: Request = DEFAULTS,
-) -> tuple[Plan, Outcome]:
+) -> tuple[Plan, RunOutcome]:
     """The part of `up` for these stacks."""
     part = _part(lab, cluster, stack, request)
     return use_case.up(lab, listener, cancel, part)
@@ -109,7 +110,7 @@ def stack_of(key: Key) -> str:
 
 def status(
     lab: Lab, cluster: str | None, stack: str | None, request: Request = DEFAULTS
-) -> tuple[ObjectLine, ...]:
+) -> tuple[ObjectStatus, ...]:
     """Every object that steps of these stacks applied, as it is now. Needs no valid file. Raises
     UsageError FG0401 where nothing is up, OperationFailed where a cluster does not answer."""
     state = lab.state()
@@ -124,26 +125,26 @@ def status(
         return tuple(_as_held(line, held) for lines in looked for line in lines)
 
 
-def _as_held(line: ObjectLine, held: Mapping[str, str]) -> ObjectLine:
+def _as_held(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:
     """A workload without replicas is available, as Kubernetes has it; here somebody wanted more."""
     reason = held.get(line.ref.uid)
     if reason is None or line.readiness is Readiness.GONE:
         return line
-    return replace(line, readiness=Readiness.HELD, reason=reason)
+    return replace(line, readiness=Readiness.FAULTED, reason=reason)
 
 
-def _look(kube: Kube, records: Mapping[Key, Recorded]) -> Iterator[ObjectLine]:
+def _look(kube: Kube, records: Mapping[Key, Recorded]) -> Iterator[ObjectStatus]:
     refs = [(key, ref) for key in sorted(records) for ref in records[key].objects]
     with ThreadPoolExecutor(_AT_ONCE) as pool:
         yield from pool.map(lambda pair: _line(kube, *pair), refs)
 
 
-def _line(kube: Kube, key: Key, ref: ObjectRef) -> ObjectLine:
+def _line(kube: Kube, key: Key, ref: ObjectRef) -> ObjectStatus:
     thing = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
     found = readiness(thing)
-    if thing is not None and not found[0].is_well and with_pods(ref):
+    if thing is not None and not found[0].is_ok and has_pods(ref):
         found = readiness(thing, _pods(kube, ref.namespace, thing))
-    return ObjectLine(key, ref, *found)
+    return ObjectStatus(key, ref, *found)
 
 
 def _pods(kube: Kube, namespace: str, thing: Object) -> tuple[Object, ...]:

@@ -14,34 +14,36 @@ from forge.app.up import DEFAULTS, Request
 from forge.app.wish import Opened, Wish
 from forge.app.workloads import workloads_of
 from forge.errors import ForgeError
-from forge.plan.faults import held
-from forge.plan.ports import Host, ProbeResult
+from forge.plan.faults import faulted_uids
+from forge.plan.interfaces.host import Host, ProbeResult
+from forge.plan.reports.status import LabStatus, ResourceStatus, resource_status
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger
-from forge.plan.standing import Row, Status, row
 from forge.plan.values import Desired, Key, Observed, Owner, Phase
 from forge.stack.readiness import readiness
 from forge.state.model import State
 
 
-def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -> Status:
+def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -> LabStatus:
     """Observe the lab, probe services and check rollouts. Takes no lock and changes nothing."""
     state = lab.store.read()
     opened = request.opened(lab, state.owner if state is not None else Owner("", ""))
     wish, host, config_error = _wish(lab, state, note, opened)
     if host is None or state is None:
         name = wish.environment if wish else state.owner.environment if state else ""
-        rows = tuple(row(k, d, None, None, None) for k, d in (wish.desired if wish else {}).items())
-        return Status(name, wish.runtime if wish else "", is_up=False, last_operation="", rows=rows)
+        rows = tuple(
+            resource_status(k, d, None, None, None) for k, d in (wish.desired if wish else {}).items()
+        )
+        return LabStatus(name, wish.runtime if wish else "", is_up=False, last_operation="", rows=rows)
     desired = wish.desired if wish else {}
     doors = opened.doors(state.runtime or host.runtime)
-    sight = Sight(host, doors, state.owner, now(), state.resources, held(state.faults))
+    sight = Sight(host, doors, state.owner, now(), state.resources, faulted_uids(state.faults))
     observed = look(sight, desired, wish.clusters if wish else {})
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
     probes = {**_probe_all(host, desired, live), **_rollouts(sight, live)}
     keys = dict.fromkeys([*desired, *state.resources, *live])
     rows = tuple(
-        row(
+        resource_status(
             key,
             desired.get(key),
             state.resources.get(key),
@@ -57,7 +59,7 @@ def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -
     last = state.last_operation
     operation = f"{last.command} {last.outcome}" if last is not None else ""
     name = state.owner.environment
-    return Status(name, state.runtime, bool(state.resources), operation, rows, config_error, state.faults)
+    return LabStatus(name, state.runtime, bool(state.resources), operation, rows, config_error, state.faults)
 
 
 def _wish(
@@ -73,7 +75,7 @@ def _wish(
     return wish, host, None
 
 
-def _with_changed_inputs(resource: Row, triggers: list[RestartTrigger]) -> Row:
+def _with_changed_inputs(resource: ResourceStatus, triggers: list[RestartTrigger]) -> ResourceStatus:
     drift = dict.fromkeys(t.drift for t in triggers if t.key == resource.key and t.changed)
     return replace(resource, drift=(*resource.drift, *drift))
 
@@ -88,7 +90,7 @@ def _rollouts(sight: Sight, live: Mapping[Key, Observed]) -> Mapping[Key, ProbeR
         if key.kind == "step" and key.cluster in running and key in live:
             workloads = workloads_of(sight.lab.kube(str(key.cluster)), record)
             states = [readiness(one) for one in workloads if one["metadata"]["uid"] not in sight.held]
-            problems = [reason for state, reason in states if not state.is_well]
+            problems = [reason for state, reason in states if not state.is_ok]
             if states:
                 results[key] = ProbeResult(not problems, "; ".join(problems))
     return results

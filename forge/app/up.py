@@ -18,17 +18,18 @@ from forge.app.restarts import Restarts
 from forge.app.wish import Wish
 from forge.errors import ForgeError, UsageError
 from forge.plan.diff import diff
-from forge.plan.facts import Facts
-from forge.plan.faults import Fault, Part, held, to_end, told
-from forge.plan.kind import Context, Made
+from forge.plan.facts import RuntimeFacts
+from forge.plan.faults import Fault, TargetType, faulted_uids, with_fault_causes, with_faults_restored
+from forge.plan.interfaces.resource_kind import ApplyResult, PlanContext
 from forge.plan.order import order
-from forge.plan.run import Event, Outcome
+from forge.plan.reports.run import RunOutcome, StepEvent
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Step, Verb
 
 if TYPE_CHECKING:
     from forge.app.recorder import Recorder
-    from forge.plan import kind
-    from forge.plan.ports import Cancel, Host, Progress
+    from forge.plan.interfaces import resource_kind
+    from forge.plan.interfaces.host import Host
+    from forge.plan.interfaces.progress import Cancel, Progress
     from forge.spec.model import Environment
     from forge.state.model import State
 
@@ -42,7 +43,7 @@ class Listener:
 
     note: Callable[[str], None]
     plan: Callable[[Plan], None]
-    event: Callable[[Event], None]
+    event: Callable[[StepEvent], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,14 +75,14 @@ class Request:
     def opened(self, lab: Lab, owner: Owner) -> wishes.Opened:
         """What belongs to a runtime, opened once each."""
         hosts: dict[str, Host] = {}
-        doors: dict[str, kind.Lab] = {}
+        doors: dict[str, resource_kind.LabAdapters] = {}
 
         def host(runtime: str) -> Host:
             if runtime not in hosts:
                 hosts[runtime] = self.open_host(runtime, lab.state_dir)
             return hosts[runtime]
 
-        def door(runtime: str) -> kind.Lab:
+        def door(runtime: str) -> resource_kind.LabAdapters:
             if runtime not in doors:
                 doors[runtime] = self.open_doors(lab, runtime, owner)
             return doors[runtime]
@@ -120,13 +121,13 @@ def _missing_tool(prepared: Prepared) -> ForgeError | None:
     spec = prepared.wish.spec
     if spec is None or not spec.spec.clusters:
         return None
-    from forge.kinds.step import kind as step
+    from forge.kinds.steps import kind as step
 
     making = {s.change.key for s in prepared.plan.steps if s.change.verb is not Verb.REMOVE}
     return step.missing_tool(spec, prepared.opened.doors(prepared.wish.runtime).tools.find, making)
 
 
-def up(lab: Lab, listener: Listener, cancel: Cancel, request: Request = DEFAULTS) -> tuple[Plan, Outcome]:
+def up(lab: Lab, listener: Listener, cancel: Cancel, request: Request = DEFAULTS) -> tuple[Plan, RunOutcome]:
     """Makes the machine what the file says, as far as it can, and records every step.
 
     Raises ForgeError for what stops the run before it begins (nothing was changed); how each step
@@ -138,7 +139,7 @@ def up(lab: Lab, listener: Listener, cancel: Cancel, request: Request = DEFAULTS
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
         if prepared.plan.is_empty and _is_recorded(prepared):
-            return prepared.plan, Outcome((), {}, {}, {})
+            return prepared.plan, RunOutcome((), {}, {}, {})
         if missing := _missing_tool(prepared):
             raise missing
         prepared = _with_values(prepared, listener.note, request)
@@ -171,11 +172,13 @@ def _prepare(
     recorded = state.resources if state is not None else {}
     faults = state.faults if state is not None else ()
     wish = _meant(wish, faults, request)
-    sight = Sight(host, opened.doors(wish.runtime), owner, now(), recorded, held(faults))
+    sight = Sight(host, opened.doors(wish.runtime), owner, now(), recorded, faulted_uids(faults))
     found = look(sight, wish.desired, wish.clusters, partial=bool(request.only))
     observed = _watched(found, wish, request.only)
     restarts = Restarts(lab.state_dir, sight, wish, observed)
-    changes = told(faults, diff(owner, wish.desired.values(), observed, recorded, restarts.triggers()))
+    changes = with_fault_causes(
+        faults, diff(owner, wish.desired.values(), observed, recorded, restarts.triggers())
+    )
     return Prepared(
         lab, wish, host, opened, state, observed, _plan(wish, changes), restarts, partial=bool(request.only)
     )
@@ -188,7 +191,9 @@ def _plan(wish: Wish, changes: tuple[Change, ...]) -> Plan:
 
 def _meant(wish: Wish, faults: tuple[Fault, ...], request: Request) -> Wish:
     """The part of a wish that is asked for, with all faults of it ended."""
-    return _only(replace(wish, desired=to_end(faults, wish.desired)) if faults else wish, request.only)
+    return _only(
+        replace(wish, desired=with_faults_restored(faults, wish.desired)) if faults else wish, request.only
+    )
 
 
 def _only(wish: Wish, keys: tuple[Key, ...]) -> Wish:
@@ -240,7 +245,7 @@ def _with_values(prepared: Prepared, note: Callable[[str], None], request: Reque
     return replace(prepared, wish=wish, host=host, plan=replace(prepared.plan, desired=wish.desired))
 
 
-def _run(prepared: Prepared, listener: Listener, cancel: Cancel, request: Request) -> tuple[Plan, Outcome]:
+def _run(prepared: Prepared, listener: Listener, cancel: Cancel, request: Request) -> tuple[Plan, RunOutcome]:
     """Carries the plan out; gives it with what became known only on the way, once all is done."""
     from forge.app.act import Actor, Limits, Tools
     from forge.app.recorder import Recorder
@@ -291,9 +296,9 @@ class Late:
 
     prepared: Prepared
     recorder: Recorder
-    doors: kind.Lab
+    doors: resource_kind.LabAdapters
 
-    def facts(self) -> Facts:
+    def facts(self) -> RuntimeFacts:
         return wishes.known(self.recorder.state, self.doors)
 
     def settle(self, desired: Desired) -> Desired:
@@ -307,23 +312,23 @@ class Late:
             return wish
         return replace(wish, desired=catalog.desire(wish.spec, self._context(wish.spec)))
 
-    def _context(self, spec: Environment) -> Context:
+    def _context(self, spec: Environment) -> PlanContext:
         wish, lab = self.prepared.wish, self.prepared.lab
         state = self.recorder.state
         return wishes.context_of(lab, spec, wish.runtime, wish.allocation, state, self.doors)
 
 
-def _forget_ended(recorder: Recorder, prepared: Prepared, outcome: Outcome) -> None:
+def _forget_ended(recorder: Recorder, prepared: Prepared, outcome: RunOutcome) -> None:
     """Services and clusters that run are not held down any more. A workload's fault was forgotten when
     its replicas were there again."""
     for fault in recorder.state.faults:
         wanted = fault.key in prepared.plan.desired
         is_down = fault.key in outcome.failed or fault.key in outcome.skipped
-        if fault.target.part is not Part.WORKLOAD and wanted and not is_down and not outcome.cancelled:
+        if fault.target.type is not TargetType.WORKLOAD and wanted and not is_down and not outcome.cancelled:
             recorder.restored(fault)
 
 
-def _end(recorder: Recorder, outcome: Outcome) -> None:
+def _end(recorder: Recorder, outcome: RunOutcome) -> None:
     """Writes how it ended. Where something failed already, a state that cannot be saved is most
     likely the cause, and is among the failures."""
     try:
@@ -343,7 +348,7 @@ def _settle(recorder: Recorder, prepared: Prepared) -> None:
     for key in kept:
         thing, record = prepared.observed.get(key), recorder.state.resources.get(key)
         if thing is not None and (record is None or record.phase is not RecordPhase.CREATED):
-            recorder.created(wanted[key], Made(thing.id))
+            recorder.created(wanted[key], ApplyResult(thing.id))
     for key in tuple(recorder.state.resources):
         if key not in wanted and key not in prepared.observed and not prepared.partial:
             recorder.removed(key)

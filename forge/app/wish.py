@@ -20,21 +20,22 @@ from typing import TYPE_CHECKING, Any
 from forge import __version__
 from forge.app.lab import Lab, choose_runtime
 from forge.errors import UsageError
-from forge.plan.facts import Facts
-from forge.plan.kind import Context
-from forge.plan.lab_ports import Seen
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.facts import RuntimeFacts
+from forge.plan.interfaces.files import Seen
+from forge.plan.interfaces.resource_kind import PlanContext
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Allocation, Condition, Desired, Key, Need
 
 if TYPE_CHECKING:
-    from forge.plan import kind
-    from forge.plan.allocate import Wanted
-    from forge.plan.ports import Cancel, Host
+    from forge.plan.allocate import AllocationRequest
+    from forge.plan.interfaces import resource_kind
+    from forge.plan.interfaces.host import Host
+    from forge.plan.interfaces.progress import Cancel
     from forge.spec.model import Environment
     from forge.state.model import State
 
 Note = Callable[[str], None]
-Doors = Callable[[str], "kind.Lab"]
+Doors = Callable[[str], "resource_kind.Lab"]
 """runtime -> the ports beside the host's."""
 
 DEFAULT_POOL = 20
@@ -76,7 +77,7 @@ def remembered(lab: Lab, state: State | None, doors: Doors) -> Wish | None:
     try:
         document = json.loads(_cache(lab).read_text(encoding="utf-8"))
         names = tuple(document["inputs"])
-        facts = known(state, doors(state.runtime)) if document["factual"] else Facts()
+        facts = known(state, doors(state.runtime)) if document["factual"] else RuntimeFacts()
         if document["key"] != _cache_key(lab, file_digest(lab), state, names, facts):
             return None
         read = tuple(Seen.parse(entry) for entry in document["read"])
@@ -101,7 +102,7 @@ def remember(lab: Lab, wish: Wish, state: State, doors: Doors) -> None:
     """Leaves the wish for the next run. A failure to do so costs time, nothing else. What was settled
     only while the lab was made is settled now for good."""
     factual = bool(wish.clusters) or any(k.kind in _FACTUAL for k in wish.desired)
-    facts = known(state, doors(wish.runtime)) if factual else Facts()
+    facts = known(state, doors(wish.runtime)) if factual else RuntimeFacts()
     document = {
         "key": _cache_key(lab, wish.digest, state, wish.inputs, facts),
         "factual": factual,
@@ -174,14 +175,14 @@ def context_of(
     runtime: str,
     allocation: Allocation,
     state: State | None,
-    doors: kind.Lab,
-) -> Context:
+    doors: resource_kind.LabAdapters,
+) -> PlanContext:
     """What desires are settled with, as far as it is known now."""
     made = spec.spec.clusters or spec.spec.certificates or spec.spec.secrets
-    facts = known(state, doors) if made and state is not None else Facts()
+    facts = known(state, doors) if made and state is not None else RuntimeFacts()
     facts = replace(facts, addresses=allocation.addresses, pools=allocation.pools)
     files = doors.files.within(spec.spec.root) if _reads_files(spec) else None
-    return Context(str(lab.root), str(lab.state_dir), runtime, allocation, facts, files)
+    return PlanContext(str(lab.root), str(lab.state_dir), runtime, allocation, facts, files)
 
 
 def _reads_files(spec: Environment) -> bool:
@@ -189,10 +190,10 @@ def _reads_files(spec: Environment) -> bool:
     return bool(spec.spec.clusters) or any(image.build is not None for image in spec.spec.images)
 
 
-def known(state: State, doors: kind.Lab) -> Facts:
+def known(state: State, doors: resource_kind.LabAdapters) -> RuntimeFacts:
     """What templates may read, of what is there: captures, and the hashes of what Forge made."""
     fingerprints, previous, secrets = doors.material.fingerprints()
-    return Facts(
+    return RuntimeFacts(
         captures=state.captures,
         pools=state.allocation.pools,
         fingerprints=fingerprints,
@@ -208,26 +209,26 @@ def file_digest(lab: Lab) -> str:
 
 
 def _allocation(spec: Environment, runtime: str, state: State | None, host: Host) -> Allocation:
-    from forge.plan.allocate import allocate, is_settled
+    from forge.plan.allocate import allocate, is_allocated
 
     wanted = _wanted(spec, runtime)
     recorded = state.allocation if state is not None else Allocation()
-    if is_settled(wanted, recorded):
+    if is_allocated(wanted, recorded):
         return allocate(wanted, recorded, {})
     return allocate(wanted, recorded, host.survey(()).subnets)
 
 
-def _wanted(spec: Environment, runtime: str) -> Wanted:
+def _wanted(spec: Environment, runtime: str) -> AllocationRequest:
     """What needs room. KIND clusters are on the lab network, where an embedded one has its block."""
-    from forge.kinds.service import addressed
-    from forge.plan.allocate import Wanted
+    from forge.kinds.service import services_with_address
+    from forge.plan.allocate import AllocationRequest
 
-    services = addressed(spec, runtime)
+    services = services_with_address(spec, runtime)
     network = spec.spec.network
     own = tuple(c.name for c in spec.spec.clusters if c.driver != "existing")
     balancer = network.load_balancer if network is not None else None
     pooled = balancer is None or balancer.type != "none"
-    return Wanted(
+    return AllocationRequest(
         environment=spec.metadata.name,
         runtime=runtime,
         network=bool(services or own) or (network is not None and network.cross_cluster),
@@ -243,7 +244,7 @@ def _cache(lab: Lab) -> Path:
     return lab.state_dir / "cache" / "wish.json"
 
 
-def _cache_key(lab: Lab, digest: str, state: State, inputs: tuple[str, ...], facts: Facts) -> str:
+def _cache_key(lab: Lab, digest: str, state: State, inputs: tuple[str, ...], facts: RuntimeFacts) -> str:
     """inputs: names; their values go into the hash, and nowhere else."""
     allocation = state.allocation
     parts = [__version__, digest, state.runtime, str(lab.config), str(lab.state_dir), str(allocation.subnet)]

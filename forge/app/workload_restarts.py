@@ -12,8 +12,9 @@ from typing import Final
 from forge.app.lab import now
 from forge.app.workloads import unless_refused, workloads_of
 from forge.host.clusters.input_digests import InputDigests
-from forge.plan.lab_ports import Kube, Object
-from forge.plan.ports import Progress
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Progress
+from forge.plan.objects import Object
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Key, Recorded
 from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from forge.errors import OperationFailed
-from forge.plan.lab_ports import Kube, Object, Release
+from forge.plan.interfaces.kube import Kube
+from forge.plan.objects import HelmRelease, Object
 from forge.plan.values import Recorded
 from forge.stack.rollout import KINDS
 
@@ -35,7 +36,7 @@ def unless_refused(read: Callable[[], T]) -> T | None:
         return None
 
 
-def _of_release(kube: Kube, release: Release, kind: str) -> Iterator[Object]:
+def _of_release(kube: Kube, release: HelmRelease, kind: str) -> Iterator[Object]:
     resource, selector = f"{kind.lower()}s.apps", "app.kubernetes.io/managed-by=Helm"
     for found in unless_refused(lambda: kube.find(resource, release.namespace, selector=selector)) or ():
         if (found["metadata"].get("annotations") or {}).get("meta.helm.sh/release-name") == release.name:

@@ -13,11 +13,11 @@ from forge.cli.finish import finish
 from forge.cli.progress import Progress
 from forge.cli.signals import Stop, stopping
 from forge.errors import LockHeld
-from forge.plan.run import Outcome
+from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Plan
 from forge.render.plan import plan_json, plan_lines
 
-Call = Callable[[Listener, Stop], tuple[Plan, Outcome] | None]
+Call = Callable[[Listener, Stop], tuple[Plan, RunOutcome] | None]
 
 
 def carry_out(verb: str, console: Console, call: Call, *, nothing: str = "Nothing to do.") -> None:

@@ -55,13 +55,13 @@ def _hold(flags: Common, names: tuple[str, ...], how: str, timeout: float, grace
     from forge.app import fault as use_case
     from forge.app.up import Listener
     from forge.cli.signals import stopping
-    from forge.plan.faults import How
+    from forge.plan.faults import FaultMode
     from forge.render.faults import faults_json
 
     with command(flags) as (lab, console), stopping(console.note_from_signal) as cancel:
         listener = Listener(console.note, lambda _: None, lambda _: None)
-        held = use_case.hold(lab, names, How(how), listener, cancel, grace_s=grace, timeout_s=timeout)
-        console.result([f"{fault.how} {fault.name}" for fault in held], faults_json(held))
+        held = use_case.hold(lab, names, FaultMode(how), listener, cancel, grace_s=grace, timeout_s=timeout)
+        console.result([f"{fault.mode} {fault.name}" for fault in held], faults_json(held))
 
 
 @group.command()

@@ -6,14 +6,14 @@ from click.exceptions import Exit
 
 from forge.cli.command import exit_code
 from forge.cli.console import Console
-from forge.plan.run import Outcome
+from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Desired, Plan
 from forge.render.plan import plan_json
 from forge.render.run import outcome_json, summary_lines
 
 
 def finish(
-    verb: str, plan: Plan, outcome: Outcome, took: float, console: Console, signal_number: int = 0
+    verb: str, plan: Plan, outcome: RunOutcome, took: float, console: Console, signal_number: int = 0
 ) -> None:
     """Prints how it ended; raises Exit with the code where it was not all done."""
     data = {"plan": plan_json(plan), "outcome": outcome_json(outcome, took)}
@@ -32,14 +32,14 @@ def finish(
     raise Exit(_code(outcome, signal_number))
 
 
-def _code(outcome: Outcome, signal_number: int) -> int:
+def _code(outcome: RunOutcome, signal_number: int) -> int:
     if signal_number:
         return 128 + signal_number
     codes = [exit_code(error) for error in outcome.failed.values()]
     return max(codes, key=lambda code: (codes.count(code), -code)) if codes else 1
 
 
-def _next(verb: str, outcome: Outcome) -> str:
+def _next(verb: str, outcome: RunOutcome) -> str:
     kept = f"{len(outcome.done)} of {len(outcome.done) + len(outcome.failed) + len(outcome.skipped)}"
     if verb == "down":
         return f"{kept} removed; run `praxis-forge down` again to go on, nothing is lost"

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from forge.cli.console import Console, clock
-from forge.plan.run import Event
+from forge.plan.reports.run import StepEvent
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -24,7 +24,7 @@ class Progress:
         self._board: Board | None = None
         self._live: Live | None = None
 
-    def __call__(self, event: Event) -> None:
+    def __call__(self, event: StepEvent) -> None:
         if self._console.is_live:
             self._opened().take(event)
             return

@@ -103,7 +103,7 @@ def status(flags: Common, *, cluster: str | None, stack: str | None) -> None:
     with command(flags) as (lab, console):
         lines = use_case.status(lab, cluster, stack)
         console.result(objects_lines(lines, console.out), objects_json(lines))
-    if not all(line.readiness.is_well for line in lines):
+    if not all(line.readiness.is_ok for line in lines):
         raise Exit(6)
 
 

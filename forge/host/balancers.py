@@ -16,9 +16,10 @@ from typing import Any
 from forge.errors import Interrupted, OperationFailed
 from forge.host import pinned
 from forge.plan import metallb
-from forge.plan.lab_ports import Kube, Object, ObjectRef
-from forge.plan.lab_resources import BalancerResource, PinnedFile
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
 
 NAMESPACE = metallb.NAMESPACE

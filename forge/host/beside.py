@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from forge.errors import OperationFailed
-from forge.plan.ports import ProbeResult
+from forge.plan.interfaces.host import ProbeResult
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import IO
 
 from forge.errors import OperationFailed
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
 
 _POLL_S = 0.1
 _KEPT_LINES = 200

@@ -39,7 +39,8 @@ from forge.host import (
 from forge.host.docker_body import Caller
 from forge.host.docker_socket import engine_socket
 from forge.host.engine import Engine
-from forge.plan.ports import Cancel, LogLine, ProbeResult, Progress, Survey
+from forge.plan.interfaces.host import LogLine, NetworkUsage, ProbeResult
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
@@ -102,9 +103,9 @@ class DockerHost:
             key: Observed(key, None, None, Phase.PRESENT, id=i) for key, i in ids.items() if i is not None
         }
 
-    def survey(self, ports: Collection[tuple[str, int]]) -> Survey:
+    def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
         subnets = {**docker_network.routes(), **docker_network.subnets(self._engine)}
-        return Survey(subnets, docker_ports.held(self._engine, ports))
+        return NetworkUsage(subnets, docker_ports.held(self._engine, ports))
 
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
         return docker_network.create(self._engine, key, wanted, owner, fingerprint)

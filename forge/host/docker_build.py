@@ -19,7 +19,7 @@ from forge.errors import Interrupted, OperationFailed, ToolMissing
 from forge.host import command, docker_image
 from forge.host.command import Ended
 from forge.host.engine import Engine
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import BuildRecipe, ImageResource
 
 _NAMES: Final = ("Containerfile", "Dockerfile")

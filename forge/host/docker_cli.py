@@ -16,7 +16,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from forge.errors import ToolMissing
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.progress import Cancel, Progress
 
 _TICK_S = 0.1
 

@@ -19,7 +19,7 @@ from forge.errors import OperationFailed
 from forge.host.docker_logs import frames
 from forge.host.engine import Engine
 from forge.host.unix_http import Request
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
 
 _TICK_S = 0.1
 _PIECE = 4 * 1024 * 1024

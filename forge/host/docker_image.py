@@ -16,7 +16,7 @@ from forge.errors import Interrupted, OperationFailed
 from forge.host import docker_cli
 from forge.host.engine import Engine, EngineRefused
 from forge.host.unix_http import Request
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ImageResource, PullPolicy
 
 _REGISTRY_S = 600.0

@@ -27,7 +27,8 @@ from forge.host.docker_events import End
 from forge.host.docker_read import nanoseconds
 from forge.host.engine import Engine, EngineRefused
 from forge.host.unix_http import Request
-from forge.plan.ports import Cancel, LogLine
+from forge.plan.interfaces.host import LogLine
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Observed
 
 Text = tuple[int, str, str]

@@ -9,7 +9,7 @@ from typing import Any
 
 from forge.host import docker_labels, survey
 from forge.host.engine import Engine
-from forge.plan.ports import PortHolder
+from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ServiceResource
 
 _REFUSED = re.compile(

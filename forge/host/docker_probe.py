@@ -15,7 +15,7 @@ from forge.host import probe as probes
 from forge.host import survey
 from forge.host.engine import Engine, EngineRefused
 from forge.host.unix_http import Request
-from forge.plan.ports import ProbeResult
+from forge.plan.interfaces.host import ProbeResult
 from forge.plan.resources import HealthCheck, NetworkMode, ProbeType, ServiceResource
 from forge.plan.values import Observed
 

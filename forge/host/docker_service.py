@@ -20,7 +20,7 @@ from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.host import docker_errors, docker_image, docker_labels, docker_ports, docker_read
 from forge.host.docker_body import Caller, service_body, stopped_policy
 from forge.host.engine import Engine, EngineRefused
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.resources import Mount, ServiceResource
 from forge.plan.values import Key, Observed, Owner
 

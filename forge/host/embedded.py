@@ -25,7 +25,8 @@ from forge.embedded.process import environ, linux
 from forge.embedded.process.client import Client
 from forge.errors import OperationFailed, ToolMissing
 from forge.host import as_process, beside, blocks
-from forge.plan.ports import Cancel, LogLine, ProbeResult, Progress, Survey
+from forge.plan.interfaces.host import LogLine, NetworkUsage, ProbeResult
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
@@ -94,7 +95,7 @@ class EmbeddedHost:
                 found[seen.key] = seen
         return found
 
-    def survey(self, ports: Collection[tuple[str, int]]) -> Survey:
+    def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
         from forge.host import neighbours
 
         claims = blocks.claims(self._registry)
@@ -102,7 +103,7 @@ class EmbeddedHost:
         folders = self._folders()
         held = (neighbours.held(bind, port, folders) for bind, port in ports)
         own = {status.address for status in self._client.statuses()}
-        return Survey(
+        return NetworkUsage(
             {**neighbours.strangers(claims, own), **others}, tuple(h for h in held if h is not None)
         )
 

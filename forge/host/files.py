@@ -16,7 +16,7 @@ from pathlib import Path, PurePosixPath
 from typing import TypeVar
 
 from forge.errors import OperationFailed
-from forge.plan.lab_ports import Seen
+from forge.plan.interfaces.files import Seen
 
 MAX_BYTES = 64 * 1024 * 1024
 """One file that is read whole; a large manifest has a megabyte."""
@@ -41,7 +41,7 @@ class LabFiles:
         return other
 
     @property
-    def folder_of_file(self) -> Path:
+    def config_dir(self) -> Path:
         return self._folder
 
     def path(self, path: str) -> Path:

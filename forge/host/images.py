@@ -30,10 +30,9 @@ from forge.host.clusters.nodes import Node
 from forge.host.docker_socket import engine_socket
 from forge.host.engine import Engine, EngineRefused
 from forge.host.unix_http import Request
-from forge.plan.lab_ports import Images
-from forge.plan.lab_resources import ClusterResource, Driver
-from forge.plan.ports import Cancel, Progress
-from forge.plan.resources import ImageResource
+from forge.plan.interfaces.clusters import Images
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.resources import ClusterResource, Driver, ImageResource
 from forge.plan.values import Owner
 
 T = TypeVar("T")

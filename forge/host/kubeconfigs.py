@@ -16,7 +16,7 @@ from typing import Any
 
 from forge.errors import OperationFailed
 from forge.host.clusters import kubeconfig
-from forge.plan.kubeconfigs import Document, is_empty
+from forge.plan.kubeconfigs import KubeconfigDocument, is_empty
 
 LOCK_S = 10.0
 """How long to wait for somebody else's lock: kubectl holds it for milliseconds."""
@@ -31,7 +31,9 @@ def users_file(environ: Mapping[str, str], home: Path) -> Path:
     return next((path for path in named if path.exists()), named[-1])
 
 
-def change(file: Path, into: Callable[[Document], Document], *, wait_s: float = LOCK_S) -> None:
+def change(
+    file: Path, into: Callable[[KubeconfigDocument], KubeconfigDocument], *, wait_s: float = LOCK_S
+) -> None:
     """Replaces the file's document by what `into` makes of it, under its lock. A file that has nothing
     any more is taken away; a new one is readable for its owner alone.
 
@@ -52,7 +54,7 @@ def change(file: Path, into: Callable[[Document], Document], *, wait_s: float = 
         raise _unusable(file, error.strerror or str(error)) from error
 
 
-def read(path: Path) -> Document:
+def read(path: Path) -> KubeconfigDocument:
     """The document of a kubeconfig; empty where there is no file. Raises OperationFailed FG0786."""
     try:
         text = path.read_text(encoding="utf-8")
@@ -63,7 +65,7 @@ def read(path: Path) -> Document:
         raise _unusable(path, str(error)) from error
 
 
-def export(path: Path, document: Document) -> None:
+def export(path: Path, document: KubeconfigDocument) -> None:
     """Writes a file of its own, 0600. Raises OperationFailed FG0786."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -72,12 +74,12 @@ def export(path: Path, document: Document) -> None:
         raise _unusable(path, error.strerror or str(error)) from error
 
 
-def text(document: Document) -> str:
+def text(document: KubeconfigDocument) -> str:
     """As people read it."""
     return _text(document).decode()
 
 
-def _text(document: Document) -> bytes:
+def _text(document: KubeconfigDocument) -> bytes:
     import yaml
 
     plain: Any = json.loads(json.dumps(document))

@@ -14,7 +14,7 @@ from forge.embedded.process.client import Client
 from forge.embedded.process.spec import Status
 from forge.errors import ForgeError, OperationFailed
 from forge.host import as_process, blocks, survey
-from forge.plan.ports import PortHolder
+from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ServiceResource
 
 

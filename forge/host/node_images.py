@@ -15,7 +15,7 @@ from forge.errors import ForgeError, OperationFailed
 from forge.host import docker_exec
 from forge.host.clusters.nodes import Node
 from forge.host.engine import Engine, EngineRefused
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
 
 _REGISTRY = "docker.io/"
 _USUAL = "overlayfs"

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from forge.errors import OperationFailed
-from forge.plan.lab_resources import PinnedFile
-from forge.plan.ports import Progress
+from forge.plan.interfaces.progress import Progress
+from forge.plan.resources import PinnedFile
 
 _MOST_BYTES = 16 * 1024 * 1024
 """MetalLB's manifest has 80 KB; a file this large is no manifest."""

@@ -11,7 +11,7 @@ import os
 import socket
 import time
 
-from forge.plan.ports import ProbeResult
+from forge.plan.interfaces.host import ProbeResult
 
 _MAX_HEAD = 16 * 1024
 """Bytes of an answer read in search of its status line; servers bound their heads at 8 to 16 KiB."""

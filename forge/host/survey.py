@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from itertools import pairwise
 from pathlib import Path
 
-from forge.plan.ports import PortHolder
+from forge.plan.interfaces.host import PortHolder
 
 _PROC = Path("/proc")
 _LISTEN = "0A"

@@ -20,8 +20,9 @@ from typing import TYPE_CHECKING
 
 from forge.embedded.process import spawn
 from forge.errors import Interrupted, OperationFailed, ToolMissing
-from forge.plan.lab_ports import Access, Answer, Ran
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.interfaces.tools import CommandResult, HttpResponse
 
 if TYPE_CHECKING:
     import ssl
@@ -61,11 +62,11 @@ class LabTools:
         *,
         env: Mapping[str, str] = {},
         files: Mapping[str, bytes] = {},
-        contexts: Mapping[str, Access] = {},
+        contexts: Mapping[str, ClusterAccess] = {},
         secrets: Collection[str] = (),
         progress: Progress,
         cancel: Cancel,
-    ) -> Ran:
+    ) -> CommandResult:
         if self.find(argv[0]) is None:
             raise missing(argv[0])
         with ExitStack() as stack:
@@ -95,7 +96,7 @@ class LabTools:
             Path(file.name).replace(kept)
         return data
 
-    def answer(self, url: str, *, ca: bytes | None, timeout_s: float) -> Answer:
+    def http_get(self, url: str, *, ca: bytes | None, timeout_s: float) -> HttpResponse:
         import httpx
 
         try:
@@ -109,9 +110,9 @@ class LabTools:
                     body += piece
                     if len(body) >= MAX_ANSWER:
                         break
-                return Answer(response.status_code, body[:MAX_ANSWER])
+                return HttpResponse(response.status_code, body[:MAX_ANSWER])
         except (httpx.HTTPError, httpx.InvalidURL, OSError, ValueError) as error:
-            return Answer(0, error=str(error) or type(error).__name__)
+            return HttpResponse(0, error=str(error) or type(error).__name__)
 
 
 def _trust(ca: bytes | None) -> ssl.SSLContext:
@@ -136,7 +137,7 @@ def _cache_folder(environ: Mapping[str, str]) -> Path:
     return Path(outer) / "praxis-forge" / "downloads"
 
 
-def _kubeconfig(contexts: Mapping[str, Access]) -> bytes:
+def _kubeconfig(contexts: Mapping[str, ClusterAccess]) -> bytes:
     from forge.host.kube.contexts import merged
 
     try:
@@ -173,7 +174,7 @@ class _Running:
         self._output = bytearray()
         self._open = {child.stdout: bytearray(), child.stderr: bytearray()}
 
-    def end(self, program: str) -> Ran:
+    def end(self, program: str) -> CommandResult:
         """Waits for it. Raises Interrupted FG0757 once cancel is set; it and its group are gone then."""
         try:
             stopped = not self._follow()
@@ -187,7 +188,7 @@ class _Running:
                 os.close(pipe)
         if stopped:
             raise Interrupted("FG0757", f"the command {program!r} was stopped", signal_number=2)
-        return Ran(code, tuple(self._lines), bytes(self._output))
+        return CommandResult(code, tuple(self._lines), bytes(self._output))
 
     def _follow(self) -> bool:
         while not _is_readable(self._child.exited, 0.0):

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
 
 _TICK_S = 0.1
 """How often a read that waits looks at its deadline and whether it is cancelled."""

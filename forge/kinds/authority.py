@@ -5,23 +5,23 @@ from __future__ import annotations
 from typing import Final
 
 from forge.errors import UsageError
+from forge.plan.certificates import invalid_names
 from forge.plan.fingerprint import fingerprint
-from forge.plan.kind import Context, Site
-from forge.plan.lab_resources import AuthorityResource
-from forge.plan.material import unsayable
+from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.resources import AuthorityResource
 from forge.plan.values import Change, Desired, Key, Observed
 from forge.spec.certificates import Authority
+from forge.spec.fields import seconds
 from forge.spec.model import Environment
-from forge.spec.shape import seconds
 
 KIND: Final = "authority"
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Raises UsageError FG0775, naming everything that a certificate cannot carry."""
     authorities = spec.spec.certificates.authorities if spec.spec.certificates else ()
     resources = tuple(_resource(authority, context) for authority in authorities)
-    wrong = [f"authority {r.name}: {what}" for r in resources for what in unsayable(r)]
+    wrong = [f"authority {r.name}: {what}" for r in resources for what in invalid_names(r)]
     if wrong:
         raise UsageError(
             "FG0775",
@@ -33,7 +33,7 @@ def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
     return tuple(Desired(Key(KIND, r.name), r.directory, fingerprint(r), r, in_place=True) for r in resources)
 
 
-def _resource(authority: Authority, context: Context) -> AuthorityResource:
+def _resource(authority: Authority, context: PlanContext) -> AuthorityResource:
     return AuthorityResource(
         name=authority.name,
         common_name=authority.common_name or authority.name,
@@ -43,12 +43,12 @@ def _resource(authority: Authority, context: Context) -> AuthorityResource:
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, AuthorityResource):
         raise TypeError(f"{desired.key} is no authority")
     return site.material.make_authority(resource, desired.fingerprint)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     site.material.remove(observed.key)

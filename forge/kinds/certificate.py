@@ -6,24 +6,24 @@ import posixpath
 from typing import Final
 
 from forge.errors import UsageError
+from forge.plan.certificates import destination_conflicts, invalid_names
 from forge.plan.fingerprint import fingerprint
-from forge.plan.kind import Context, Site
-from forge.plan.lab_resources import LeafResource
-from forge.plan.material import shared, unsayable
+from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.resources import LeafResource
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.certificates import Leaf
+from forge.spec.fields import seconds
 from forge.spec.model import Environment
-from forge.spec.shape import seconds
 
 KIND: Final = "certificate"
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Raises UsageError FG0775, naming everything that a certificate cannot carry, and FG0787 for those
     that would take each other's place."""
     leaves = spec.spec.certificates.leaves if spec.spec.certificates else ()
     resources = tuple(_resource(leaf, context) for leaf in leaves)
-    wrong = [f"certificate {r.name}: {what}" for r in resources for what in unsayable(r)]
+    wrong = [f"certificate {r.name}: {what}" for r in resources for what in invalid_names(r)]
     if wrong:
         raise UsageError(
             "FG0775",
@@ -36,10 +36,12 @@ def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
     return tuple(map(_desired, resources))
 
 
-def _refuse_shared(spec: Environment, leaves: tuple[LeafResource, ...], context: Context) -> None:
+def _refuse_shared(spec: Environment, leaves: tuple[LeafResource, ...], context: PlanContext) -> None:
     authorities = spec.spec.certificates.authorities if spec.spec.certificates else ()
     places = [(f"authority {a.name}", f"{context.state_dir}/runtime/certs/{a.name}") for a in authorities]
-    wrong = list(shared([*places, *((f"certificate {leaf.name}", leaf.directory) for leaf in leaves)]))
+    wrong = list(
+        destination_conflicts([*places, *((f"certificate {leaf.name}", leaf.directory) for leaf in leaves)])
+    )
     if wrong:
         raise UsageError(
             "FG0787",
@@ -64,7 +66,7 @@ def _desired(resource: LeafResource) -> Desired:
     )
 
 
-def _resource(leaf: Leaf, context: Context) -> LeafResource:
+def _resource(leaf: Leaf, context: PlanContext) -> LeafResource:
     return LeafResource(
         name=leaf.name,
         authority=leaf.authority,
@@ -79,19 +81,19 @@ def _resource(leaf: Leaf, context: Context) -> LeafResource:
     )
 
 
-def _directory(leaf: Leaf, context: Context) -> str:
+def _directory(leaf: Leaf, context: PlanContext) -> str:
     """`.forge/...` is the state directory, wherever that is."""
     path = posixpath.normpath(leaf.directory or f".forge/runtime/certs/{leaf.name}")
     first, _, rest = path.partition("/")
     return posixpath.join(context.state_dir, rest) if first == ".forge" else f"{context.root}/{path}"
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, LeafResource):
         raise TypeError(f"{desired.key} is no certificate")
     return site.material.make_leaf(resource, desired.fingerprint)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     site.material.remove(observed.key)

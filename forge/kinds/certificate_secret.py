@@ -9,28 +9,26 @@ from __future__ import annotations
 import hashlib
 from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from forge.errors import NotOurs, OperationFailed, UsageError
+from forge.plan.certificates import destination_conflicts
 from forge.plan.fingerprint import LENGTH, fingerprint
-from forge.plan.kind import Context, Intent, Made, Site
-from forge.plan.lab_ports import ObjectRef
-from forge.plan.lab_resources import LeafSecretResource
-from forge.plan.material import shared
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent, ApplyResult, PlanContext
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.resources import LeafSecretResource
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.model import Environment
 
-if TYPE_CHECKING:
-    from forge.plan.lab_ports import Kube, Object
-
 KIND: Final = "certificate-secret"
-_MADE_FOR: Final = "dev.praxis.forge/resource"
+_APPLIED_BY: Final = "dev.praxis.forge/resource"
 """The annotation that says what applied an object last: a step's key, or this kind."""
 OWNED_BY: Final = "dev.praxis.forge/environment-id"
 """The label by which an object is known to be an environment's; forge/host/kube/labels.py sets it."""
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """With an empty fingerprint while the certificate is not issued yet. Raises UsageError FG0787 where
     two certificates would be one Secret."""
     leaves = spec.spec.certificates.leaves if spec.spec.certificates else ()
@@ -43,7 +41,7 @@ def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
 
 def _refuse_shared(resources: Sequence[LeafSecretResource]) -> None:
     wrong = list(
-        shared(
+        destination_conflicts(
             (f"certificate {r.leaf}", f"Secret {r.namespace}/{r.secret} of cluster {r.cluster}")
             for r in resources
         )
@@ -58,7 +56,7 @@ def _refuse_shared(resources: Sequence[LeafSecretResource]) -> None:
         )
 
 
-def settled(spec: Environment, context: Context, key: Key) -> Desired:
+def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
     """The Secret of the certificate that is on disk now."""
     return next(d for d in desire(spec, context) if d.key == key)
 
@@ -69,7 +67,7 @@ def _desired(resource: LeafSecretResource, issued: Mapping[str, str]) -> Desired
     return Desired(
         key=Key(KIND, f"{resource.cluster}/{resource.leaf}/{resource.namespace}/{resource.secret}"),
         name=f"{resource.namespace}/{resource.secret}",
-        fingerprint="" if known is None else _carrying(resource, known),
+        fingerprint="" if known is None else _secret_fingerprint(resource, known),
         resource=resource,
         needs=(Need(Key("cluster", resource.cluster)), Need(leaf)),
         in_place=True,
@@ -77,12 +75,12 @@ def _desired(resource: LeafSecretResource, issued: Mapping[str, str]) -> Desired
     )
 
 
-def _carrying(resource: LeafSecretResource, certificate: str) -> str:
+def _secret_fingerprint(resource: LeafSecretResource, certificate: str) -> str:
     """Of the Secret with this certificate in it."""
     return hashlib.sha256(f"{fingerprint(resource)} {certificate}".encode()).hexdigest()[:LENGTH]
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> Made:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> ApplyResult:
     """Raises NotOurs FG0776 for a Secret of that name that somebody else made."""
     resource = desired.resource
     if not isinstance(resource, LeafSecretResource):
@@ -95,11 +93,11 @@ def apply(change: Change, desired: Desired, observed: Observed | None, site: Sit
     refs = kube.apply(
         objects,
         owner=site.owner,
-        intend=lambda refs: site.intend(Intent(identity, _secrets(refs))),
+        intend=lambda refs: site.intend(ApplyIntent(identity, _secrets(refs))),
         progress=site.progress,
         cancel=site.cancel,
     )
-    return Made(identity, _carrying(resource, issued), objects=_secrets(refs))
+    return ApplyResult(identity, _secret_fingerprint(resource, issued), objects=_secrets(refs))
 
 
 def _secrets(refs: Iterable[ObjectRef]) -> tuple[ObjectRef, ...]:
@@ -107,7 +105,7 @@ def _secrets(refs: Iterable[ObjectRef]) -> tuple[ObjectRef, ...]:
     return tuple(ref for ref in refs if ref.kind == "Secret")
 
 
-def _refuse_foreign(resource: LeafSecretResource, kube: Kube, site: Site) -> None:
+def _refuse_foreign(resource: LeafSecretResource, kube: Kube, site: ApplyContext) -> None:
     found = kube.get("v1", "Secret", resource.namespace, resource.secret)
     if found is None:
         return
@@ -126,11 +124,11 @@ def _namespace(resource: LeafSecretResource, kube: Kube) -> list[Object]:
     """Made where it is missing, with a mark that it was made for this."""
     if kube.get("v1", "Namespace", "", resource.namespace) is not None:
         return []
-    metadata = {"name": resource.namespace, "annotations": {_MADE_FOR: KIND}}
+    metadata = {"name": resource.namespace, "annotations": {_APPLIED_BY: KIND}}
     return [{"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}]
 
 
-def _secret(resource: LeafSecretResource, site: Site) -> Object:
+def _secret(resource: LeafSecretResource, site: ApplyContext) -> Object:
     certificate, key, ca = site.material.read_leaf(resource.leaf)
     data = {"tls.crt": certificate, "tls.key": key, "ca.crt": ca}
     return {
@@ -142,7 +140,7 @@ def _secret(resource: LeafSecretResource, site: Site) -> Object:
     }
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     """A Secret that somebody else made since under its name stays. A namespace that was made for it goes
     too, once nothing is left in it."""
     cluster, _, namespace, name = observed.key.name.split("/")
@@ -150,10 +148,10 @@ def remove(observed: Observed, site: Site) -> None:
     made = site.previous or (ObjectRef("v1", "Secret", namespace, name),)
     kube.delete(made, owner=site.owner, cancel=site.cancel)
     found = kube.get("v1", "Namespace", "", namespace)
-    if found is None or not _was_made_here(found, site):
+    if found is None or not _created_for_certificate(found, site):
         return
     try:
-        left = kube.residents(namespace)
+        left = kube.namespace_contents(namespace)
     except OperationFailed as error:
         site.progress(
             f"namespace {namespace} stays: what is in it cannot be read ({error.why or error.what})"
@@ -167,8 +165,8 @@ def remove(observed: Observed, site: Site) -> None:
     kube.delete((it,), owner=site.owner, cancel=site.cancel)
 
 
-def _was_made_here(namespace: Object, site: Site) -> bool:
+def _created_for_certificate(namespace: Object, site: ApplyContext) -> bool:
     """Whether this kind made it, and no step has applied it since."""
     meta = namespace["metadata"]
     ours = (meta.get("labels") or {}).get(OWNED_BY) == site.owner.environment_id
-    return ours and (meta.get("annotations") or {}).get(_MADE_FOR) == KIND
+    return ours and (meta.get("annotations") or {}).get(_APPLIED_BY) == KIND

@@ -11,8 +11,8 @@ from typing import Final
 
 from forge.errors import UsageError
 from forge.plan.fingerprint import fingerprint
-from forge.plan.kind import Context, Site
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Change, Desired, Key, Need, Observed, Verb
 from forge.spec.model import Cluster, Environment
 
@@ -20,10 +20,10 @@ KIND: Final = "cluster"
 _LAB = Key("network", "lab")
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Raises UsageError FG0718, naming every cluster whose driver this runtime does not have."""
     resources = tuple(_resource(cluster, spec, context) for cluster in spec.spec.clusters)
-    _refuse_unfit(resources, context.runtime)
+    _check_drivers(resources, context.runtime)
     return tuple(_desired(resource, spec, context) for resource in resources)
 
 
@@ -34,7 +34,7 @@ def driver_of(cluster: Cluster, runtime: str) -> Driver:
     return Driver.EMBEDDED if runtime == "embedded" else Driver.KIND
 
 
-def _resource(cluster: Cluster, spec: Environment, context: Context) -> ClusterResource:
+def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> ClusterResource:
     driver = driver_of(cluster, context.runtime)
     full_name = f"{spec.spec.runtime.cluster_prefix}-{cluster.name}"
     pool = context.allocation.pools.get(cluster.name)
@@ -59,7 +59,7 @@ def _resource(cluster: Cluster, spec: Environment, context: Context) -> ClusterR
             return ClusterResource(cluster.name, full_name, driver, context=cluster.context)
 
 
-def _refuse_unfit(resources: tuple[ClusterResource, ...], runtime: str) -> None:
+def _check_drivers(resources: tuple[ClusterResource, ...], runtime: str) -> None:
     unfit = {Driver.KIND: "embedded", Driver.EMBEDDED: "docker"}
     wrong = [r for r in resources if unfit.get(r.driver) == runtime]
     if wrong:
@@ -72,10 +72,10 @@ def _refuse_unfit(resources: tuple[ClusterResource, ...], runtime: str) -> None:
         )
 
 
-def _desired(resource: ClusterResource, spec: Environment, context: Context) -> Desired:
+def _desired(resource: ClusterResource, spec: Environment, context: PlanContext) -> Desired:
     on_network = resource.driver is not Driver.EXISTING and context.allocation.subnet is not None
     needs = [Need(_LAB)] if on_network else []
-    if resource.node_image is not None and _is_made_here(resource.node_image, spec):
+    if resource.node_image is not None and _is_built(resource.node_image, spec):
         needs.append(Need(Key("image", resource.node_image)))
     return Desired(
         key=Key(KIND, resource.name),
@@ -87,11 +87,11 @@ def _desired(resource: ClusterResource, spec: Environment, context: Context) -> 
     )
 
 
-def _is_made_here(reference: str, spec: Environment) -> bool:
+def _is_built(reference: str, spec: Environment) -> bool:
     return any(image.name == reference and image.build is not None for image in spec.spec.images)
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, ClusterResource):
         raise TypeError(f"{desired.key} is no cluster")
@@ -104,6 +104,6 @@ def apply(change: Change, desired: Desired, observed: Observed | None, site: Sit
     return clusters.create(desired.key, resource, site.owner, desired.fingerprint, site.progress, site.cancel)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     """The name that it has on the engine is known from its own folder."""
     site.clusters.remove(observed, "", site.cancel)

@@ -15,14 +15,15 @@ from collections.abc import Sequence
 from typing import Final
 
 from forge.errors import Interrupted, OperationFailed, Unhealthy
-from forge.plan.faults import API_VERSION, Fault, How
-from forge.plan.kind import Site
-from forge.plan.lab_ports import Kube, Object, ObjectRef
-from forge.plan.lab_resources import Driver
-from forge.stack.conditions import Standing, judge, parse_condition
+from forge.plan.faults import API_VERSION, Fault, FaultMode
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.resources import Driver
+from forge.stack.conditions import WaitState, evaluate_condition, parse_condition
 from forge.stack.workloads import managers_before_scaling, pod_selector
 
-WITHOUT_WARNING: Final = "dev.praxis.forge/kill"
+KILL_ANNOTATION: Final = "dev.praxis.forge/kill"
 """Annotation of a pod: when it is deleted, its processes get SIGKILL and nothing before it. Forge's own
 kubelet (forge/embedded/node) knows it."""
 
@@ -52,7 +53,7 @@ def find(fault: Fault, kube: Kube) -> Object | None:
     return found if found is not None and found["metadata"]["uid"] == fault.uid else None
 
 
-def hold(fault: Fault, site: Site) -> None:
+def inject(fault: Fault, site: ApplyContext) -> None:
     """Takes its pods away and keeps them away. Raises Interrupted FG0406 when cancelled, Unhealthy
     FG0782 where they do not end in time; it stays held down then."""
     kube = site.kube(fault.target.cluster)
@@ -60,14 +61,14 @@ def hold(fault: Fault, site: Site) -> None:
     if workload is None:
         return
     selector = pod_selector(workload)
-    if fault.how is How.KILL:
+    if fault.mode is FaultMode.KILL:
         _kill(kube, fault, selector, site)
     else:
         _scale_to_zero(kube, fault)
-    _await_end(kube, fault, selector, site)
+    _await_termination(kube, fault, selector, site)
 
 
-def restore(fault: Fault, site: Site) -> int | None:
+def restore(fault: Fault, site: ApplyContext) -> int | None:
     """Gives it its replicas back and waits until it is available. Gives its generation where nobody
     else changed it meanwhile, else None. One that is gone, or was scaled by somebody, is left."""
     kube = site.kube(fault.target.cluster)
@@ -104,7 +105,7 @@ def _scale_to_zero(kube: Kube, fault: Fault) -> None:
         _scale(kube, workload, 0)
 
 
-def _kill(kube: Kube, fault: Fault, selector: str, site: Site) -> None:
+def _kill(kube: Kube, fault: Fault, selector: str, site: ApplyContext) -> None:
     pods = _pods(kube, fault, selector)
     for pod in pods:
         _mark(kube, _ref(pod))
@@ -121,7 +122,9 @@ def _kill(kube: Kube, fault: Fault, selector: str, site: Site) -> None:
             kube.delete([_ref(pod) for pod in doomed], grace_s=1, cancel=site.cancel)
 
 
-def _kill_on_nodes(kube: Kube, fault: Fault, selector: str, pods: Sequence[Object], site: Site) -> None:
+def _kill_on_nodes(
+    kube: Kube, fault: Fault, selector: str, pods: Sequence[Object], site: ApplyContext
+) -> None:
     """Killing first would let the kubelet restart the containers, and deleting first would send SIGTERM.
     A frozen process handles no signal, and the kubelet does not restart a deleted pod."""
     placement = _placement(pods)
@@ -136,7 +139,7 @@ def _kill_on_nodes(kube: Kube, fault: Fault, selector: str, pods: Sequence[Objec
 
 
 def _await_scale_down(
-    kube: Kube, fault: Fault, selector: str, before: Sequence[Object], site: Site
+    kube: Kube, fault: Fault, selector: str, before: Sequence[Object], site: ApplyContext
 ) -> tuple[Object, ...]:
     """Return the remaining pods once the controller has begun deleting them, and so replaces none."""
     active, deadline = _active_uids(before), time.monotonic() + _SCALE_DOWN_S
@@ -147,15 +150,15 @@ def _await_scale_down(
             return pods
 
 
-def _replace_marked(kube: Kube, fault: Fault, workload: Object, site: Site) -> bool:
+def _replace_marked(kube: Kube, fault: Fault, workload: Object, site: ApplyContext) -> bool:
     """Delete pods that an interrupted kill may have left frozen. Returns whether there were any."""
     pods = _pods(kube, fault, pod_selector(workload))
-    marked = [_ref(pod) for pod in pods if WITHOUT_WARNING in (pod["metadata"].get("annotations") or {})]
+    marked = [_ref(pod) for pod in pods if KILL_ANNOTATION in (pod["metadata"].get("annotations") or {})]
     return bool(marked and kube.delete(marked, grace_s=1, cancel=site.cancel))
 
 
 def _mark(kube: Kube, pod: ObjectRef) -> None:
-    mark = {"metadata": {"annotations": {WITHOUT_WARNING: "true"}}}
+    mark = {"metadata": {"annotations": {KILL_ANNOTATION: "true"}}}
     try:
         kube.patch("v1", "Pod", pod.namespace, pod.name, mark)
     except OperationFailed:
@@ -180,7 +183,7 @@ def _ref(pod: Object) -> ObjectRef:
     return ObjectRef("v1", "Pod", meta["namespace"], meta["name"], meta["uid"])
 
 
-def _await_end(kube: Kube, fault: Fault, selector: str, site: Site) -> None:
+def _await_termination(kube: Kube, fault: Fault, selector: str, site: ApplyContext) -> None:
     told, wait = -1, 0.02
     while left := len(_pods(kube, fault, selector)):
         if left != told:
@@ -188,19 +191,19 @@ def _await_end(kube: Kube, fault: Fault, selector: str, site: Site) -> None:
             site.progress(f"{left} pod{'s' if left > 1 else ''} still ending")
         if site.cancel.wait(wait):
             raise (
-                _late(fault, f"{left} of its pods had not ended")
+                _fault_error(fault, f"{left} of its pods had not ended")
                 if _is_late(site)
                 else Interrupted("FG0406", f"{fault} was stopped", signal_number=2)
             )
         wait = min(wait * 1.5, 0.5)
 
 
-def _is_late(site: Site) -> bool:
+def _is_late(site: ApplyContext) -> bool:
     """Whether a time limit, not a person, ended it."""
     return bool(getattr(site.cancel, "is_late", False))
 
 
-def _await_available(kube: Kube, fault: Fault, site: Site) -> None:
+def _await_available(kube: Kube, fault: Fault, site: ApplyContext) -> None:
     target, told, begun = fault.target, "", time.monotonic()
     looks = kube.watch(
         API_VERSION, target.kind, target.namespace or "", target.name, cancel=site.cancel, timeout_s=READY_S
@@ -208,20 +211,20 @@ def _await_available(kube: Kube, fault: Fault, site: Site) -> None:
     for workload in looks:
         if workload is None:
             return
-        verdict = judge(_AVAILABLE, [workload])
-        if verdict.standing is Standing.HOLDS:
+        verdict = evaluate_condition(_AVAILABLE, [workload])
+        if verdict.state is WaitState.MET:
             return
-        if verdict.standing is Standing.LOST:
-            raise _late(fault, verdict.reason)
+        if verdict.state is WaitState.FAILED:
+            raise _fault_error(fault, verdict.reason)
         if verdict.reason != told:
             told = verdict.reason
             site.progress(told)
     if site.cancel.is_set() and not _is_late(site):
         raise Interrupted("FG0406", f"ending {fault} was stopped", signal_number=2)
-    raise _late(fault, f"not available after {time.monotonic() - begun:.0f} s: {told}")
+    raise _fault_error(fault, f"not available after {time.monotonic() - begun:.0f} s: {told}")
 
 
-def _late(fault: Fault, why: str) -> Unhealthy:
+def _fault_error(fault: Fault, why: str) -> Unhealthy:
     return Unhealthy(
         "FG0782",
         f"{fault.name} is not as it should be",

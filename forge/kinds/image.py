@@ -15,21 +15,21 @@ from typing import TYPE_CHECKING, Final
 from forge.errors import UsageError
 from forge.plan.fingerprint import LENGTH, fingerprint
 from forge.plan.ignore import Ignored
-from forge.plan.kind import Context, Site
+from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import BuildRecipe, ImageResource, PullPolicy, Secret
 from forge.plan.values import Change, Desired, Key, Observed
 from forge.spec.images import Build, Image
 from forge.spec.model import Environment
 
 if TYPE_CHECKING:
-    from forge.plan.lab_ports import Files
+    from forge.plan.interfaces.files import Files
 
 KIND: Final = "image"
 _MOST_FILES = 20_000
 """Of one context. More is a folder of dependencies that belongs into .dockerignore."""
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Raises UsageError FG0721 for a context of too many files."""
     if context.runtime == "embedded":
         return ()
@@ -39,7 +39,7 @@ def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
     return tuple(_desired(r, declared.get(r), context) for r in references)
 
 
-def _desired(reference: str, image: Image | None, context: Context) -> Desired:
+def _desired(reference: str, image: Image | None, context: PlanContext) -> Desired:
     build = None if image is None or image.build is None else _recipe(reference, image.build, context)
     pull = PullPolicy.MISSING if image is None else PullPolicy(image.pull)
     resource = ImageResource(reference, pull, build=build)
@@ -53,7 +53,7 @@ def _desired(reference: str, image: Image | None, context: Context) -> Desired:
     )
 
 
-def _recipe(reference: str, build: Build, context: Context) -> BuildRecipe:
+def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
     files = context.files
     file = None if build.file is None else _path(build.file, context)
     return BuildRecipe(
@@ -64,7 +64,7 @@ def _recipe(reference: str, build: Build, context: Context) -> BuildRecipe:
     )
 
 
-def _path(path: str, context: Context) -> str:
+def _path(path: str, context: PlanContext) -> str:
     return posixpath.join(context.root, path) if context.files is None else str(context.files.path(path))
 
 
@@ -85,7 +85,7 @@ def _digest(reference: str, build: Build, files: Files) -> str:
 def _content(path: str, files: Files) -> str:
     """Of one file. A link is known by where it points: the build takes it as it is, be it out of the root
     or to nothing."""
-    place = files.folder_of_file / path
+    place = files.config_dir / path
     return f"link {place.readlink()}" if place.is_symlink() else files.digest(path)
 
 
@@ -111,7 +111,7 @@ def _walk(root: str, inner: str, files: Files, ignored: Ignored) -> Iterator[str
 
 def _is_folder(path: str, files: Files) -> bool:
     """A link is none: the build takes it as it is."""
-    return not (files.folder_of_file / path).is_symlink() and files.folder(path) is not None
+    return not (files.config_dir / path).is_symlink() and files.folder(path) is not None
 
 
 def _too_many(reference: str, build: Build) -> UsageError:
@@ -124,7 +124,7 @@ def _too_many(reference: str, build: Build) -> UsageError:
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, ImageResource):
         raise TypeError(f"{desired.key} is no image")
@@ -133,5 +133,5 @@ def apply(change: Change, desired: Desired, observed: Observed | None, site: Sit
     return site.host.ensure_image(desired.key, resource, site.progress, site.cancel)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     """Nothing: an image may be anybody's."""

@@ -10,15 +10,15 @@ from typing import Final
 
 from forge.errors import UsageError
 from forge.plan.fingerprint import fingerprint
-from forge.plan.kind import Context, Site
-from forge.plan.lab_resources import ClusterResource, Driver, LoadResource
+from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.resources import ClusterResource, Driver, LoadResource
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.model import Environment
 
 KIND: Final = "load"
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Raises UsageError FG0719 for an image that is to go into clusters of somebody else's by name."""
     if context.runtime == "embedded":
         return ()
@@ -59,7 +59,7 @@ def _desired(resource: LoadResource) -> Desired:
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, LoadResource):
         raise TypeError(f"{desired.key} is no image on nodes")
@@ -67,5 +67,5 @@ def apply(change: Change, desired: Desired, observed: Observed | None, site: Sit
     return site.images.load(resource.reference, (cluster,), site.progress, site.cancel)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     """Nothing: an image on a node may be in use, and goes with the cluster."""

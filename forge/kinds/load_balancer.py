@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import Final
 
 from forge.plan.fingerprint import fingerprint
-from forge.plan.kind import Context, Made, Site
-from forge.plan.lab_resources import BalancerResource, PinnedFile
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanContext
+from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.model import Cluster, Environment, PinnedManifest
 
@@ -24,12 +24,12 @@ METALLB: Final = PinnedFile(
 """What is installed where the file asks for MetalLB and names no manifest."""
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     found = (_resource(cluster, spec, context) for cluster in spec.spec.clusters)
     return tuple(_desired(resource) for resource in found if resource is not None)
 
 
-def _resource(cluster: Cluster, spec: Environment, context: Context) -> BalancerResource | None:
+def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> BalancerResource | None:
     """None where nothing is to be done: without a pool, or where the stacks do it."""
     pool = context.allocation.pools.get(cluster.name)
     balancer = spec.spec.network.load_balancer if spec.spec.network is not None else None
@@ -42,7 +42,7 @@ def _resource(cluster: Cluster, spec: Environment, context: Context) -> Balancer
     return BalancerResource(cluster.name, pool, _manifest(balancer.manifest, context))
 
 
-def _manifest(given: PinnedManifest | None, context: Context) -> PinnedFile:
+def _manifest(given: PinnedManifest | None, context: PlanContext) -> PinnedFile:
     if given is None:
         return METALLB
     if given.path is None:
@@ -62,15 +62,15 @@ def _desired(resource: BalancerResource) -> Desired:
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> Made:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> ApplyResult:
     resource = desired.resource
     if not isinstance(resource, BalancerResource):
         raise TypeError(f"{desired.key} is no load balancer")
     kube = site.kube(resource.cluster)
     objects = site.balancers.install(resource, site.owner, kube, site.progress, site.cancel)
-    return Made(kube.identity(), objects=objects)
+    return ApplyResult(kube.identity(), objects=objects)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     """Its pool and announcement. What was installed stays: Services may still have their addresses."""
     site.kube(observed.key.name).delete(site.previous, owner=site.owner, cancel=site.cancel)

@@ -6,7 +6,7 @@ from typing import Final
 
 from forge.plan.allocate import dynamic_range
 from forge.plan.fingerprint import fingerprint
-from forge.plan.kind import Context, Site
+from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import NetworkResource
 from forge.plan.values import Change, Desired, Key, Observed, Verb
 from forge.spec.model import Environment
@@ -15,7 +15,7 @@ KIND: Final = "network"
 LAB = Key(KIND, "lab")
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     subnet = context.allocation.subnet
     if subnet is None:
         return ()
@@ -25,7 +25,7 @@ def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
     return (Desired(LAB, name, fingerprint(resource), resource),)
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, NetworkResource):
         raise TypeError(f"{desired.key} is no network")
@@ -34,5 +34,5 @@ def apply(change: Change, desired: Desired, observed: Observed | None, site: Sit
     return site.host.create_network(desired.key, resource, site.owner, desired.fingerprint)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     site.host.remove_network(observed)

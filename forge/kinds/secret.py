@@ -8,15 +8,15 @@ from __future__ import annotations
 from typing import Final
 
 from forge.plan.fingerprint import fingerprint
-from forge.plan.kind import Context, Site
-from forge.plan.lab_resources import SecretResource
+from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.resources import SecretResource
 from forge.plan.values import Change, Desired, Key, Observed
 from forge.spec.model import Environment
 
 KIND: Final = "secret"
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     return tuple(
         _desired(SecretResource(s.name, s.bytes, s.encoding, f"{context.state_dir}/secrets/{s.name}/value"))
         for s in spec.spec.secrets
@@ -28,12 +28,12 @@ def _desired(resource: SecretResource) -> Desired:
     return Desired(key, resource.path, fingerprint(resource), resource, in_place=True)
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, SecretResource):
         raise TypeError(f"{desired.key} is no secret")
     return site.material.make_secret(resource, desired.fingerprint)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     site.material.remove(observed.key)

@@ -8,7 +8,7 @@ from typing import Final
 
 from forge.errors import UsageError
 from forge.plan.fingerprint import fingerprint
-from forge.plan.kind import Context, Site
+from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import (
     HealthCheck,
     Mount,
@@ -24,42 +24,42 @@ from forge.plan.values import Change, Condition, Desired, Key, Need, Observed, V
 from forge.spec.model import Environment
 from forge.spec.services import HealthCheck as HealthCheckSpec
 from forge.spec.services import Service, Volume
-from forge.stack.edges import reads_what_is_made
+from forge.stack.dependencies import reads_runtime_values
 from forge.stack.template import TemplateFailed, render_service
 
 KIND: Final = "service"
 _LAB = Key("network", "lab")
 
 
-def desire(spec: Environment, context: Context) -> tuple[Desired, ...]:
-    desired = tuple(_one(service, spec, context) for service in spec.spec.services)
+def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
+    desired = tuple(_desired_or_pending(service, spec, context) for service in spec.spec.services)
     if context.runtime == "embedded":
         _refuse_unmapped(spec)
     return desired
 
 
-def settled(spec: Environment, context: Context, key: Key) -> Desired:
+def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
     """The service as it is now that all it reads is known. Raises TemplateFailed where it is not."""
     service = next(s for s in spec.spec.services if s.name == key.name)
     return _desired(render_service(service, spec, context.facts), spec, context)
 
 
-def _one(service: Service, spec: Environment, context: Context) -> Desired:
+def _desired_or_pending(service: Service, spec: Environment, context: PlanContext) -> Desired:
     """Settled, or with no fingerprint where something it reads is made only by this run."""
     try:
         return _desired(render_service(service, spec, context.facts), spec, context)
     except TemplateFailed:
-        if not reads_what_is_made(service):
+        if not reads_runtime_values(service):
             raise
     return replace(_desired(service, spec, context), fingerprint="", resource=None)
 
 
-def addressed(spec: Environment, runtime: str) -> tuple[str, ...]:
+def services_with_address(spec: Environment, runtime: str) -> tuple[str, ...]:
     """The services that get an address of their own on the lab network."""
     return tuple(s.name for s in spec.spec.services if runtime == "embedded" or s.network == "environment")
 
 
-def _desired(service: Service, spec: Environment, context: Context) -> Desired:
+def _desired(service: Service, spec: Environment, context: PlanContext) -> Desired:
     resource = _resource(service, spec, context)
     attached = context.runtime == "embedded" or resource.network is NetworkMode.ENVIRONMENT
     return Desired(
@@ -75,7 +75,7 @@ def _desired(service: Service, spec: Environment, context: Context) -> Desired:
     )
 
 
-def _needs(service: Service, spec: Environment, context: Context, *, attached: bool) -> tuple[Need, ...]:
+def _needs(service: Service, spec: Environment, context: PlanContext, *, attached: bool) -> tuple[Need, ...]:
     needs = [Need(_LAB)] if attached else []
     if context.runtime != "embedded":
         needs.append(Need(Key("image", service.image)))
@@ -86,7 +86,7 @@ def _needs(service: Service, spec: Environment, context: Context, *, attached: b
     return tuple(sorted(needs))
 
 
-def _resource(service: Service, spec: Environment, context: Context) -> ServiceResource:
+def _resource(service: Service, spec: Environment, context: PlanContext) -> ServiceResource:
     name = spec.metadata.name
     image = next((i for i in spec.spec.images if i.name == service.image), None)
     mode = NetworkMode(service.network)
@@ -109,7 +109,7 @@ def _resource(service: Service, spec: Environment, context: Context) -> ServiceR
     )
 
 
-def _mount(volume: Volume, context: Context) -> Mount:
+def _mount(volume: Volume, context: PlanContext) -> Mount:
     """`.forge/...` is the state directory wherever that is; all else is below the root."""
     path = PurePosixPath(volume.source)
     inside = path.parts[:1] == (".forge",)
@@ -151,7 +151,7 @@ def _refuse_unmapped(spec: Environment) -> None:
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: Site) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, ServiceResource):
         raise TypeError(f"{desired.key} is no service")
@@ -163,5 +163,5 @@ def apply(change: Change, desired: Desired, observed: Observed | None, site: Sit
     return site.host.create_service(desired.key, resource, site.owner, desired.fingerprint, site.cancel)
 
 
-def remove(observed: Observed, site: Site) -> None:
+def remove(observed: Observed, site: ApplyContext) -> None:
     site.host.remove_service(observed)

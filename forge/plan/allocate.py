@@ -37,7 +37,7 @@ _BLOCK = 4096
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class AllocationRequest:
     """environment: its name, which seeds the search. subnet: as the file fixes it, or None.
     network: whether there is a lab network at all. services: those that get an address. clusters:
     those that get a pool; embedded: those that get a block too. pool_size: addresses in each pool,
@@ -53,7 +53,7 @@ class Wanted:
     pool_size: int = 0
 
 
-def is_settled(wanted: Wanted, recorded: Allocation) -> bool:
+def is_allocated(wanted: AllocationRequest, recorded: Allocation) -> bool:
     """Whether *recorded* already holds all that is wanted, so that nobody need look for room."""
     if not wanted.network:
         return True
@@ -67,7 +67,7 @@ def is_settled(wanted: Wanted, recorded: Allocation) -> bool:
     )
 
 
-def allocate(wanted: Wanted, recorded: Allocation, taken: Mapping[str, str]) -> Allocation:
+def allocate(wanted: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]) -> Allocation:
     """The lab's addresses: recorded ones kept, new ones chosen. taken: CIDR -> who has it, without
     this environment's own.
 
@@ -98,7 +98,7 @@ def service_range(runtime: str, subnet: str) -> Iterator[IPv4Address]:
 
 
 @dataclass(frozen=True, slots=True)
-class Places:
+class BlockLayout:
     """How an embedded cluster's /20 is used. api, node: addresses. services, pods: CIDRs. Between
     services and pods lies its pool of load-balancer addresses."""
 
@@ -108,10 +108,10 @@ class Places:
     pods: str
 
 
-def places(block: str) -> Places:
+def block_layout(block: str) -> BlockLayout:
     """512 addresses for the cluster itself, 512 for Services, 1,024 for the pool, 2,048 for pods."""
     network = IPv4Network(block)
-    return Places(
+    return BlockLayout(
         api=str(network[1]),
         node=str(network[2]),
         services=f"{network[512]}/23",
@@ -119,13 +119,13 @@ def places(block: str) -> Places:
     )
 
 
-def _subnet(wanted: Wanted, recorded: Allocation, taken: Mapping[str, str]) -> IPv4Network:
+def _subnet(wanted: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]) -> IPv4Network:
     if wanted.subnet is not None:
-        return _fixed(wanted, recorded, taken)
+        return _configured_subnet(wanted, recorded, taken)
     if recorded.subnet is not None:
         return IPv4Network(recorded.subnet)
     for candidate in _candidates(wanted):
-        if _holder(candidate, taken) is None:
+        if _overlap(candidate, taken) is None:
             return candidate
     raise OperationFailed(
         "FG0601",
@@ -136,7 +136,9 @@ def _subnet(wanted: Wanted, recorded: Allocation, taken: Mapping[str, str]) -> I
     )
 
 
-def _fixed(wanted: Wanted, recorded: Allocation, taken: Mapping[str, str]) -> IPv4Network:
+def _configured_subnet(
+    wanted: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]
+) -> IPv4Network:
     subnet = IPv4Network(str(wanted.subnet))
     room = sum(1 for _ in service_range(wanted.runtime, str(subnet)))
     if room < len(wanted.services):
@@ -147,7 +149,7 @@ def _fixed(wanted: Wanted, recorded: Allocation, taken: Mapping[str, str]) -> IP
             hint="use a larger subnet, such as a /22",
             changed=False,
         )
-    holder = _holder(subnet, taken)
+    holder = _overlap(subnet, taken)
     if holder is not None and recorded.subnet != str(subnet):
         raise OperationFailed(
             "FG0601",
@@ -159,7 +161,7 @@ def _fixed(wanted: Wanted, recorded: Allocation, taken: Mapping[str, str]) -> IP
     return subnet
 
 
-def _blocks(wanted: Wanted, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
+def _blocks(wanted: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
     """A /20 for each embedded cluster, never the first one, which the services have."""
     if not wanted.embedded:
         return {}
@@ -169,13 +171,13 @@ def _blocks(wanted: Wanted, subnet: IPv4Network, kept: Mapping[str, str]) -> Map
         if name not in blocks:
             block = next(free, None)
             if block is None:
-                raise _no_room(f"no block left for cluster {name!r}", f"{subnet} holds 15 clusters")
+                raise _subnet_full(f"no block left for cluster {name!r}", f"{subnet} holds 15 clusters")
             blocks[name] = block
     return blocks
 
 
 def _pools(
-    wanted: Wanted, subnet: IPv4Network, kept: Mapping[str, str], blocks: Mapping[str, str]
+    wanted: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str], blocks: Mapping[str, str]
 ) -> Mapping[str, str]:
     """A range for each cluster. One that was given once stays, if it still has the size asked for."""
     size = wanted.pool_size
@@ -214,7 +216,7 @@ def _first_free(
         last = first + size - 1
         if begin <= first and last <= end and not any(a <= last and first <= b for a, b in used):
             return first
-    raise _no_room(
+    raise _subnet_full(
         f"no room for the load-balancer addresses of cluster {name!r}",
         f"its {size} addresses do not fit beside the {len(used)} pools in {subnet}",
     )
@@ -238,7 +240,7 @@ def _is_in(pool: str, block: str) -> bool:
     return all(IPv4Address(a) in network for a in _range(pool))
 
 
-def _no_room(what: str, why: str) -> UsageError:
+def _subnet_full(what: str, why: str) -> UsageError:
     return UsageError(
         "FG0602",
         what,
@@ -248,7 +250,7 @@ def _no_room(what: str, why: str) -> UsageError:
     )
 
 
-def _candidates(wanted: Wanted) -> Iterator[IPv4Network]:
+def _candidates(wanted: AllocationRequest) -> Iterator[IPv4Network]:
     """All candidates, beginning at a place that the name decides: the same name finds the same
     subnet again on another day, and two labs seldom ask for the same one."""
     if wanted.runtime == "embedded":
@@ -261,7 +263,7 @@ def _candidates(wanted: Wanted) -> Iterator[IPv4Network]:
     yield from every[:start]
 
 
-def _holder(candidate: IPv4Network, taken: Mapping[str, str]) -> str | None:
+def _overlap(candidate: IPv4Network, taken: Mapping[str, str]) -> str | None:
     """Who has a part of it. A default route, or the two half worlds by which a VPN outranks one
     (0.0.0.0/1, 128.0.0.0/1), takes nothing."""
     for cidr, who in taken.items():
@@ -271,7 +273,7 @@ def _holder(candidate: IPv4Network, taken: Mapping[str, str]) -> str | None:
     return None
 
 
-def _addresses(wanted: Wanted, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
+def _addresses(wanted: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
     addresses = {name: kept[name] for name in wanted.services if name in kept}
     used = set(addresses.values())
     free = (str(a) for a in service_range(wanted.runtime, str(subnet)) if str(a) not in used)

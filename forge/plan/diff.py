@@ -48,25 +48,25 @@ def diff(
     for key, thing in observed.items():
         if thing.owner == owner and key not in wanted:
             changes[key] = Change(Verb.REMOVE, key, "no longer in forge.yaml")
-    changes = _without_the_gone(changes, observed)
-    _spread_replacements(wanted, observed, changes)
-    _spread_looks(wanted, changes)
+    changes = _skip_deleted_clusters(changes, observed)
+    _propagate_replacements(wanted, observed, changes)
+    _propagate_updates(wanted, changes)
     while (restarted := with_restarts(changes, triggers)) != changes:
         changes = restarted
-        _spread_looks(wanted, changes)
+        _propagate_updates(wanted, changes)
     changes = with_causes(changes, triggers)
     _recheck_health(wanted, observed, changes)
-    return tuple(sorted(changes.values(), key=lambda c: _place(c.key)))
+    return tuple(sorted(changes.values(), key=lambda c: _sort_key(c.key)))
 
 
 def removal(owner: Owner, observed: Mapping[Key, Observed]) -> tuple[Change, ...]:
     """What `down` does: everything of this environment goes, and only that."""
     mine = [key for key, thing in observed.items() if thing.owner == owner]
-    changes = {key: Change(Verb.REMOVE, key, "down") for key in sorted(mine, key=_place)}
-    return tuple(_without_the_gone(changes, observed).values())
+    changes = {key: Change(Verb.REMOVE, key, "down") for key in sorted(mine, key=_sort_key)}
+    return tuple(_skip_deleted_clusters(changes, observed).values())
 
 
-def _without_the_gone(changes: dict[Key, Change], observed: Mapping[Key, Observed]) -> dict[Key, Change]:
+def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Observed]) -> dict[Key, Change]:
     """Nothing is taken out of a cluster that goes itself. One that was there before stays, so what
     Forge put into it is taken out."""
     going = {
@@ -83,7 +83,7 @@ def _without_the_gone(changes: dict[Key, Change], observed: Mapping[Key, Observe
     }
 
 
-def _place(key: Key) -> tuple[int, Key]:
+def _sort_key(key: Key) -> tuple[int, Key]:
     order = _KIND_ORDER.index(key.kind) if key.kind in _KIND_ORDER else len(_KIND_ORDER)
     return order, key
 
@@ -92,27 +92,27 @@ def _refuse_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mappi
     foreign = [
         (key, thing)
         for key, thing in observed.items()
-        if key in wanted and not _is_mine(owner, wanted[key], thing)
+        if key in wanted and not _is_managed(owner, wanted[key], thing)
     ]
     if not foreign:
         return
     key, thing = foreign[0]
-    rest = [f"{k}: {_whose(t, owner)}" for k, t in foreign[1:]]
+    rest = [f"{k}: {_describe_owner(t, owner)}" for k, t in foreign[1:]]
     raise NotOurs(
         "FG0417",
         f"cannot manage {key}",
-        why=f"{wanted[key].name!r} exists and {_whose(thing, owner)}",
+        why=f"{wanted[key].name!r} exists and {_describe_owner(thing, owner)}",
         hint="rename it in forge.yaml, or remove the existing one yourself",
         changed=False,
         detail=tuple(rest),
     )
 
 
-def _is_mine(owner: Owner, desired: Desired, thing: Observed) -> bool:
+def _is_managed(owner: Owner, desired: Desired, thing: Observed) -> bool:
     return not desired.owned or thing.owner == owner
 
 
-def _whose(thing: Observed, owner: Owner) -> str:
+def _describe_owner(thing: Observed, owner: Owner) -> str:
     if thing.owner is None:
         return "belongs to no environment"
     if thing.owner.environment == owner.environment:
@@ -134,9 +134,9 @@ def _change(desired: Desired, found: Observed | None, recorded: Recorded | None)
     if not desired.fingerprint:
         return Change(Verb.UPDATE, key, "made of what is known only later")
     if found.fingerprint != desired.fingerprint:
-        return Change(_mending(desired), key, "configuration differs")
+        return Change(_fix_verb(desired), key, "configuration differs")
     if recorded is not None and recorded.phase is RecordPhase.REMOVING:
-        return Change(_mending(desired), key, "its removal was interrupted")
+        return Change(_fix_verb(desired), key, "its removal was interrupted")
     if found.phase is Phase.BROKEN:
         return Change(Verb.REPLACE, key, found.detail or "it was only half made")
     return _running(desired, found, recorded)
@@ -154,7 +154,7 @@ def _unowned(desired: Desired, recorded: Recorded | None) -> Change:
     return Change(Verb.KEEP, key, "present")
 
 
-def _mending(desired: Desired) -> Verb:
+def _fix_verb(desired: Desired) -> Verb:
     return Verb.UPDATE if desired.in_place else Verb.REPLACE
 
 
@@ -189,7 +189,7 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
             return Change(Verb.KEEP, key, "running")
 
 
-def _spread_replacements(
+def _propagate_replacements(
     wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed], changes: dict[Key, Change]
 ) -> None:
     """A network that is replaced takes what is attached to it along, a cluster what stands in it."""
@@ -202,7 +202,7 @@ def _spread_replacements(
                 changes[key] = Change(verb, key, f"{base} {word}")
 
 
-def _spread_looks(wanted: Mapping[Key, Desired], changes: dict[Key, Change]) -> None:
+def _propagate_updates(wanted: Mapping[Key, Desired], changes: dict[Key, Change]) -> None:
     """What is made of a thing that is made now is looked at again, and so what is made of that. A gate
     alone changes nothing."""
     waiting = True
@@ -211,7 +211,7 @@ def _spread_looks(wanted: Mapping[Key, Desired], changes: dict[Key, Change]) -> 
         for key, desired in wanted.items():
             if changes[key].verb not in (Verb.KEEP, Verb.WAIT) or not desired.start:
                 continue
-            base = next((b for b in desired.follows if _is_remade(changes.get(b))), None)
+            base = next((b for b in desired.follows if _is_changing(changes.get(b))), None)
             if base is not None:
                 changes[key] = Change(Verb.UPDATE, key, f"{base} comes before it")
                 waiting = True
@@ -225,7 +225,7 @@ def _recheck_health(
     for key, desired in wanted.items():
         for need in desired.needs:
             dependents.setdefault(need.key, []).append(key)
-    queue = [(key, key) for key in wanted if key.kind == "cluster" and _is_remade(changes[key])]
+    queue = [(key, key) for key in wanted if key.kind == "cluster" and _is_changing(changes[key])]
     while queue:
         key, cluster = queue.pop()
         queue += [(dependent, cluster) for dependent in dependents.pop(key, ())]
@@ -234,5 +234,5 @@ def _recheck_health(
             changes[key] = Change(Verb.WAIT, key, f"{cluster} starts")
 
 
-def _is_remade(change: Change | None) -> bool:
+def _is_changing(change: Change | None) -> bool:
     return change is not None and change.verb in (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class RuntimeFacts:
     """What templates may say beside their own cluster and stack, as far as it is known now.
 
     captures: cluster -> key -> value. pools: cluster -> its load-balancer addresses, `first-last`.

@@ -22,12 +22,12 @@ KIND: Final = "fault"
 """Of the key of a workload's fault in a plan: ending it is a step of its own."""
 
 
-class How(StrEnum):
+class FaultMode(StrEnum):
     STOP = "stop"
     KILL = "kill"
 
 
-class Part(StrEnum):
+class TargetType(StrEnum):
     """What of a lab a name means. EITHER: a service or a cluster, whichever has that name."""
 
     SERVICE = "service"
@@ -46,10 +46,10 @@ API_VERSION: Final = "apps/v1"
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class FaultTarget:
     """What is meant. cluster, kind, namespace: of a workload; namespace None: any that has it."""
 
-    part: Part
+    type: TargetType
     name: str
     cluster: str = ""
     kind: str = ""
@@ -57,25 +57,25 @@ class Target:
 
     def __str__(self) -> str:
         """As `parse` reads it, and the state keeps it."""
-        if self.part is Part.WORKLOAD:
+        if self.type is TargetType.WORKLOAD:
             where = () if self.namespace is None else (self.namespace,)
             return "/".join((self.cluster, *where, self.kind.lower(), self.name))
-        return self.name if self.part is Part.EITHER else f"{self.part}/{self.name}"
+        return self.name if self.type is TargetType.EITHER else f"{self.type}/{self.name}"
 
 
-def parse(text: str) -> Target:
+def parse(text: str) -> FaultTarget:
     """What a name means. Raises ValueError saying what is wrong with it."""
     match text.split("/"):
         case parts if not all(parts):
             raise ValueError("a part of it is empty")
         case [name]:
-            return Target(Part.EITHER, name)
+            return FaultTarget(TargetType.EITHER, name)
         case ["service" | "cluster" as part, name]:
-            return Target(Part(part), name)
+            return FaultTarget(TargetType(part), name)
         case [cluster, kind, name]:
-            return Target(Part.WORKLOAD, name, cluster, _kind(kind))
+            return FaultTarget(TargetType.WORKLOAD, name, cluster, _kind(kind))
         case [cluster, namespace, kind, name]:
-            return Target(Part.WORKLOAD, name, cluster, _kind(kind), namespace)
+            return FaultTarget(TargetType.WORKLOAD, name, cluster, _kind(kind), namespace)
         case _:
             raise ValueError("write SERVICE, CLUSTER, CLUSTER/KIND/NAME or CLUSTER/NAMESPACE/KIND/NAME")
 
@@ -95,24 +95,26 @@ class Fault:
     seconds. Of a workload, replicas: how many it had; uid, generation: the object before it was scaled."""
 
     name: str
-    how: How
+    mode: FaultMode
     at: float
     replicas: int = 0
     uid: str = ""
     generation: int = 0
 
     @property
-    def target(self) -> Target:
+    def target(self) -> FaultTarget:
         return parse(self.name)
 
     def __str__(self) -> str:
-        return f"fault {self.how} {self.name}"
+        return f"fault {self.mode} {self.name}"
 
     @property
     def key(self) -> Key:
         """What a plan does to end it: the service or the cluster is started; a workload is scaled."""
         target = self.target
-        return Key(KIND, self.name) if target.part is Part.WORKLOAD else Key(str(target.part), target.name)
+        return (
+            Key(KIND, self.name) if target.type is TargetType.WORKLOAD else Key(str(target.type), target.name)
+        )
 
     @property
     def cause(self) -> str:
@@ -120,46 +122,46 @@ class Fault:
         return f"{self} is ended"
 
 
-def added(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
+def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
     """With one more. What was held down already keeps what ending it takes: a workload that is
     stopped twice had as many replicas as before the first time."""
     kept = {fault.name: fault for fault in faults}
     old = kept.get(new.name)
     if old is not None and old.uid == new.uid:
-        new = replace(old, how=new.how)
+        new = replace(old, mode=new.mode)
     return (*(f for f in kept.values() if f.name != new.name), new)
 
 
-def without(faults: Iterable[Fault], name: str) -> tuple[Fault, ...]:
+def without_fault(faults: Iterable[Fault], name: str) -> tuple[Fault, ...]:
     return tuple(fault for fault in faults if fault.name != name)
 
 
-def meant(faults: Iterable[Fault], wanted: Target) -> tuple[Fault, ...]:
+def matching_faults(faults: Iterable[Fault], wanted: FaultTarget) -> tuple[Fault, ...]:
     """Those that a typed name means: one without a namespace means any, one without a part both."""
-    return tuple(fault for fault in faults if _is_meant(fault.target, wanted))
+    return tuple(fault for fault in faults if _matches(fault.target, wanted))
 
 
-def _is_meant(held: Target, wanted: Target) -> bool:
-    if wanted.part is Part.EITHER:
-        return held.part in (Part.SERVICE, Part.CLUSTER) and held.name == wanted.name
-    same = (held.part, held.name, held.cluster, held.kind)
-    if same != (wanted.part, wanted.name, wanted.cluster, wanted.kind):
+def _matches(held: FaultTarget, wanted: FaultTarget) -> bool:
+    if wanted.type is TargetType.EITHER:
+        return held.type in (TargetType.SERVICE, TargetType.CLUSTER) and held.name == wanted.name
+    same = (held.type, held.name, held.cluster, held.kind)
+    if same != (wanted.type, wanted.name, wanted.cluster, wanted.kind):
         return False
     return wanted.namespace in (None, held.namespace)
 
 
-def held(faults: Iterable[Fault]) -> frozenset[str]:
+def faulted_uids(faults: Iterable[Fault]) -> frozenset[str]:
     """The uids of the workloads that are held down."""
     return frozenset(fault.uid for fault in faults if fault.uid)
 
 
-def to_end(faults: Iterable[Fault], desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
+def with_faults_restored(faults: Iterable[Fault], desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
     """What is wanted once all of them are ended: what is held down is started whatever its autoStart
     says, and a workload has its replicas before any step looks at its cluster."""
     wanted = dict(desired)
     for fault in faults:
         cluster = Key("cluster", fault.target.cluster)
-        if fault.target.part is not Part.WORKLOAD:
+        if fault.target.type is not TargetType.WORKLOAD:
             if fault.key in wanted:
                 wanted[fault.key] = replace(wanted[fault.key], start=True)
         elif cluster in wanted:
@@ -169,7 +171,7 @@ def to_end(faults: Iterable[Fault], desired: Mapping[Key, Desired]) -> dict[Key,
     return wanted
 
 
-def told(faults: Iterable[Fault], changes: Iterable[Change]) -> tuple[Change, ...]:
+def with_fault_causes(faults: Iterable[Fault], changes: Iterable[Change]) -> tuple[Change, ...]:
     """The changes, with the fault as the cause of those that end one."""
     ended = {fault.key: fault for fault in faults}
     return tuple(

@@ -14,8 +14,7 @@ from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from typing import Any
 
-from forge.plan.lab_resources import LabResource
-from forge.plan.resources import HealthCheck, Mount, PullPolicy, Resource, Secret
+from forge.plan.resources import HealthCheck, LabResource, Mount, PullPolicy, Resource, Secret
 
 LENGTH = 32
 """Hex digits kept: 128 bits, and short enough to read in a label."""

@@ -7,17 +7,18 @@ without it is ever changed. A document is what a kubeconfig file holds.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from forge.plan.values import Owner
+from forge.plan.values import Owner
 
-Document = dict[str, Any]
+KubeconfigDocument = dict[str, Any]
 EXTENSION: Final = "dev.praxis.forge"
 _LISTS: Final = (("clusters", "cluster"), ("users", "user"), ("contexts", "context"))
 
 
-def clashes(document: Document, new: Document, owner: Owner) -> tuple[str, ...]:
+def conflicting_entries(
+    document: KubeconfigDocument, new: KubeconfigDocument, owner: Owner
+) -> tuple[str, ...]:
     """Entries of new whose name is taken by something that is not the owner's: `context kind-east`."""
     found = []
     for many, one in _LISTS:
@@ -28,12 +29,12 @@ def clashes(document: Document, new: Document, owner: Owner) -> tuple[str, ...]:
     return tuple(found)
 
 
-def merged(document: Document, new: Document, owner: Owner) -> Document:
+def merge_entries(document: KubeconfigDocument, new: KubeconfigDocument, owner: Owner) -> KubeconfigDocument:
     """With new's entries, in the place of those of the same name and of all others of the owner's. The
     current context stays; where there is none, or it is gone, it is new's first."""
-    result = without(document, owner)
+    result = remove_entries(document, owner)
     for many, one in _LISTS:
-        entries = [_marked(entry, one, owner) for entry in _entries(new, many)]
+        entries = [_with_owner(entry, one, owner) for entry in _entries(new, many)]
         names = [entry["name"] for entry in entries]
         result[many] = [e for e in _entries(result, many) if e.get("name") not in names] + entries
     before = document.get("current-context")
@@ -43,7 +44,7 @@ def merged(document: Document, new: Document, owner: Owner) -> Document:
     return {"apiVersion": "v1", "kind": "Config", **result}
 
 
-def without(document: Document, owner: Owner) -> Document:
+def remove_entries(document: KubeconfigDocument, owner: Owner) -> KubeconfigDocument:
     """Without the owner's entries. A current context that went with them is empty."""
     result = dict(document)
     for many, one in _LISTS:
@@ -54,14 +55,14 @@ def without(document: Document, owner: Owner) -> Document:
     return result
 
 
-def is_empty(document: Document) -> bool:
+def is_empty(document: KubeconfigDocument) -> bool:
     """Whether it names nothing at all."""
     return not any(_entries(document, many) for many, _ in _LISTS)
 
 
-def together(documents: Sequence[Document]) -> Document:
+def combine_kubeconfigs(documents: Sequence[KubeconfigDocument]) -> KubeconfigDocument:
     """One document of several that have no names in common."""
-    result: Document = {"apiVersion": "v1", "kind": "Config"}
+    result: KubeconfigDocument = {"apiVersion": "v1", "kind": "Config"}
     for many, _ in _LISTS:
         result[many] = [entry for document in documents for entry in _entries(document, many)]
     result["current-context"] = next((d.get("current-context", "") for d in documents), "")
@@ -88,7 +89,7 @@ def _is_ours(entry: Mapping[str, Any], one: str, owner: Owner) -> bool:
     )
 
 
-def _marked(entry: Mapping[str, Any], one: str, owner: Owner) -> dict[str, Any]:
+def _with_owner(entry: Mapping[str, Any], one: str, owner: Owner) -> dict[str, Any]:
     mark = {"environment": owner.environment, "environmentId": owner.environment_id}
     others = [e for e in _extensions(entry, one) if e.get("name") != EXTENSION]
     body = {**entry[one], "extensions": [*others, {"name": EXTENSION, "extension": mark}]}

@@ -6,7 +6,7 @@ manifest, with its schema and webhook, is for clusters that run it.
 
 from __future__ import annotations
 
-from forge.plan.lab_ports import Object
+from forge.plan.objects import Object
 
 NAMESPACE = "metallb-system"
 VERSION = "metallb.io/v1beta1"

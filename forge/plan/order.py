@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping
 
 from forge.plan.values import Change, Desired, Key, Need, Step, Verb
 
-_MAKING = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE, Verb.WAIT)
+_APPLY_VERBS = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE, Verb.WAIT)
 
-_INSIDE_LAST = ("step", "certificate-secret")
+_REMOVED_LAST = ("step", "certificate-secret")
 """What goes out of a cluster only after the others of its kind were made."""
 
 
@@ -49,11 +49,11 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
 
 
 def _after(change: Change, active: Mapping[Key, Change], desired: Mapping[Key, Desired]) -> tuple[Need, ...]:
-    if change.verb in _MAKING and change.key in desired:
+    if change.verb in _APPLY_VERBS and change.key in desired:
         needs = _active_needs(change.key, active, desired)
     else:
         needs = []
-    if change.verb is Verb.REMOVE and change.key.kind in _INSIDE_LAST:
+    if change.verb is Verb.REMOVE and change.key.kind in _REMOVED_LAST:
         needs += [Need(key) for key, other in active.items() if _takes_over(change.key, key, other)]
     if change.verb in (Verb.REMOVE, Verb.REPLACE):
         gone = [key for key, other in active.items() if other.verb is Verb.REMOVE]
@@ -69,15 +69,15 @@ def _active_needs(key: Key, active: Mapping[Key, Change], desired: Mapping[Key, 
         if need not in reached and need.key.kind == "step" and need.key not in active and need.key in desired:
             queue += desired[need.key].needs
         reached.add(need)
-    return [need for need in reached if _is_made(active.get(need.key))]
+    return [need for need in reached if _is_applied(active.get(need.key))]
 
 
 def _takes_over(gone: Key, key: Key, change: Change) -> bool:
     """Whether something may make what another thing, that goes, has made: steps are known by their place in
     the stack, so one that is put in moves all after it, and a certificate's Secret may leave a namespace
     that others come into. What is left then is what nobody made again."""
-    makers = ("step",) if gone.kind == "step" else _INSIDE_LAST
-    return key.kind in makers and key.cluster == gone.cluster and _is_made(change)
+    makers = ("step",) if gone.kind == "step" else _REMOVED_LAST
+    return key.kind in makers and key.cluster == gone.cluster and _is_applied(change)
 
 
 def _is_used_by(key: Key, user: Key) -> bool:
@@ -91,8 +91,8 @@ def _is_used_by(key: Key, user: Key) -> bool:
             return False
 
 
-def _is_made(change: Change | None) -> bool:
-    return change is not None and change.verb in _MAKING
+def _is_applied(change: Change | None) -> bool:
+    return change is not None and change.verb in _APPLY_VERBS
 
 
 def _topological(steps: Mapping[Key, Step]) -> list[Key]:

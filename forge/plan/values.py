@@ -11,13 +11,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from forge.plan.lab_ports import ObjectRef, Release
-    from forge.plan.lab_resources import LabResource
-    from forge.plan.resources import Resource
-
+from forge.plan.objects import HelmRelease, ObjectRef
+from forge.plan.resources import LabResource, Resource
 
 INSIDE = frozenset({"balancer", "load", "certificate-secret", "step"})
 """Kinds of what stands inside a cluster, and goes with it."""
@@ -187,7 +183,7 @@ class Recorded:
     stopped: bool = False
     captures: Mapping[str, str] = field(default_factory=dict)
     objects: tuple[ObjectRef, ...] = ()
-    releases: tuple[Release, ...] = ()
+    releases: tuple[HelmRelease, ...] = ()
     expires_at: float | None = None
 
 

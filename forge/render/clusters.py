@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from forge.plan.clusters import ClusterLine
+from forge.plan.reports.clusters import ClusterSummary
 from forge.render.status import table
 from forge.render.style import Style
 
 
-def clusters_lines(lines: Sequence[ClusterLine], style: Style) -> tuple[str, ...]:
+def clusters_lines(lines: Sequence[ClusterSummary], style: Style) -> tuple[str, ...]:
     if not lines:
         return ("No clusters are recorded here.",)
     rows = [(line.name, _state(line), line.full_name, line.server or "-", line.pool or "-") for line in lines]
@@ -19,11 +19,11 @@ def clusters_lines(lines: Sequence[ClusterLine], style: Style) -> tuple[str, ...
     return (*table([heads, *rows], style), *details)
 
 
-def _state(line: ClusterLine) -> str:
+def _state(line: ClusterSummary) -> str:
     return "gone" if line.live is None else line.live.phase.value
 
 
-def clusters_json(lines: Sequence[ClusterLine]) -> dict[str, Any]:
+def clusters_json(lines: Sequence[ClusterSummary]) -> dict[str, Any]:
     return {
         "clusters": [
             {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from forge.plan.checkup import Finding, Severity
+from forge.plan.reports.doctor import DoctorFinding, Severity
 from forge.render.style import Style
 
 _MARKS: Final = {
@@ -15,7 +15,7 @@ _MARKS: Final = {
 }
 
 
-def findings_lines(findings: Sequence[Finding], style: Style) -> tuple[str, ...]:
+def findings_lines(findings: Sequence[DoctorFinding], style: Style) -> tuple[str, ...]:
     lines: list[str] = []
     width = max((len(f.check) for f in findings), default=0)
     for finding in findings:
@@ -26,7 +26,7 @@ def findings_lines(findings: Sequence[Finding], style: Style) -> tuple[str, ...]
     return tuple(lines)
 
 
-def findings_json(findings: Sequence[Finding]) -> list[dict[str, Any]]:
+def findings_json(findings: Sequence[DoctorFinding]) -> list[dict[str, Any]]:
     return [
         {"check": f.check, "severity": f.severity.value, "found": f.found, "fix": f.fix} for f in findings
     ]

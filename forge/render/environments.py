@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from forge.plan.environments import EnvironmentLine, Standing
+from forge.plan.reports.environments import EnvironmentStatus, EnvironmentSummary
 from forge.render.status import table
 from forge.render.style import Style
 
 
-def environments_lines(lines: Sequence[EnvironmentLine], style: Style) -> tuple[str, ...]:
+def environments_lines(lines: Sequence[EnvironmentSummary], style: Style) -> tuple[str, ...]:
     if not lines:
         return ("No environment is up on this host.",)
     rows = [
         (
             line.owner.environment,
-            line.standing.value,
+            line.state.value,
             line.runtime or "-",
             "-" if line.resources is None else str(line.resources),
             line.last or "-",
@@ -25,20 +25,20 @@ def environments_lines(lines: Sequence[EnvironmentLine], style: Style) -> tuple[
         for line in lines
     ]
     found = table([("ENVIRONMENT", "STATE", "RUNTIME", "RESOURCES", "LAST", "DIRECTORY"), *rows], style)
-    if any(line.standing is Standing.ORPHAN for line in lines):
+    if any(line.state is EnvironmentStatus.ORPHAN for line in lines):
         return (*found, "Orphans have lost their folder: `praxis-forge gc` takes away what they left.")
     return found
 
 
-def environments_json(lines: Sequence[EnvironmentLine]) -> dict[str, Any]:
+def environments_json(lines: Sequence[EnvironmentSummary]) -> dict[str, Any]:
     return {"environments": [environment_json(line) for line in lines]}
 
 
-def environment_json(line: EnvironmentLine) -> dict[str, Any]:
+def environment_json(line: EnvironmentSummary) -> dict[str, Any]:
     return {
         "environment": line.owner.environment,
         "environmentId": line.owner.environment_id,
-        "state": line.standing.value,
+        "state": line.state.value,
         "runtime": line.runtime,
         "stateDir": line.state_dir,
         "resources": line.resources,

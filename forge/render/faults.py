@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from forge.plan.faults import Fault, Part
+from forge.plan.faults import Fault, TargetType
 from forge.render.style import Style
 from forge.render.style import seconds as in_words
 
@@ -16,7 +16,7 @@ def faults_lines(faults: Sequence[Fault], now: float, style: Style) -> tuple[str
         return ("Nothing is held down.",)
     width = max(len(fault.name) for fault in faults)
     lines = [
-        f"{style.paint(fault.how.value, 'yellow')}  {fault.name:<{width}}  {_about(fault, now)}"
+        f"{style.paint(fault.mode.value, 'yellow')}  {fault.name:<{width}}  {_about(fault, now)}"
         for fault in faults
     ]
     return (*lines, "`praxis-forge fault restore` or `up` brings it back.")
@@ -24,7 +24,7 @@ def faults_lines(faults: Sequence[Fault], now: float, style: Style) -> tuple[str
 
 def _about(fault: Fault, now: float) -> str:
     since = f"for {in_words(max(0.0, now - fault.at))}"
-    if fault.target.part is not Part.WORKLOAD:
+    if fault.target.type is not TargetType.WORKLOAD:
         return since
     return f"{since}, had {fault.replicas} replica{'' if fault.replicas == 1 else 's'}"
 
@@ -32,8 +32,8 @@ def _about(fault: Fault, now: float) -> str:
 def faults_json(faults: Sequence[Fault]) -> dict[str, Any]:
     return {
         "faults": [
-            {"name": f.name, "how": f.how.value, "at": f.at}
-            | ({"replicas": f.replicas} if f.target.part is Part.WORKLOAD else {})
+            {"name": f.name, "how": f.mode.value, "at": f.at}
+            | ({"replicas": f.replicas} if f.target.type is TargetType.WORKLOAD else {})
             for f in faults
         ]
     }

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from forge.plan.text import need_text
+from forge.plan.reports.text import need_text
 from forge.plan.values import Condition, Desired, Key, Need
 
 FORMATS: Final = ("text", "mermaid", "dot")

@@ -10,17 +10,17 @@ from typing import Final
 
 from rich.text import Text
 
-from forge.plan.run import Event, Happening
+from forge.plan.reports.run import StepEvent, StepEventType
 from forge.plan.values import Key
 from forge.render.run import doing
 from forge.render.style import seconds
 
 _SPINNER: Final = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
 _ENDED: Final = {
-    Happening.DONE: ("✓", "green"),
-    Happening.FAILED: ("✗", "red"),
-    Happening.SKIPPED: ("!", "yellow"),
-    Happening.STOPPED: ("!", "yellow"),
+    StepEventType.DONE: ("✓", "green"),
+    StepEventType.FAILED: ("✗", "red"),
+    StepEventType.SKIPPED: ("!", "yellow"),
+    StepEventType.STOPPED: ("!", "yellow"),
 }
 ROWS: Final = 30
 """Lines at most: more than a screen would scroll and flicker."""
@@ -28,7 +28,7 @@ ROWS: Final = 30
 
 @dataclass(slots=True)
 class _Row:
-    event: Event
+    event: StepEvent
     started: float
     ended: float | None = None
 
@@ -42,11 +42,11 @@ class Board:
         self._rows: dict[Key, _Row] = {}
         self._lock = threading.Lock()
 
-    def take(self, event: Event) -> None:
+    def take(self, event: StepEvent) -> None:
         with self._lock:
             row = self._rows.setdefault(event.key, _Row(event, self._now()))
             row.event = event
-            if event.happening in _ENDED:
+            if event.type in _ENDED:
                 row.ended = self._now()
 
     def text(self) -> Text:
@@ -63,7 +63,7 @@ class Board:
 
     def _line(self, key: Key, row: _Row, width: int) -> Text:
         until = self._now() if row.ended is None else row.ended
-        mark, colour = _ENDED.get(row.event.happening, (self._spinner(), "cyan"))
+        mark, colour = _ENDED.get(row.event.type, (self._spinner(), "cyan"))
         return Text.assemble(
             (f"{mark} ", colour),
             f"{key!s:<{width}}  ",

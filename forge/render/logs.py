@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from forge.errors import UsageError
-from forge.plan.ports import LogLine
+from forge.plan.interfaces.host import LogLine
 from forge.render.style import Style, service_colour
 
 _UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}

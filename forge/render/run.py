@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from forge.errors import ForgeError
-from forge.plan.run import Event, Happening, Outcome, critical_path
+from forge.plan.reports.run import RunOutcome, StepEvent, StepEventType, critical_path
 from forge.plan.values import Key, Verb
 from forge.render.style import Style, seconds
 
@@ -30,41 +30,41 @@ _DID: Final = {
 }
 
 
-def doing(event: Event) -> str:
+def doing(event: StepEvent) -> str:
     """What a step is at, in words: `creating`, `created, waiting: connection refused`."""
-    match event.happening:
-        case Happening.STARTED:
+    match event.type:
+        case StepEventType.STARTED:
             return _DOING[event.verb]
-        case Happening.PROGRESS:
+        case StepEventType.PROGRESS:
             return f"{_DOING[event.verb]}: {event.text}"
-        case Happening.ACTED:
+        case StepEventType.ACTED:
             return f"{'' if event.verb is Verb.WAIT else _DID[event.verb] + ', '}waiting until it is ready"
-        case Happening.GATE:
+        case StepEventType.GATE:
             return f"waiting: {event.text}"
-        case Happening.DONE:
+        case StepEventType.DONE:
             return _DID[event.verb]
-        case Happening.FAILED:
+        case StepEventType.FAILED:
             return f"failed: {event.text}"
-        case Happening.SKIPPED:
+        case StepEventType.SKIPPED:
             return f"skipped: {event.text}"
-        case Happening.STOPPED:
+        case StepEventType.STOPPED:
             return "stopped"
 
 
-def event_line(event: Event, clock: str, style: Style) -> str:
+def event_line(event: StepEvent, clock: str, style: Style) -> str:
     """One transition, for logs and CI. clock: the time of day, made by whoever reads the clock."""
     text = doing(event)
-    match event.happening:
-        case Happening.DONE:
+    match event.type:
+        case StepEventType.DONE:
             text = style.paint(text, "green")
-        case Happening.FAILED | Happening.SKIPPED | Happening.STOPPED:
+        case StepEventType.FAILED | StepEventType.SKIPPED | StepEventType.STOPPED:
             text = style.paint(text, "red")
         case _:
             text = style.paint(text, "dim")
     return f"{style.paint(clock, 'dim')} {event.key} {text}"
 
 
-def summary_lines(verb: str, outcome: Outcome, took: float, style: Style) -> tuple[str, ...]:
+def summary_lines(verb: str, outcome: RunOutcome, took: float, style: Style) -> tuple[str, ...]:
     """The end of a run: every step's time, slowest first, the critical path, and the verdict."""
     lines = [*_timing_lines(outcome, style)] if len(outcome.timings) > 1 else []
     if outcome.is_complete:
@@ -78,7 +78,7 @@ def summary_lines(verb: str, outcome: Outcome, took: float, style: Style) -> tup
     return tuple(lines)
 
 
-def _timing_lines(outcome: Outcome, style: Style) -> tuple[str, ...]:
+def _timing_lines(outcome: RunOutcome, style: Style) -> tuple[str, ...]:
     path = critical_path(outcome.timings)
     width = max(len(str(key)) for key in outcome.timings)
     rows = sorted(outcome.timings.items(), key=lambda item: -item[1].took)[:20]
@@ -98,7 +98,7 @@ def _timing_lines(outcome: Outcome, style: Style) -> tuple[str, ...]:
     return tuple(lines)
 
 
-def outcome_json(outcome: Outcome, took: float) -> dict[str, Any]:
+def outcome_json(outcome: RunOutcome, took: float) -> dict[str, Any]:
     return {
         "complete": outcome.is_complete,
         "cancelled": outcome.cancelled,
@@ -111,7 +111,7 @@ def outcome_json(outcome: Outcome, took: float) -> dict[str, Any]:
     }
 
 
-def _timing_json(outcome: Outcome, key: Key) -> Mapping[str, float]:
+def _timing_json(outcome: RunOutcome, key: Key) -> Mapping[str, float]:
     timing = outcome.timings[key]
     return {
         "started": round(timing.started, 3),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from forge.plan.standing import Health, Row, Status
+from forge.plan.reports.status import Health, LabStatus, ResourceStatus
 from forge.plan.values import Observed, Phase
 from forge.render.style import Style, seconds
 
@@ -55,7 +55,7 @@ _HEADING: tuple[str, ...] = (
 )
 
 
-def status_lines(status: Status, now: float, style: Style) -> tuple[str, ...]:
+def status_lines(status: LabStatus, now: float, style: Style) -> tuple[str, ...]:
     """One row a resource, then everything that differs, a line each. now: Unix seconds."""
     head = f"{status.environment}  runtime {status.runtime or 'not chosen'}"
     if status.last_operation:
@@ -72,7 +72,7 @@ def status_lines(status: Status, now: float, style: Style) -> tuple[str, ...]:
         if row.key not in {fault.key for fault in status.faults}
     ]
     drift += [
-        f"{style.paint('~', 'yellow')} {fault.name}: held down by `fault {fault.how}`; `up` ends that"
+        f"{style.paint('~', 'yellow')} {fault.name}: held down by `fault {fault.mode}`; `up` ends that"
         for fault in status.faults
     ]
     verdict = (
@@ -81,7 +81,7 @@ def status_lines(status: Status, now: float, style: Style) -> tuple[str, ...]:
     return (head, *table(rows, style), *drift, *([verdict] if verdict else []))
 
 
-def _stopped(status: Status) -> list[Row]:
+def _stopped(status: LabStatus) -> list[ResourceStatus]:
     return [
         row
         for row in status.rows
@@ -95,7 +95,7 @@ def _stopped(status: Status) -> list[Row]:
     ]
 
 
-def _cells(row: Row, now: float) -> tuple[str, ...]:
+def _cells(row: ResourceStatus, now: float) -> tuple[str, ...]:
     desired = "-" if row.desired is None else "yes" if row.desired.start else "manual"
     recorded = "-" if row.recorded is None else row.recorded.phase.value
     live = "-" if row.live is None else row.live.phase.value
@@ -105,12 +105,12 @@ def _cells(row: Row, now: float) -> tuple[str, ...]:
     return (str(row.key), desired, recorded, live, health, since(row.live, now), restarts, address)
 
 
-def _wrong(row: Row) -> tuple[str, ...]:
+def _wrong(row: ResourceStatus) -> tuple[str, ...]:
     unhealthy = (f"unhealthy: {row.health_detail}",) if row.health is Health.UNHEALTHY else ()
     return (*row.drift, *unhealthy)
 
 
-def status_json(status: Status) -> dict[str, Any]:
+def status_json(status: LabStatus) -> dict[str, Any]:
     return {
         "environment": status.environment,
         "runtime": status.runtime,
@@ -118,7 +118,7 @@ def status_json(status: Status) -> dict[str, Any]:
         "ok": status.ok,
         "configError": None if status.config_error is None else status.config_error.what,
         "lastOperation": status.last_operation or None,
-        "faults": [{"name": fault.name, "how": fault.how.value, "at": fault.at} for fault in status.faults],
+        "faults": [{"name": fault.name, "how": fault.mode.value, "at": fault.at} for fault in status.faults],
         "resources": [
             {
                 "kind": row.key.kind,

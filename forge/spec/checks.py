@@ -25,12 +25,12 @@ from forge.spec.rules import (
     templates,
     writes,
 )
-from forge.spec.rules.uses import Uses, find
+from forge.spec.rules.template_uses import TemplateAnalysis, find
 from forge.spec.source import Source
 
 RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     names.names_are_unique,
-    names.mounts_have_their_own_place,
+    names.mount_targets_are_unique,
     names.entries_have_one_source,
     names.derived_names_fit,
     references.stacks_exist,
@@ -38,32 +38,32 @@ RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     references.stacks_waited_for_are_applied,
     references.authorities_exist,
     references.secrets_exist,
-    references.forges_own_files_are_made,
+    references.generated_files_are_declared,
     services.dependencies_exist,
     services.dependencies_are_named_once,
-    services.dependencies_start_by_themselves,
-    services.dependencies_lead_nowhere_round,
-    services.conditions_can_come_true,
+    services.dependencies_auto_start,
+    services.dependencies_have_no_cycles,
+    services.conditions_are_satisfiable,
     services.checked_ports_can_be_reached,
-    ports.ports_do_not_meet,
+    ports.ports_do_not_conflict,
     mounts.renamed_files_are_mounted_by_folder,
     images.images_have_a_process_without_an_engine,
-    clusters.drivers_have_what_they_need,
+    clusters.settings_match_driver,
     clusters.forwarding_needs_a_shared_network,
-    clusters.the_subnet_has_room,
+    clusters.subnet_is_large_enough,
     clusters.capture_keys_have_no_dots,
-    clusters.podman_shares_at_best,
-    templates.templates_stand_where_they_are_rendered,
+    clusters.warn_about_podman_networks,
+    templates.templates_are_in_rendered_fields,
 )
 FILE_RULES: tuple[Callable[[Environment, Source, Files], Iterable[Problem]], ...] = (
     paths.paths_stay_inside,
-    paths.files_are_there,
+    paths.files_exist,
 )
-USE_RULES: tuple[Callable[[Environment, Source, Uses], Iterable[Problem]], ...] = (
-    templates.templates_lead_somewhere,
-    templates.lists_can_be_repeated,
-    captures.captures_are_made_before_they_are_used,
-    captures.stacks_do_not_wait_in_a_circle,
+USE_RULES: tuple[Callable[[Environment, Source, TemplateAnalysis], Iterable[Problem]], ...] = (
+    templates.template_paths_resolve,
+    templates.for_each_lists_are_valid,
+    captures.captures_precede_use,
+    captures.stacks_have_no_cycles,
     captures.repeated_captures_differ,
     writes.clusters_write_their_own_files,
 )

@@ -50,7 +50,7 @@ class Expression:
         return ".".join(self.words) if self.words else f'"{self.literal}"'
 
 
-class TemplateBroken(ValueError):
+class TemplateSyntaxError(ValueError):
     """offset: where in the text. The reason quotes nothing of the text but the path."""
 
     def __init__(self, reason: str, offset: int) -> None:
@@ -58,7 +58,7 @@ class TemplateBroken(ValueError):
         self.offset = offset
 
 
-class Absent(LookupError):
+class UndefinedPath(LookupError):
     """The path leads nowhere. depth: how many of its words were found. known: what is there."""
 
     def __init__(self, reason: str, depth: int, known: tuple[str, ...] = ()) -> None:
@@ -91,13 +91,15 @@ def _expression(text: str, start: int) -> Expression:
         return Expression((), quoted[1], start, quoted.end())
     end = text.find("}}", start)
     if end < 0:
-        raise TemplateBroken("a template is opened with {{ and never closed", start)
+        raise TemplateSyntaxError("a template is opened with {{ and never closed", start)
     inner = text[start + 2 : end].strip()
     words = tuple(inner.split("."))
     if not inner:
-        raise TemplateBroken("a template is empty", start)
+        raise TemplateSyntaxError("a template is empty", start)
     if not all(_WORD.fullmatch(word) for word in words):
-        raise TemplateBroken('a template wants words joined by dots, or text in double quotes ("{{")', start)
+        raise TemplateSyntaxError(
+            'a template wants words joined by dots, or text in double quotes ("{{")', start
+        )
     return Expression(words, "", start, end + 2)
 
 
@@ -119,7 +121,7 @@ def look_up(words: tuple[str, ...], scope: Mapping[str, object]) -> object:
             value = value[int(word)]
         else:
             known = tuple(str(key) for key in value) if isinstance(value, Mapping) else ()
-            raise Absent(f'"{".".join(words[: depth + 1])}" does not exist', depth, known)
+            raise UndefinedPath(f'"{".".join(words[: depth + 1])}" does not exist', depth, known)
     return Unknown.LATER if value is Unknown.ANY else value
 
 
@@ -135,7 +137,7 @@ def as_text(value: object) -> str:
     raise ValueError(f"is {what}, and only text, numbers and true or false can stand in a text")
 
 
-def holds(when: str, rendered: Callable[[str], str | None]) -> bool | None:
+def evaluate_when(when: str, rendered: Callable[[str], str | None]) -> bool | None:
     """Whether a `when` holds: `a == b`, `a != b`, or one text that is `true`. None: not known yet.
 
     Sides are compared as texts without the spaces round them, and each is rendered by itself, so

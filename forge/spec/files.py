@@ -78,11 +78,11 @@ class FolderFiles:
         return target if target.is_relative_to(fence) else None
 
 
-def leaves(path: str, root: str) -> bool:
+def escapes_root(path: str, root: str) -> bool:
     """Whether a relative path climbs above root, by its words alone. root: `.`, `..`, `../..`."""
-    return _ups(path) > _ups(root)
+    return _parent_levels(path) > _parent_levels(root)
 
 
-def _ups(path: str) -> int:
+def _parent_levels(path: str) -> int:
     parts = posixpath.normpath(path).split("/")
     return next((i for i, part in enumerate(parts) if part != ".."), len(parts))

@@ -7,14 +7,14 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
-from forge.spec.shape import ImageName, Label, RelativePath, Shape, Text, Variable
+from forge.spec.fields import ImageName, Label, RelativePath, SpecModel, Text, Variable
 
 
 def _one_or_more(value: Any) -> Any:
     return (value,) if isinstance(value, str) else value
 
 
-class Build(Shape):
+class Build(SpecModel):
     """How an image is built from a folder."""
 
     context: RelativePath = Field(description="Folder that is sent to the build.")
@@ -24,7 +24,7 @@ class Build(Shape):
     args: Mapping[Variable, Text] = Field(default_factory=dict, repr=False, description="Build arguments.")
 
 
-class Image(Shape):
+class Image(SpecModel):
     """An image by its reference: where it comes from, and what stands for it without an engine."""
 
     name: ImageName = Field(description="Reference, as services and pods name it.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from forge.spec.scalars import resolve
+from forge.spec.parser.scalars import resolve
 
 _STARTER = """\
 # A lab for praxis-forge: two small web servers, one waiting for the other.

@@ -10,10 +10,10 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from forge.spec.known import did_you_mean
-from forge.spec.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, child
-from forge.spec.scalars import resolve
-from forge.spec.wording import Finding
+from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, at, child
+from forge.spec.parser.scalars import resolve
+from forge.spec.schema_errors import SchemaViolation
+from forge.spec.suggestions import did_you_mean
 
 _VARIABLE = re.compile(r"\$?\$\{env:([A-Za-z_][A-Za-z0-9_]*)\}")
 _DECLARED: Path = ("spec", "inputs")
@@ -27,21 +27,23 @@ class _Input:
     value: str | None
 
 
-def fill_in(root: Node, environ: Mapping[str, str]) -> tuple[dict[str, str], list[Finding]]:
+def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str, str], list[SchemaViolation]]:
     """The inputs that were used, name -> value, and what is wrong with their use.
 
     Changes the nodes. A variable that is not declared or has no value stays as it is written.
     """
     declared = {i.name: i for i in _declared(root, environ)}
     used: dict[str, str] = {}
-    findings: list[Finding] = []
+    findings: list[SchemaViolation] = []
     for path, node in _texts(root):
-        wrong = [_wrong(name, declared, path) for name in _names(node) if not _has_value(name, declared)]
+        wrong = [
+            _input_error(name, declared, path) for name in _names(node) if not _has_value(name, declared)
+        ]
         findings += wrong
         if not wrong:
             names = _names(node)
             used |= {name: declared[name].value or "" for name in names}
-            _fill(node, {name: declared[name].value or "" for name in names})
+            _substitute(node, {name: declared[name].value or "" for name in names})
     return used, findings
 
 
@@ -81,16 +83,18 @@ def _has_value(name: str, declared: Mapping[str, _Input]) -> bool:
     return name in declared and declared[name].value is not None
 
 
-def _wrong(name: str, declared: Mapping[str, _Input], path: Path) -> Finding:
+def _input_error(name: str, declared: Mapping[str, _Input], path: Path) -> SchemaViolation:
     if name in declared:
         message = f"the variable {name} is not set, and its input has no default"
-        return Finding("FG0134", message, path, f"set it: export {name}=..., or give the input a default")
+        return SchemaViolation(
+            "FG0134", message, path, f"set it: export {name}=..., or give the input a default"
+        )
     near = did_you_mean(name, list(declared))
     help_ = near if near.startswith("did") else f"declare it: spec.inputs: [{{name: {name}}}]"
-    return Finding("FG0134", f"the variable {name} is not declared under spec.inputs", path, help_)
+    return SchemaViolation("FG0134", f"the variable {name} is not declared under spec.inputs", path, help_)
 
 
-def _fill(node: ScalarNode, values: Mapping[str, str]) -> None:
+def _substitute(node: ScalarNode, values: Mapping[str, str]) -> None:
     written = str(node.value)
     text = _VARIABLE.sub(lambda m: m[0][1:] if m[0].startswith("$$") else values[m[1]], written)
     whole = _VARIABLE.fullmatch(written) is not None and not written.startswith("$$")

@@ -15,16 +15,16 @@ from pathlib import Path
 
 from forge.errors import Place
 from forge.spec.checks import check
-from forge.spec.compose import compose
-from forge.spec.events import Fault
 from forge.spec.files import Files, FolderFiles, NoFiles
-from forge.spec.inputs import fill_in
-from forge.spec.mask import blind_excerpt
+from forge.spec.inputs import substitute_inputs
 from forge.spec.model import Environment
-from forge.spec.nodes import MapNode
+from forge.spec.parser.compose import compose
+from forge.spec.parser.events import YamlProblem
+from forge.spec.parser.nodes import MapNode
+from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.problems import ConfigErrors, Problem, Severity, by_place
+from forge.spec.redaction.excerpts import unparsed_excerpt
 from forge.spec.source import Source
-from forge.spec.text import MAX_BYTES, decode, lines_of
 from forge.spec.validate import validate
 
 
@@ -72,12 +72,14 @@ def load_bytes(
     text = decode(data, file)
     composed = compose(text)
     if composed.root is None:
-        raise ConfigErrors(file, [_blind(fault, file, text) for fault in composed.faults] or [_empty(file)])
+        raise ConfigErrors(
+            file, [_unparsed_problem(fault, file, text) for fault in composed.faults] or [_empty(file)]
+        )
     if not isinstance(composed.root, MapNode):
         raise ConfigErrors(file, [_not_a_mapping(file)])
-    inputs, unfilled = fill_in(composed.root, environ or {})
+    inputs, unfilled = substitute_inputs(composed.root, environ or {})
     validated = validate(file, text, composed.root)
-    faults = [_fault(fault, validated.source) for fault in composed.faults]
+    faults = [_yaml_problem(fault, validated.source) for fault in composed.faults]
     told = {found.path for found in unfilled}
     findings = [*unfilled, *(found for found in validated.findings if found.path not in told)]
     problems = [*faults, *(found.at(validated.source) for found in findings)]
@@ -106,12 +108,12 @@ def _read(path: Path) -> bytes:
     raise ConfigErrors(str(path), (problem,))
 
 
-def _fault(fault: Fault, source: Source) -> Problem:
+def _yaml_problem(fault: YamlProblem, source: Source) -> Problem:
     return source.problem_at(fault.code, fault.message, fault.span, help=fault.help)
 
 
-def _blind(fault: Fault, file: str, text: str) -> Problem:
-    shown = blind_excerpt(lines_of(text), fault.span.line, fault.span.column)
+def _unparsed_problem(fault: YamlProblem, file: str, text: str) -> Problem:
+    shown = unparsed_excerpt(lines_of(text), fault.span.line, fault.span.column)
     place = Place(file, fault.span.line, fault.span.column)
     return Problem(fault.code, Severity.ERROR, fault.message, place, help=fault.help, excerpt=shown)
 

@@ -15,36 +15,36 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import Field, model_validator
 
 from forge.spec.certificates import Certificates, GeneratedSecret, Input
-from forge.spec.images import Image
-from forge.spec.services import Service
-from forge.spec.shape import (
-    Filled,
+from forge.spec.fields import (
     Flag,
     HttpsUrl,
     ImageName,
+    Integer,
     Label,
+    NonBlank,
     RelativePath,
     Sha256,
-    Shape,
+    SpecModel,
     Subnet,
     Text,
-    Whole,
     Zone,
-    refuse,
+    field_error,
 )
+from forge.spec.images import Image
+from forge.spec.services import Service
 from forge.spec.steps import Stack
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
 DEFAULT_ZONE = "forge.test"
 
 
-class Metadata(Shape):
+class Metadata(SpecModel):
     """What the environment is called."""
 
     name: Label = Field(description="Name of the environment; every name Forge makes begins with it.")
 
 
-class Runtime(Shape):
+class Runtime(SpecModel):
     """What the lab runs on."""
 
     provider: Literal["auto", "docker", "podman", "embedded"] = Field(
@@ -53,7 +53,7 @@ class Runtime(Shape):
     cluster_prefix: Label = Field(default="forge", description="What names of KIND clusters begin with.")
 
 
-class PinnedManifest(Shape):
+class PinnedManifest(SpecModel):
     """A manifest by address or path, with its checksum."""
 
     url: HttpsUrl | None = Field(default=None, description="https:// address.")
@@ -63,23 +63,23 @@ class PinnedManifest(Shape):
     @model_validator(mode="after")
     def _one(self) -> Self:
         if (self.url is None) == (self.path is None):
-            raise refuse("FG0105", "needs either url or path")
+            raise field_error("FG0105", "needs either url or path")
         if self.url is not None and self.sha256 is None:
-            raise refuse("FG0105", "a url needs the sha256 of what it gives")
+            raise field_error("FG0105", "a url needs the sha256 of what it gives")
         return self
 
 
-class LoadBalancer(Shape):
+class LoadBalancer(SpecModel):
     """How Services of type LoadBalancer get their addresses."""
 
     type: Literal["metallb", "none"] = Field(default="metallb", description="metallb, or none.")
     manifest: PinnedManifest | None = Field(default=None, description="The manifest that installs it.")
-    pool_size: Annotated[Whole, Field(ge=1, le=1024)] = Field(
+    pool_size: Annotated[Integer, Field(ge=1, le=1024)] = Field(
         default=20, description="Addresses for each cluster, 1 to 1024."
     )
 
 
-class Network(Shape):
+class Network(SpecModel):
     """The lab's own network."""
 
     cross_cluster: Flag = Field(default=False, description="Whether clusters share it.")
@@ -90,16 +90,16 @@ class Network(Shape):
     load_balancer: LoadBalancer | None = Field(default=None, description="Load balancer of the clusters.")
 
 
-class Nodes(Shape):
+class Nodes(SpecModel):
     """How many nodes a cluster has."""
 
-    control_planes: Annotated[Whole, Field(ge=1, le=99)] = Field(
+    control_planes: Annotated[Integer, Field(ge=1, le=99)] = Field(
         default=1, description="Control planes, from 1."
     )
-    workers: Annotated[Whole, Field(ge=0, le=999)] = Field(default=0, description="Workers.")
+    workers: Annotated[Integer, Field(ge=0, le=999)] = Field(default=0, description="Workers.")
 
 
-class Cluster(Shape):
+class Cluster(SpecModel):
     """One Kubernetes cluster."""
 
     name: Label = Field(description="Name, unique in the file.")
@@ -112,14 +112,14 @@ class Cluster(Shape):
         default=None,
         description="Who makes it; left out: what the runtime has. existing: nobody, it is there.",
     )
-    context: Filled | None = Field(default=None, description="kubeconfig context; for driver existing.")
+    context: NonBlank | None = Field(default=None, description="kubeconfig context; for driver existing.")
     node_image: ImageName | None = Field(default=None, description="Node image; for driver kind.")
     kind_config: Mapping[Text, Any] | None = Field(
         default=None, description="Further keys of the KIND configuration; for driver kind."
     )
 
 
-class EnvironmentSpec(Shape):
+class EnvironmentSpec(SpecModel):
     """Everything the environment consists of."""
 
     runtime: Runtime = Field(description="What the lab runs on; may be {}.")
@@ -138,7 +138,7 @@ class EnvironmentSpec(Shape):
     )
 
 
-class Environment(Shape):
+class Environment(SpecModel):
     """One lab, described by one file."""
 
     api_version: Literal["forge.praxis.dev/v1alpha1"] = Field(description="Version of this format.")

@@ -9,29 +9,29 @@ from pydantic import Field, GetJsonSchemaHandler, model_validator
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
-from forge.spec.shape import (
+from forge.spec.fields import (
     AbsolutePath,
     Address,
     Duration,
-    Filled,
+    DurationOrZero,
     Flag,
     ImageName,
+    Integer,
     Label,
-    Pause,
+    NonBlank,
     Port,
     RelativePath,
-    Shape,
+    SpecModel,
     Text,
     Variable,
-    Whole,
-    refuse,
+    field_error,
     seconds,
 )
 
 Condition = Literal["started", "healthy", "completed"]
 
 
-class Dependency(Shape):
+class Dependency(SpecModel):
     """A service this one waits for. A plain name is short for an object with only that name."""
 
     name: Label = Field(description="The service to wait for.")
@@ -61,7 +61,7 @@ class Dependency(Shape):
         return whole
 
 
-class PortMapping(Shape):
+class PortMapping(SpecModel):
     """A port of the service, published on this machine."""
 
     bind_address: Address | None = Field(
@@ -72,7 +72,7 @@ class PortMapping(Shape):
     protocol: Literal["tcp"] = Field(default="tcp", description="Only tcp is supported.")
 
 
-class Volume(Shape):
+class Volume(SpecModel):
     """A file or folder of this machine that the service sees."""
 
     source: RelativePath = Field(
@@ -86,7 +86,7 @@ class Volume(Shape):
     )
 
 
-class HealthCheck(Shape):
+class HealthCheck(SpecModel):
     """How Forge finds out whether a service works. All times are durations such as 500ms or 2s."""
 
     type: Literal["tcp", "http", "exec"] = Field(
@@ -94,22 +94,22 @@ class HealthCheck(Shape):
     )
     port: Port | None = Field(default=None, description="Port inside the service; for tcp and http.")
     path: Text = Field(default="/", pattern="^/", description="Path to GET, from its first / on; for http.")
-    command: tuple[Filled, ...] = Field(default=(), description="Command and arguments; for exec.")
+    command: tuple[NonBlank, ...] = Field(default=(), description="Command and arguments; for exec.")
     interval: Duration = Field(default="1s", description="Time between two checks.")
     timeout: Duration = Field(default="1s", description="Time one check may take.")
-    retries: Annotated[Whole, Field(ge=1, le=300)] = Field(
+    retries: Annotated[Integer, Field(ge=1, le=300)] = Field(
         default=3, description="Failures in a row that make it unhealthy, 1 to 300."
     )
-    start_period: Pause = Field(
+    start_period: DurationOrZero = Field(
         default="0s", description="Time after the start in which failures do not count."
     )
 
     @model_validator(mode="after")
     def _complete(self) -> Self:
         if self.type == "exec" and not self.command:
-            raise refuse("FG0105", "an exec health check needs a command")
+            raise field_error("FG0105", "an exec health check needs a command")
         if self.type != "exec" and self.port is None:
-            raise refuse("FG0105", f"a {self.type} health check needs a port")
+            raise field_error("FG0105", f"a {self.type} health check needs a port")
         return self
 
     @property
@@ -125,7 +125,7 @@ class HealthCheck(Shape):
         return seconds(self.start_period)
 
 
-class Service(Shape):
+class Service(SpecModel):
     """One program of the lab that runs beside the clusters: a container, or a process."""
 
     name: Label = Field(description="Name, unique in the file. Its container is <environment>-<name>.")

@@ -1,6 +1,6 @@
 """The configuration as Forge understood it, for people: as it was written, or with nothing left open.
 
-Values that may be secret are masked unless they are asked for (forge/spec/shown.py).
+Values that may be secret are masked unless they are asked for (forge/spec/redaction/values.py).
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ import yaml
 
 from forge.spec.load import Loaded
 from forge.spec.model import DEFAULT_ZONE, Environment
-from forge.spec.nodes import plain
+from forge.spec.parser.nodes import plain
+from forge.spec.parser.scalars import resolve
+from forge.spec.redaction.values import without_secrets
 from forge.spec.rules.mounts import CERTIFICATE_FOLDER
-from forge.spec.scalars import resolve
-from forge.spec.shown import without_secrets
 
 
 def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str:
@@ -23,7 +23,7 @@ def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str
     derives as comments below. reveal: secret values too."""
     text = yaml_text(config(loaded, resolved=resolved, reveal=reveal))
     if resolved:
-        names = yaml_text(derived(loaded.environment)).splitlines()
+        names = yaml_text(derived_names(loaded.environment)).splitlines()
         text += "\n# Names Forge derives:\n" + "".join(f"#   {line}\n" for line in names)
     return text
 
@@ -31,14 +31,14 @@ def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str
 def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> dict[str, Any]:
     """As show, as plain values."""
     if resolved:
-        whole = _with_inputs(_resolved(loaded.environment), {} if reveal else loaded.inputs)
+        whole = _with_inputs(_with_defaults(loaded.environment), {} if reveal else loaded.inputs)
     else:
         whole = plain(loaded.source.root, written=True)
     shown = whole if reveal else without_secrets(whole)
     return dict(shown) if isinstance(shown, Mapping) else {}
 
 
-def derived(environment: Environment) -> dict[str, Any]:
+def derived_names(environment: Environment) -> dict[str, Any]:
     """What things are called on the engine: the network, containers by service, clusters by name."""
     name, spec = environment.metadata.name, environment.spec
     prefix = spec.runtime.cluster_prefix
@@ -60,7 +60,7 @@ def yaml_text(data: object) -> str:
     return yaml.dump(data, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100)
 
 
-def _resolved(environment: Environment) -> dict[str, Any]:
+def _with_defaults(environment: Environment) -> dict[str, Any]:
     """Every default written out. What is only known later (a subnet) stays away."""
     whole: dict[str, Any] = environment.model_dump(by_alias=True, mode="json", exclude_none=True)
     spec = whole["spec"]

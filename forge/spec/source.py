@@ -10,10 +10,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from forge.errors import Place
-from forge.spec.mask import Painter
-from forge.spec.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, at, child, dotted
+from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, at, child, dotted
+from forge.spec.parser.text import lines_of
 from forge.spec.problems import Problem, Severity
-from forge.spec.text import lines_of
+from forge.spec.redaction.excerpts import ExcerptMasker
 
 
 @dataclass(slots=True)
@@ -30,7 +30,7 @@ class Source:
     hides: frozenset[Path] = frozenset()
     removed: Mapping[Path, tuple[int, ...]] = field(default_factory=dict)
     damaged: frozenset[Path] = frozenset()
-    _painter: Painter | None = field(default=None, repr=False)
+    _painter: ExcerptMasker | None = field(default=None, repr=False)
 
     def problem(
         self,
@@ -72,7 +72,7 @@ class Source:
     ) -> Problem:
         """A problem at a place of the text."""
         if self._painter is None:
-            self._painter = Painter(lines_of(self.text), self.root, self.hides)
+            self._painter = ExcerptMasker(lines_of(self.text), self.root, self.hides)
         place = Place(self.file, span.line, span.column)
         return Problem(code, severity, message, place, path, help, self._painter.excerpt(span))
 

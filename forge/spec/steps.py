@@ -7,43 +7,43 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
-from forge.spec.shape import (
+from forge.spec.fields import (
     AnyZone,
     DataKey,
     Duration,
-    Filled,
     HttpsUrl,
+    Integer,
     Label,
+    NonBlank,
     ObjectName,
     Port,
     RelativePath,
     SecretName,
     Sha256,
-    Shape,
+    SpecModel,
     Text,
     Upstream,
     Variable,
-    Whole,
-    refuse,
+    field_error,
 )
 
 
-class StepShape(Shape):
+class BaseStep(SpecModel):
     """What any step may say. TEMPLATED: attributes whose text (at any depth) may hold {{ }}."""
 
     TEMPLATED: ClassVar[tuple[str, ...]] = ()
 
-    retries: Annotated[Whole, Field(ge=0, le=100)] = Field(
+    retries: Annotated[Integer, Field(ge=0, le=100)] = Field(
         default=0, description="How often a failed step is tried again, 0 to 100."
     )
     timeout: Duration | None = Field(default=None, description="How long the step may take in all.")
-    when: Filled | None = Field(
+    when: NonBlank | None = Field(
         default=None,
         description="Skipped unless this holds: `a == b`, `a != b`, or one template that gives true.",
     )
 
 
-class UrlStep(StepShape):
+class UrlStep(BaseStep):
     """Downloads a manifest, compares its checksum and applies it."""
 
     TEMPLATED = ("url", "sha256")
@@ -52,7 +52,7 @@ class UrlStep(StepShape):
     sha256: Sha256 = Field(description="SHA-256 of its bytes as 64 hex digits, or one template.")
 
 
-class ManifestStep(StepShape):
+class ManifestStep(BaseStep):
     """Applies a manifest file, or a folder of them, as it is."""
 
     TEMPLATED = ("path",)
@@ -60,7 +60,7 @@ class ManifestStep(StepShape):
     path: RelativePath = Field(description="File, or folder whose *.yaml are applied in order.")
 
 
-class KustomizeStep(StepShape):
+class KustomizeStep(BaseStep):
     """Builds a kustomization with kubectl and applies it."""
 
     TEMPLATED = ("path",)
@@ -68,32 +68,32 @@ class KustomizeStep(StepShape):
     path: RelativePath = Field(description="Folder of the kustomization.")
 
 
-class HelmStep(StepShape):
+class HelmStep(BaseStep):
     """Installs or upgrades a Helm release."""
 
     TEMPLATED = ("chart", "version", "values")
     type: Literal["helm"] = Field(description="Install or upgrade a Helm release.")
     release: Label = Field(description="Name of the release.")
-    chart: Filled = Field(description="Chart: a reference, or a folder.")
-    version: Filled = Field(description="Version of the chart.")
+    chart: NonBlank = Field(description="Chart: a reference, or a folder.")
+    version: NonBlank = Field(description="Version of the chart.")
     namespace: Label | None = Field(default=None, description="Namespace, made when it is missing.")
     values: Mapping[Text, Any] = Field(
         default_factory=dict, repr=False, description="Values; templates are legal in all texts."
     )
 
 
-class DeploymentStep(StepShape):
+class DeploymentStep(BaseStep):
     """Makes a Deployment of one container."""
 
     TEMPLATED = ("image", "args")
     type: Literal["deployment"] = Field(description="Make a Deployment of one container.")
     name: Label = Field(description="Name of the Deployment and of its app label.")
-    image: Filled = Field(description="Image of the container.")
+    image: NonBlank = Field(description="Image of the container.")
     namespace: Label | None = Field(default=None, description="Namespace.")
     args: tuple[Text, ...] = Field(default=(), repr=False, description="Arguments of the container.")
 
 
-class ServiceStep(StepShape):
+class ServiceStep(BaseStep):
     """Makes a Service for the pods of a Deployment step."""
 
     type: Literal["service"] = Field(description="Make a Service.")
@@ -102,47 +102,47 @@ class ServiceStep(StepShape):
     namespace: Label | None = Field(default=None, description="Namespace.")
 
 
-class WaitStep(StepShape):
+class WaitStep(BaseStep):
     """Waits until a resource is in a condition."""
 
     TEMPLATED = ("resource", "condition")
     type: Literal["wait"] = Field(description="Wait for a resource.")
-    resource: Filled = Field(description="Resource as kind/name.")
-    condition: Filled = Field(
+    resource: NonBlank = Field(description="Resource as kind/name.")
+    condition: NonBlank = Field(
         description="A condition such as available, or exists, deleted, or jsonpath={...}=value."
     )
     timeout: Duration = Field(description="How long to wait.")
     namespace: Label | None = Field(default=None, description="Namespace.")
 
 
-class ExecStep(StepShape):
+class ExecStep(BaseStep):
     """Runs a command on this machine. No shell is involved unless it is named."""
 
     TEMPLATED = ("command", "env")
     type: Literal["exec"] = Field(description="Run a command on this machine.")
-    command: tuple[Filled, ...] = Field(min_length=1, repr=False, description="Program and arguments.")
+    command: tuple[NonBlank, ...] = Field(min_length=1, repr=False, description="Program and arguments.")
     env: Mapping[Variable, Text] = Field(
         default_factory=dict, repr=False, description="Environment variables for it."
     )
 
 
-class ForEachStep(StepShape):
+class ForEachStep(BaseStep):
     """Repeats steps for each item of a list among the cluster's properties."""
 
     TEMPLATED = ("property",)
     type: Literal["for-each"] = Field(description="Repeat steps for each item of a list.")
-    property: Filled = Field(description="Name of the list in clusters[].properties; at most 256 items.")
+    property: NonBlank = Field(description="Name of the list in clusters[].properties; at most 256 items.")
     steps: tuple[Step, ...] = Field(min_length=1, description="The steps; `item` is the item at hand.")
 
 
-class MetallbAutoPoolStep(StepShape):
+class MetallbAutoPoolStep(BaseStep):
     """Makes MetalLB's address pool from the cluster's share of the lab network."""
 
     type: Literal["metallb-auto-pool"] = Field(description="Make MetalLB's address pool.")
     name: Label = Field(description="Name of the pool.")
 
 
-class CoreDnsForwardStep(StepShape):
+class CoreDnsForwardStep(BaseStep):
     """Makes the cluster's DNS forward a zone."""
 
     type: Literal["core-dns-forward"] = Field(description="Forward a DNS zone.")
@@ -150,20 +150,20 @@ class CoreDnsForwardStep(StepShape):
     upstreams: tuple[Upstream, ...] = Field(min_length=1, description="Servers, each as host or host:port.")
 
 
-class CaptureStep(StepShape):
+class CaptureStep(BaseStep):
     """Waits for a value in a resource and remembers it as captures.<cluster>.<key>."""
 
     TEMPLATED = ("resource", "jsonpath", "key")
     type: Literal["capture"] = Field(description="Remember a value of a resource.")
-    resource: Filled = Field(description="Resource as kind/name.")
+    resource: NonBlank = Field(description="Resource as kind/name.")
     namespace: Label | None = Field(default=None, description="Namespace.")
-    jsonpath: Filled = Field(description="Where in it the value stands, as {.status.x}.")
-    key: Filled = Field(description="Name of the value, without dots; for-each items may be part of it.")
+    jsonpath: NonBlank = Field(description="Where in it the value stands, as {.status.x}.")
+    key: NonBlank = Field(description="Name of the value, without dots; for-each items may be part of it.")
     timeout: Duration = Field(description="How long to wait for a value that is not empty.")
     interval: Duration = Field(description="Time between two looks.")
 
 
-class TemplateManifestStep(StepShape):
+class TemplateManifestStep(BaseStep):
     """Renders a manifest file and applies it."""
 
     TEMPLATED = ("path",)
@@ -171,7 +171,7 @@ class TemplateManifestStep(StepShape):
     path: RelativePath = Field(description="The template.")
 
 
-class TemplateFileStep(StepShape):
+class TemplateFileStep(BaseStep):
     """Renders a file to another place."""
 
     TEMPLATED = ("source", "target")
@@ -180,7 +180,7 @@ class TemplateFileStep(StepShape):
     target: RelativePath = Field(description="Where the result is written, by rename.")
 
 
-class ConfigMapStep(StepShape):
+class ConfigMapStep(BaseStep):
     """Makes a ConfigMap."""
 
     TEMPLATED = ("data", "files")
@@ -195,14 +195,14 @@ class ConfigMapStep(StepShape):
     )
 
 
-class SecretStep(StepShape):
+class SecretStep(BaseStep):
     """Makes a Secret."""
 
     TEMPLATED = ("data", "files")
     type: Literal["secret"] = Field(description="Make a Secret.")
     name: ObjectName = Field(description="Its name.")
     namespace: Label | None = Field(default=None, description="Namespace.")
-    secret_type: Filled = Field(default="Opaque", description="Its Kubernetes type.")
+    secret_type: NonBlank = Field(default="Opaque", description="Its Kubernetes type.")
     data: Mapping[DataKey, Text] = Field(
         default_factory=dict, repr=False, description="Entries as text; templates are legal."
     )
@@ -214,7 +214,7 @@ class SecretStep(StepShape):
     )
 
 
-class KubeconfigStep(StepShape):
+class KubeconfigStep(BaseStep):
     """Writes a kubeconfig that acts as a ServiceAccount."""
 
     TEMPLATED = ("target",)
@@ -222,36 +222,38 @@ class KubeconfigStep(StepShape):
     service_account: Label = Field(description="The ServiceAccount.")
     namespace: Label = Field(description="Its namespace.")
     target: RelativePath = Field(description="Where the kubeconfig is written.")
-    context: Filled | None = Field(default=None, description="Name of its context; left out: the cluster.")
+    context: NonBlank | None = Field(default=None, description="Name of its context; left out: the cluster.")
     address: Literal["network", "host"] = Field(
         default="network", description="Whether it is used from the lab network or from this machine."
     )
     lifetime: Duration = Field(default="365d", description="How long its token is valid.")
 
 
-class DeleteStep(StepShape):
+class DeleteStep(BaseStep):
     """Deletes a resource, or what a manifest names. What is gone already is a success."""
 
     TEMPLATED = ("resource", "path")
     type: Literal["delete"] = Field(description="Delete a resource.")
-    resource: Filled | None = Field(default=None, description="Resource as kind/name.")
+    resource: NonBlank | None = Field(default=None, description="Resource as kind/name.")
     path: RelativePath | None = Field(default=None, description="Manifest whose resources go.")
     namespace: Label | None = Field(default=None, description="Namespace.")
 
     @model_validator(mode="after")
     def _one(self) -> Self:
         if (self.resource is None) == (self.path is None):
-            raise refuse("FG0105", "a delete step needs either resource or path")
+            raise field_error("FG0105", "a delete step needs either resource or path")
         return self
 
 
-class HttpWaitStep(StepShape):
+class HttpWaitStep(BaseStep):
     """Waits until an address answers."""
 
     TEMPLATED = ("url", "contains", "ca")
     type: Literal["http-wait"] = Field(description="Wait for an HTTP answer.")
-    url: Annotated[Filled, Field(pattern=r"^https?://.")] = Field(description="http:// or https:// address.")
-    status: Annotated[Whole, Field(ge=100, le=599)] | None = Field(
+    url: Annotated[NonBlank, Field(pattern=r"^https?://.")] = Field(
+        description="http:// or https:// address."
+    )
+    status: Annotated[Integer, Field(ge=100, le=599)] | None = Field(
         default=None, description="The status it must answer; left out: 200 to 399."
     )
     contains: Text | None = Field(default=None, description="Text the answer must contain.")
@@ -284,7 +286,7 @@ Step = Annotated[
 ]
 
 
-class Stack(Shape):
+class Stack(SpecModel):
     """Steps that are applied to a cluster in their order."""
 
     description: Text | None = Field(default=None, description="What the stack brings.")

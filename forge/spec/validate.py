@@ -13,57 +13,57 @@ from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
 from forge.spec.model import API_VERSION, Environment
-from forge.spec.nodes import Node, Path, plain
+from forge.spec.parser.nodes import Node, Path, plain
+from forge.spec.schema_errors import SchemaViolation, translate_error
 from forge.spec.source import Source
-from forge.spec.wording import Finding, finding
 
 _ROUNDS = 12  # each leaves out at least one level, and the models are nine levels deep
-_MOST_FINDINGS = 500  # a file with more is not a forge.yaml; nobody reads on
+_MAX_FINDINGS = 500  # a file with more is not a forge.yaml; nobody reads on
 
-_STAND_IN: Mapping[str, object] = {
+_PLACEHOLDERS: Mapping[str, object] = {
     "apiVersion": API_VERSION,
     "kind": "Environment",
     "metadata": {"name": "environment"},
     "spec": {"runtime": {}},
 }
 """What broken parts that nothing can do without are replaced by, while the rest is checked."""
-_FILLED_UP: tuple[Path, ...] = ((), ("spec",))
+_PLACEHOLDER_PARENTS: tuple[Path, ...] = ((), ("spec",))
 """What is kept where a key is missing in it: the key is filled up."""
 
 
 @dataclass(frozen=True, slots=True)
-class Validated:
+class ValidationResult:
     """environment: None where too little is left. source: translates its paths to the file's."""
 
     environment: Environment | None
-    findings: tuple[Finding, ...]
+    findings: tuple[SchemaViolation, ...]
     source: Source
 
 
-def validate(file: str, text: str, root: Node) -> Validated:
+def validate(file: str, text: str, root: Node) -> ValidationResult:
     """The environment in *root*, and every finding of its shape."""
     data = plain(root)
-    gone: dict[Path, Finding] = {}
-    findings: dict[tuple[Path, str], Finding] = {}
+    gone: dict[Path, SchemaViolation] = {}
+    findings: dict[tuple[Path, str], SchemaViolation] = {}
     for round_ in range(_ROUNDS):
         left, removed = _without(data, frozenset(gone)) if round_ else (data, {})
         if round_ and isinstance(left, dict):
-            left = _filled_up(left)
+            left = _with_placeholders(left)
         translate = Source(file, text, root, removed=removed)
         environment, errors = _attempt(left)
         if environment is not None:
             source = _source(translate, findings.values(), gone)
-            return Validated(environment, tuple(findings.values()), source)
-        for error in errors[:_MOST_FINDINGS]:
-            found = finding(error, translate)
-            if not found.echo and not (round_ and _follows(found, gone)):
+            return ValidationResult(environment, tuple(findings.values()), source)
+        for error in errors[:_MAX_FINDINGS]:
+            found = translate_error(error, translate)
+            if not found.echo and not (round_ and _is_follow_on(found, gone)):
                 findings.setdefault((found.path, found.message), found)
-            if not (found.missing and found.path in _FILLED_UP):
+            if not (found.missing and found.path in _PLACEHOLDER_PARENTS):
                 gone.setdefault(found.path, found)  # of one that lacks a key, the whole goes
-        if len(errors) > _MOST_FINDINGS:
+        if len(errors) > _MAX_FINDINGS:
             break
     whole = Source(file, text, root)
-    return Validated(None, tuple(findings.values()), _source(whole, findings.values(), gone))
+    return ValidationResult(None, tuple(findings.values()), _source(whole, findings.values(), gone))
 
 
 def _attempt(data: object) -> tuple[Environment | None, list[ErrorDetails]]:
@@ -74,13 +74,13 @@ def _attempt(data: object) -> tuple[Environment | None, list[ErrorDetails]]:
         return None, error.errors(include_url=False)
 
 
-def _follows(found: Finding, gone: Mapping[Path, Finding]) -> bool:
+def _is_follow_on(found: SchemaViolation, gone: Mapping[Path, SchemaViolation]) -> bool:
     """Whether it only says that something is missing which was left out before."""
     return found.missing and any(path[: len(found.path)] == found.path for path in gone)
 
 
-def _filled_up(data: dict[str, object]) -> dict[str, object]:
-    whole = {**_STAND_IN, **data}
+def _with_placeholders(data: dict[str, object]) -> dict[str, object]:
+    whole = {**_PLACEHOLDERS, **data}
     spec = whole["spec"]
     if isinstance(spec, dict):
         whole["spec"] = {"runtime": {}, **spec}
@@ -113,7 +113,9 @@ def _without(
     return data, removed
 
 
-def _source(read: Source, findings: Collection[Finding], gone: Mapping[Path, Finding]) -> Source:
+def _source(
+    read: Source, findings: Collection[SchemaViolation], gone: Mapping[Path, SchemaViolation]
+) -> Source:
     """*read*, knowing what must not be shown and what was left out."""
     hides = frozenset(path for found in findings for path in found.hides)
     damaged = frozenset(path for path, found in gone.items() if not found.unknown)

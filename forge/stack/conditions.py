@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from forge.plan.lab_ports import Object
+from forge.jsonpath import InvalidJsonPath, JsonPath, parse
+from forge.plan.objects import Object
 from forge.stack import rollout
-from forge.stack.jsonpath import JsonPath, JsonPathBroken, parse
 
-HOPELESS = frozenset(
+FATAL_REASONS = frozenset(
     {
         "ImagePullBackOff",
         "ErrImagePull",
@@ -32,32 +32,32 @@ HOPELESS = frozenset(
     }
 )
 """Reasons of a waiting container that stay until somebody mends something."""
-CRASHES = 2
+MAX_CRASHES = 2
 """Restarts from which on a crashing container counts as lost: once is often a program that came up
 before what it needs, and Kubernetes waits ten seconds longer each time."""
 
 
-class ConditionBroken(ValueError):
+class InvalidCondition(ValueError):
     """A condition that cannot be read."""
 
 
-class Standing(StrEnum):
+class WaitState(StrEnum):
     WAITING = "waiting"
-    HOLDS = "holds"
-    LOST = "lost"
+    MET = "met"
+    FAILED = "failed"
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class WaitResult:
     """reason: one line on what it waits for, or why it is lost. pod: name of the pod to blame, if one is."""
 
-    standing: Standing
+    state: WaitState
     reason: str = ""
     pod: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Condition:
+class WaitCondition:
     """What is waited for. type: `exists`, `deleted`, `jsonpath`, or of a condition, in small letters.
     value: in small letters for a condition; None where any will do. path: of a jsonpath."""
 
@@ -71,112 +71,118 @@ class Condition:
         return self.type in ("available", "ready", "complete") and self.value == "true"
 
 
-def parse_condition(text: str) -> Condition:
+def parse_condition(text: str) -> WaitCondition:
     """The condition a step names. Raises ConditionBroken."""
     text = text.strip()
     word = text.lower()
     if word in ("exists", "create", "deleted", "delete"):
-        return Condition("deleted" if word.startswith("delete") else "exists")
+        return WaitCondition("deleted" if word.startswith("delete") else "exists")
     if word.startswith("jsonpath="):
         return _jsonpath(text[len("jsonpath=") :])
     found = re.fullmatch(r"(?:condition=)?([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)(?:=([A-Za-z]+))?", text)
     if found is None:
-        raise ConditionBroken("not a condition: exists, deleted, a type such as available, or jsonpath={...}")
-    return Condition(found[1].lower(), (found[3] or "true").lower())
+        raise InvalidCondition(
+            "not a condition: exists, deleted, a type such as available, or jsonpath={...}"
+        )
+    return WaitCondition(found[1].lower(), (found[3] or "true").lower())
 
 
-def _jsonpath(text: str) -> Condition:
+def _jsonpath(text: str) -> WaitCondition:
     """`{...}=value`, quoted or not, as a shell would have taken the quotes away."""
     end = text.rfind("}") + 1 if "{" in text else text.rfind("]") + 1
     sign = text.find("=", end)
     path, value = (text, None) if sign < 0 else (text[:sign], text[sign + 1 :])
     try:
-        return Condition("jsonpath", None if value is None else _bare(value), parse(_bare(path)))
-    except JsonPathBroken as broken:
-        raise ConditionBroken(f"the path cannot be read: {broken}") from None
+        return WaitCondition("jsonpath", None if value is None else _unquote(value), parse(_unquote(path)))
+    except InvalidJsonPath as broken:
+        raise InvalidCondition(f"the path cannot be read: {broken}") from None
 
 
-def _bare(text: str) -> str:
+def _unquote(text: str) -> str:
     text = text.strip()
     return text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "'\"" else text
 
 
-def judge(condition: Condition, objects: Sequence[Object], pods: Iterable[Object] = ()) -> Verdict:
+def evaluate_condition(
+    condition: WaitCondition, objects: Sequence[Object], pods: Iterable[Object] = ()
+) -> WaitResult:
     """How objects stand: the worst of them decides. pods: those of the workload as it is now."""
     if condition.type == "deleted":
         left = ", ".join(map(_title, objects[:3]))
-        return Verdict(Standing.WAITING, f"{left} is still there") if objects else Verdict(Standing.HOLDS)
+        return (
+            WaitResult(WaitState.WAITING, f"{left} is still there") if objects else WaitResult(WaitState.MET)
+        )
     if not objects:
-        return Verdict(Standing.WAITING, "it is not there yet")
+        return WaitResult(WaitState.WAITING, "it is not there yet")
     if condition.type == "exists":
-        return Verdict(Standing.HOLDS)
-    verdicts = [_of(condition, thing) for thing in objects]
-    for standing in (Standing.LOST, Standing.WAITING):
+        return WaitResult(WaitState.MET)
+    verdicts = [_check_object(condition, thing) for thing in objects]
+    for state in (WaitState.FAILED, WaitState.WAITING):
         for verdict in verdicts:
-            if verdict.standing is standing:
-                return _blamed(verdict, condition, pods)
-    return Verdict(Standing.HOLDS)
+            if verdict.state is state:
+                return _with_pod_status(verdict, condition, pods)
+    return WaitResult(WaitState.MET)
 
 
-def _blamed(verdict: Verdict, condition: Condition, pods: Iterable[Object]) -> Verdict:
+def _with_pod_status(verdict: WaitResult, condition: WaitCondition, pods: Iterable[Object]) -> WaitResult:
     """A verdict with what the pods say: the first that is lost ends the wait, one that waits explains it."""
-    if not condition.is_workload or verdict.standing is Standing.HOLDS:
+    if not condition.is_workload or verdict.state is WaitState.MET:
         return verdict
     waiting = ""
     for pod in pods:
-        found = _of_pod(pod)
-        if found.standing is Standing.LOST:
+        found = _check_pod(pod)
+        if found.state is WaitState.FAILED:
             return found
-        if found.standing is Standing.WAITING and not waiting:
+        if found.state is WaitState.WAITING and not waiting:
             waiting = found.reason
-    if verdict.standing is Standing.LOST:
+    if verdict.state is WaitState.FAILED:
         return verdict
-    return Verdict(Standing.WAITING, f"{verdict.reason}; {waiting}" if waiting else verdict.reason)
+    return WaitResult(WaitState.WAITING, f"{verdict.reason}; {waiting}" if waiting else verdict.reason)
 
 
-def _of(condition: Condition, thing: Object) -> Verdict:
-    verdict = _of_status(condition, thing)
-    if verdict.standing is Standing.HOLDS and condition.is_workload and (reason := rollout.pending(thing)):
-        return Verdict(Standing.WAITING, f"{_title(thing)}: {reason}")
+def _check_object(condition: WaitCondition, thing: Object) -> WaitResult:
+    verdict = _check_status(condition, thing)
+    if verdict.state is WaitState.MET and condition.is_workload and (reason := rollout.pending(thing)):
+        return WaitResult(WaitState.WAITING, f"{_title(thing)}: {reason}")
     return verdict
 
 
-def _of_status(condition: Condition, thing: Object) -> Verdict:
+def _check_status(condition: WaitCondition, thing: Object) -> WaitResult:
     if condition.path is not None:
-        return _of_value(condition.path, condition.value, thing)
-    lost = _lost(condition, thing)
+        return _check_value(condition.path, condition.value, thing)
+    lost = _failure_reason(condition, thing)
     if lost:
-        return Verdict(Standing.LOST, lost)
+        return WaitResult(WaitState.FAILED, lost)
     name = _title(thing)
     status = _mapping(thing.get("status"))
     generation = _mapping(thing.get("metadata")).get("generation")
     if _is_behind(status, generation):
-        return Verdict(Standing.WAITING, f"{name}: its last change is not taken up yet")
+        return WaitResult(WaitState.WAITING, f"{name}: its last change is not taken up yet")
     found = _condition(status, condition.type)
     if found is None:
-        return _of_counts(condition, thing, status)
+        return _check_replicas(condition, thing, status)
     if _is_behind(found, generation):
-        return Verdict(Standing.WAITING, f"{name}: {found['type']} is of an older state")
+        return WaitResult(WaitState.WAITING, f"{name}: {found['type']} is of an older state")
     if str(found.get("status", "")).lower() == condition.value:
-        return Verdict(Standing.HOLDS)
+        return WaitResult(WaitState.MET)
     because = ": ".join(str(found[key]) for key in ("reason", "message") if found.get(key))
-    return Verdict(
-        Standing.WAITING,
+    return WaitResult(
+        WaitState.WAITING,
         f"{name}: {found['type']} is {found.get('status')}" + (f" ({because})" if because else ""),
     )
 
 
-def _of_value(path: JsonPath, value: str | None, thing: Object) -> Verdict:
+def _check_value(path: JsonPath, value: str | None, thing: Object) -> WaitResult:
     text = path.text(thing)
     if (text.strip() != "") if value is None else text == value:
-        return Verdict(Standing.HOLDS)
+        return WaitResult(WaitState.MET)
     shown = f"it is {text[:80]!r}" if text else "it has no such value yet"
-    return Verdict(
-        Standing.WAITING, f"{_title(thing)}: {shown}" + (f", not {value!r}" if value is not None else "")
+    return WaitResult(
+        WaitState.WAITING, f"{_title(thing)}: {shown}" + (f", not {value!r}" if value is not None else "")
     )
 
 
-def _of_counts(condition: Condition, thing: Object, status: Mapping[str, Any]) -> Verdict:
+def _check_replicas(condition: WaitCondition, thing: Object, status: Mapping[str, Any]) -> WaitResult:
     """Workloads that say how many replicas are ready, and no more."""
     name = _title(thing)
     if condition.is_workload and thing.get("kind") in ("StatefulSet", "DaemonSet", "ReplicaSet"):
@@ -184,13 +190,13 @@ def _of_counts(condition: Condition, thing: Object, status: Mapping[str, Any]) -
         ready = status.get("numberAvailable", status.get("readyReplicas", 0))
         if isinstance(wanted, int) and isinstance(ready, int) and "observedGeneration" in status:
             done = ready >= wanted
-            return Verdict(
-                Standing.HOLDS if done else Standing.WAITING, f"{name}: {ready} of {wanted} are ready"
+            return WaitResult(
+                WaitState.MET if done else WaitState.WAITING, f"{name}: {ready} of {wanted} are ready"
             )
-    return Verdict(Standing.WAITING, f"{name}: it has no condition {condition.type} yet")
+    return WaitResult(WaitState.WAITING, f"{name}: it has no condition {condition.type} yet")
 
 
-def _lost(condition: Condition, thing: Object) -> str:
+def _failure_reason(condition: WaitCondition, thing: Object) -> str:
     """Why an object will never be in the condition by itself; empty where it may."""
     if not condition.is_workload:
         return ""
@@ -204,15 +210,15 @@ def _lost(condition: Condition, thing: Object) -> str:
             ": "
         )
     if kind == "Pod":
-        return _of_pod(thing).reason if _of_pod(thing).standing is Standing.LOST else ""
+        return _check_pod(thing).reason if _check_pod(thing).state is WaitState.FAILED else ""
     return ""
 
 
-def _of_pod(pod: Object) -> Verdict:
+def _check_pod(pod: Object) -> WaitResult:
     name = str(_mapping(pod.get("metadata")).get("name", ""))
     status = _mapping(pod.get("status"))
     if _mapping(pod.get("metadata")).get("deletionTimestamp"):
-        return Verdict(Standing.HOLDS)
+        return WaitResult(WaitState.MET)
     waiting = ""
     for container in (
         *_list(status.get("initContainerStatuses")),
@@ -221,27 +227,29 @@ def _of_pod(pod: Object) -> Verdict:
         state = _mapping(_mapping(container).get("state"))
         held = _mapping(state.get("waiting"))
         reason, message = str(held.get("reason", "")), str(held.get("message", ""))
-        if reason in HOPELESS:
-            return Verdict(Standing.LOST, f"pod {name}: {reason}: {message}".rstrip(": "), name)
+        if reason in FATAL_REASONS:
+            return WaitResult(WaitState.FAILED, f"pod {name}: {reason}: {message}".rstrip(": "), name)
         if reason == "CrashLoopBackOff":
             count = container.get("restartCount", 0)
-            ended = _ending(container)
-            if isinstance(count, int) and count >= CRASHES:
-                return Verdict(
-                    Standing.LOST, f"pod {name}: CrashLoopBackOff: restarted {count} times{ended}", name
+            ended = _last_exit(container)
+            if isinstance(count, int) and count >= MAX_CRASHES:
+                return WaitResult(
+                    WaitState.FAILED, f"pod {name}: CrashLoopBackOff: restarted {count} times{ended}", name
                 )
             waiting = waiting or f"pod {name} crashed once{ended}"
         elif reason:
             waiting = waiting or f"pod {name}: {reason}"
     if status.get("phase") == "Failed":
-        return Verdict(Standing.LOST, f"pod {name} has failed: {status.get('reason', '')}".rstrip(": "), name)
+        return WaitResult(
+            WaitState.FAILED, f"pod {name} has failed: {status.get('reason', '')}".rstrip(": "), name
+        )
     scheduled = _condition(status, "podscheduled")
     if scheduled is not None and scheduled.get("status") == "False":
         waiting = waiting or f"pod {name} waits for a node: {scheduled.get('message', '')}".rstrip(": ")
-    return Verdict(Standing.WAITING, waiting) if waiting else Verdict(Standing.HOLDS)
+    return WaitResult(WaitState.WAITING, waiting) if waiting else WaitResult(WaitState.MET)
 
 
-def _ending(container: Mapping[str, Any]) -> str:
+def _last_exit(container: Mapping[str, Any]) -> str:
     ended = _mapping(_mapping(container.get("lastState")).get("terminated"))
     code = ended.get("exitCode")
     return f", last with exit code {code}" if code is not None else ""

@@ -13,7 +13,7 @@ import re
 from collections.abc import Sequence
 
 
-def forwarded(corefile: str, zone: str, upstreams: Sequence[str]) -> str:
+def with_forward_zone(corefile: str, zone: str, upstreams: Sequence[str]) -> str:
     """The text with exactly one block for *zone*, at its end if it had none. Everything else stays as it
     is, to the byte."""
     block = f"{zone}:53 {{\n    errors\n    cache 30\n    forward . {' '.join(upstreams)}\n}}\n"

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from forge.spec.rules.uses import MAX_ITEMS
+from forge.spec.rules.template_uses import MAX_ITEMS
 from forge.spec.steps import ForEachStep, Step
-from forge.stack.template import Scope, TemplateFailed, holds, render, render_step, with_item
+from forge.stack.template import Scope, TemplateFailed, render, render_step, should_run, with_item
 
 
 @dataclass(frozen=True, slots=True)
-class Leaf:
+class RenderedStep:
     """One thing to do. step: rendered. scope: what its files are rendered with. name: for people, such
     as `capture, item 2`."""
 
@@ -23,17 +23,19 @@ class Leaf:
     name: str
 
 
-def leaves(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Iterator[Leaf]:
+def expand_step(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Iterator[RenderedStep]:
     """What is to be done, in order; nothing where `when` does not hold. Raises TemplateFailed."""
     values = scope()
-    if not holds(step.when, values):
+    if not should_run(step.when, values):
         return
     if not isinstance(step, ForEachStep):
-        yield Leaf(render_step(step, values), values, f"{step.type}{suffix}")
+        yield RenderedStep(render_step(step, values), values, f"{step.type}{suffix}")
         return
     for number, item in enumerate(_items(step, values), 1):
         for inner in step.steps:
-            yield from leaves(inner, lambda item=item: with_item(scope(), item), f"{suffix}, item {number}")  # type: ignore[misc]  # a default, so that each keeps its own
+            yield from expand_step(
+                inner, lambda item=item: with_item(scope(), item), f"{suffix}, item {number}"
+            )  # type: ignore[misc]  # a default, so that each keeps its own
 
 
 def _items(step: ForEachStep, values: Scope) -> list[object]:

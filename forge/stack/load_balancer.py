@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from forge.errors import ForgeError
-from forge.plan.lab_ports import Files
+from forge.plan.interfaces.files import Files
 from forge.spec.steps import CaptureStep, ManifestStep, Step, TemplateManifestStep
-from forge.stack.folders import manifests
+from forge.stack.directories import list_manifests
 
 _INDEPENDENT = frozenset({"configmap", "secret", "deployment", "service", "template-file", "kubeconfig"})
 
@@ -23,7 +23,9 @@ def needs_load_balancer(step: Step, files: Files | None) -> bool:
             return not (step.resource.startswith("service/") and step.jsonpath == "{.spec.clusterIP}")
         case ManifestStep() | TemplateManifestStep():
             try:
-                return files is None or any(b"metallb" in files.read(f) for f in manifests(step.path, files))
+                return files is None or any(
+                    b"metallb" in files.read(f) for f in list_manifests(step.path, files)
+                )
             except ForgeError:
                 return True  # the path is a template, or an earlier step writes the file
         case _:

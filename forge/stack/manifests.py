@@ -19,18 +19,18 @@ from typing import Any
 import yaml
 
 from forge.errors import OperationFailed, Place
-from forge.plan.lab_ports import Object
+from forge.plan.objects import Object
 
 MAX_DEPTH = 200
 """Levels of one document; objects have about fifteen, and the schema of a large definition sixty."""
 MAX_VALUES = 500_000
 """Values of one document once its aliases are followed: an object has at most 1.5 MiB."""
-SKIPPED = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
+KUSTOMIZATION_FILES = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
 """Files of a folder that are for kustomize, not for a cluster."""
 
 
 @dataclass(frozen=True, slots=True)
-class Document:
+class ManifestDocument:
     """An object and where it comes from: `base/crds.yaml, document 3 (line 41)`."""
 
     object: Object
@@ -46,26 +46,30 @@ class _Problem:
 def is_manifest(name: str) -> bool:
     """Whether a file of a folder is applied: `*.yaml`, `*.yml`, `*.json`, not hidden, not kustomize's."""
     base = posixpath.basename(name)
-    return base.endswith((".yaml", ".yml", ".json")) and base not in SKIPPED and not base.startswith(".")
+    return (
+        base.endswith((".yaml", ".yml", ".json"))
+        and base not in KUSTOMIZATION_FILES
+        and not base.startswith(".")
+    )
 
 
-def read(files: Iterable[tuple[str, bytes]]) -> tuple[Document, ...]:
+def read(files: Iterable[tuple[str, bytes]]) -> tuple[ManifestDocument, ...]:
     """The objects of all files in their order; each is a name and its bytes.
 
     Raises OperationFailed FG0734 with every document that is none, FG0748 where an object stands twice.
     """
-    found: list[Document] = []
+    found: list[ManifestDocument] = []
     problems: list[_Problem] = []
     for name, data in files:
         for one in _read(name, data):
-            (found if isinstance(one, Document) else problems).append(one)  # type: ignore[arg-type]  # each to its own
+            (found if isinstance(one, ManifestDocument) else problems).append(one)  # type: ignore[arg-type]  # each to its own
     if problems:
-        raise _broken(problems)
-    _refuse_twice(found)
+        raise _invalid_manifest(problems)
+    _refuse_duplicates(found)
     return tuple(found)
 
 
-def _broken(problems: list[_Problem]) -> OperationFailed:
+def _invalid_manifest(problems: list[_Problem]) -> OperationFailed:
     first, count = problems[0], len(problems)
     return OperationFailed(
         "FG0734",
@@ -78,7 +82,7 @@ def _broken(problems: list[_Problem]) -> OperationFailed:
     )
 
 
-def _refuse_twice(documents: list[Document]) -> None:
+def _refuse_duplicates(documents: list[ManifestDocument]) -> None:
     places: dict[tuple[str, str, str, str], list[str]] = {}
     for document in documents:
         places.setdefault(identity(document.object), []).append(document.place)
@@ -103,7 +107,7 @@ def identity(thing: Object) -> tuple[str, str, str, str]:
     return group, str(thing["kind"]), str(meta.get("namespace") or ""), str(meta["name"])
 
 
-def _read(file: str, data: bytes) -> Iterator[Document | _Problem]:
+def _read(file: str, data: bytes) -> Iterator[ManifestDocument | _Problem]:
     try:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
@@ -115,12 +119,12 @@ def _read(file: str, data: bytes) -> Iterator[Document | _Problem]:
             yield value
         elif value is not None:
             place = f"{file}, document {number} (line {line})"
-            for thing, where in _parted(value, place):
-                wrong = _wrong(thing)
+            for thing, where in _expand_lists(value, place):
+                wrong = _object_error(thing)
                 yield (
                     _Problem(Place(file, line, 1), f"{_number(where)}: {wrong}")
                     if wrong
-                    else Document(thing, where)
+                    else ManifestDocument(thing, where)
                 )
 
 
@@ -133,7 +137,7 @@ def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
     """(line, value) of each document in order; a value may be a problem. Stops where YAML ends."""
     if text.lstrip()[:1] == "{":
         try:
-            value = _plain(json.loads(text))
+            value = _to_json(json.loads(text))
         except (ValueError, RecursionError):
             pass  # YAML's flow form, several documents, or wrong: read below
         else:
@@ -153,7 +157,7 @@ def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
                 return
             line = node.start_mark.line + 1
             try:
-                yield line, _plain(loader.construct_document(node))
+                yield line, _to_json(loader.construct_document(node))
             except (yaml.YAMLError, ValueError, RecursionError, TypeError) as error:
                 yield line, _yaml_problem(error, file, line)
     finally:
@@ -171,7 +175,7 @@ def _yaml_problem(error: Exception, file: str, line: int) -> _Problem:
     return _Problem(place, f"{reason}")
 
 
-def _parted(value: object, place: str) -> Iterator[tuple[Any, str]]:
+def _expand_lists(value: object, place: str) -> Iterator[tuple[Any, str]]:
     """A List's items, or the one value."""
     kind = value.get("kind") if isinstance(value, dict) else None
     items = value.get("items") if isinstance(value, dict) else None
@@ -184,13 +188,13 @@ def _parted(value: object, place: str) -> Iterator[tuple[Any, str]]:
     own = {} if kind == "List" else {"apiVersion": value.get("apiVersion"), "kind": kind[: -len("List")]}
     for number, item in enumerate(items, 1):
         whole = {**own, **item} if isinstance(item, dict) else item
-        yield from _parted(whole, f"{place}, item {number}")
+        yield from _expand_lists(whole, f"{place}, item {number}")
 
 
-def _wrong(thing: object) -> str:
+def _object_error(thing: object) -> str:
     """Why a value is no object; empty where it is one."""
     if not isinstance(thing, dict):
-        return f"an object is wanted, and this is {_named(thing)}"
+        return f"an object is wanted, and this is {_type_name(thing)}"
     for key in ("apiVersion", "kind"):
         if not isinstance(thing.get(key), str) or not thing[key].strip():
             return f"it has no {key}"
@@ -213,7 +217,7 @@ def _is_segment(text: str) -> bool:
     return text not in ("", ".", "..") and not set(text) & set("/%? #\n\r")
 
 
-def _named(value: object) -> str:
+def _type_name(value: object) -> str:
     for kind, name in (
         (bool, "true or false"),
         (str, "a text"),
@@ -225,7 +229,7 @@ def _named(value: object) -> str:
     return "nothing"
 
 
-def _plain(value: object) -> object:
+def _to_json(value: object) -> object:
     """The value as JSON knows it. Raises ValueError for what has no such form."""
     left = MAX_VALUES
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from forge.plan.lab_ports import Object
+from forge.plan.objects import Object
 
 RESTART_ON_MOUNT_CHANGE: Final = "dev.praxis.forge/restart-on-mount-change"
 """Annotation of a workload or its pod template: "true" makes mounted ConfigMaps and Secrets inputs too."""

@@ -7,28 +7,28 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
-from forge.plan.lab_ports import Object, ObjectRef
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Key
-from forge.stack.conditions import Standing, Verdict, judge, parse_condition
+from forge.stack.conditions import WaitResult, WaitState, evaluate_condition, parse_condition
 
 
 class Readiness(StrEnum):
     """THERE: it is there, and there is nothing more to say of its kind. HELD: down on purpose."""
 
     READY = "ready"
-    THERE = "there"
+    PRESENT = "there"
     WAITING = "waiting"
     FAILED = "failed"
     GONE = "gone"
-    HELD = "held down"
+    FAULTED = "held down"
 
     @property
-    def is_well(self) -> bool:
-        return self in (Readiness.READY, Readiness.THERE)
+    def is_ok(self) -> bool:
+        return self in (Readiness.READY, Readiness.PRESENT)
 
 
 @dataclass(frozen=True, slots=True)
-class ObjectLine:
+class ObjectStatus:
     """One object of a step, as it is now. reason: one line, empty where all is well."""
 
     step: Key
@@ -37,7 +37,7 @@ class ObjectLine:
     reason: str = ""
 
 
-_AWAITED: Final = {
+_READY_CONDITIONS: Final = {
     "Deployment": "available",
     "StatefulSet": "available",
     "DaemonSet": "available",
@@ -50,7 +50,7 @@ _AWAITED: Final = {
 """kind -> the condition that says it does what it is for."""
 
 
-def with_pods(ref: ObjectRef) -> bool:
+def has_pods(ref: ObjectRef) -> bool:
     """Whether its pods tell why it is not ready."""
     return ref.kind in ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
 
@@ -62,25 +62,25 @@ def readiness(thing: Object | None, pods: Iterable[Object] = ()) -> tuple[Readin
     if (thing.get("metadata") or {}).get("deletionTimestamp"):
         return Readiness.WAITING, "it is being deleted"
     kind = str(thing.get("kind"))
-    if kind in _AWAITED:
-        return _of(judge(parse_condition(_AWAITED[kind]), [thing], pods))
-    missing = _missing(kind, thing)
+    if kind in _READY_CONDITIONS:
+        return _from_wait_result(evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [thing], pods))
+    missing = _pending_reason(kind, thing)
     if missing is None:
-        return Readiness.THERE, ""
+        return Readiness.PRESENT, ""
     return (Readiness.WAITING, missing) if missing else (Readiness.READY, "")
 
 
-def _of(verdict: Verdict) -> tuple[Readiness, str]:
-    match verdict.standing:
-        case Standing.HOLDS:
+def _from_wait_result(verdict: WaitResult) -> tuple[Readiness, str]:
+    match verdict.state:
+        case WaitState.MET:
             return Readiness.READY, ""
-        case Standing.LOST:
+        case WaitState.FAILED:
             return Readiness.FAILED, verdict.reason
-        case Standing.WAITING:
+        case WaitState.WAITING:
             return Readiness.WAITING, verdict.reason
 
 
-def _missing(kind: str, thing: Object) -> str | None:
+def _pending_reason(kind: str, thing: Object) -> str | None:
     """What a kind without conditions still waits for; empty for nothing, None where nobody can say."""
     spec, status = _mapping(thing.get("spec")), _mapping(thing.get("status"))
     match kind:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from forge.plan.lab_ports import Object
+from forge.plan.objects import Object
 
 KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet")
 

@@ -12,9 +12,17 @@ from pydantic import ValidationError
 from pydantic.alias_generators import to_camel
 
 from forge.errors import OperationFailed
-from forge.plan.facts import Facts
-from forge.spec.expression import Absent, TemplateBroken, Unknown, as_text, has_template, look_up, parse
-from forge.spec.expression import holds as condition
+from forge.plan.facts import RuntimeFacts
+from forge.spec.expression import (
+    TemplateSyntaxError,
+    UndefinedPath,
+    Unknown,
+    as_text,
+    has_template,
+    look_up,
+    parse,
+)
+from forge.spec.expression import evaluate_when as condition
 from forge.spec.model import DEFAULT_ZONE, Cluster, Environment
 from forge.spec.services import Service
 from forge.spec.steps import Step
@@ -32,7 +40,7 @@ class TemplateFailed(OperationFailed):
 
 
 def scope(
-    environment: Environment, facts: Facts, cluster: Cluster | None = None, stack: str | None = None
+    environment: Environment, facts: RuntimeFacts, cluster: Cluster | None = None, stack: str | None = None
 ) -> Scope:
     """What paths lead to. cluster and stack are None where a template belongs to none.
 
@@ -79,7 +87,7 @@ def render(text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES) -> str
             size += len(part.encode())
             if size > max_bytes:
                 raise TemplateFailed("FG0131", "a rendered text is too long", why=f"over {max_bytes} bytes")
-    except TemplateBroken as broken:
+    except TemplateSyntaxError as broken:
         raise TemplateFailed("FG0130", "a template cannot be read", why=str(broken)) from None
     return "".join(parts)
 
@@ -93,7 +101,7 @@ def _value(words: tuple[str, ...], values: Scope) -> str:
                 "FG0131", f"{shown} has no value yet", hint="run `praxis-forge config validate`"
             )
         return as_text(value)
-    except Absent as absent:
+    except UndefinedPath as absent:
         hint = f"known here: {', '.join(absent.known)}" if absent.known else ""
         raise TemplateFailed("FG0131", f"{shown} has no value", why=str(absent), hint=hint) from None
     except ValueError as no_text:
@@ -129,7 +137,7 @@ def render_step(step: Step, values: Scope) -> Step:
     raise TemplateFailed("FG0131", f"a {step.type} step is invalid once it is rendered", why="; ".join(wrong))
 
 
-def render_service(service: Service, environment: Environment, facts: Facts) -> Service:
+def render_service(service: Service, environment: Environment, facts: RuntimeFacts) -> Service:
     """The service with its args and env rendered; `cluster` is the one it names in fromCluster.
 
     Raises TemplateFailed.
@@ -141,6 +149,6 @@ def render_service(service: Service, environment: Environment, facts: Facts) -> 
     return service.model_copy(update={"args": args, "env": env})
 
 
-def holds(when: str | None, values: Scope) -> bool:
+def should_run(when: str | None, values: Scope) -> bool:
     """Whether a step is to run; see forge.spec.expression.holds. None always holds. Raises TemplateFailed."""
     return when is None or bool(condition(when, lambda text: render(text, values)))

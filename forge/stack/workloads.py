@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from forge.plan.lab_ports import FIELD_MANAGER, Object
+from forge.plan.objects import FIELD_MANAGER, Object
 
 
 def pod_selector(workload: Object) -> str:

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from forge.errors import ForgeError, OperationFailed
-from forge.plan.faults import Fault, How, parse
-from forge.plan.lab_ports import ObjectRef, Release
+from forge.plan.faults import Fault, FaultMode, parse
+from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.values import Allocation, Key, Owner, Recorded, RecordPhase
 
 API_VERSION = "forge.praxis.dev/state/v1alpha1"
@@ -194,7 +194,7 @@ def _record_json(record: Recorded) -> dict[str, Any]:
 def _fault_json(fault: Fault) -> dict[str, Any]:
     return {
         "name": fault.name,
-        "how": fault.how.value,
+        "how": fault.mode.value,
         "at": fault.at,
         "replicas": fault.replicas,
         "uid": fault.uid,
@@ -203,7 +203,7 @@ def _fault_json(fault: Fault) -> dict[str, Any]:
 
 
 def _fault(value: Mapping[str, Any]) -> Fault:
-    name, how, at = str(value["name"]), How(value["how"]), float(value["at"])
+    name, how, at = str(value["name"]), FaultMode(value["how"]), float(value["at"])
     _ = parse(name)  # raises ValueError for a name that is none
     return Fault(name, how, at, int(value["replicas"]), str(value["uid"]), int(value["generation"]))
 
@@ -234,6 +234,6 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         stopped=bool(value["stopped"]),
         captures=_texts(value.get("captures", {})),
         objects=tuple(map(_object, value.get("objects", ()))),
-        releases=tuple(Release(str(ns), str(name)) for ns, name in value.get("releases", ())),
+        releases=tuple(HelmRelease(str(ns), str(name)) for ns, name in value.get("releases", ())),
         expires_at=None if value.get("expiresAt") is None else float(value["expiresAt"]),
     )

@@ -25,9 +25,8 @@ from forge.host import docker_network
 from forge.host.clusters.drivers import open_clusters
 from forge.host.engine import Engine
 from forge.host.images import open_images
-from forge.plan.lab_ports import Clusters
-from forge.plan.lab_resources import ClusterResource, Driver
-from forge.plan.resources import NetworkResource
+from forge.plan.interfaces.clusters import Clusters
+from forge.plan.resources import ClusterResource, Driver, NetworkResource
 from forge.plan.values import Key, Owner
 from tests.kind import fetch, image
 from tests.kit import docker_engine

@@ -10,9 +10,9 @@ import pytest
 
 from forge.apply import Work, apply
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
+from forge.plan.interfaces.progress import Progress
 from forge.plan.order import order
-from forge.plan.ports import Progress
-from forge.plan.run import Event, Happening, Outcome
+from forge.plan.reports.run import RunOutcome, StepEvent, StepEventType
 from forge.plan.values import Change, Condition, Desired, Key, Step, Verb
 from tests.kit.plans import need, service, svc
 
@@ -22,7 +22,7 @@ class Recording:
 
     def __init__(self) -> None:
         self.calls: list[str] = []
-        self.events: list[Event] = []
+        self.events: list[StepEvent] = []
         self.on_act: dict[Key, Callable[[], None]] = {}
         self.on_gate: dict[tuple[Key, Condition], Callable[[], None]] = {}
         self.acting = 0
@@ -58,7 +58,7 @@ def run(
     parallel: int = 8,
     cancel: threading.Event | None = None,
     verb: Verb = Verb.CREATE,
-) -> Outcome:
+) -> RunOutcome:
     wanted = {d.key: d for d in desired}
     steps = order([Change(verb, key, "not found") for key in wanted], wanted)
     return apply(steps, wanted, recording.work, parallel=parallel, cancel=cancel or threading.Event())
@@ -105,7 +105,7 @@ def test_a_failure_fails_what_depends_on_it_and_nothing_else() -> None:
         svc("web"): "needs service/api, which was not made",
     }
     assert outcome.done == (svc("cron"),)
-    assert [e.text for e in recording.events if e.happening is Happening.FAILED] == ["port 5432 is held"]
+    assert [e.text for e in recording.events if e.type is StepEventType.FAILED] == ["port 5432 is held"]
 
 
 def test_a_gate_that_is_lost_fails_its_service() -> None:
@@ -185,7 +185,7 @@ def test_a_bug_in_a_step_comes_through() -> None:
 
 
 def test_the_times_tell_the_critical_path() -> None:
-    from forge.plan.run import critical_path
+    from forge.plan.reports.run import critical_path
 
     recording = Recording()
     desired = [

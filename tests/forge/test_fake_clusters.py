@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from forge.errors import OperationFailed
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Phase
 from tests.kit.clusters_contract import EAST, ClustersContract, Make
 from tests.kit.fake_clusters import FakeClusters, Fleet

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from forge.plan.ports import Host
+from forge.plan.interfaces.host import Host
 from forge.plan.resources import ImageResource, NetworkResource, ServiceResource
 from forge.plan.values import Owner
 from tests.kit.fake_host import FakeHost, Machine

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from forge.plan.lab_ports import Material
-from forge.plan.lab_resources import AuthorityResource, LeafResource, SecretResource
+from forge.plan.interfaces.key_material import KeyMaterial
+from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Owner
 from tests.kit.fake_material import FakeMaterial, Shelf
 from tests.kit.material_contract import DAY, MaterialContract
@@ -18,7 +18,7 @@ class FakeDesk:
     owner: Owner = field(default_factory=lambda: Owner("lab", "0123456789abcdef"))
     shelf: Shelf = field(default_factory=Shelf)
 
-    def open(self) -> Material:
+    def open(self) -> KeyMaterial:
         return FakeMaterial(self.shelf)
 
     def authority(self, name: str = "ca") -> AuthorityResource:

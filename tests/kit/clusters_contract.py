@@ -1,4 +1,4 @@
-"""What every Clusters keeps, by the words of forge/plan/lab_ports.py: one class of tests for all of them.
+"""What every Clusters keeps, by the words of forge/plan/interfaces: one class of tests for all of them.
 
 A test module subclasses ClustersContract and gives fixtures:
 
@@ -22,8 +22,8 @@ import pytest
 import yaml
 
 from forge.errors import ForgeError, Interrupted, NotOurs, OperationFailed
-from forge.plan.lab_ports import Access, Clusters
-from forge.plan.lab_resources import ClusterResource
+from forge.plan.interfaces.clusters import ClusterAccess, Clusters
+from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded, RecordPhase
 
 EAST, WEST = Key("cluster", "east"), Key("cluster", "west")
@@ -90,7 +90,7 @@ class ClustersContract:
         assert only_recorded[EAST].owner == owner
         self.is_private(clusters.access("east"))
 
-    def is_private(self, access: Access) -> None:
+    def is_private(self, access: ClusterAccess) -> None:
         """Its access file is its own, whole, and nobody else's to read."""
         assert stat.S_IMODE(access.kubeconfig.stat().st_mode) == 0o600
         assert access.server.startswith("https://")

@@ -6,11 +6,12 @@ import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from forge.plan.facts import Facts
-from forge.plan.faults import Fault, How
-from forge.plan.kind import Site
-from forge.plan.lab_ports import Kube, Object
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.facts import RuntimeFacts
+from forge.plan.faults import Fault, FaultMode
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.objects import Object
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Owner
 from tests.kit import fake_clusters
 from tests.kit.fake_host import FakeHost, Machine
@@ -78,7 +79,7 @@ class Place:
     def thing(self) -> Object:
         return self.cluster.objects[SIM]
 
-    def fault(self, how: How = How.STOP) -> Fault:
+    def fault(self, how: FaultMode = FaultMode.STOP) -> Fault:
         meta = self.thing["metadata"]
         return Fault(NAME, how, 1.0, self.thing["spec"]["replicas"], meta["uid"], meta["generation"])
 
@@ -92,8 +93,10 @@ class Place:
         return FakeKube(self.cluster, "east")
 
     @property
-    def site(self) -> Site:
-        return Site(FakeHost(Machine()), Owner("lab", "1"), self.said.append, self.cancel, self, Facts)  # type: ignore[arg-type]  # the port that this kind uses
+    def site(self) -> ApplyContext:
+        return ApplyContext(
+            FakeHost(Machine()), Owner("lab", "1"), self.said.append, self.cancel, self, RuntimeFacts
+        )  # type: ignore[arg-type]  # the port that this kind uses
 
     def pods(self) -> list[str]:
         return sorted(name for _, kind, _, name in self.cluster.objects if kind == "Pod")

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from forge.host.material.store import DiskMaterial
-from forge.plan.lab_resources import AuthorityResource, LeafResource, SecretResource
+from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Owner
 from tests.kit.material_contract import DAY
 

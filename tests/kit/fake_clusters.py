@@ -21,10 +21,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from forge.errors import ForgeError, Interrupted, NotOurs, OperationFailed
-from forge.plan.lab_ports import Access, Kube, ObjectRef
-from forge.plan.lab_resources import BalancerResource, ClusterResource, Driver
-from forge.plan.ports import Cancel, Progress
-from forge.plan.resources import ImageResource
+from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.objects import ObjectRef
+from forge.plan.resources import BalancerResource, ClusterResource, Driver, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded
 
 
@@ -176,13 +177,13 @@ class FakeClusters:
         )
         return next(mine, "")
 
-    def access(self, name: str) -> Access:
+    def access(self, name: str) -> ClusterAccess:
         with self.fleet.lock:
             found = next((c for c in self.fleet.clusters.values() if c.resource.name == name), None)
         if found is None or not found.whole or not found.running:
             raise OperationFailed("FG0706", f"cluster {name!r} does not stand", changed=False)
         server = f"https://{found.resource.full_name}.test:6443"
-        return Access(self._kubeconfig(name), found.resource.full_name, server, server, b"")
+        return ClusterAccess(self._kubeconfig(name), found.resource.full_name, server, server, b"")
 
     def driver(self, name: str) -> Driver:
         return next(c.resource.driver for c in self.fleet.clusters.values() if c.resource.name == name)

@@ -10,8 +10,12 @@ from forge.app.up import Request
 from forge.host.balancers import MetalLB
 from forge.host.files import LabFiles
 from forge.host.tools import LabTools
-from forge.plan import kind
-from forge.plan.lab_ports import Balancers, Clusters, Files, Images, Kube, Material, Tools
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.clusters import Balancers, Clusters, Images
+from forge.plan.interfaces.files import Files
+from forge.plan.interfaces.key_material import KeyMaterial
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.tools import Tools
 from forge.plan.values import Owner
 from tests.kit.fake_clusters import FakeClusters, FakeImages, Fleet
 from tests.kit.fake_host import Machine
@@ -46,7 +50,7 @@ class FakeDoors:
         return LabFiles(self._lab.root, self._lab.state_dir)
 
     @property
-    def material(self) -> Material:
+    def material(self) -> KeyMaterial:
         return FakeMaterial(self._shelf)
 
     @property
@@ -67,7 +71,7 @@ class Clustered(FakeLab):
         self.apis: dict[str, FakeCluster] = {}
         self.shelf = Shelf()
 
-    def doors(self, lab: Lab, runtime: str, owner: Owner) -> kind.Lab:
+    def doors(self, lab: Lab, runtime: str, owner: Owner) -> resource_kind.LabAdapters:
         return FakeDoors(lab, self.fleet, self.apis, self.shelf)
 
     @property

@@ -21,7 +21,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from forge.errors import ForgeError, NotOurs, OperationFailed
-from forge.plan.ports import Cancel, LogLine, PortHolder, ProbeResult, Progress, Survey
+from forge.plan.interfaces.host import LogLine, NetworkUsage, PortHolder, ProbeResult
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import (
     HealthCheck,
     ImageResource,
@@ -122,11 +123,11 @@ class FakeHost:
                     seen[key] = Observed(key, None, None, Phase.PRESENT, id=self._image_id(reference))
         return seen
 
-    def survey(self, ports: Collection[tuple[str, int]]) -> Survey:
+    def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
         with self.machine.lock:
             subnets = {**self.machine.taken, **self._subnets()}
             held = [h for bind, port in ports if (h := self._holder(bind, port)) is not None]
-            return Survey(subnets, tuple(held))
+            return NetworkUsage(subnets, tuple(held))
 
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
         with self._mutation(f"create_network {key.name}"):

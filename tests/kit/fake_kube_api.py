@@ -20,8 +20,9 @@ from forge.host.kube import faults
 from forge.host.kube.labels import is_owned, relabelled
 from forge.host.kube.names import BUILTIN, CRD, ApiResource, Index, split
 from forge.host.kube.residents import comes_by_itself
-from forge.plan.lab_ports import Intend, Object, ObjectRef
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.kube import IntentCallback
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
 Id = tuple[str, str, str, str]
@@ -119,7 +120,7 @@ class FakeKube:
         *,
         owner: Owner,
         places: Sequence[str] = (),
-        intend: Intend = lambda _: None,
+        intend: IntentCallback = lambda _: None,
         progress: Progress,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:
@@ -216,7 +217,7 @@ class FakeKube:
             told = now
             yield now
 
-    def residents(self, namespace: str) -> tuple[ObjectRef, ...]:
+    def namespace_contents(self, namespace: str) -> tuple[ObjectRef, ...]:
         self._reach()
         inside = [o for key, o in self.cluster.objects.items() if key[2] == namespace and key[1] != "Event"]
         return tuple(_ref(one) for one in inside if not comes_by_itself(one["kind"], one))

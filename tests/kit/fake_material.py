@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from forge.errors import NotOurs, OperationFailed
-from forge.plan.lab_resources import AuthorityResource, LeafResource, SecretResource
+from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 

@@ -1,4 +1,4 @@
-"""What every Host keeps, by the words of forge/plan/ports.py: one class of tests for all of them.
+"""What every Host keeps, by the words of forge/plan/interfaces: one class of tests for all of them.
 
 A test module subclasses HostContract (or RealHostContract, where programs really run) and gives fixtures:
 
@@ -28,7 +28,7 @@ from typing import Any, Protocol, TypeVar
 import pytest
 
 from forge.errors import NotOurs, OperationFailed
-from forge.plan.ports import Host, LogLine
+from forge.plan.interfaces.host import Host, LogLine
 from forge.plan.resources import (
     HealthCheck,
     ImageResource,

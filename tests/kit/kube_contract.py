@@ -1,4 +1,4 @@
-"""What every Kube keeps, by the words of forge/plan/lab_ports.py: one class of tests for all of them.
+"""What every Kube keeps, by the words of forge/plan/interfaces: one class of tests for all of them.
 
 A test module subclasses KubeContract and gives a fixture `kube`, on a cluster where nothing but what a
 new one has is there, or what other tests of the class left in namespaces of their own.
@@ -15,7 +15,8 @@ from typing import Any
 import pytest
 
 from forge.errors import OperationFailed
-from forge.plan.lab_ports import Kube, Object, ObjectRef
+from forge.plan.interfaces.kube import Kube
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
 DEADLINE_S = 60.0
@@ -110,15 +111,15 @@ class KubeContract:
         )
 
     def test_residents_are_what_somebody_put_into_a_namespace(self, kube: Kube, space: str) -> None:
-        assert kube.residents(space) == ()
+        assert kube.namespace_contents(space) == ()
         apply(kube, widget_definition())
         put = apply(
             kube, thing("ConfigMap", "a", space), thing("Widget", "w", space, "lab.test/v1", spec={"size": 1})
         )
-        found = {(r.kind, r.namespace, r.name) for r in kube.residents(space)}
+        found = {(r.kind, r.namespace, r.name) for r in kube.namespace_contents(space)}
         assert found == {("ConfigMap", space, "a"), ("Widget", space, "w")}
         delete(kube, *put)
-        assert kube.residents(space) == ()
+        assert kube.namespace_contents(space) == ()
 
     def test_a_namespace_that_is_left_out_is_default(self, kube: Kube) -> None:
         (ref,) = apply(kube, thing("ConfigMap", f"c-{next(_numbers)}"))
@@ -235,13 +236,13 @@ class KubeContract:
 
     def test_a_value_that_somebody_else_changed_shows(self, kube: Kube, space: str) -> None:
         (ref,) = apply(kube, thing("ConfigMap", "a", space, data={"k": "v"}))
-        assert ref.is_as_left(kube.observe([ref])[ref])
+        assert ref.is_unchanged(kube.observe([ref])[ref])
         kube.patch("v1", "ConfigMap", space, "a", {"data": {"beside": "x"}})
         beside = kube.observe([ref])[ref]
         kube.patch("v1", "ConfigMap", space, "a", {"data": {"k": "other"}})
         changed = kube.observe([ref])[ref]
         assert beside.uid == changed.uid == ref.uid
-        assert not changed.fields or not ref.is_as_left(changed)
+        assert not changed.fields or not ref.is_unchanged(changed)
 
     def test_a_service_goes_and_comes_again(self, kube: Kube, space: str) -> None:
         service = thing("Service", "s", space, spec={"selector": {"app": "s"}, "ports": [{"port": 80}]})

@@ -11,9 +11,9 @@ from forge.app import down as down_case
 from forge.app import up as up_case
 from forge.app.lab import Lab, Options, find
 from forge.app.up import Listener, Request
-from forge.plan.ports import Host
-from forge.plan.run import Event, Outcome
-from forge.plan.text import plan_text
+from forge.plan.interfaces.host import Host
+from forge.plan.reports.run import RunOutcome, StepEvent
+from forge.plan.reports.text import plan_text
 from forge.plan.values import Plan
 from tests.kit.fake_host import FakeHost, Machine
 
@@ -48,7 +48,7 @@ class FakeLab:
     folder: Path
     machine: Machine = field(default_factory=Machine)
     notes: list[str] = field(default_factory=list)
-    events: list[Event] = field(default_factory=list)
+    events: list[StepEvent] = field(default_factory=list)
     cancel: threading.Event = field(default_factory=threading.Event)
     parallel: int = 8
 
@@ -71,13 +71,13 @@ class FakeLab:
     def listener(self) -> Listener:
         return Listener(self.notes.append, lambda _: None, self.events.append)
 
-    def up(self, request: Request | None = None) -> tuple[Plan, Outcome]:
+    def up(self, request: Request | None = None) -> tuple[Plan, RunOutcome]:
         return up_case.up(self.lab, self.listener, self.cancel, request or self.request)
 
     def plan(self) -> str:
         return plan_text(up_case.plan(self.lab, self.notes.append, self.request).plan)
 
-    def down(self) -> Outcome | None:
+    def down(self) -> RunOutcome | None:
         ended = down_case.down(self.lab, self.listener, self.cancel, request=self.request)
         down_case.sweep(self.lab)
         return None if ended is None else ended[1]

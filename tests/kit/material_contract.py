@@ -14,8 +14,8 @@ from typing import Protocol
 import pytest
 
 from forge.errors import NotOurs, OperationFailed
-from forge.plan.lab_ports import Material
-from forge.plan.lab_resources import AuthorityResource, LeafResource, SecretResource
+from forge.plan.interfaces.key_material import KeyMaterial
+from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 DAY = 86400.0
@@ -31,7 +31,7 @@ class Desk(Protocol):
 
     owner: Owner
 
-    def open(self) -> Material:
+    def open(self) -> KeyMaterial:
         """The material as the next command finds it."""
         ...
 

@@ -11,11 +11,13 @@ from typing import Any
 from forge.errors import OperationFailed
 from forge.host.files import LabFiles
 from forge.host.tools import LabTools
-from forge.kinds.step import kind
-from forge.plan.facts import Facts
-from forge.plan.kind import Context, Made, Site
-from forge.plan.lab_ports import Access, Kube, Tools
-from forge.plan.lab_resources import SecretResource
+from forge.kinds.steps import kind
+from forge.plan.facts import RuntimeFacts
+from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanContext
+from forge.plan.interfaces.tools import Tools
+from forge.plan.resources import SecretResource
 from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Phase, Verb
 from forge.spec.load import load_text
 from forge.spec.model import Environment
@@ -47,10 +49,10 @@ spec:
 class Reached:
     """As much of the Clusters port as steps use: how to reach clusters that stand."""
 
-    def __init__(self, accesses: Mapping[str, Access]) -> None:
+    def __init__(self, accesses: Mapping[str, ClusterAccess]) -> None:
         self._accesses = accesses
 
-    def access(self, name: str) -> Access:
+    def access(self, name: str) -> ClusterAccess:
         if name not in self._accesses:
             raise OperationFailed("FG0401", f"cluster {name} does not stand")
         return self._accesses[name]
@@ -62,13 +64,13 @@ class StepLab:
 
     folder: Path
     kube: Callable[[str], Kube]
-    accesses: Mapping[str, Access] = field(default_factory=dict)
+    accesses: Mapping[str, ClusterAccess] = field(default_factory=dict)
     pools: Mapping[str, str] = field(default_factory=lambda: {"east": "10.0.0.10-10.0.0.20"})
     runtime: str = "embedded"
     tools: Tools = field(init=False)
     given: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     shelf: Shelf = field(default_factory=Shelf)
-    made: dict[Key, Made] = field(default_factory=dict)
+    made: dict[Key, ApplyResult] = field(default_factory=dict)
     said: list[str] = field(default_factory=list)
     cancel: threading.Event = field(default_factory=threading.Event)
 
@@ -96,31 +98,31 @@ class StepLab:
         """The environment whose only stack has these steps, each in YAML's flow form."""
         return load_text(HEAD + "".join(f"        - {step}\n" for step in steps), environ={}).environment
 
-    def facts(self) -> Facts:
+    def facts(self) -> RuntimeFacts:
         captures = {cluster: dict(values) for cluster, values in self.given.items()}
         for key, made in self.made.items():
             captures.setdefault(str(key.cluster), {}).update(made.captures)
         fingerprints, previous, secrets = self.material.fingerprints()
-        return Facts(captures, self.pools, fingerprints, previous, {"web": "10.0.0.9"}, secrets)
+        return RuntimeFacts(captures, self.pools, fingerprints, previous, {"web": "10.0.0.9"}, secrets)
 
-    def context(self) -> Context:
+    def context(self) -> PlanContext:
         allocation = Allocation(pools=self.pools)
         folder = str(self.folder / "lab")
-        return Context(folder, str(self.state_dir), self.runtime, allocation, self.facts(), self.files)
+        return PlanContext(folder, str(self.state_dir), self.runtime, allocation, self.facts(), self.files)
 
-    def run(self, *steps: str) -> tuple[Made, ...]:
+    def run(self, *steps: str) -> tuple[ApplyResult, ...]:
         """Applies them one after the other; gives what came of each. Objects of earlier runs are known."""
         return self.run_spec(self.spec(*steps))
 
-    def run_spec(self, spec: Environment, skip: tuple[str, ...] = ()) -> tuple[Made, ...]:
+    def run_spec(self, spec: Environment, skip: tuple[str, ...] = ()) -> tuple[ApplyResult, ...]:
         """skip: types of steps that are left out."""
         keys = [key for key, step in flatten(spec, self.files) if step.step.type not in skip]
         return tuple(self.apply(spec, key) for key in keys)
 
     def settled(self, spec: Environment, key: Key) -> Desired:
-        return kind.settled(spec, self.context(), key)
+        return kind.resolve(spec, self.context(), key)
 
-    def apply(self, spec: Environment, key: Key) -> Made:
+    def apply(self, spec: Environment, key: Key) -> ApplyResult:
         before = self.made.get(key)
         verb = Verb.CREATE if before is None else Verb.UPDATE
         site = replace(self.site(), known=frozenset(r for m in self.made.values() for r in m.releases))
@@ -135,11 +137,11 @@ class StepLab:
         site = replace(self.site(), previous=made.objects, installed=made.releases)
         kind.remove(Observed(key, OWNER, None, Phase.PRESENT), site)
 
-    def site(self) -> Site:
-        return Site(FakeHost(Machine()), OWNER, self.said.append, self.cancel, self, self.facts)
+    def site(self) -> ApplyContext:
+        return ApplyContext(FakeHost(Machine()), OWNER, self.said.append, self.cancel, self, self.facts)
 
 
-def reach(cluster: EmbeddedCluster) -> Access:
+def reach(cluster: EmbeddedCluster) -> ClusterAccess:
     """As the driver of embedded clusters tells it."""
     ca = (cluster.folder / "pki" / "ca.crt").read_bytes()
-    return Access(cluster.kubeconfig, "", cluster.url, cluster.url, ca)
+    return ClusterAccess(cluster.kubeconfig, "", cluster.url, cluster.url, ca)

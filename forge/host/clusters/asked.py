@@ -9,7 +9,7 @@ from pathlib import Path
 from forge.errors import NotOurs
 from forge.host.clusters import folder
 from forge.host.clusters.folder import About, Folder
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded
 
 

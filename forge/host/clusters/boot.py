@@ -16,7 +16,7 @@ from forge.host.clusters.api import Api, Silent, Stranger
 from forge.host.clusters.folder import Folder
 from forge.host.clusters.nodes import Node
 from forge.host.engine import Engine
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.progress import Cancel, Progress
 
 BOOT_S: Final = 180.0
 """How long after its start a node counts as booting. Three nodes on two busy cores need about 90 s."""

@@ -24,9 +24,9 @@ from forge.host.clusters.kind import KindClusters
 from forge.host.docker_errors import refused_by_engine
 from forge.host.docker_socket import engine_socket
 from forge.host.engine import Engine, EngineRefused
-from forge.plan.lab_ports import Access, Clusters
-from forge.plan.lab_resources import ClusterResource, Driver
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.clusters import ClusterAccess, Clusters
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Recorded
 
 
@@ -38,7 +38,7 @@ def open_clusters(
     return ClustersHere(runtime, state_dir, identify or _identify, socket)
 
 
-def _identify(access: Access) -> str:
+def _identify(access: ClusterAccess) -> str:
     from forge.host.kube.client import open_kube
 
     kube = open_kube(access)
@@ -147,7 +147,7 @@ class ClustersHere:
             return Asked(key, name, default, folder, None, is_recorded=True)
         return Asked(key, about.full_name, about.driver, folder, about, is_recorded=True)
 
-    def access(self, name: str) -> Access:
+    def access(self, name: str) -> ClusterAccess:
         folder = Folder(self._state_dir, name)
         about = folder.about()
         if about is None or not about.made:

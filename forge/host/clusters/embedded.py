@@ -27,9 +27,9 @@ from forge.host.clusters import asked, kubeconfig, marker, ready
 from forge.host.clusters.api import Api, Silent, Stranger
 from forge.host.clusters.asked import Asked
 from forge.host.clusters.folder import About, Folder
-from forge.plan.allocate import Places, places
-from forge.plan.lab_resources import ClusterResource
-from forge.plan.ports import Cancel, Progress
+from forge.plan.allocate import BlockLayout, block_layout
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 PORT = 6443
@@ -217,10 +217,10 @@ def _process(name: str) -> str:
     return f"cluster.{name}"
 
 
-def _place(wanted: ClusterResource) -> Places:
+def _place(wanted: ClusterResource) -> BlockLayout:
     if wanted.block is None:
         raise ValueError(f"embedded cluster {wanted.name} has no block of addresses")
-    return places(wanted.block)
+    return block_layout(wanted.block)
 
 
 def _free_port(address: str) -> int:

@@ -20,11 +20,11 @@ from forge.host.clusters import asked, kubeconfig
 from forge.host.clusters.asked import Asked
 from forge.host.clusters.folder import Folder
 from forge.host.clusters.kubeconfig import Config, Unusable
-from forge.plan.lab_ports import Access
-from forge.plan.lab_resources import ClusterResource
+from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
-Identify = Callable[[Access], str]
+Identify = Callable[[ClusterAccess], str]
 """Access -> uid of the kube-system namespace of the cluster that it leads to. Raises ForgeError."""
 
 _FILES = {
@@ -177,8 +177,8 @@ def _bytes(path: Path) -> bytes:
         raise Unusable(f"{path}: {error.strerror}") from error
 
 
-def access_of(folder: Folder, config: Config, network_server: str) -> Access:
-    return Access(folder.kubeconfig, config.context, config.server, network_server, config.ca)
+def access_of(folder: Folder, config: Config, network_server: str) -> ClusterAccess:
+    return ClusterAccess(folder.kubeconfig, config.context, config.server, network_server, config.ca)
 
 
 def _silence(error: ForgeError) -> str:

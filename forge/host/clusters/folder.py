@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from forge.plan.lab_resources import Driver
+from forge.plan.resources import Driver
 from forge.plan.values import Owner
 
 _ATTEMPTS = 20

@@ -31,9 +31,8 @@ from forge.host.clusters.folder import About, Folder
 from forge.host.clusters.kind_look import LOOK_S, Look
 from forge.host.clusters.nodes import Node
 from forge.host.engine import Engine, EngineRefused
-from forge.plan.lab_resources import ClusterResource
-from forge.plan.ports import Cancel, Progress
-from forge.plan.resources import ImageResource
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 AT_ONCE: Final = 3

@@ -15,8 +15,8 @@ from typing import Any
 
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.command import Ended
-from forge.plan.lab_resources import ClusterResource
-from forge.plan.ports import Progress
+from forge.plan.interfaces.progress import Progress
+from forge.plan.resources import ClusterResource
 
 API_VERSION = "kind.x-k8s.io/v1alpha4"
 _SHOWN_LINES = 20

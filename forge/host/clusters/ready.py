@@ -14,7 +14,7 @@ from typing import Any
 
 from forge.errors import ForgeError, Interrupted, Unhealthy
 from forge.host.clusters.api import Api, Silent, Stranger
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.progress import Cancel, Progress
 
 _NO_ANSWER = "its API to answer"
 _FIRST_S = 0.01

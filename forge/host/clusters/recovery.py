@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 
-from forge.plan.lab_ports import Object
+from forge.plan.objects import Object
 
 
 def pending(started: Mapping[str, float], pods: Sequence[Object], lease: Object | None) -> str:

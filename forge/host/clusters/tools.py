@@ -14,7 +14,7 @@ from forge.host import docker_image
 from forge.host.clusters.kind_command import program
 from forge.host.docker_socket import engine_socket
 from forge.host.engine import Engine, EngineRefused
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ImageResource
 
 _DEFAULT_IMAGE = re.compile(rb"kindest/node:v[0-9.]+@sha256:[0-9a-f]{64}")

@@ -22,8 +22,9 @@ from forge.host.kube.patience import Patience
 from forge.host.kube.ranks import defined, ranked
 from forge.host.kube.together import together
 from forge.host.kube.transport import Reply, Request
-from forge.plan.lab_ports import Intend, Object, ObjectRef
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.kube import IntentCallback
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
 AT_ONCE = 8
@@ -63,7 +64,7 @@ class Applying:
         self._coming = defined(objects)
         self._standing: dict[_Place, Object] = {}
 
-    def run(self, intend: Intend) -> tuple[ObjectRef, ...]:
+    def run(self, intend: IntentCallback) -> tuple[ObjectRef, ...]:
         self._refuse_unknown()
         for rank in ranked(self._objects):
             self._standing = self._look(rank)

@@ -17,15 +17,17 @@ from forge.host.kube.residents import residents
 from forge.host.kube.together import together
 from forge.host.kube.transport import Request, Transport
 from forge.host.kube.watch import Watching
-from forge.plan.lab_ports import Access, Intend, Object, ObjectRef
-from forge.plan.ports import Cancel, Progress
+from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.kube import IntentCallback
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
 _GLANCE_S = 0.5
 """Seconds that finding out which cluster it is may be tried again: `status` waits for it."""
 
 
-def open_kube(reach: Access, name: str = "") -> ApiKube:
+def open_kube(reach: ClusterAccess, name: str = "") -> ApiKube:
     """The API of the cluster *name* (for errors). Connects when first asked. Raises FG0751; FG0741 or FG0753
     of the program that gives its credentials."""
     file = access.AccessFile(reach.kubeconfig, reach.context)
@@ -33,7 +35,7 @@ def open_kube(reach: Access, name: str = "") -> ApiKube:
 
 
 class ApiKube:
-    """See forge/plan/lab_ports.py. Threads may share it."""
+    """See forge/plan/interfaces. Threads may share it."""
 
     def __init__(self, name: str, transport: Transport) -> None:
         self._transport = transport
@@ -56,7 +58,7 @@ class ApiKube:
         *,
         owner: Owner,
         places: Sequence[str] = (),
-        intend: Intend = lambda _: None,
+        intend: IntentCallback = lambda _: None,
         progress: Progress,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:
@@ -128,7 +130,7 @@ class ApiKube:
         what = ObjectRef(api_version, kind, namespace, name)
         return Watching(self._exchange, what, cancel, timeout_s).run()
 
-    def residents(self, namespace: str) -> tuple[ObjectRef, ...]:
+    def namespace_contents(self, namespace: str) -> tuple[ObjectRef, ...]:
         return residents(self._exchange, namespace)
 
     def events(self, namespace: str, kind: str, name: str) -> tuple[str, ...]:

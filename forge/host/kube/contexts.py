@@ -8,10 +8,10 @@ from typing import Any
 
 import yaml
 
-from forge.plan.lab_ports import Access
+from forge.plan.interfaces.clusters import ClusterAccess
 
 
-def merged(contexts: Mapping[str, Access]) -> bytes:
+def merged(contexts: Mapping[str, ClusterAccess]) -> bytes:
     """A kubeconfig with these contexts, the first one current. Raises OSError, ValueError."""
     lists: dict[str, list[Any]] = {"clusters": [], "users": [], "contexts": []}
     for name, reach in contexts.items():

@@ -12,8 +12,8 @@ from forge.host.kube.patience import Patience
 from forge.host.kube.ranks import rank
 from forge.host.kube.together import together
 from forge.host.kube.transport import Request
-from forge.plan.lab_ports import Object, ObjectRef
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
 AT_ONCE = 8

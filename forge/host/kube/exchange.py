@@ -10,7 +10,7 @@ from forge.host.kube import discovery, faults
 from forge.host.kube.names import BUILTIN, ApiResource, Index
 from forge.host.kube.patience import Patience, may_pass
 from forge.host.kube.transport import JSON, Reply, Request, Stopped, Transport, Unreached
-from forge.plan.lab_ports import FIELD_MANAGER
+from forge.plan.objects import FIELD_MANAGER
 
 MANAGER = FIELD_MANAGER
 METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"

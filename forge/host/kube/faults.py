@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from forge.errors import OperationFailed
-from forge.plan.lab_ports import Object, ObjectRef
+from forge.plan.objects import Object, ObjectRef
 
 
 def named(kind: str, namespace: str, name: str) -> str:

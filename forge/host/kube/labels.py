@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from forge.plan.lab_ports import Object
+from forge.plan.objects import Object
 from forge.plan.values import Owner
 
 MANAGED = "dev.praxis.forge/managed"

@@ -11,7 +11,7 @@ import threading
 import time
 
 from forge.host.kube.transport import Reply
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
 
 _STAYS = ("typed patch object", "field not declared in schema", "failed to create manager")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from forge.host.kube.names import BUILTIN, CRD
-from forge.plan.lab_ports import Object
+from forge.plan.objects import Object
 
 _DEFINITIONS = ("Namespace", CRD)
 _WORKLOADS = ("Pod", "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob")

@@ -9,7 +9,7 @@ from forge.host.kube.apply import ref
 from forge.host.kube.exchange import METADATA_LIST, Exchange
 from forge.host.kube.names import ApiResource
 from forge.host.kube.together import together
-from forge.plan.lab_ports import Object, ObjectRef
+from forge.plan.objects import Object, ObjectRef
 
 _AT_ONCE = 8
 _REPORTS: Final = frozenset({("", "Event"), ("events.k8s.io", "Event"), ("metrics.k8s.io", "PodMetrics")})
@@ -27,7 +27,7 @@ _ACCOUNT: Final = "kubernetes.io/service-account.name"
 
 
 def residents(exchange: Exchange, namespace: str) -> tuple[ObjectRef, ...]:
-    """See forge/plan/lab_ports.py."""
+    """See forge/plan/interfaces."""
     kinds: dict[tuple[str, str], ApiResource] = {}
     for resource in exchange.index(fresh=True).resources:
         if resource.namespaced and resource.listed:

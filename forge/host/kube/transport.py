@@ -24,7 +24,7 @@ from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 from forge.host.kube.access import Credentials
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
 
 _TICK_S = 0.1
 """How often a wait looks whether it is cancelled."""

@@ -21,8 +21,8 @@ from forge.host.kube import faults
 from forge.host.kube.exchange import Exchange
 from forge.host.kube.patience import Patience
 from forge.host.kube.transport import Request, Stopped, Unreached
-from forge.plan.lab_ports import Object, ObjectRef
-from forge.plan.ports import Cancel
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.objects import Object, ObjectRef
 
 _TICK_S = 0.1
 _AGAIN_S = 0.5

@@ -21,8 +21,8 @@ from forge.errors import OperationFailed
 from forge.host.material import disk
 from forge.host.material.place import Place, seen
 from forge.host.material.records import AuthorityRecord
-from forge.plan.lab_resources import AuthorityResource
-from forge.plan.material import ending
+from forge.plan.certificates import renewal_reason
+from forge.plan.resources import AuthorityResource
 from forge.plan.values import Key, Observed, Owner
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class Authorities:
             return "its certificate is gone or was changed"
         if disk.sha256(Path(record.directory, PUBLIC_NAME)) != record.pem:
             return f"{PUBLIC_NAME} is gone or was changed"
-        return ending(record.made_at, record.not_after, self._place.now())
+        return renewal_reason(record.made_at, record.not_after, self._place.now())
 
     def make(self, wanted: AuthorityResource, fingerprint: str) -> str:
         """Raises OperationFailed FG0771, FG0770 (disk), FG0775 (names no certificate can carry)."""
@@ -78,7 +78,7 @@ class Authorities:
         if key is None or before != subject:
             key, there = signing.new_key(), None
         now = self._place.now()
-        if there is None or _is_other(there, wanted) or ending(there.made_at, there.not_after, now):
+        if there is None or _is_other(there, wanted) or renewal_reason(there.made_at, there.not_after, now):
             there = signing.certify(subject, key, now, wanted.lifetime_s)
         return signing.Authority(there, key)
 

@@ -12,8 +12,8 @@ from forge.host.material import disk
 from forge.host.material.authorities import Authorities, unsayable
 from forge.host.material.place import Place, seen
 from forge.host.material.records import LeafRecord
-from forge.plan.lab_resources import LeafResource
-from forge.plan.material import ending
+from forge.plan.certificates import renewal_reason
+from forge.plan.resources import LeafResource
 from forge.plan.values import Key, Observed, Owner
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class Leaves:
             return f"authority {record.authority} has another key than when it signed it"
         if authority.pem != record.files[CA]:
             return f"the certificate of authority {record.authority} was renewed"
-        return ending(record.made_at, record.not_after, self._place.now())
+        return renewal_reason(record.made_at, record.not_after, self._place.now())
 
     def make(self, wanted: LeafResource, fingerprint: str) -> str:
         """Raises OperationFailed FG0773, FG0770 (disk), FG0775 (names), NotOurs FG0772."""
@@ -92,7 +92,7 @@ class Leaves:
             and record.directory == wanted.directory
             and record.key_id == authority.key_id
             and all(found[name] == record.files.get(name) for name in (CERTIFICATE, KEY))
-            and not ending(record.made_at, record.not_after, self._place.now())
+            and not renewal_reason(record.made_at, record.not_after, self._place.now())
         )
 
     def _follow(self, name: str, record: LeafRecord, authority: signing.Authority) -> str:

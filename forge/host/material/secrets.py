@@ -10,7 +10,7 @@ from pathlib import Path
 from forge.host.material import disk
 from forge.host.material.place import Place, seen
 from forge.host.material.records import SecretRecord
-from forge.plan.lab_resources import SecretResource
+from forge.plan.resources import SecretResource
 from forge.plan.values import Key, Observed, Owner
 
 

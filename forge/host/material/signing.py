@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from forge.plan.lab_resources import LeafResource
+from forge.plan.resources import LeafResource
 
 Key = ec.EllipticCurvePrivateKey
 Subject = tuple[str, str | None]

@@ -11,12 +11,12 @@ from forge.host.material.authorities import Authorities
 from forge.host.material.leaves import Leaves, missing
 from forge.host.material.place import Place
 from forge.host.material.secrets import Secrets
-from forge.plan.lab_ports import Material
-from forge.plan.lab_resources import AuthorityResource, LeafResource, SecretResource
+from forge.plan.interfaces.key_material import KeyMaterial
+from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner
 
 
-def open_material(state_dir: Path) -> Material:
+def open_material(state_dir: Path) -> KeyMaterial:
     """The material of an environment. state_dir: absolute. Nothing is touched until something is made."""
     return DiskMaterial(state_dir)
 

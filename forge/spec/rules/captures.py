@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from forge.spec.expression import TemplateBroken, expressions
+from forge.spec.expression import TemplateSyntaxError, expressions
 from forge.spec.model import Environment
-from forge.spec.nodes import Path, dotted
+from forge.spec.parser.nodes import Path, dotted
 from forge.spec.problems import Problem
-from forge.spec.rules.graph import circles
+from forge.spec.rules.graph import find_cycles
+from forge.spec.rules.template_uses import Capture, StackInstance, TemplateAnalysis, TemplateUse
 from forge.spec.rules.templates import in_file
-from forge.spec.rules.uses import Capture, Spot, Use, Uses
 from forge.spec.source import Source
 
 Node = tuple[str, int]
@@ -23,16 +23,16 @@ Node = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
-class _Need:
+class _CaptureUse:
     """One use of a capture. name: captures.CLUSTER.KEY. offset: of its braces in the text."""
 
-    use: Use
+    use: TemplateUse
     name: str
     offset: int
     makers: tuple[Capture, ...]
 
 
-def captures_are_made_before_they_are_used(_: Environment, source: Source, found: Uses) -> Iterator[Problem]:
+def captures_precede_use(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
     """Inside one stack: the capture step stands above every step that uses it."""
     told: set[tuple[Path, str]] = set()
     for need in _needs(found):
@@ -43,11 +43,11 @@ def captures_are_made_before_they_are_used(_: Environment, source: Source, found
             told.add((need.use.path, need.name))
             line = source.place(need.makers[0].path).line
             message = f"{need.name} is used here and captured only in line {line}, later in the same stack"
-            yield _at(need, message, "move the capture above this step", source)
+            yield _problem_at(need, message, "move the capture above this step", source)
 
 
-def stacks_do_not_wait_in_a_circle(
-    environment: Environment, source: Source, found: Uses
+def stacks_have_no_cycles(
+    environment: Environment, source: Source, found: TemplateAnalysis
 ) -> Iterator[Problem]:
     """Each circle with the captures and the list order that close it."""
     names = {
@@ -55,7 +55,7 @@ def stacks_do_not_wait_in_a_circle(
         for c in environment.spec.clusters
         for position, stack in enumerate(c.stacks)
     }
-    why: dict[tuple[Node, Node], _Need] = {}
+    why: dict[tuple[Node, Node], _CaptureUse] = {}
     needs: dict[Node, list[Node]] = {node: [] for node in names}
     for need in _needs(found):
         for maker in need.makers:
@@ -66,13 +66,13 @@ def stacks_do_not_wait_in_a_circle(
     for cluster, position in names:
         if position:
             needs[cluster, position].append((cluster, position - 1))
-    for circle in circles(needs):
-        yield _circle(circle, names, why, source)
+    for circle in find_cycles(needs):
+        yield _cycle_problem(circle, names, why, source)
 
 
-def repeated_captures_differ(_: Environment, source: Source, found: Uses) -> Iterator[Problem]:
+def repeated_captures_differ(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
     """A capture inside for-each has the item in its key, else the last item wins."""
-    times: dict[tuple[Spot, Path, str | None], int] = {}
+    times: dict[tuple[StackInstance, Path, str | None], int] = {}
     for capture in found.captures:
         key = (capture.spot, capture.path, capture.key)
         times[key] = times.get(key, 0) + 1
@@ -84,7 +84,7 @@ def repeated_captures_differ(_: Environment, source: Source, found: Uses) -> Ite
         )
 
 
-def _needs(found: Uses) -> Iterator[_Need]:
+def _needs(found: TemplateAnalysis) -> Iterator[_CaptureUse]:
     makers: dict[tuple[str, str], list[Capture]] = {}
     for capture in found.captures:
         if capture.spot.cluster is not None and capture.key is not None:
@@ -92,7 +92,7 @@ def _needs(found: Uses) -> Iterator[_Need]:
     for use in found.uses:
         for cluster, key, offset in _captures_in(use.text):
             if (cluster, key) in makers:
-                yield _Need(use, f"captures.{cluster}.{key}", offset, tuple(makers[cluster, key]))
+                yield _CaptureUse(use, f"captures.{cluster}.{key}", offset, tuple(makers[cluster, key]))
 
 
 def _captures_in(text: str) -> Iterator[tuple[str, str, int]]:
@@ -100,11 +100,11 @@ def _captures_in(text: str) -> Iterator[tuple[str, str, int]]:
         for expression in expressions(text):
             if expression.words[0] == "captures" and len(expression.words) == 3:
                 yield expression.words[1], expression.words[2], expression.start
-    except TemplateBroken:
+    except TemplateSyntaxError:
         return
 
 
-def _node(spot: Spot | None) -> Node | None:
+def _node(spot: StackInstance | None) -> Node | None:
     return (spot.cluster, spot.position) if spot is not None and spot.cluster is not None else None
 
 
@@ -113,8 +113,11 @@ def _same_stack(names: dict[Node, str], one: Node, other: Node) -> bool:
     return names[one] == names[other]
 
 
-def _circle(
-    circle: tuple[Node, ...], names: dict[Node, str], why: dict[tuple[Node, Node], _Need], source: Source
+def _cycle_problem(
+    circle: tuple[Node, ...],
+    names: dict[Node, str],
+    why: dict[tuple[Node, Node], _CaptureUse],
+    source: Source,
 ) -> Problem:
     """Steps down a list are shown as one, so that what remains are the stacks that matter."""
     pairs = list(zip(circle, (*circle[1:], circle[0]), strict=True))
@@ -128,10 +131,12 @@ def _circle(
             reasons.append(f"{names[above]} comes after {names[below]} in the stacks of {above[0]}")
     way = " -> ".join(names[node] for node in (*corners, corners[0]))
     message = f"stacks wait for each other: {way}: {', '.join(reasons)}"
-    return _at(why[jumps[0]], message, "change the order of the stacks, or capture the value earlier", source)
+    return _problem_at(
+        why[jumps[0]], message, "change the order of the stacks, or capture the value earlier", source
+    )
 
 
-def _at(need: _Need, message: str, help_: str, source: Source) -> Problem:
+def _problem_at(need: _CaptureUse, message: str, help_: str, source: Source) -> Problem:
     """The problem where the capture is used: in forge.yaml or in a template file."""
     code, path = "FG0133", need.use.path
     if need.use.file is None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Network
 
 from forge.spec.model import Cluster, Environment, LoadBalancer
-from forge.spec.nodes import Path
+from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.rules.walk import all_steps
 from forge.spec.source import Source
@@ -15,7 +15,7 @@ from forge.spec.steps import CaptureStep, CoreDnsForwardStep
 _RESERVED = 3  # the network's own address, its broadcast, the gateway
 
 
-def drivers_have_what_they_need(environment: Environment, source: Source) -> Iterator[Problem]:
+def settings_match_driver(environment: Environment, source: Source) -> Iterator[Problem]:
     provider = environment.spec.runtime.provider
     for index, cluster in enumerate(environment.spec.clusters):
         path: Path = ("spec", "clusters", index)
@@ -26,7 +26,7 @@ def drivers_have_what_they_need(environment: Environment, source: Source) -> Ite
         ):
             message = f'"{cluster.name}" exists already, and Forge must know its kubeconfig context'
             yield source.problem("FG0125", message, (*path, "driver"), help="add context: <name>")
-        yield from _unfit_keys(cluster, path, source)
+        yield from _unsupported_keys(cluster, path, source)
         if cluster.driver == "kind" and provider == "embedded":
             message = "the embedded runtime has no container engine for a KIND cluster"
             yield source.problem(
@@ -34,7 +34,7 @@ def drivers_have_what_they_need(environment: Environment, source: Source) -> Ite
             )
 
 
-def _unfit_keys(cluster: Cluster, path: Path, source: Source) -> Iterator[Problem]:
+def _unsupported_keys(cluster: Cluster, path: Path, source: Source) -> Iterator[Problem]:
     if cluster.driver != "existing" and cluster.context is not None:
         message = "context is only for a cluster with driver: existing"
         yield source.problem("FG0125", message, (*path, "context"), on_key=True, help="add driver: existing")
@@ -59,7 +59,7 @@ def forwarding_needs_a_shared_network(environment: Environment, source: Source) 
             )
 
 
-def the_subnet_has_room(environment: Environment, source: Source) -> Iterator[Problem]:
+def subnet_is_large_enough(environment: Environment, source: Source) -> Iterator[Problem]:
     """For each cluster's pool, each node and each service on the network, and the gateway."""
     spec = environment.spec
     if spec.network is None or spec.network.subnet is None:
@@ -87,7 +87,7 @@ def capture_keys_have_no_dots(environment: Environment, source: Source) -> Itera
             yield source.problem("FG0104", message, (*path, "key"), help=help_)
 
 
-def podman_shares_at_best(environment: Environment, source: Source) -> Iterator[Problem]:
+def warn_about_podman_networks(environment: Environment, source: Source) -> Iterator[Problem]:
     network = environment.spec.network
     if environment.spec.runtime.provider == "podman" and network is not None and network.cross_cluster:
         message = "a network shared by clusters is tested on Docker; on Podman it is best effort"

@@ -8,7 +8,7 @@ from typing import TypeVar
 N = TypeVar("N", bound=Hashable)
 
 
-def circles(needs: Mapping[N, Collection[N]]) -> list[tuple[N, ...]]:
+def find_cycles(needs: Mapping[N, Collection[N]]) -> list[tuple[N, ...]]:
     """Circles that share no node, as (a, b, c) for a needs b needs c needs a.
 
     Where circles share nodes, one is named: breaking it shows the next. Nodes that are not a key
@@ -16,14 +16,14 @@ def circles(needs: Mapping[N, Collection[N]]) -> list[tuple[N, ...]]:
     """
     left = {node: [n for n in below if n in needs] for node, below in needs.items()}
     found: list[tuple[N, ...]] = []
-    while left := _core(left):
+    while left := _drop_acyclic(left):
         circle = _walk(left)
         found.append(circle)
         left = {n: below for n, below in left.items() if n not in circle}
     return found
 
 
-def _core(needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
+def _drop_acyclic(needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
     """Without the nodes that need nothing inside it, again and again: the rest leads round."""
     waiting = {node: sum(n in needs for n in below) for node, below in needs.items()}
     needed_by: dict[N, list[N]] = {}

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from forge.spec.model import Environment
-from forge.spec.nodes import Path
+from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.rules.walk import all_steps
 from forge.spec.source import Source
@@ -23,7 +23,7 @@ _LOOKS_LIKE_A_FILE = re.compile(r".*\.(json|ya?ml|toml|conf|cfg|ini|crt|pem|key|
 
 
 def renamed_files_are_mounted_by_folder(environment: Environment, source: Source) -> Iterator[Problem]:
-    known = _Known(tuple(_written(environment, source)), _writable(environment))
+    known = _FileWriters(tuple(_output_patterns(environment, source)), _writable(environment))
     for index, service in enumerate(environment.spec.services):
         for entry, volume in enumerate(service.volumes):
             why = known.why_replaced(service.name, volume.source)
@@ -36,7 +36,7 @@ def renamed_files_are_mounted_by_folder(environment: Environment, source: Source
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _FileWriters:
     """written: what Forge itself writes by rename, and who does. writable: folder -> services that
     may write there."""
 
@@ -74,7 +74,7 @@ def _folders_of(path: str) -> Iterator[str]:
         path = folder
 
 
-def _written(environment: Environment, source: Source) -> Iterator[tuple[re.Pattern[str], str]]:
+def _output_patterns(environment: Environment, source: Source) -> Iterator[tuple[re.Pattern[str], str]]:
     """What Forge itself writes by rename -> who does."""
     for path, step in all_steps(environment):
         if isinstance(step, (TemplateFileStep, KubeconfigStep)):

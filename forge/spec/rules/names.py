@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 
 from forge.spec.model import Cluster, Environment
-from forge.spec.nodes import Path
+from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.rules.walk import all_steps
 from forge.spec.source import Source
@@ -45,7 +45,7 @@ def _unique(source: Source, what: str, path: Path, names: Sequence[str]) -> Iter
         first.setdefault(name, index)
 
 
-def mounts_have_their_own_place(environment: Environment, source: Source) -> Iterator[Problem]:
+def mount_targets_are_unique(environment: Environment, source: Source) -> Iterator[Problem]:
     """No two volumes of a service at one target: the engine would refuse, or hide one."""
     for index, service in enumerate(environment.spec.services):
         seen: set[str] = set()

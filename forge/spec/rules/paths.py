@@ -11,9 +11,9 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from forge.spec.files import Files, Found, leaves
+from forge.spec.files import Files, Found, escapes_root
 from forge.spec.model import Environment
-from forge.spec.nodes import Path
+from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.rules.walk import all_steps
 from forge.spec.services import Service
@@ -35,7 +35,7 @@ _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
 
 @dataclass(frozen=True, slots=True)
-class Used:
+class PathReference:
     """A path the file names. made: something of the lab writes it. text: it must be one file."""
 
     at: Path
@@ -57,7 +57,7 @@ def paths_stay_inside(environment: Environment, source: Source, files: Files) ->
     root = environment.spec.root
     where = "the folder of this file" if root in (".", "./") else f"spec.root ({root})"
     for used in used_paths(environment):
-        if leaves(_TEMPLATE.sub("x", used.path), root):
+        if escapes_root(_TEMPLATE.sub("x", used.path), root):
             help_ = "keep it below that folder, or name a wider one in spec.root"
             yield source.problem("FG0112", f"the path leads out of {where}", used.at, help=help_)
         elif used.is_plain and files.find(used.path, root) is Found.OUTSIDE:
@@ -67,13 +67,13 @@ def paths_stay_inside(environment: Environment, source: Source, files: Files) ->
             )
 
 
-def files_are_there(environment: Environment, source: Source, files: Files) -> Iterator[Problem]:
+def files_exist(environment: Environment, source: Source, files: Files) -> Iterator[Problem]:
     root = environment.spec.root
     made = {posixpath.normpath(used.path) for used in used_paths(environment) if used.made}
     for used in used_paths(environment):
         if not used.is_plain or used.is_made_here or posixpath.normpath(used.path) in made:
             continue
-        found = Found.OUTSIDE if leaves(used.path, root) else files.find(used.path, root)
+        found = Found.OUTSIDE if escapes_root(used.path, root) else files.find(used.path, root)
         if found is Found.MISSING:
             message = f'"{used.path}" is not there'
             yield source.warning("FG0140", message, used.at, help="make it before `up`, or correct the path")
@@ -81,49 +81,51 @@ def files_are_there(environment: Environment, source: Source, files: Files) -> I
             yield source.problem("FG0140", f'"{used.path}" is a folder, and this wants a file', used.at)
 
 
-def used_paths(environment: Environment) -> Iterator[Used]:
+def used_paths(environment: Environment) -> Iterator[PathReference]:
     """Every path of the file, where it stands."""
     spec = environment.spec
     for index, service in enumerate(spec.services):
-        yield from _of_service(service, ("spec", "services", index))
+        yield from _service_paths(service, ("spec", "services", index))
     for path, step in all_steps(environment):
-        yield from _of_step(step, path)
+        yield from _step_paths(step, path)
     for index, image in enumerate(spec.images):
         if image.build:
             at: Path = ("spec", "images", index, "build")
-            yield Used((*at, "context"), image.build.context)
+            yield PathReference((*at, "context"), image.build.context)
             if image.build.file is not None:
-                yield Used((*at, "file"), image.build.file, text=True)
+                yield PathReference((*at, "file"), image.build.file, text=True)
     balancer = spec.network.load_balancer if spec.network else None
     if balancer and balancer.manifest and balancer.manifest.path is not None:
-        yield Used(("spec", "network", "loadBalancer", "manifest", "path"), balancer.manifest.path)
+        yield PathReference(("spec", "network", "loadBalancer", "manifest", "path"), balancer.manifest.path)
     for index, leaf in enumerate(spec.certificates.leaves if spec.certificates else ()):
         if leaf.directory is not None:
-            yield Used(("spec", "certificates", "leaves", index, "directory"), leaf.directory, made=True)
+            yield PathReference(
+                ("spec", "certificates", "leaves", index, "directory"), leaf.directory, made=True
+            )
 
 
-def _of_service(service: Service, path: Path) -> Iterator[Used]:
+def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:
     for index, volume in enumerate(service.volumes):
-        yield Used((*path, "volumes", index, "source"), volume.source)
+        yield PathReference((*path, "volumes", index, "source"), volume.source)
 
 
-def _of_step(step: Step, path: Path) -> Iterator[Used]:
+def _step_paths(step: Step, path: Path) -> Iterator[PathReference]:
     match step:
         case ManifestStep() | KustomizeStep():
-            yield Used((*path, "path"), step.path)
+            yield PathReference((*path, "path"), step.path)
         case TemplateManifestStep():
-            yield Used((*path, "path"), step.path, text=True)
+            yield PathReference((*path, "path"), step.path, text=True)
         case TemplateFileStep():
-            yield Used((*path, "source"), step.source, text=True)
-            yield Used((*path, "target"), step.target, made=True)
+            yield PathReference((*path, "source"), step.source, text=True)
+            yield PathReference((*path, "target"), step.target, made=True)
         case ConfigMapStep() | SecretStep():
             for key, file in step.files.items():
-                yield Used((*path, "files", key), file, text=True)
+                yield PathReference((*path, "files", key), file, text=True)
         case KubeconfigStep():
-            yield Used((*path, "target"), step.target, made=True)
+            yield PathReference((*path, "target"), step.target, made=True)
         case DeleteStep() if step.path is not None:
-            yield Used((*path, "path"), step.path)
+            yield PathReference((*path, "path"), step.path)
         case HttpWaitStep() if step.ca is not None:
-            yield Used((*path, "ca"), step.ca, text=True)
+            yield PathReference((*path, "ca"), step.ca, text=True)
         case _:
             return

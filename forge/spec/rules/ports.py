@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from forge.spec.model import Environment
-from forge.spec.nodes import Path
+from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem, Severity
 from forge.spec.source import Source
 
@@ -30,7 +30,7 @@ class _Listener:
         return f"{self.bind or '*'}:{self.port}"
 
 
-def ports_do_not_meet(environment: Environment, source: Source) -> Iterator[Problem]:
+def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[Problem]:
     taken: dict[tuple[int, str], _Listener] = {}
     for listener in _listeners(environment):
         asked = [(listener.port, group) for group in _groups(listener.bind)]

@@ -5,15 +5,15 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Collection, Iterator
 
-from forge.spec.known import did_you_mean
 from forge.spec.model import Environment
-from forge.spec.nodes import Path
+from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.rules.mounts import CERTIFICATE_FOLDER
 from forge.spec.rules.paths import used_paths
 from forge.spec.rules.walk import all_steps
 from forge.spec.source import Source
 from forge.spec.steps import SecretStep
+from forge.spec.suggestions import did_you_mean
 
 _CLUSTERS: Path = ("spec", "clusters")
 _STACKS: Path = ("spec", "stacks")
@@ -70,7 +70,7 @@ def secrets_exist(environment: Environment, source: Source) -> Iterator[Problem]
                     yield _unknown(source, message, name, declared, (*path, "secrets", key))
 
 
-def forges_own_files_are_made(environment: Environment, source: Source) -> Iterator[Problem]:
+def generated_files_are_declared(environment: Environment, source: Source) -> Iterator[Problem]:
     """What lies under .forge/secrets and .forge/runtime/certs is made from the file, or by nobody."""
     secrets = source.names(("spec", "secrets"))
     certificates = source.names(("spec", "certificates", "leaves"))

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from forge.spec.known import did_you_mean
 from forge.spec.model import Environment
-from forge.spec.nodes import Path
+from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
-from forge.spec.rules.graph import circles
+from forge.spec.rules.graph import find_cycles
 from forge.spec.services import Dependency, Service
 from forge.spec.source import Source
+from forge.spec.suggestions import did_you_mean
 
 
 def dependencies_exist(environment: Environment, source: Source) -> Iterator[Problem]:
@@ -34,7 +34,7 @@ def dependencies_are_named_once(environment: Environment, source: Source) -> Ite
         seen.add(pair)
 
 
-def dependencies_start_by_themselves(environment: Environment, source: Source) -> Iterator[Problem]:
+def dependencies_auto_start(environment: Environment, source: Source) -> Iterator[Problem]:
     services = {s.name: s for s in environment.spec.services}
     for path, service, dependency in _dependencies(environment):
         target = services.get(dependency.name)
@@ -44,7 +44,7 @@ def dependencies_start_by_themselves(environment: Environment, source: Source) -
             yield source.problem("FG0123", message, path, help=help_)
 
 
-def conditions_can_come_true(environment: Environment, source: Source) -> Iterator[Problem]:
+def conditions_are_satisfiable(environment: Environment, source: Source) -> Iterator[Problem]:
     services = {s.name: (index, s) for index, s in enumerate(environment.spec.services)}
     for path, _, dependency in _dependencies(environment):
         if dependency.name not in services or dependency.condition is None:
@@ -60,11 +60,11 @@ def conditions_can_come_true(environment: Environment, source: Source) -> Iterat
             yield source.problem("FG0124", message, at, help=f"set restart: on-failure on {target.name}")
 
 
-def dependencies_lead_nowhere_round(environment: Environment, source: Source) -> Iterator[Problem]:
+def dependencies_have_no_cycles(environment: Environment, source: Source) -> Iterator[Problem]:
     """No circle of services that wait for each other. A service on itself is told elsewhere."""
     services = environment.spec.services
     needs = {s.name: [d.name for d in s.depends_on if d.name != s.name] for s in services}
-    for circle in circles(needs):
+    for circle in find_cycles(needs):
         first, second = circle[0], circle[1]
         index = next(i for i, s in enumerate(services) if s.name == first)
         entry = next(i for i, d in enumerate(services[index].depends_on) if d.name == second)

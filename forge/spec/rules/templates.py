@@ -15,26 +15,26 @@ from pydantic.alias_generators import to_camel
 from forge.errors import Place
 from forge.spec.expression import (
     ROOTS,
-    Absent,
     Expression,
-    TemplateBroken,
+    TemplateSyntaxError,
+    UndefinedPath,
     Unknown,
     as_text,
     expressions,
     look_up,
 )
-from forge.spec.known import did_you_mean
 from forge.spec.model import Environment
-from forge.spec.nodes import Path, dotted
+from forge.spec.parser.nodes import Path, dotted
+from forge.spec.parser.text import lines_of
 from forge.spec.problems import Excerpt, Problem, Severity
-from forge.spec.rules.uses import MAX_STEPS, Use, Uses
+from forge.spec.rules.template_uses import MAX_STEPS, TemplateAnalysis, TemplateUse
 from forge.spec.rules.walk import all_steps, texts
 from forge.spec.source import Source
-from forge.spec.text import lines_of
+from forge.spec.suggestions import did_you_mean
 
 
 @dataclass(frozen=True, slots=True)
-class _Wrong:
+class _TemplateProblem:
     """What is wrong with a template. help: may differ from cluster to cluster; the first is told.
     offset: of the braces. shown: the template. about_cluster: its subject is the clusters it is true for.
     """
@@ -47,7 +47,7 @@ class _Wrong:
     about_cluster: bool = False
 
 
-def templates_stand_where_they_are_rendered(environment: Environment, source: Source) -> Iterator[Problem]:
+def templates_are_in_rendered_fields(environment: Environment, source: Source) -> Iterator[Problem]:
     help_ = "templates are rendered in steps, and in args and env of services"
     for path, text in _unrendered(environment):
         if "{{" in text and "}}" in text:
@@ -68,12 +68,14 @@ def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
                 yield at, text
 
 
-def templates_lead_somewhere(environment: Environment, source: Source, found: Uses) -> Iterator[Problem]:
+def template_paths_resolve(
+    environment: Environment, source: Source, found: TemplateAnalysis
+) -> Iterator[Problem]:
     """Every path of every template, against the scope it would be rendered in."""
-    clusters: dict[tuple[Use, _Wrong], list[str]] = {}
-    first: dict[tuple[Path, str | None, _Wrong], tuple[Use, _Wrong]] = {}
+    clusters: dict[tuple[TemplateUse, _TemplateProblem], list[str]] = {}
+    first: dict[tuple[Path, str | None, _TemplateProblem], tuple[TemplateUse, _TemplateProblem]] = {}
     for use in found.uses:
-        for wrong in _wrong(use, environment):
+        for wrong in _check_use(use, environment):
             key = first.setdefault((use.path, use.file, wrong), (use, wrong))
             clusters.setdefault(key, []).append(use.spot.cluster or "" if use.spot else "")
     for (use, wrong), where in clusters.items():
@@ -84,7 +86,7 @@ def templates_lead_somewhere(environment: Environment, source: Source, found: Us
         yield source.warning("FG0135", message, ("spec", "stacks"))
 
 
-def lists_can_be_repeated(_: Environment, source: Source, found: Uses) -> Iterator[Problem]:
+def for_each_lists_are_valid(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
     """for-each: its property is a list of at most 256 items on every cluster."""
     clusters: dict[tuple[Path, str], list[str]] = {}
     for slip in found.slips:
@@ -99,11 +101,13 @@ def _subject(clusters: list[str]) -> str:
     return f"cluster {names[0]}" if len(names) == 1 else f"each of the clusters {', '.join(names)}"
 
 
-def _wrong(use: Use, environment: Environment) -> Iterator[_Wrong]:
+def _check_use(use: TemplateUse, environment: Environment) -> Iterator[_TemplateProblem]:
     try:
         found = expressions(use.text)
-    except TemplateBroken as broken:
-        yield _Wrong("FG0130", str(broken), 'write {{ "{{" }} for braces that are meant', broken.offset, "{{")
+    except TemplateSyntaxError as broken:
+        yield _TemplateProblem(
+            "FG0130", str(broken), 'write {{ "{{" }} for braces that are meant', broken.offset, "{{"
+        )
         return
     for expression in found:
         shown = f"{{{{ {expression} }}}}"
@@ -111,13 +115,17 @@ def _wrong(use: Use, environment: Environment) -> Iterator[_Wrong]:
             value = look_up(expression.words, use.scope)
             if value is not Unknown.LATER:
                 as_text(value)
-        except Absent as absent:
-            yield _absent(expression, absent, use, environment)
+        except UndefinedPath as absent:
+            yield _undefined_path(expression, absent, use, environment)
         except ValueError as no_text:
-            yield _Wrong("FG0131", f"{shown} {no_text}", "name a field of it", expression.start, shown)
+            yield _TemplateProblem(
+                "FG0131", f"{shown} {no_text}", "name a field of it", expression.start, shown
+            )
 
 
-def _absent(expression: Expression, absent: Absent, use: Use, environment: Environment) -> _Wrong:
+def _undefined_path(
+    expression: Expression, absent: UndefinedPath, use: TemplateUse, environment: Environment
+) -> _TemplateProblem:
     """What does not exist, by the root of the path and how far it led."""
     words, shown, depth = expression.words, f"{{{{ {expression} }}}}", absent.depth
     word, help_ = words[depth], did_you_mean(words[depth], absent.known)
@@ -137,10 +145,10 @@ def _absent(expression: Expression, absent: Absent, use: Use, environment: Envir
     elif depth == 1 or words[0] in ("certificates", "services"):
         what = f'{shown}: there is no "{".".join(words[: depth + 1])}"'
         help_ = help_ or f"known: {ROOTS[words[0]]}"
-    return _Wrong(code, what, help_, expression.start, shown, about_cluster)
+    return _TemplateProblem(code, what, help_, expression.start, shown, about_cluster)
 
 
-def _no_root(word: str, shown: str, use: Use) -> tuple[str, str]:
+def _no_root(word: str, shown: str, use: TemplateUse) -> tuple[str, str]:
     if word == "item":
         return f"{shown}: item exists only inside a for-each step", "use it in the steps of a for-each"
     if word in ("cluster", "stack") and use.spot is None:
@@ -167,7 +175,7 @@ def _no_capture(
     return what, help_ or "add a capture step with that key"
 
 
-def _problem(use: Use, wrong: _Wrong, message: str, source: Source) -> Problem:
+def _problem(use: TemplateUse, wrong: _TemplateProblem, message: str, source: Source) -> Problem:
     if use.file is None:
         return source.problem(wrong.code, message, use.path, help=wrong.help)
     path = dotted(source.original(use.path))
@@ -175,7 +183,7 @@ def _problem(use: Use, wrong: _Wrong, message: str, source: Source) -> Problem:
 
 
 def in_file(
-    use: Use, offset: int, shown: str, source: Source, code: str, message: str, path: str, help_: str
+    use: TemplateUse, offset: int, shown: str, source: Source, code: str, message: str, path: str, help_: str
 ) -> Problem:
     """A problem inside a template file. The excerpt is the template alone: files may hold secrets."""
     lines = lines_of(use.text[:offset])

@@ -8,25 +8,25 @@ from pydantic import BaseModel
 from pydantic.alias_generators import to_camel
 
 from forge.spec.model import Environment
-from forge.spec.nodes import Path
-from forge.spec.steps import ForEachStep, Step, StepShape
+from forge.spec.parser.nodes import Path
+from forge.spec.steps import BaseStep, ForEachStep, Step
 
 
 def all_steps(environment: Environment) -> Iterator[tuple[Path, Step]]:
     """Every step of every stack, those inside for-each too, outer ones first."""
     for name, stack in environment.spec.stacks.items():
-        yield from _below(("spec", "stacks", name, "steps"), stack.steps)
+        yield from _walk_steps(("spec", "stacks", name, "steps"), stack.steps)
 
 
-def _below(path: Path, steps: tuple[Step, ...]) -> Iterator[tuple[Path, Step]]:
+def _walk_steps(path: Path, steps: tuple[Step, ...]) -> Iterator[tuple[Path, Step]]:
     for index, step in enumerate(steps):
         here = (*path, index)
         yield here, step
         if isinstance(step, ForEachStep):
-            yield from _below((*here, "steps"), step.steps)
+            yield from _walk_steps((*here, "steps"), step.steps)
 
 
-def templated(step: StepShape, path: Path) -> Iterator[tuple[Path, str]]:
+def templated_fields(step: BaseStep, path: Path) -> Iterator[tuple[Path, str]]:
     """The texts of a step that are rendered, `when` first. Nested steps are not part of it."""
     for name in ("when", *type(step).TEMPLATED):
         yield from texts(getattr(step, name), (*path, to_camel(name)))

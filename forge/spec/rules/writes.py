@@ -6,12 +6,14 @@ from collections.abc import Iterator
 
 from forge.spec.model import Environment
 from forge.spec.problems import Problem
-from forge.spec.rules.uses import Uses, Write
+from forge.spec.rules.template_uses import FileWrite, TemplateAnalysis
 from forge.spec.source import Source
 
 
-def clusters_write_their_own_files(_: Environment, source: Source, found: Uses) -> Iterator[Problem]:
-    first: dict[str, Write] = {}
+def clusters_write_their_own_files(
+    _: Environment, source: Source, found: TemplateAnalysis
+) -> Iterator[Problem]:
+    first: dict[str, FileWrite] = {}
     told: set[str] = set()
     for write in found.writes:
         other = first.setdefault(write.target, write)

@@ -10,7 +10,7 @@ import pytest
 
 from forge.app import environments as use_case
 from forge.errors import UsageError
-from forge.plan.environments import EnvironmentLine, Standing, unknown
+from forge.plan.reports.environments import EnvironmentStatus, EnvironmentSummary, unregistered_environments
 from forge.plan.values import Owner
 from forge.state import registry
 from tests.kit.labs import FakeLab, file
@@ -30,17 +30,17 @@ def lab(folder: Path, name: str) -> FakeLab:
     return fake
 
 
-def found() -> list[tuple[str, Standing, int | None]]:
-    return [(e.owner.environment, e.standing, e.resources) for e in use_case.environments(print)]
+def found() -> list[tuple[str, EnvironmentStatus, int | None]]:
+    return [(e.owner.environment, e.state, e.resources) for e in use_case.environments(print)]
 
 
 def test_what_is_up_is_listed_and_what_is_down_is_not(tmp_path: Path) -> None:
     one, two = lab(tmp_path / "one", "one"), lab(tmp_path / "two", "two")
-    assert found() == [("one", Standing.UP, 2), ("two", Standing.UP, 2)]
+    assert found() == [("one", EnvironmentStatus.UP, 2), ("two", EnvironmentStatus.UP, 2)]
     line = use_case.environments(print)[0]
     assert (line.state_dir, line.runtime, line.last) == (str(one.folder / ".forge"), "docker", "up done")
     two.down()
-    assert found() == [("one", Standing.UP, 2)]
+    assert found() == [("one", EnvironmentStatus.UP, 2)]
     one.down()
     assert found() == []
     assert not (tmp_path / "xdg" / "praxis-forge" / "environments").exists()
@@ -50,18 +50,18 @@ def test_one_whose_folder_is_gone_is_an_orphan_until_it_is_collected(tmp_path: P
     lab(tmp_path / "one", "one")
     lab(tmp_path / "two", "two")
     shutil.rmtree(tmp_path / "one" / ".forge")
-    assert found() == [("one", Standing.ORPHAN, None), ("two", Standing.UP, 2)]
+    assert found() == [("one", EnvironmentStatus.ORPHAN, None), ("two", EnvironmentStatus.UP, 2)]
     assert [line.owner.environment for line, _ in use_case.collect(print, dry_run=True)] == ["one"]
     assert len(found()) == 2
     assert [line.owner.environment for line, _ in use_case.collect(print)] == ["one"]
-    assert found() == [("two", Standing.UP, 2)]
+    assert found() == [("two", EnvironmentStatus.UP, 2)]
     assert use_case.collect(print) == ()
 
 
 def test_another_environment_in_its_folder_makes_an_orphan_of_it(tmp_path: Path) -> None:
     lab(tmp_path / "one", "one")
     registry.register(replace(registry.entries()[0], environment_id="earlier"))
-    assert sorted(standing for _, standing, _ in found()) == [Standing.ORPHAN, Standing.UP]
+    assert sorted(state for _, state, _ in found()) == [EnvironmentStatus.ORPHAN, EnvironmentStatus.UP]
 
 
 @pytest.mark.parametrize("lost", [".forge", ".forge/state.json"])
@@ -74,7 +74,7 @@ def test_what_was_made_is_still_ours_when_its_state_is_lost(tmp_path: Path, lost
     assert outcome.is_complete
     assert set(fake.machine.containers) == before
     _lose(fake.folder / lost)
-    assert found() == [("one", Standing.ORPHAN if lost == ".forge" else Standing.UP, None)]
+    assert found() == [("one", EnvironmentStatus.ORPHAN if lost == ".forge" else EnvironmentStatus.UP, None)]
     fake.down()
     assert not fake.machine.containers
     assert not fake.machine.networks
@@ -89,7 +89,7 @@ def test_another_name_is_refused_while_what_the_lost_one_made_stands(tmp_path: P
         fake.up()
     fake.down()
     fake.up()
-    assert found() == [("two", Standing.UP, 2)]
+    assert found() == [("two", EnvironmentStatus.UP, 2)]
 
 
 def _lose(path: Path) -> None:
@@ -99,7 +99,7 @@ def _lose(path: Path) -> None:
 def test_one_whose_state_is_damaged_is_no_orphan(tmp_path: Path) -> None:
     fake = lab(tmp_path / "one", "one")
     (fake.folder / ".forge" / "state.json").write_text("{")
-    assert found() == [("one", Standing.UP, None)]
+    assert found() == [("one", EnvironmentStatus.UP, None)]
     assert use_case.collect(print) == ()
 
 
@@ -112,9 +112,11 @@ def test_a_note_that_cannot_be_read_is_left_out(tmp_path: Path, text: str) -> No
 
 def test_what_only_the_engine_knows_is_told_apart() -> None:
     known = Owner("mine", "1")
-    lines = {"1": EnvironmentLine(known, Standing.UP)}
+    lines = {"1": EnvironmentSummary(known, EnvironmentStatus.UP)}
     engine = {Owner("z", "3"): 2, known: 5, Owner("a", "2"): 1}
-    assert [(e.owner.environment, e.standing, e.on_engine) for e in unknown(lines, engine)] == [
-        ("a", Standing.UNKNOWN, 1),
-        ("z", Standing.UNKNOWN, 2),
+    assert [
+        (e.owner.environment, e.state, e.on_engine) for e in unregistered_environments(lines, engine)
+    ] == [
+        ("a", EnvironmentStatus.UNKNOWN, 1),
+        ("z", EnvironmentStatus.UNKNOWN, 2),
     ]

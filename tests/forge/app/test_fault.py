@@ -11,8 +11,8 @@ from forge.app.recorder import Recorder
 from forge.app.status import status
 from forge.errors import UsageError
 from forge.kinds import fault as kinds_fault
-from forge.plan.faults import Fault, How
-from forge.plan.lab_ports import ObjectRef
+from forge.plan.faults import Fault, FaultMode
+from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.state.model import State
 from forge.state.store import StateStore
@@ -33,7 +33,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeLab:
     return fake
 
 
-def hold(lab: FakeLab, *names: str, how: How = How.STOP) -> tuple[Fault, ...]:
+def hold(lab: FakeLab, *names: str, how: FaultMode = FaultMode.STOP) -> tuple[Fault, ...]:
     return use_case.hold(lab.lab, names, how, lab.listener, lab.cancel, request=lab.request)
 
 
@@ -47,12 +47,12 @@ def held(lab: FakeLab) -> list[str]:
     return [str(fault) for fault in use_case.listed(lab.lab)]
 
 
-@pytest.mark.parametrize("how", list(How))
-def test_a_service_is_held_down_and_restored(lab: FakeLab, how: How) -> None:
+@pytest.mark.parametrize("how", list(FaultMode))
+def test_a_service_is_held_down_and_restored(lab: FakeLab, how: FaultMode) -> None:
     hold(lab, "web", how=how)
     assert lab.running() == {"db"}
     assert held(lab) == [f"fault {how} service/web"]
-    assert lab.machine.containers["lab-web"].killed is (how is How.KILL)
+    assert lab.machine.containers["lab-web"].killed is (how is FaultMode.KILL)
     assert restore(lab, "web")
     assert lab.running() == {"web", "db"}
     assert held(lab) == []
@@ -89,7 +89,7 @@ def test_a_service_that_does_not_start_by_itself_is_restored_too(lab: FakeLab) -
 
 def test_holding_down_twice_is_one_fault(lab: FakeLab) -> None:
     hold(lab, "web")
-    hold(lab, "web", how=How.KILL)
+    hold(lab, "web", how=FaultMode.KILL)
     assert held(lab) == ["fault kill service/web"]
     assert restore(lab)
     assert lab.running() == {"web", "db"}
@@ -185,7 +185,7 @@ EAST = Key("cluster", "east")
 def test_down_gives_back_what_is_not_ours(tmp_path: Path, kept: bool, ours: bool, count: int) -> None:
     place = Place()
     fault = place.fault()
-    kinds_fault.hold(fault, place.site)
+    kinds_fault.inject(fault, place.site)
     made = (ObjectRef(*SIM, uid=fault.uid),) if ours else ()
     step = Recorded(Key("step", "east/app/01-manifest"), RecordPhase.CREATED, objects=made)
     state = State(Owner("lab", "1"), resources={step.key: step}, faults=(fault,))
@@ -199,7 +199,7 @@ def test_down_gives_back_what_is_not_ours(tmp_path: Path, kept: bool, ours: bool
 def test_down_goes_on_where_it_cannot_give_back(tmp_path: Path) -> None:
     place = Place()
     fault = place.fault()
-    kinds_fault.hold(fault, place.site)
+    kinds_fault.inject(fault, place.site)
     place.cluster.down = True
     recorder = Recorder(StateStore(tmp_path), State(Owner("lab", "1"), faults=(fault,)), lambda: 1.0)
     scene = use_case.Scene(recorder, FakeHost(Machine()), place, place.said.append, place.cancel)  # type: ignore[arg-type]  # the port it uses

@@ -9,7 +9,7 @@ import pytest
 from forge.app.graph import graph
 from forge.app.lab import Options, find
 from forge.app.up import Request
-from forge.plan.ports import Host
+from forge.plan.interfaces.host import Host
 from forge.plan.values import Key
 from forge.render.graph import reduced
 from tests.kit.fake_host import FakeHost, Machine

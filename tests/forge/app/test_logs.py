@@ -11,7 +11,7 @@ import pytest
 
 from forge.app.logs import LogRequest, logs
 from forge.errors import OperationFailed, UsageError
-from forge.plan.ports import Host, LogLine
+from forge.plan.interfaces.host import Host, LogLine
 from tests.kit.fake_host import FakeHost
 from tests.kit.labs import FakeLab, file
 

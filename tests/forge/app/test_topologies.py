@@ -8,8 +8,8 @@ import pytest
 
 from forge.app.lab import Options, find
 from forge.app.up import Request, plan
-from forge.plan.ports import Host
-from forge.plan.text import plan_text
+from forge.plan.interfaces.host import Host
+from forge.plan.reports.text import plan_text
 from tests.kit.fake_clusters import Fleet
 from tests.kit.fake_doors import FakeDoors
 from tests.kit.fake_host import FakeHost, Machine

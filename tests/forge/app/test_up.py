@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from forge.errors import ForgeError, NotOurs, UsageError
+from forge.plan.reports.run import StepEventType
 from forge.plan.resources import ServiceResource
-from forge.plan.run import Happening
 from forge.plan.values import Key, Owner
 from forge.state.store import StateStore
 from tests.kit.fake_host import Killed, Thing
@@ -394,7 +394,7 @@ def test_owner_of_what_was_made_is_this_environment(lab: FakeLab) -> None:
 
 def test_events_tell_what_a_service_waits_for(lab: FakeLab) -> None:
     lab.up()
-    gates = [e.text for e in lab.events if e.happening is Happening.GATE and e.key == svc("db")]
+    gates = [e.text for e in lab.events if e.type is StepEventType.GATE and e.key == svc("db")]
     assert gates[0] == "starting"
 
 

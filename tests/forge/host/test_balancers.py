@@ -14,7 +14,7 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed
 from forge.host.balancers import MetalLB
-from forge.plan.lab_resources import BalancerResource, PinnedFile
+from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
 

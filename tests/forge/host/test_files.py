@@ -33,7 +33,7 @@ def test_paths_are_relative_to_the_file_and_forge_is_the_state(
 ) -> None:
     assert files.read("own.yaml") == b"own"
     assert files.path(".forge/runtime/x") == tmp_path / "state" / "runtime" / "x"
-    assert files.folder_of_file == folder
+    assert files.config_dir == folder
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed, ToolMissing
 from forge.host.tools import LabTools
-from forge.plan.lab_ports import Access
+from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.certs import Authority
 from tests.kit.embedded_node import eventually
 
@@ -86,7 +86,7 @@ def test_a_private_file_stands_in_its_place_and_is_gone(tools: LabTools) -> None
 
 
 def test_clusters_are_in_reach_by_name(tools: LabTools, tmp_path: Path) -> None:
-    def access(name: str) -> Access:
+    def access(name: str) -> ClusterAccess:
         config = {
             "current-context": "lab",
             "contexts": [{"name": "lab", "context": {"cluster": "c", "user": "u", "namespace": "n"}}],
@@ -95,7 +95,7 @@ def test_clusters_are_in_reach_by_name(tools: LabTools, tmp_path: Path) -> None:
         }
         file = tmp_path / name
         file.write_text(json.dumps(config))
-        return Access(file, "lab", "", "", b"")
+        return ClusterAccess(file, "lab", "", "", b"")
 
     ran = tools.run(
         ("sh", "-c", 'cat "$KUBECONFIG"'),
@@ -113,7 +113,7 @@ def test_clusters_are_in_reach_by_name(tools: LabTools, tmp_path: Path) -> None:
 
 def test_an_access_file_that_is_broken_is_said(tools: LabTools, tmp_path: Path) -> None:
     (tmp_path / "broken").write_text("contexts: []")
-    reach = Access(tmp_path / "broken", "lab", "", "", b"")
+    reach = ClusterAccess(tmp_path / "broken", "lab", "", "", b"")
     with pytest.raises(OperationFailed, match="FG0751"):
         tools.run(("true",), contexts={"a": reach}, progress=lambda _: None, cancel=never())
 
@@ -241,14 +241,14 @@ def test_a_download_that_is_not_right_is_refused(
 
 def test_an_address_answers(tools: LabTools, trusted: Any) -> None:
     with serving(lambda path: (418, {}, path.encode()), None) as url:
-        assert tools.answer(f"{url}/tea", ca=None, timeout_s=60).status == 418
-        assert tools.answer(f"{url}/tea", ca=None, timeout_s=60).body == b"/tea"
+        assert tools.http_get(f"{url}/tea", ca=None, timeout_s=60).status == 418
+        assert tools.http_get(f"{url}/tea", ca=None, timeout_s=60).body == b"/tea"
     context, ca = trusted
     with serving(lambda _: (302, {"Location": "http://x/"}, b""), context) as url:
-        assert tools.answer(url, ca=ca, timeout_s=60).status == 302, "not followed"
-    assert tools.answer("http://127.0.0.1:9/", ca=None, timeout_s=5).error
-    assert tools.answer("http://[", ca=None, timeout_s=5).status == 0
-    assert tools.answer("http://127.0.0.1:9/", ca=b"no certificate", timeout_s=5).error
+        assert tools.http_get(url, ca=ca, timeout_s=60).status == 302, "not followed"
+    assert tools.http_get("http://127.0.0.1:9/", ca=None, timeout_s=5).error
+    assert tools.http_get("http://[", ca=None, timeout_s=5).status == 0
+    assert tools.http_get("http://127.0.0.1:9/", ca=b"no certificate", timeout_s=5).error
 
 
 def test_what_is_not_trusted_is_no_answer(
@@ -256,6 +256,6 @@ def test_what_is_not_trusted_is_no_answer(
 ) -> None:
     monkeypatch.delenv("SSL_CERT_FILE")
     with serving(lambda _: (200, {}, b""), trusted[0]) as url:
-        answer = tools.answer(url, ca=None, timeout_s=60)
+        answer = tools.http_get(url, ca=None, timeout_s=60)
         assert answer.status == 0
         assert "certificate" in answer.error.lower()

@@ -11,10 +11,11 @@ import pytest
 from forge.errors import NotOurs, OperationFailed
 from forge.host.kube.labels import ENVIRONMENT_ID
 from forge.kinds import certificate_secret
-from forge.plan.facts import Facts
-from forge.plan.kind import Made, Site
-from forge.plan.lab_ports import Kube, Material
-from forge.plan.lab_resources import AuthorityResource, LeafResource, LeafSecretResource
+from forge.plan.facts import RuntimeFacts
+from forge.plan.interfaces.key_material import KeyMaterial
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
+from forge.plan.resources import AuthorityResource, LeafResource, LeafSecretResource
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Verb
 from tests.kit.fake_host import FakeHost, Machine
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
@@ -31,9 +32,9 @@ class Place:
     """One cluster and one certificate. What the site cannot do here, nobody asks of it."""
 
     cluster: FakeCluster = field(default_factory=lambda: FakeCluster(uid="uid-of-east"))
-    material: Material = field(default_factory=lambda: FakeMaterial(Shelf()))
+    material: KeyMaterial = field(default_factory=lambda: FakeMaterial(Shelf()))
     owner: Owner = field(default_factory=lambda: Owner("lab", "id-of-lab"))
-    previous: Made | None = None
+    previous: ApplyResult | None = None
 
     def __post_init__(self) -> None:
         self.material.make_authority(AuthorityResource("ca", "ca", None, 9e7, "/certs/ca"), "f")
@@ -48,18 +49,18 @@ class Place:
         return Desired(KEY, "shop/web-tls", "as planned", WANTED)
 
     @property
-    def site(self) -> Site:
-        return Site(
+    def site(self) -> ApplyContext:
+        return ApplyContext(
             host=FakeHost(Machine()),
             owner=self.owner,
             progress=lambda _: None,
             cancel=threading.Event(),
             lab=self,  # type: ignore[arg-type]  # the two ports that this kind uses
-            facts=lambda: Facts(fingerprints=self.material.fingerprints()[0]),
+            facts=lambda: RuntimeFacts(fingerprints=self.material.fingerprints()[0]),
             previous=self.previous.objects if self.previous else (),
         )
 
-    def apply(self) -> Made:
+    def apply(self) -> ApplyResult:
         made = certificate_secret.apply(Change(Verb.CREATE, KEY, "not found"), self.desired, None, self.site)
         self.previous = made
         return made

@@ -11,9 +11,15 @@ import pytest
 from forge.errors import UsageError
 from forge.host.files import LabFiles
 from forge.kinds import cluster, image, image_load, load_balancer
-from forge.plan.kind import Context
-from forge.plan.lab_resources import BalancerResource, ClusterResource, Driver, LoadResource, PinnedFile
-from forge.plan.resources import ImageResource
+from forge.plan.interfaces.resource_kind import PlanContext
+from forge.plan.resources import (
+    BalancerResource,
+    ClusterResource,
+    Driver,
+    ImageResource,
+    LoadResource,
+    PinnedFile,
+)
 from forge.plan.values import Allocation, Desired, Key, Need
 from forge.spec.load import load_text
 from forge.spec.model import Environment
@@ -29,9 +35,11 @@ def read(spec: str) -> Environment:
     return load_text(head + spec, file="forge.yaml").environment
 
 
-def context(runtime: str = "docker", **fields: Any) -> Context:
+def context(runtime: str = "docker", **fields: Any) -> PlanContext:
     blocks = BLOCKS if runtime == "embedded" else {}
-    return Context("/lab", "/lab/.forge", runtime, Allocation("10.64.0.0/22", {}, POOLS, blocks), **fields)
+    return PlanContext(
+        "/lab", "/lab/.forge", runtime, Allocation("10.64.0.0/22", {}, POOLS, blocks), **fields
+    )
 
 
 TWO = "  runtime: {clusterPrefix: grid}\n  clusters: [{name: east, nodes: {workers: 2}}, {name: west}]\n"
@@ -101,7 +109,7 @@ class TestCluster:
     def test_another_pool_is_no_difference_and_another_block_is_one(self) -> None:
         def print_of(pools: dict[str, str], blocks: dict[str, str]) -> str:
             allocation = Allocation("127.20.0.0/16", {}, pools, blocks)
-            where = Context("/lab", "/lab/.forge", "embedded", allocation)
+            where = PlanContext("/lab", "/lab/.forge", "embedded", allocation)
             return cluster.desire(read(TWO), where)[0].fingerprint
 
         before = print_of(POOLS, BLOCKS)

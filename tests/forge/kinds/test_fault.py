@@ -6,9 +6,9 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed, Unhealthy
 from forge.kinds import fault as faults
-from forge.plan.faults import How
-from forge.plan.lab_ports import Object
-from forge.plan.lab_resources import Driver
+from forge.plan.faults import FaultMode
+from forge.plan.objects import Object
+from forge.plan.resources import Driver
 from forge.stack.workloads import pod_selector
 from tests.kit.deployments import SIM, Place
 
@@ -18,10 +18,10 @@ def place() -> Place:
     return Place()
 
 
-@pytest.mark.parametrize("how", list(How))
-def test_it_is_held_down_and_let_go_as_it_was(place: Place, how: How) -> None:
+@pytest.mark.parametrize("how", list(FaultMode))
+def test_it_is_held_down_and_let_go_as_it_was(place: Place, how: FaultMode) -> None:
     fault = place.fault(how)
-    faults.hold(fault, place.site)
+    faults.inject(fault, place.site)
     assert (place.thing["spec"]["replicas"], place.pods()) == (0, [])
     assert faults.restore(fault, place.site) == place.thing["metadata"]["generation"]
     assert (place.thing["spec"]["replicas"], place.pods()) == (2, ["sim-0", "sim-1"])
@@ -33,33 +33,33 @@ def test_pods_that_are_killed_are_marked_before_anything_ends(place: Place) -> N
     def before(name: str) -> None:
         if name == "patch Deployment shop/sim":
             pods = [o for (_, kind, _, _), o in place.cluster.objects.items() if kind == "Pod"]
-            marks.append([p["metadata"].get("annotations", {}).get(faults.WITHOUT_WARNING) for p in pods])
+            marks.append([p["metadata"].get("annotations", {}).get(faults.KILL_ANNOTATION) for p in pods])
 
     place.cluster.before = before
-    faults.hold(place.fault(How.KILL), place.site)
+    faults.inject(place.fault(FaultMode.KILL), place.site)
     assert marks == [["true", "true"]]
 
 
 def test_kind_pods_are_frozen_before_deletion_and_killed_after(place: Place) -> None:
     seen = []
     place.fleet.before = lambda call: seen.append((call, place.pods()))
-    faults.hold(place.fault(How.KILL), place.site)
+    faults.inject(place.fault(FaultMode.KILL), place.site)
     assert seen == [("pause_pods east", ["sim-0", "sim-1"]), ("kill_pods east", [])]
 
 
 def test_pods_do_not_stay_frozen_when_the_api_fails(place: Place) -> None:
     place.fleet.before = lambda _: setattr(place.cluster, "down", True)
     with pytest.raises(OperationFailed):
-        faults.hold(place.fault(How.KILL), place.site)
+        faults.inject(place.fault(FaultMode.KILL), place.site)
     assert place.fleet.calls == ["pause_pods east", "kill_pods east"]
 
 
 def test_restore_replaces_pods_of_an_interrupted_kill(place: Place) -> None:
-    fault, pod = place.fault(How.KILL), ("v1", "Pod", "shop", "sim-0")
+    fault, pod = place.fault(FaultMode.KILL), ("v1", "Pod", "shop", "sim-0")
     uid = place.cluster.objects[pod]["metadata"]["uid"]
     place.fleet.fail["pause_pods east"] = [OperationFailed("FG0788", "cannot pause")]
     with pytest.raises(OperationFailed):
-        faults.hold(fault, place.site)
+        faults.inject(fault, place.site)
     faults.restore(fault, place.site)
     assert place.cluster.objects[pod]["metadata"]["uid"] != uid
 
@@ -68,22 +68,22 @@ def test_embedded_kill_waits_for_the_kubelet_to_remove_the_pods(place: Place) ->
     place.driver, place.frozen = Driver.EMBEDDED, True
     place.cancel.set()
     with pytest.raises(Interrupted):
-        faults.hold(place.fault(How.KILL), place.site)
+        faults.inject(place.fault(FaultMode.KILL), place.site)
     assert place.pods() == ["sim-0", "sim-1"]
 
 
 def test_kill_in_an_existing_cluster_warns_about_sigterm(place: Place) -> None:
     place.driver = Driver.EXISTING
-    faults.hold(place.fault(How.KILL), place.site)
+    faults.inject(place.fault(FaultMode.KILL), place.site)
     assert "SIGTERM first" in place.said[0]
     assert (place.pods(), place.fleet.calls) == ([], [])
 
 
 def test_holding_down_twice_changes_nothing_more(place: Place) -> None:
     fault = place.fault()
-    faults.hold(fault, place.site)
+    faults.inject(fault, place.site)
     generation = place.thing["metadata"]["generation"]
-    faults.hold(fault, place.site)
+    faults.inject(fault, place.site)
     assert place.thing["metadata"]["generation"] == generation
 
 
@@ -95,7 +95,7 @@ def test_one_that_was_never_stopped_is_left(place: Place) -> None:
 
 def test_one_that_somebody_scaled_meanwhile_is_left(place: Place) -> None:
     fault = place.fault()
-    faults.hold(fault, place.site)
+    faults.inject(fault, place.site)
     place.kube("east").patch(*SIM, {"spec": {"replicas": 1}})
     assert faults.restore(fault, place.site) is None
     assert place.thing["spec"]["replicas"] == 1
@@ -103,7 +103,7 @@ def test_one_that_somebody_scaled_meanwhile_is_left(place: Place) -> None:
 
 def test_one_that_somebody_changed_meanwhile_comes_back_but_is_not_as_it_was(place: Place) -> None:
     fault = place.fault()
-    faults.hold(fault, place.site)
+    faults.inject(fault, place.site)
     place.kube("east").patch(*SIM, {"spec": {"paused": True}})
     assert faults.restore(fault, place.site) is None
     assert place.thing["spec"]["replicas"] == 2
@@ -111,7 +111,7 @@ def test_one_that_somebody_changed_meanwhile_comes_back_but_is_not_as_it_was(pla
 
 def test_another_one_of_that_name_is_left(place: Place) -> None:
     fault = place.fault()
-    faults.hold(fault, place.site)
+    faults.inject(fault, place.site)
     place.cluster.drop(SIM)
     place.cluster.put(
         {
@@ -130,14 +130,14 @@ def test_pods_that_do_not_end_are_waited_for_until_it_is_stopped(place: Place) -
     place.frozen = True
     place.cancel.set()
     with pytest.raises(Interrupted):
-        faults.hold(place.fault(), place.site)
+        faults.inject(place.fault(), place.site)
     assert place.said == ["2 pods still ending"]
     assert place.thing["spec"]["replicas"] == 0
 
 
 def test_a_workload_that_gives_up_is_told(place: Place) -> None:
     fault = place.fault()
-    faults.hold(fault, place.site)
+    faults.inject(fault, place.site)
     place.frozen = True
     late = {"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"}
     place.cluster.objects[SIM]["status"] = {"conditions": [late]}
@@ -150,7 +150,7 @@ def test_a_cluster_that_does_not_answer_may_be_tried_again(place: Place) -> None
     fault = place.fault()
     place.cluster.down = True
     with pytest.raises(OperationFailed) as raised:
-        faults.hold(fault, place.site)
+        faults.inject(fault, place.site)
     assert raised.value.may_pass
 
 

@@ -8,9 +8,9 @@ import pytest
 
 from forge.errors import UsageError
 from forge.kinds import authority, certificate, certificate_secret, secret
-from forge.plan.facts import Facts
-from forge.plan.kind import Context
-from forge.plan.lab_resources import AuthorityResource, LeafResource, LeafSecretResource, SecretResource
+from forge.plan.facts import RuntimeFacts
+from forge.plan.interfaces.resource_kind import PlanContext
+from forge.plan.resources import AuthorityResource, LeafResource, LeafSecretResource, SecretResource
 from forge.plan.values import Allocation, Desired, Key, Need
 from forge.spec.load import load_text
 from forge.spec.model import Environment
@@ -41,8 +41,8 @@ def spec(text: str = FILE) -> Environment:
     return load_text(text, file="forge.yaml").environment
 
 
-def context(**issued: str) -> Context:
-    return Context("/lab", "/state", "embedded", Allocation(), Facts(fingerprints=issued))
+def context(**issued: str) -> PlanContext:
+    return PlanContext("/lab", "/state", "embedded", Allocation(), RuntimeFacts(fingerprints=issued))
 
 
 def only(desired: tuple[Desired, ...], name: str) -> Desired:

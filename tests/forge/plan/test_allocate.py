@@ -9,14 +9,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.errors import ForgeError
-from forge.plan.allocate import Wanted, allocate, dynamic_range, is_settled
+from forge.plan.allocate import AllocationRequest, allocate, dynamic_range, is_allocated
 from forge.plan.values import Allocation
 
 
 def wanted(
     *services: str, runtime: str = "docker", subnet: str | None = None, network: bool = True
-) -> Wanted:
-    return Wanted("lab", runtime, network, services, subnet)
+) -> AllocationRequest:
+    return AllocationRequest("lab", runtime, network, services, subnet)
 
 
 def test_without_a_network_there_is_nothing_to_give() -> None:
@@ -56,7 +56,9 @@ def test_a_subnet_in_use_is_passed_over() -> None:
         pytest.param(wanted(), {"10.64.0.0/10": "a VPN"}, "FG0601", "every candidate overlaps", id="no room anywhere"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_given_is_said(want: Wanted, taken: dict[str, str], code: str, why: str) -> None:
+def test_what_cannot_be_given_is_said(
+    want: AllocationRequest, taken: dict[str, str], code: str, why: str
+) -> None:
     with pytest.raises(ForgeError) as raised:
         allocate(want, Allocation(), taken)
     assert raised.value.code == code
@@ -105,5 +107,5 @@ def test_two_hundred_services_fit() -> None:
         pytest.param(wanted("a", network=False), True, id="no network is asked"),
     ],
 )
-def test_is_settled(want: Wanted, settled: bool) -> None:
-    assert is_settled(want, Allocation("10.0.0.0/24", {"a": "10.0.0.64"})) is settled
+def test_is_settled(want: AllocationRequest, settled: bool) -> None:
+    assert is_allocated(want, Allocation("10.0.0.0/24", {"a": "10.0.0.64"})) is settled

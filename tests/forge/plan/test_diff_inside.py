@@ -8,7 +8,7 @@ import pytest
 
 from forge.plan.diff import diff, removal
 from forge.plan.order import order, removal_order
-from forge.plan.text import plan_text
+from forge.plan.reports.text import plan_text
 from forge.plan.values import Change, Desired, Key, Need, Observed, Phase, Plan, Recorded, Verb
 from tests.kit.plans import ME, live, record
 

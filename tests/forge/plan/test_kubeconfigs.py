@@ -8,7 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.plan.kubeconfigs import clashes, is_empty, merged, together, without
+from forge.plan.kubeconfigs import (
+    combine_kubeconfigs,
+    conflicting_entries,
+    is_empty,
+    merge_entries,
+    remove_entries,
+)
 from forge.plan.values import Owner
 
 OURS = Owner("lab", "id-of-lab")
@@ -38,7 +44,7 @@ def names(document: dict[str, Any]) -> list[str]:
 
 
 def test_ours_come_beside_what_is_there() -> None:
-    found = merged(MINE, config("east", "west"), OURS)
+    found = merge_entries(MINE, config("east", "west"), OURS)
     assert names(found) == ["work", "east", "west"]
     assert found["current-context"] == "work"
     assert found["preferences"] == {"colors": True}
@@ -46,24 +52,24 @@ def test_ours_come_beside_what_is_there() -> None:
 
 
 def test_an_empty_file_gets_a_current_context() -> None:
-    found = merged({}, config("east"), OURS)
+    found = merge_entries({}, config("east"), OURS)
     assert (found["apiVersion"], found["kind"], found["current-context"]) == ("v1", "Config", "east")
 
 
 def test_merging_again_brings_them_up_to_date_and_drops_what_went() -> None:
-    once = merged(MINE, config("east", "west"), OURS)
-    again = merged(once, config("east", server="https://moved"), OURS)
+    once = merge_entries(MINE, config("east", "west"), OURS)
+    again = merge_entries(once, config("east", server="https://moved"), OURS)
     assert names(again) == ["work", "east"]
     assert again["clusters"][1]["cluster"]["server"] == "https://moved"
 
 
 def test_taking_them_out_leaves_what_was_there() -> None:
-    assert without(merged(MINE, config("east"), OURS), OURS) == MINE
+    assert remove_entries(merge_entries(MINE, config("east"), OURS), OURS) == MINE
 
 
 def test_a_current_context_that_went_is_empty() -> None:
-    found = merged(MINE, config("east"), OURS) | {"current-context": "east"}
-    assert without(found, OURS)["current-context"] == ""
+    found = merge_entries(MINE, config("east"), OURS) | {"current-context": "east"}
+    assert remove_entries(found, OURS)["current-context"] == ""
 
 
 @pytest.mark.parametrize(
@@ -73,20 +79,20 @@ def test_a_current_context_that_went_is_empty() -> None:
         pytest.param(MINE, (), id="other names"),
         pytest.param(config("east"), ("cluster east", "user east", "context east"), id="a user's own"),
         pytest.param(
-            merged({}, config("east"), OTHERS),
+            merge_entries({}, config("east"), OTHERS),
             ("cluster east", "user east", "context east"),
             id="another environment's",
         ),
-        pytest.param(merged({}, config("east"), OURS), (), id="our own"),
+        pytest.param(merge_entries({}, config("east"), OURS), (), id="our own"),
         pytest.param({"users": [{"name": "east", "user": {}}]}, ("user east",), id="a user alone"),
     ],
 )
 def test_names_that_are_taken(there: dict[str, Any], taken: tuple[str, ...]) -> None:
-    assert clashes(there, config("east"), OURS) == taken
+    assert conflicting_entries(there, config("east"), OURS) == taken
 
 
 def test_one_document_of_several() -> None:
-    found = together([config("east"), config("west")])
+    found = combine_kubeconfigs([config("east"), config("west")])
     assert names(found) == ["east", "west"]
     assert found["current-context"] == "east"
 
@@ -100,13 +106,13 @@ JUNK = st.recursive(
 
 @given(st.dictionaries(st.sampled_from(["clusters", "users", "contexts", "current-context", "x"]), JUNK))
 def test_whatever_the_file_holds_ours_come_and_go(document: dict[str, Any]) -> None:
-    if clashes(document, config("east"), OURS):
+    if conflicting_entries(document, config("east"), OURS):
         return
-    found = merged(document, config("east"), OURS)
+    found = merge_entries(document, config("east"), OURS)
     assert "east" in names(found)
-    gone = without(found, OURS)
+    gone = remove_entries(found, OURS)
     assert not [n for n in gone["clusters"] if n.get("name") == "east" and "server" in n.get("cluster", {})]
-    assert without(gone, OURS) == gone
+    assert remove_entries(gone, OURS) == gone
 
 
 def test_what_is_empty() -> None:

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.plan.order import order, removal_order
-from forge.plan.text import plan_text
+from forge.plan.reports.text import plan_text
 from forge.plan.values import Change, Condition, Desired, Need, Plan, Step, Verb
 from tests.kit.plans import NET, need, network, service, svc
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from forge.plan.order import order
-from forge.plan.text import need_text
+from forge.plan.reports.text import need_text
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
 

@@ -9,13 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.errors import UsageError
-from forge.plan.allocate import Wanted, allocate, dynamic_range, is_settled, places
+from forge.plan.allocate import AllocationRequest, allocate, block_layout, dynamic_range, is_allocated
 from forge.plan.values import Allocation
 
 
-def wanted(*clusters: str, runtime: str = "docker", size: int = 20, subnet: str | None = None) -> Wanted:
+def wanted(
+    *clusters: str, runtime: str = "docker", size: int = 20, subnet: str | None = None
+) -> AllocationRequest:
     embedded = clusters if runtime == "embedded" else ()
-    return Wanted("lab", runtime, True, ("web",), subnet, clusters, embedded, size)
+    return AllocationRequest("lab", runtime, True, ("web",), subnet, clusters, embedded, size)
 
 
 def addresses(pool: str) -> set[IPv4Address]:
@@ -29,7 +31,7 @@ def test_an_insertion_before_others_moves_nobody(runtime: str) -> None:
     then = allocate(wanted("a", "b", "c", "d", runtime=runtime), first, {})
     assert {name: then.pools[name] for name in ("b", "d")} == first.pools
     assert {name: then.blocks[name] for name in first.blocks} == first.blocks
-    assert is_settled(wanted("a", "b", "c", "d", runtime=runtime), then)
+    assert is_allocated(wanted("a", "b", "c", "d", runtime=runtime), then)
 
 
 def test_a_pool_that_is_free_again_is_given_again() -> None:
@@ -40,7 +42,7 @@ def test_a_pool_that_is_free_again_is_given_again() -> None:
 
 def test_another_size_gives_another_pool() -> None:
     first = allocate(wanted("a", size=20), Allocation(), {})
-    assert not is_settled(wanted("a", size=30), first)
+    assert not is_allocated(wanted("a", size=30), first)
     assert len(addresses(allocate(wanted("a", size=30), first, {}).pools["a"])) == 30
 
 
@@ -67,7 +69,7 @@ def test_an_embedded_cluster_has_its_own_block_for_all_it_needs(names: list[str]
     blocks = [IPv4Network(b) for b in given_.blocks.values()]
     assert not any(a.overlaps(b) for a in blocks for b in blocks if a != b)
     for name in names:
-        block, has = IPv4Network(given_.blocks[name]), places(given_.blocks[name])
+        block, has = IPv4Network(given_.blocks[name]), block_layout(given_.blocks[name])
         parts = [IPv4Network(has.services), IPv4Network(has.pods), IPv4Network(f"{has.api}/32")]
         assert all(part.subnet_of(block) for part in parts)
         assert not any(a.overlaps(b) for a in parts for b in parts if a is not b)

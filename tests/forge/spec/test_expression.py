@@ -7,13 +7,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from forge.spec.expression import (
-    Absent,
     Expression,
-    TemplateBroken,
+    TemplateSyntaxError,
+    UndefinedPath,
     Unknown,
     as_text,
+    evaluate_when,
     expressions,
-    holds,
     look_up,
     parse,
 )
@@ -36,7 +36,7 @@ def test_a_text_comes_in_pieces_with_their_offsets() -> None:
     ["{{", "{{ a", "{{}}", "{{ . }}", "{{ a. }}", "{{ a b }}", "{{ {{ a }}", '{{ "a }}', "{{ a\n.b }}"],
 )
 def test_what_cannot_be_read_says_where(text: str) -> None:
-    with pytest.raises(TemplateBroken) as raised:
+    with pytest.raises(TemplateSyntaxError) as raised:
         expressions("xx" + text)
     assert raised.value.offset == 2
 
@@ -70,7 +70,7 @@ def test_where_a_path_leads(path: str, value: object) -> None:
     ],
 )
 def test_where_a_path_ends_in_nothing(path: str, depth: int, known: tuple[str, ...]) -> None:
-    with pytest.raises(Absent) as raised:
+    with pytest.raises(UndefinedPath) as raised:
         look_up(tuple(path.split(".")), SCOPE)
     assert (raised.value.depth, raised.value.known) == (depth, known)
 
@@ -102,7 +102,7 @@ def test_what_is_no_text(value: object, what: str) -> None:
     ],
 )
 def test_conditions(when: str, expected: bool | None) -> None:
-    assert holds(when, lambda text: None if "?" in text else text) is expected
+    assert evaluate_when(when, lambda text: None if "?" in text else text) is expected
 
 
 @settings(deadline=None)
@@ -112,7 +112,7 @@ def test_pieces_cover_the_text_up_to_what_cannot_be_read(text: str) -> None:
     try:
         for piece in parse(text):
             covered += piece if isinstance(piece, str) else text[piece.start : piece.end]
-    except TemplateBroken as broken:
+    except TemplateSyntaxError as broken:
         end = broken.offset
     assert covered == text[:end]
     assert end == len(text) or text[end : end + 2] == "{{"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.spec.files import MAX_TEMPLATE_BYTES, FolderFiles, Found, NoFiles, leaves
+from forge.spec.files import MAX_TEMPLATE_BYTES, FolderFiles, Found, NoFiles, escapes_root
 
 
 @pytest.fixture
@@ -77,4 +77,4 @@ def test_without_a_folder_everything_is_there_and_nothing_is_read() -> None:
     ],
 )  # fmt: skip
 def test_a_path_leaves_by_its_words(path: str, root: str, expected: bool) -> None:
-    assert leaves(path, root) is expected
+    assert escapes_root(path, root) is expected

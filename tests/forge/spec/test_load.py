@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from forge.spec.load import load, load_text
-from forge.spec.nodes import plain
+from forge.spec.parser.nodes import plain
 from forge.spec.problems import ConfigErrors
 from forge.spec.show import yaml_text
 from tests.forge.spec.reading import SHARED, problems

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from forge.spec.load import load, load_text
-from forge.spec.nodes import plain
+from forge.spec.parser.nodes import plain
 from forge.spec.schema import schema
 from tests.forge.spec.reading import HEAD, SHARED
 from tests.forge.spec.test_model import EVERYTHING

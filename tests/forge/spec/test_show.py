@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from forge.spec.compose import compose
 from forge.spec.load import load, load_text
-from forge.spec.nodes import plain
-from forge.spec.show import config, derived, show, yaml_text
+from forge.spec.parser.compose import compose
+from forge.spec.parser.nodes import plain
+from forge.spec.show import config, derived_names, show, yaml_text
 from tests.forge.spec.reading import HEAD, SHARED
 from tests.forge.spec.test_model import EVERYTHING
 
@@ -68,7 +68,7 @@ def test_resolved_leaves_nothing_open() -> None:
 
 def test_resolved_names_what_is_derived() -> None:
     loaded = load_text(SECRET)
-    assert derived(loaded.environment) == {
+    assert derived_names(loaded.environment) == {
         "network": "lab-net",
         "containers": {"a": "lab-a", "b": "lab-b"},
         "clusters": {"c": {"kind": "forge-c", "context": "kind-forge-c"}, "far": {"context": "prod"}},

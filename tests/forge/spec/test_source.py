@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from forge.errors import Place
-from forge.spec.compose import compose
-from forge.spec.nodes import Path
+from forge.spec.parser.compose import compose
+from forge.spec.parser.nodes import Path
 from forge.spec.source import Source
 
 TEXT = """\

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from forge.spec.known import step_types
-from forge.spec.steps import StepShape
+from forge.spec.steps import BaseStep
+from forge.spec.suggestions import step_types
 from tests.forge.spec.reading import problems
 
 NEEDS = {
@@ -41,7 +41,7 @@ def test_every_type_is_tried_above() -> None:
 
 
 def test_what_is_rendered_is_a_field_of_its_step() -> None:
-    for shape in StepShape.__subclasses__():
+    for shape in BaseStep.__subclasses__():
         assert set(shape.TEMPLATED) <= set(shape.model_fields), shape.__name__
 
 

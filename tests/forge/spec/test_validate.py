@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from forge.spec.compose import compose
+from forge.spec.parser.compose import compose
 from forge.spec.validate import validate
 from tests.forge.spec.reading import HEAD, told
 

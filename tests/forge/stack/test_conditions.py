@@ -7,15 +7,15 @@ from typing import Any
 import pytest
 
 from forge.stack.conditions import (
-    ConditionBroken,
-    Standing,
-    Verdict,
+    InvalidCondition,
+    WaitResult,
+    WaitState,
     current_pods,
-    judge,
+    evaluate_condition,
     parse_condition,
 )
 
-WAITING, HOLDS, LOST = Standing.WAITING, Standing.HOLDS, Standing.LOST
+WAITING, HOLDS, LOST = WaitState.WAITING, WaitState.MET, WaitState.FAILED
 
 
 def deployment(*conditions: tuple[str, str, str], generation: int = 1, observed: int = 1) -> dict[str, Any]:
@@ -251,17 +251,17 @@ ROWS = [
 ]
 
 
-@pytest.mark.parametrize(("text", "objects", "pods", "standing", "reason"), ROWS)
+@pytest.mark.parametrize(("text", "objects", "pods", "state", "reason"), ROWS)
 def test_a_wait_is_judged(
-    text: str, objects: list[Any], pods: list[Any], standing: Standing, reason: str
+    text: str, objects: list[Any], pods: list[Any], state: WaitState, reason: str
 ) -> None:
-    verdict = judge(parse_condition(text), objects, pods)
-    assert (verdict.standing, verdict.reason) == (standing, reason)
+    verdict = evaluate_condition(parse_condition(text), objects, pods)
+    assert (verdict.state, verdict.reason) == (state, reason)
 
 
 def test_a_lost_pod_is_named() -> None:
-    verdict = judge(parse_condition("available"), [DOWN], [pod("ErrImagePull")])
-    assert verdict == Verdict(LOST, "pod web-1: ErrImagePull: said so", "web-1")
+    verdict = evaluate_condition(parse_condition("available"), [DOWN], [pod("ErrImagePull")])
+    assert verdict == WaitResult(LOST, "pod web-1: ErrImagePull: said so", "web-1")
 
 
 def test_a_pod_waits_for_a_node() -> None:
@@ -269,13 +269,13 @@ def test_a_pod_waits_for_a_node() -> None:
     waiting = {"kind": "Pod", "metadata": {"name": "web-1"}, "status": status}
     assert (
         "pod web-1 waits for a node: 0/1 nodes fit"
-        in judge(parse_condition("available"), [DOWN], [waiting]).reason
+        in evaluate_condition(parse_condition("available"), [DOWN], [waiting]).reason
     )
 
 
 @pytest.mark.parametrize("text", ["", "a b", "jsonpath={.a", "=x", "a==b", "jsonpath={.a[}=1"])
 def test_what_is_no_condition_is_refused(text: str) -> None:
-    with pytest.raises(ConditionBroken):
+    with pytest.raises(InvalidCondition):
         parse_condition(text)
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.stack.corefile import forwarded
+from forge.stack.corefile import with_forward_zone
 
 ROOT = ".:53 {\n    kubernetes cluster.local {\n        pods insecure\n    }\n    forward . /etc/resolv.conf\n}\n"
 OURS = "lab.test:53 {\n    errors\n    cache 30\n    forward . 10.0.0.2 10.0.0.3:5353\n}\n"
@@ -31,15 +31,15 @@ OTHER = "other.test {\n    forward . 1.1.1.1\n}\n"
     ],
 )
 def test_a_zone_is_forwarded(before: str, after: str) -> None:
-    assert forwarded(before, "lab.test", ("10.0.0.2", "10.0.0.3:5353")) == after
+    assert with_forward_zone(before, "lab.test", ("10.0.0.2", "10.0.0.3:5353")) == after
 
 
 @given(st.lists(st.sampled_from([ROOT, OTHER, OURS, "# a comment\n", "\n"]), max_size=6))
 def test_a_second_time_changes_nothing(blocks: list[str]) -> None:
-    once = forwarded("".join(blocks), "lab.test", ("10.0.0.2",))
-    assert forwarded(once, "lab.test", ("10.0.0.2",)) == once
+    once = with_forward_zone("".join(blocks), "lab.test", ("10.0.0.2",))
+    assert with_forward_zone(once, "lab.test", ("10.0.0.2",)) == once
 
 
 @given(st.text(alphabet="lab.test:53 {}\n#x", max_size=60))
 def test_any_text_gets_exactly_one(text: str) -> None:
-    assert forwarded(text, "lab.test", ("10.0.0.2",)).count("forward . 10.0.0.2") == 1
+    assert with_forward_zone(text, "lab.test", ("10.0.0.2",)).count("forward . 10.0.0.2") == 1

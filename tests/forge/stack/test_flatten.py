@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from forge.host.files import LabFiles
-from forge.plan.lab_resources import StepResource
+from forge.plan.resources import StepResource
 from forge.plan.values import Key
 from forge.spec.load import load_text
 from forge.spec.model import Environment

@@ -4,10 +4,10 @@ import pytest
 
 from forge.host.files import LabFiles
 from forge.kinds.load_balancer import METALLB
-from forge.plan.lab_resources import BalancerResource
+from forge.plan.resources import BalancerResource
 from forge.plan.values import Desired, Key, Need
 from forge.spec.load import load_text
-from forge.stack.edges import with_edges
+from forge.stack.dependencies import with_dependencies
 from forge.stack.flatten import flatten
 
 FILE = """
@@ -47,7 +47,7 @@ def test_which_step_waits(tmp_path, step, waits):
     steps = flatten(spec)
     resources = (*steps, (WEB, None), (BALANCER, BalancerResource("east", "10.0.0.1-10.0.0.9", METALLB)))
     desired = {key: Desired(key, "", "f", resource) for key, resource in resources}
-    ordered = with_edges(spec, desired, steps, LabFiles(tmp_path, tmp_path / ".forge"))
+    ordered = with_dependencies(spec, desired, steps, LabFiles(tmp_path, tmp_path / ".forge"))
     assert [key for key, d in ordered.items() if Need(BALANCER) in d.needs] == [
         steps[0 if waits else 1][0],
         WEB,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from forge.plan.lab_ports import Object
+from forge.plan.objects import Object
 from forge.stack.readiness import Readiness, readiness
 
 
@@ -95,7 +95,7 @@ def test_an_object_stands(found: Object | None, expected: str, reason: str) -> N
     state, why = readiness(found)
     assert state.value == expected
     assert reason in why
-    assert state.is_well is (why == "")
+    assert state.is_ok is (why == "")
 
 
 def test_a_pod_that_cannot_start_is_to_blame() -> None:

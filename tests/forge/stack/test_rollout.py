@@ -2,7 +2,7 @@
 
 import pytest
 
-from forge.stack.conditions import Standing, current_pods, judge, parse_condition
+from forge.stack.conditions import WaitState, current_pods, evaluate_condition, parse_condition
 
 ON_DELETE = {"updateStrategy": {"type": "OnDelete"}}
 DEPLOYED = {
@@ -48,8 +48,8 @@ def partition(index):
     ],
 )
 def test_available_follows_the_rollout(kind, spec, status, reason):
-    verdict = judge(parse_condition("available"), [workload(kind, spec, status)])
-    assert verdict.standing is (Standing.WAITING if reason else Standing.HOLDS)
+    verdict = evaluate_condition(parse_condition("available"), [workload(kind, spec, status)])
+    assert verdict.state is (WaitState.WAITING if reason else WaitState.MET)
     assert reason in verdict.reason
 
 

@@ -6,18 +6,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from forge.plan.facts import Facts
+from forge.plan.facts import RuntimeFacts
 from forge.spec.load import load_text
 from forge.spec.model import Environment
 from forge.spec.services import Service
 from forge.spec.steps import CaptureStep, ForEachStep, HelmStep, ManifestStep
 from forge.stack.template import (
     TemplateFailed,
-    holds,
     render,
     render_service,
     render_step,
     scope,
+    should_run,
     with_item,
 )
 
@@ -47,7 +47,7 @@ spec:
             - {type: capture, resource: "svc/{{ item }}", jsonpath: "{.x}", key: "ip-{{ item }}", timeout: 1s, interval: 1s}
         - {type: capture, resource: svc/a, jsonpath: "{.x}", key: ip, timeout: 1s, interval: 1s}
 """
-FACTS = Facts(
+FACTS = RuntimeFacts(
     captures={"east": {"ip": "10.0.0.9"}},
     pools={"east": "10.0.0.10-10.0.0.20"},
     fingerprints={"edge": "ab" * 32, "old": "cd" * 32},
@@ -173,11 +173,11 @@ def test_a_value_cannot_turn_a_path_into_another_place(environment: Environment)
     ],
 )
 def test_when(when: str | None, expected: bool, values: dict[str, object]) -> None:
-    assert holds(when, values) is expected
+    assert should_run(when, values) is expected
 
 
 def test_a_value_with_a_sign_in_it_does_not_decide() -> None:
-    assert not holds("{{ item }} == x", {"item": "x == x"})
+    assert not should_run("{{ item }} == x", {"item": "x == x"})
 
 
 @settings(deadline=None)

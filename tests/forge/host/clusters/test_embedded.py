@@ -26,9 +26,9 @@ from forge.host.clusters import kubeconfig
 from forge.host.clusters.api import Api
 from forge.host.clusters.drivers import open_clusters
 from forge.host.embedded import EmbeddedHost
-from forge.plan.allocate import places
-from forge.plan.lab_ports import Access, Clusters
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.allocate import block_layout
+from forge.plan.interfaces.clusters import ClusterAccess, Clusters
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Observed, Owner, Phase
 from tests.kit.clusters_contract import EAST, ClustersContract, Make, silent
 from tests.kit.host_contract import eventually
@@ -36,7 +36,7 @@ from tests.kit.host_contract import eventually
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 
-def nobody(_: Access) -> str:
+def nobody(_: ClusterAccess) -> str:
     raise AssertionError("an embedded cluster is not reached through the client for stacks")
 
 
@@ -161,7 +161,7 @@ class TestEmbeddedClusters(ClustersContract):
     @pytest.fixture
     def taken_everywhere(self, make: Make) -> Any:
         with socket.socket() as holder:
-            holder.bind((places(str(make("east").block)).api, 6443))
+            holder.bind((block_layout(str(make("east").block)).api, 6443))
             holder.listen()
             yield 6443
 

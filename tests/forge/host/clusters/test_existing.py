@@ -17,8 +17,8 @@ import yaml
 from forge.errors import ForgeError, NotOurs, OperationFailed
 from forge.host.clusters import existing, kubeconfig
 from forge.host.clusters.drivers import open_clusters
-from forge.plan.lab_ports import Clusters
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.interfaces.clusters import Clusters
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase
 from tests.kit.clusters_contract import FINGERPRINT, recorded, silent
 from tests.kit.embedded_cluster import EmbeddedCluster, running

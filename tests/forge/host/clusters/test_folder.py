@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from forge.host.clusters.folder import About, Folder, known
-from forge.plan.lab_resources import Driver
+from forge.plan.resources import Driver
 
 ABOUT = About(Driver.KIND, "forge-east", "lab", "0" * 32, "f" * 32, port=6443)
 

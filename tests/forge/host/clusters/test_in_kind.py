@@ -20,9 +20,16 @@ from forge.host.clusters.drivers import open_clusters
 from forge.host.engine import Engine
 from forge.host.images import open_images
 from forge.host.kube.client import open_kube
-from forge.plan.lab_ports import Images
-from forge.plan.lab_resources import BalancerResource, ClusterResource, Driver, PinnedFile
-from forge.plan.resources import BuildRecipe, ImageResource, Secret
+from forge.plan.interfaces.clusters import Images
+from forge.plan.resources import (
+    BalancerResource,
+    BuildRecipe,
+    ClusterResource,
+    Driver,
+    ImageResource,
+    PinnedFile,
+    Secret,
+)
 from forge.plan.values import Key, Owner
 from tests.forge.host.clusters.conftest import SUBNET, an_owner, lab_network
 from tests.kind import fetch, metallb

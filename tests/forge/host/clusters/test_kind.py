@@ -19,8 +19,8 @@ from forge.host.clusters import kubeconfig, nodes
 from forge.host.clusters.boot import NodeBoot
 from forge.host.clusters.drivers import open_clusters
 from forge.host.engine import Engine
-from forge.plan.lab_ports import Access, Clusters
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.interfaces.clusters import ClusterAccess, Clusters
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner, Phase
 from tests.kit import docker_engine
 from tests.kit.clusters_contract import EAST, FINGERPRINT, ClustersContract, Make, silent
@@ -29,7 +29,7 @@ from tests.kit.host_contract import eventually
 pytestmark = pytest.mark.kind
 
 
-def nobody(_: Access) -> str:
+def nobody(_: ClusterAccess) -> str:
     raise AssertionError("a KIND cluster is not reached through the client for stacks")
 
 

@@ -10,7 +10,7 @@ import pytest
 from forge.errors import ToolMissing
 from forge.host.clusters import kind_command
 from forge.host.command import Ended
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.resources import ClusterResource, Driver
 
 WANTED = ClusterResource("east", "forge-east", Driver.KIND)
 

@@ -11,7 +11,7 @@ from forge.host import leftovers
 from forge.host.clusters import nodes
 from forge.host.clusters.drivers import open_clusters
 from forge.host.engine import Engine
-from forge.plan.lab_resources import ClusterResource, Driver
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner
 from tests.kit.clusters_contract import FINGERPRINT, silent
 

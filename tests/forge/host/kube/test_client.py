@@ -11,7 +11,7 @@ import pytest
 
 from forge.errors import OperationFailed
 from forge.host.kube.client import ApiKube, open_kube
-from forge.plan.lab_ports import Access
+from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.embedded_cluster import EmbeddedCluster, running
 from tests.kit.kube_contract import DEADLINE_S, OWNER, KubeContract, apply, delete, thing, widget_definition
 
@@ -22,8 +22,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedCluste
         yield started
 
 
-def reach(cluster: EmbeddedCluster) -> Access:
-    return Access(cluster.kubeconfig, "lab", cluster.url, cluster.url, b"")
+def reach(cluster: EmbeddedCluster) -> ClusterAccess:
+    return ClusterAccess(cluster.kubeconfig, "lab", cluster.url, cluster.url, b"")
 
 
 @contextmanager
@@ -133,7 +133,7 @@ def test_a_cluster_that_is_made_anew_is_reached_by_its_new_access_file(tmp_path:
     access_file = tmp_path / "kubeconfig"
     with running(tmp_path / "first") as first:
         access_file.write_text(first.kubeconfig.read_text())
-        kube = open_kube(Access(access_file, "", "", "", b""), "east")
+        kube = open_kube(ClusterAccess(access_file, "", "", "", b""), "east")
         apply(kube, widget_definition(), thing("Widget", "w", "default", "lab.test/v1"))
         before = kube.identity()
     with running(tmp_path / "second") as second:

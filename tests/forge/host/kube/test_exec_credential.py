@@ -16,7 +16,7 @@ from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import existing
 from forge.host.kube import access, exec_credential
 from forge.host.kube.client import open_kube
-from forge.plan.lab_ports import Access
+from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.scripted_api import failure, scripted
 
 V1 = "client.authentication.k8s.io/v1"
@@ -196,7 +196,7 @@ def test_what_the_cluster_refuses_is_asked_for_anew_once(tmp_path: Path) -> None
 
     with scripted(script) as api:
         file = kubeconfig(tmp_path, api.url)
-        kube = open_kube(Access(file, "far", api.url, api.url, b""))
+        kube = open_kube(ClusterAccess(file, "far", api.url, api.url, b""))
         assert [kube.identity(), kube.identity()] == ["u", "u"]
         assert runs(tmp_path) == 2
         good.clear()

@@ -17,7 +17,7 @@ from forge.host.kube import access
 from forge.host.kube.client import ApiKube
 from forge.host.kube.patience import Patience, may_pass
 from forge.host.kube.transport import Reply, Transport
-from forge.plan.lab_ports import ObjectRef
+from forge.plan.objects import ObjectRef
 from tests.kit.kube_contract import OWNER, apply, delete, thing, widget_definition
 from tests.kit.scripted_api import ScriptedApi, failure, scripted
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from forge.spec.rules.graph import circles
+from forge.spec.rules.graph import find_cycles
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ from forge.spec.rules.graph import circles
     ],
 )  # fmt: skip
 def test_circles(needs: dict[str, list[str]], expected: list[tuple[str, ...]]) -> None:
-    assert circles(needs) == expected
+    assert find_cycles(needs) == expected
 
 
 _GRAPHS = st.dictionaries(st.integers(0, 8), st.lists(st.integers(0, 8), max_size=4), max_size=9)
@@ -34,7 +34,7 @@ _GRAPHS = st.dictionaries(st.integers(0, 8), st.lists(st.integers(0, 8), max_siz
 @settings(deadline=None)
 @given(_GRAPHS)
 def test_a_circle_is_a_way_round_and_shares_no_node(needs: dict[int, list[int]]) -> None:
-    found = circles(needs)
+    found = find_cycles(needs)
     for circle in found:
         for one, other in zip(circle, (*circle[1:], circle[0]), strict=True):
             assert other in needs[one]
@@ -45,6 +45,6 @@ def test_a_circle_is_a_way_round_and_shares_no_node(needs: dict[int, list[int]])
 @settings(deadline=None)
 @given(_GRAPHS)
 def test_a_graph_without_its_circles_has_an_order(needs: dict[int, list[int]]) -> None:
-    gone = {node for circle in circles(needs) for node in circle}
+    gone = {node for circle in find_cycles(needs) for node in circle}
     left = {n: [m for m in below if m not in gone] for n, below in needs.items() if n not in gone}
-    assert circles(left) == []
+    assert find_cycles(left) == []

@@ -1,0 +1,1 @@
+"""Data that commands report: status, doctor findings, run progress and listings."""

@@ -1,0 +1,1 @@
+"""Parse YAML into nodes that keep their source positions."""

@@ -1,0 +1,1 @@
+"""Mask possible secrets in error excerpts and `config show`."""
