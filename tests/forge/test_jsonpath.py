@@ -1,8 +1,9 @@
-"""Paths lead where kubectl's lead; what is not there gives nothing; any text is a path or is refused with a place."""
+"""kubectl's JSONPath dialect: matches, missing fields and syntax errors."""
 
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -52,6 +53,11 @@ ROWS = [
     pytest.param("{.status.conditions[?(@.ok==true)].type}", "Ready", id="truth"),
     pytest.param("{.status.conditions[?(@.missing)].type}", "", id="filter by what is not there"),
     pytest.param("{.status.conditions[?(@.n)].type}", "Ready Synced", id="filter by what is there"),
+    pytest.param('{.spec.ports[?(@.missing!="a")].port}', "", id="a missing field matches no comparison"),
+    pytest.param("{.spec.ports[?(@.port>80.5)].name}", "tls", id="fraction in a filter"),
+    pytest.param("{[?(@.ports[*].port==443)].clusterIP}", "10.96.0.7", id="any of several values"),
+    pytest.param('{.spec.ports[?(@.name!="}")].port}', "80 443", id="quoted brace"),
+    pytest.param("{.spec.ports.[0].port}", "80", id="dot before a bracket"),
     pytest.param("{.status.zero}", "0", id="zero is a value"),
     pytest.param("{.status.ratio}", "0.5", id="fraction"),
     pytest.param("{.status.empty}", "", id="null is none"),
@@ -75,22 +81,21 @@ def test_a_path_gives_what_it_leads_to(path: str, expected: str) -> None:
     ("path", "reason"),
     [
         pytest.param("{.a", "never closed", id="open brace"),
-        pytest.param("{.a[}", "brackets want", id="open bracket"),
-        pytest.param("{.a[0}", "] is missing", id="unclosed bracket"),
+        pytest.param("{.a[}", "unexpected end", id="open bracket"),
+        pytest.param("{.a[0}", "unexpected end", id="unclosed bracket"),
         pytest.param("{.a['x]}", "quote", id="open quote"),
-        pytest.param("{.a[?(@.x==)]}", "compares", id="filter without a value"),
-        pytest.param("{.a[?(@.x==1]}", ") is missing", id="open filter"),
+        pytest.param("{.a[?(@.x==)]}", "unexpected ')'", id="filter without a value"),
+        pytest.param("{.a[?(@.x==1]}", "parentheses", id="open filter"),
         pytest.param("{range .items[*]}{.x}{end}", "range", id="range"),
-        pytest.param("{.a b}", "no part", id="two words"),
-        pytest.param("{..}", "name of a field", id="two dots alone"),
+        pytest.param("{.a b}", "unexpected token 'b'", id="two words"),
+        pytest.param("{..}", "selector", id="two dots alone"),
         pytest.param("{" + ".a[?(@" * 100 + "}", "filters", id="filters inside filters"),
         pytest.param("." + "a" * 5000, "characters", id="too long"),
     ],
 )
 def test_a_path_that_cannot_be_read_is_refused(path: str, reason: str) -> None:
-    with pytest.raises(InvalidJsonPath, match=re.escape(reason)) as caught:
+    with pytest.raises(InvalidJsonPath, match=re.escape(reason)):
         parse(path)
-    assert 0 <= caught.value.offset <= len(path)
 
 
 DOCUMENTS = st.recursive(
@@ -101,14 +106,9 @@ DOCUMENTS = st.recursive(
 
 
 @given(st.text(alphabet="{}[].*$@?()'\"=!<>0123-:,ab \\", max_size=30) | st.text(max_size=30), DOCUMENTS)
-def test_any_text_is_a_path_or_refused_with_its_place(text: str, document: object) -> None:
-    offset, printed = 0, ""
-    try:
-        printed = parse(text).text(document)
-    except InvalidJsonPath as broken:
-        offset = broken.offset
-    assert 0 <= offset <= len(text)
-    assert isinstance(printed, str)
+def test_any_text_evaluates_or_raises_a_syntax_error(text: str, document: object) -> None:
+    with suppress(InvalidJsonPath):
+        assert isinstance(parse(text).text({"a": document}), str)
 
 
 @given(st.text(min_size=1, max_size=20), DOCUMENTS.filter(lambda d: d is not None))

@@ -130,7 +130,7 @@ def capture(work: StepTask, step: CaptureStep) -> StepResult:
         raise OperationFailed(
             "FG0743",
             f"{work.name}: the jsonpath {step.jsonpath!r} cannot be read",
-            why=f"{error}, at character {error.offset + 1}",
+            why=str(error),
             hint="for example {.status.loadBalancer.ingress[0].ip}",
             changed=False,
         ) from None
