@@ -57,8 +57,7 @@ def change(
 def read(path: Path) -> KubeconfigDocument:
     """The document of a kubeconfig; empty where there is no file. Raises OperationFailed FG0786."""
     try:
-        text = path.read_text(encoding="utf-8")
-        return kubeconfig.parse(text) if text.strip() else {}
+        return kubeconfig.parse(path.read_bytes())
     except FileNotFoundError:
         return {}
     except (OSError, ValueError) as error:

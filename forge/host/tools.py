@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from forge.embedded.process import spawn
 from forge.errors import Interrupted, OperationFailed, ToolMissing
+from forge.host.clusters import kubeconfig
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import CommandResult, HttpResponse
@@ -138,11 +139,11 @@ def _cache_folder(environ: Mapping[str, str]) -> Path:
 
 
 def _kubeconfig(contexts: Mapping[str, ClusterAccess]) -> bytes:
-    from forge.host.kube.contexts import merged
-
     try:
-        return merged(contexts)
-    except (OSError, ValueError, AttributeError) as error:
+        return kubeconfig.serialize(
+            [kubeconfig.read(a.kubeconfig, a.context).renamed(name) for name, a in contexts.items()]
+        )
+    except kubeconfig.Unusable as error:
         raise OperationFailed(
             "FG0751",
             "the access files of the clusters cannot be used",

@@ -16,10 +16,10 @@ from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address
 from typing import Any
 
-from forge.host.kube import faults
-from forge.host.kube.labels import is_owned, relabelled
-from forge.host.kube.names import BUILTIN, CRD, ApiResource, Index, split
-from forge.host.kube.residents import comes_by_itself
+from forge.host.kube import errors
+from forge.host.kube.api_resources import BUILTIN, CRD, ApiResource, ResourceIndex, split
+from forge.host.kube.labels import is_owned, label_for_apply
+from forge.host.kube.namespace_contents import is_default_or_terminating
 from forge.plan.interfaces.kube import IntentCallback
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
@@ -76,7 +76,7 @@ class FakeCluster:
             self.changed.notify_all()
 
     @property
-    def index(self) -> Index:
+    def index(self) -> ResourceIndex:
         custom = [
             ApiResource(
                 crd["spec"]["group"],
@@ -91,13 +91,13 @@ class FakeCluster:
             if key[1] == CRD
             for version in crd["spec"]["versions"]
         ]
-        return Index((*BUILTIN.resources, *custom))
+        return ResourceIndex((*BUILTIN.resources, *custom))
 
     def inventory(self) -> set[str]:
         """Everything there is beside what a new cluster has, by name."""
         fresh = {("Namespace", "default"), ("Namespace", "kube-system")}
         return {
-            faults.named(kind, namespace, name)
+            errors.format_name(kind, namespace, name)
             for _, kind, namespace, name in self.objects
             if (kind, name) not in fresh
         }
@@ -140,14 +140,14 @@ class FakeKube:
     def _apply(self, thing: Object, owner: Owner, where: str) -> ObjectRef:
         resource = self.cluster.index.kind(str(thing.get("apiVersion")), str(thing.get("kind")))
         if resource is None:
-            raise faults.unknown_kind(str(thing.get("apiVersion")), str(thing.get("kind")), where)
+            raise errors.unknown_kind(str(thing.get("apiVersion")), str(thing.get("kind")), where)
         thing = _placed(thing, resource)
-        with self._change(f"apply {faults.title(thing)}"):
+        with self._change(f"apply {errors.describe(thing)}"):
             key = _id(thing)
             if key[2] and ("v1", "Namespace", "", key[2]) not in self.cluster.objects:
-                raise faults.refused("apply", faults.title(thing), f'namespaces "{key[2]}" not found')
+                raise errors.rejected("apply", errors.describe(thing), f'namespaces "{key[2]}" not found')
             old = self.cluster.objects.get(key, {})
-            thing = relabelled(thing, owner, old or None)
+            thing = label_for_apply(thing, owner, old or None)
             merged = _merged(old, thing) if old else thing
             stored = self.cluster.put(merged if self.cluster.lazy else _controlled(merged, self.cluster))
             return _ref(stored)
@@ -159,7 +159,7 @@ class FakeKube:
     def find(self, resource: str, namespace: str | None, *, selector: str = "") -> tuple[Object, ...]:
         self._reach()
         word, name = split(resource)
-        known = self.cluster.index.named(word)
+        known = self.cluster.index.resolve(word)
         if known is None:
             return ()
         where = (namespace or "default") if known.namespaced else ""
@@ -196,7 +196,7 @@ class FakeKube:
                 continue
             if ref.uid and ref.uid != found["metadata"]["uid"]:
                 continue
-            with self._change(f"delete {faults.title(found)}"):
+            with self._change(f"delete {errors.describe(found)}"):
                 self.cluster.drop(key)
             gone.append(ref)
         return tuple(gone)
@@ -220,7 +220,7 @@ class FakeKube:
     def namespace_contents(self, namespace: str) -> tuple[ObjectRef, ...]:
         self._reach()
         inside = [o for key, o in self.cluster.objects.items() if key[2] == namespace and key[1] != "Event"]
-        return tuple(_ref(one) for one in inside if not comes_by_itself(one["kind"], one))
+        return tuple(_ref(one) for one in inside if not is_default_or_terminating(one["kind"], one))
 
     def events(self, namespace: str, kind: str, name: str) -> tuple[str, ...]:
         return tuple(
@@ -237,22 +237,22 @@ class FakeKube:
         self, api_version: str, kind: str, namespace: str, name: str, change: Object, *, sub: str = ""
     ) -> Object:
         key = (api_version, kind, namespace, name)
-        with self._change(f"patch {faults.named(kind, namespace, name)}"):
+        with self._change(f"patch {errors.format_name(kind, namespace, name)}"):
             if key not in self.cluster.objects:
-                raise faults.refused("patch", faults.named(kind, namespace, name), "not found")
+                raise errors.rejected("patch", errors.format_name(kind, namespace, name), "not found")
             return copy.deepcopy(self.cluster.put(_merged(self.cluster.objects[key], change)))
 
     def token(self, namespace: str, service_account: str, lifetime_s: float) -> str:
         self._reach()
         if ("v1", "ServiceAccount", namespace, service_account) not in self.cluster.objects:
-            raise faults.refused(
+            raise errors.rejected(
                 "get a token of", f"ServiceAccount {namespace}/{service_account}", "not found"
             )
         return f"token-{namespace}-{service_account}-{lifetime_s:g}-{next(self.cluster.numbers)}"
 
     def _reach(self) -> None:
         if self.cluster.down:
-            raise faults.unreachable(self.name, "connection refused")
+            raise errors.unreachable(self.name, "connection refused")
 
     @contextmanager
     def _change(self, what: str) -> Iterator[None]:

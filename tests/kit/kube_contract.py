@@ -83,6 +83,19 @@ class KubeContract:
         assert (ref.api_version, ref.kind, ref.namespace, ref.name) == ("v1", "ConfigMap", space, "a")
         assert ref.uid == found["metadata"]["uid"]
 
+    def test_any_text_is_applied_unchanged(self, kube: Kube, space: str) -> None:
+        texts = (
+            "alert 🔥",
+            "\U0001d4b3 é 漢",
+            "a \x85 b \u2028 c \u2029",
+            "\x00\x1b\x7f\x9f",
+            "\ufeff\ufffe\uffff",
+            "\\ud83d /",
+        )
+        data = {f"k{number}": text for number, text in enumerate(texts)}
+        apply(kube, thing("ConfigMap", "text", space, data=data))
+        assert kube.get("v1", "ConfigMap", space, "text")["data"] == data
+
     def test_refs_come_in_the_order_given(self, kube: Kube) -> None:
         name = f"space-{next(_numbers)}"
         refs = apply(

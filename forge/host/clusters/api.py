@@ -1,28 +1,20 @@
-"""The few requests to a cluster's API that making and finding it takes, over the access file.
-
-Forge's client for stacks is forge/host/kube. This one is for looking at every cluster in a command that
-has nothing to do: it imports nothing that takes long, and one look is one request on one connection.
-"""
+"""Single API requests without retries, for creating and observing the clusters that Forge manages."""
 
 from __future__ import annotations
 
 import json
-import socket
-import ssl
-import tempfile
 from typing import Any
-from urllib.parse import urlsplit
 
-from forge.host.clusters.kubeconfig import Config
-from forge.host.tls_socket import closing
-from forge.host.unix_http import BrokenOff, Cancelled, Request, exchange
+from kubernetes.client import ApiException
+from urllib3.exceptions import HTTPError, NewConnectionError
+from urllib3.exceptions import TimeoutError as RequestTimeout
 
-CONNECT_S = 5.0
+from forge.host.clusters.kubeconfig import Config, Unusable
+from forge.host.kube.api_client import CONNECT_TIMEOUT_S, ContextApiClient, connection_failure
 
 
 class Silent(Exception):
-    """The API does not answer; says why in one line. hangs: it took the connection, and says nothing,
-    which waiting will not change."""
+    """The API server did not respond. timed_out: it hangs, as opposed to not listening yet."""
 
     def __init__(self, why: str, *, hangs: bool = False) -> None:
         super().__init__(why)
@@ -30,72 +22,42 @@ class Silent(Exception):
 
 
 class Stranger(Exception):
-    """Something answers that is not this cluster: it has another authority, or does not know us."""
+    """Another cluster responded: its CA differs, or it rejects our client certificate."""
 
 
 class Api:
-    """config: with a client certificate. May be used from several threads at once."""
+    """Each method returns the status and the JSON body, or None for other bodies.
 
-    def __init__(self, config: Config) -> None:
-        self._config = config
-        self._tls: ssl.SSLContext | None = None
+    They raise Silent or Stranger.
+    """
 
-    def get(self, path: str, timeout_s: float = CONNECT_S) -> tuple[int, Any]:
-        """Status and document (None where it is no JSON). Raises Silent, Stranger."""
-        return self._call(Request("GET", path, timeout_s=timeout_s))
+    def __init__(self, context: Config) -> None:
+        self._context = context
+
+    def get(self, path: str, timeout_s: float = CONNECT_TIMEOUT_S) -> tuple[int, Any]:
+        return self._request("GET", path, None, timeout_s)
 
     def post(self, path: str, body: Any) -> tuple[int, Any]:
-        return self._call(Request("POST", path, body=body, timeout_s=CONNECT_S))
+        return self._request("POST", path, body, CONNECT_TIMEOUT_S)
 
     def put(self, path: str, body: Any) -> tuple[int, Any]:
-        return self._call(Request("PUT", path, body=body, timeout_s=CONNECT_S))
+        return self._request("PUT", path, body, CONNECT_TIMEOUT_S)
 
-    def _call(self, request: Request) -> tuple[int, Any]:
-        where = urlsplit(self._config.server)
-        host, port = where.hostname or "", where.port or 443
+    def _request(self, method: str, path: str, body: Any, timeout_s: float) -> tuple[int, Any]:
+        server, headers = self._context.server, {"Content-Type": "application/json"}
         try:
-            with (
-                socket.create_connection((host, port), timeout=request.timeout_s) as plain,
-                self._context().wrap_socket(plain, server_hostname=host) as peer,
-            ):
-                answer = exchange(peer, request)
-                text = b"".join(answer.body)
-        except ssl.SSLCertVerificationError as error:
-            raise Stranger(f"{host}:{port} has a certificate of another authority") from error
-        except (OSError, BrokenOff, Cancelled) as error:
-            hangs = isinstance(error, TimeoutError) or "in time" in str(error)
-            raise Silent(_reason(error, f"{host}:{port}"), hangs=hangs) from error
-        if answer.status == 401:
-            raise Stranger(f"{host}:{port} does not know our certificate")
-        return answer.status, _json(text)
-
-    def _context(self) -> ssl.SSLContext:
-        if self._tls is None:
-            context = closing(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-            context.load_verify_locations(cadata=self._config.ca.decode("ascii"))
-            if self._config.client:
-                with tempfile.NamedTemporaryFile(prefix="praxis-") as file:  # 0600, gone at once
-                    file.write(self._config.client)
-                    file.flush()
-                    context.load_cert_chain(file.name)
-            self._tls = context
-        return self._tls
-
-
-def _json(text: bytes) -> Any:
-    try:
-        return json.loads(text)
-    except ValueError:
-        return None
-
-
-def _reason(error: Exception, where: str) -> str:
-    match error:
-        case ConnectionRefusedError():
-            return f"nobody listens on {where}"
-        case TimeoutError():
-            return f"{where} gave no answer in time"
-        case OSError():
-            return f"{where}: {error.strerror or error}"
-        case _:
-            return f"{where}: {error}"
+            with ContextApiClient(self._context) as client:
+                request = client.param_serialize(method, path, header_params=headers, body=body)
+                response = client.call_api(*request, _request_timeout=(timeout_s, timeout_s))
+                data = response.read()
+        except (ApiException, HTTPError, OSError, Unusable) as error:
+            if "CERTIFICATE_VERIFY_FAILED" in str(error):
+                raise Stranger(f"{server} has a certificate from another CA") from error
+            hangs = isinstance(error, RequestTimeout) and not isinstance(error, NewConnectionError)
+            raise Silent(f"{server}: {connection_failure(error)}", hangs=hangs) from error
+        if response.status == 401:
+            raise Stranger(f"{server} rejects Forge's client certificate")
+        try:
+            return response.status, json.loads(data)
+        except ValueError:
+            return response.status, None

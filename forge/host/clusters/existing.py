@@ -7,13 +7,11 @@ there would be looked for, and pruned, in another cluster.
 
 from __future__ import annotations
 
-import base64
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import asked, kubeconfig
@@ -26,11 +24,6 @@ from forge.plan.values import Key, Observed, Owner, Phase
 
 Identify = Callable[[ClusterAccess], str]
 """Access -> uid of the kube-system namespace of the cluster that it leads to. Raises ForgeError."""
-
-_FILES = {
-    "cluster": ("certificate-authority",),
-    "user": ("client-certificate", "client-key"),
-}
 
 
 class ExistingClusters:
@@ -53,7 +46,7 @@ class ExistingClusters:
         if about is None:
             raise ValueError(f"nothing is known of {one.key}")
         try:
-            now = extract(about.context, os.environ)
+            now = kubeconfig.extract(about.context, os.environ)
             if not about.made or now != kubeconfig.read(one.folder.kubeconfig):
                 return _kept(one.silent(about.owner, f"context {about.context!r} has changed"))
             identity = self._identify(access_of(one.folder, now, now.server))
@@ -98,7 +91,7 @@ class ExistingClusters:
         """Writes the access file; gives the cluster's id. The file of before stays where it fails."""
         context = wanted.context or ""
         try:
-            config = extract(context, os.environ)
+            config = kubeconfig.extract(context, os.environ)
         except Unusable as error:
             raise _missing(context, str(error)) from error
         trial = folder.write_file("kubeconfig.trial", config.text())
@@ -125,56 +118,6 @@ class ExistingClusters:
     def remove(self, one: Asked) -> None:
         """Forge's traces on this machine; the cluster stays."""
         one.folder.remove()
-
-
-def extract(context: str, environ: Mapping[str, str]) -> Config:
-    """The context as the user's kubeconfig files have it now, with all it needs inside it. As kubectl
-    does, the first file that has a name wins. Raises Unusable."""
-    merged: dict[str, list[Any]] = {"clusters": [], "users": [], "contexts": []}
-    files = paths(environ)
-    for path in files:
-        if not path.exists():
-            continue
-        try:
-            document = kubeconfig.parse(path.read_text(encoding="utf-8"))
-        except (OSError, ValueError) as error:
-            raise Unusable(f"{path} cannot be read: {error}") from error
-        for many, one in (("clusters", "cluster"), ("users", "user"), ("contexts", "context")):
-            rows = document.get(many)
-            merged[many] += [_inlined(row, one, path.parent) for row in rows or () if isinstance(row, dict)]
-    return kubeconfig.pick(merged, context, ":".join(map(str, files)))
-
-
-def paths(environ: Mapping[str, str]) -> list[Path]:
-    """KUBECONFIG's files, or the default one."""
-    named = [Path(p) for p in environ.get("KUBECONFIG", "").split(os.pathsep) if p]
-    return named or [Path(environ.get("HOME", "/")) / ".kube" / "config"]
-
-
-def _inlined(row: Mapping[str, Any], one: str, folder: Path) -> dict[str, Any]:
-    """The row with the files that it names inside it, so that it can lie elsewhere. A token's file
-    stays a file, since it is renewed there, and a program stays where it is."""
-    found = row.get(one)
-    if not isinstance(found, dict):
-        return dict(row)
-    inner = dict(found)
-    for name in _FILES.get(one, ()):
-        path = inner.pop(name, None)
-        if path and not inner.get(f"{name}-data"):
-            inner[f"{name}-data"] = base64.b64encode(_bytes(folder / str(path))).decode()
-    if inner.get("tokenFile"):
-        inner["tokenFile"] = str(folder / str(inner["tokenFile"]))
-    program = inner.get("exec")
-    if isinstance(program, dict) and "/" in str(program.get("command") or ""):
-        inner["exec"] = {**program, "command": str(folder / str(program["command"]))}
-    return {**row, one: inner}
-
-
-def _bytes(path: Path) -> bytes:
-    try:
-        return path.read_bytes()
-    except OSError as error:
-        raise Unusable(f"{path}: {error.strerror}") from error
 
 
 def access_of(folder: Folder, config: Config, network_server: str) -> ClusterAccess:

@@ -1,26 +1,31 @@
-"""Access files: a kubeconfig with one cluster, one user and one context, for Forge alone.
+"""Extract one self-contained context from kubeconfig files, like `kubectl config view --minify --flatten`.
 
-They are written as JSON, which every reader of kubeconfigs takes as the YAML it is, since reading
-that costs a no-op nothing: a YAML parser takes longer to import than a cluster to answer.
+Forge keeps such a copy for each cluster. The library's merger cannot produce one, rejects empty files and
+quotes credentials in its errors.
 """
 
 from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Mapping
+import os
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+import yaml
+
+_PEM_FILES = ("certificate-authority", "client-certificate", "client-key")
+
 
 class Unusable(Exception):
-    """A kubeconfig that cannot be read, or does not say what is needed; says which and why."""
+    """A kubeconfig is unreadable, incomplete or invalid."""
 
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """One context. cluster, user: their fields as the kubeconfig has them."""
+    """A kubeconfig context with the fields of its cluster and user."""
 
     context: str
     cluster: Mapping[str, Any]
@@ -33,83 +38,140 @@ class Config:
 
     @property
     def ca(self) -> bytes:
-        """PEM, empty where the machine's authorities are to be trusted."""
+        """The CA certificates as PEM; empty if the system's trust store applies."""
         return base64.b64decode(self.cluster.get("certificate-authority-data") or "")
 
-    @property
-    def client(self) -> bytes:
-        """The client's certificate and key, PEM; empty where it shows none."""
-        parts = [self.user.get(f"client-{name}-data") for name in ("certificate", "key")]
-        return b"\n".join(base64.b64decode(part) for part in parts if part)
-
     def at(self, server: str) -> Config:
-        """The same for another address of its API."""
         return replace(self, cluster={**self.cluster, "server": server})
 
     def renamed(self, context: str) -> Config:
         return replace(self, context=context)
 
     def text(self) -> bytes:
-        """The file."""
-        name = self.context
-        context = {"cluster": name, "user": name}
-        if self.namespace:
-            context["namespace"] = self.namespace
-        document = {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "clusters": [{"name": name, "cluster": dict(self.cluster)}],
-            "users": [{"name": name, "user": dict(self.user)}],
-            "contexts": [{"name": name, "context": context}],
-            "current-context": name,
-        }
-        return json.dumps(document, indent=1).encode() + b"\n"
+        """Serialize as a kubeconfig with only this context."""
+        return serialize([self])
+
+
+def serialize(contexts: Sequence[Config]) -> bytes:
+    """Build a kubeconfig, as JSON, whose current context is the first one."""
+    document: dict[str, Any] = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [],
+        "users": [],
+        "contexts": [],
+    }
+    for context in contexts:
+        name, namespace = context.context, {"namespace": context.namespace} if context.namespace else {}
+        document["clusters"].append({"name": name, "cluster": dict(context.cluster)})
+        document["users"].append({"name": name, "user": dict(context.user)})
+        document["contexts"].append({"name": name, "context": {"cluster": name, "user": name, **namespace}})
+        document.setdefault("current-context", name)
+    return json.dumps(document, indent=1).encode() + b"\n"
 
 
 def read(path: Path, context: str | None = None) -> Config:
-    """A context of the file, its current one by default. Raises Unusable."""
-    try:
-        document = parse(path.read_text(encoding="utf-8"))
-    except OSError as error:
-        raise Unusable(f"{path}: {error.strerror}") from error
-    except ValueError as error:
-        raise Unusable(f"{path} is no kubeconfig: {error}") from error
+    """Read a context from one file, by default its current one. Raises Unusable."""
+    document = _load(path)
     return pick(document, context or str(document.get("current-context") or ""), str(path))
 
 
-def parse(text: str) -> dict[str, Any]:
-    """The document. Raises ValueError for anything that is none."""
-    document = json.loads(text) if text.startswith("{") else _yaml(text)
-    if not isinstance(document, dict):
-        raise ValueError("it is no mapping")
+def extract(context: str, environ: Mapping[str, str]) -> Config:
+    """Read a context from the user's files. The first file to define a name wins. Raises Unusable."""
+    files = paths(environ)
+    documents = [_load(path) for path in files if path.exists()]
+    merged = {
+        section: [entry for document in documents for entry in _entries(document, section)]
+        for section in ("clusters", "users", "contexts")
+    }
+    return pick(merged, context, os.pathsep.join(map(str, files)))
+
+
+def paths(environ: Mapping[str, str]) -> list[Path]:
+    """Return the files in KUBECONFIG, or ~/.kube/config."""
+    listed = [Path(path) for path in environ.get("KUBECONFIG", "").split(os.pathsep) if path]
+    return listed or [Path(environ.get("HOME", "/")) / ".kube" / "config"]
+
+
+class _KubeconfigLoader(yaml.SafeLoader):
+    """Keep timestamps and binary values as text, so that a context can be written as JSON."""
+
+
+for _tag in ("timestamp", "binary", "value"):
+    _KubeconfigLoader.add_constructor(f"tag:yaml.org,2002:{_tag}", yaml.SafeLoader.construct_yaml_str)
+
+
+def parse(text: str | bytes) -> dict[str, Any]:
+    """Parse JSON or the first YAML document. Raises ValueError, which never quotes the text."""
+    try:
+        document = json.loads(text)
+    except ValueError:
+        try:
+            document = next(yaml.load_all(text, _KubeconfigLoader), None)
+        except yaml.YAMLError as error:
+            mark = getattr(error, "problem_mark", None)
+            raise ValueError(f"invalid YAML at line {mark.line + 1}" if mark else "invalid YAML") from None
+    if not isinstance(document, dict | None):
+        raise ValueError("the document is not a mapping")
+    return document or {}
+
+
+def _load(path: Path) -> dict[str, Any]:
+    """Parse a file and make the paths in it absolute."""
+    try:
+        document = parse(_read_bytes(path))
+    except ValueError as error:
+        raise Unusable(f"{path} is not a kubeconfig: {error}") from error
+    directory = path.absolute().parent
+    for entry in (*_entries(document, "clusters"), *_entries(document, "users")):
+        fields = entry.get("cluster") or entry.get("user")
+        if isinstance(fields, dict):
+            for name in filter(fields.get, (*_PEM_FILES, "tokenFile")):
+                fields[name] = str(directory / str(fields[name]))
+            plugin = fields.get("exec")
+            if isinstance(plugin, dict) and "/" in str(plugin.get("command")):
+                plugin["command"] = str(directory / str(plugin["command"]))
     return document
 
 
-def _yaml(text: str) -> Any:
-    import yaml
-
-    try:
-        return yaml.load(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))  # noqa: S506 - both are safe ones
-    except yaml.YAMLError as error:
-        raise ValueError(str(error).splitlines()[0]) from error
-
-
-def pick(document: Mapping[str, Any], context: str, where: str) -> Config:
-    """One context of a document with what it names. Raises Unusable."""
-    found = named(document, "contexts", "context", context)
-    if found is None:
-        raise Unusable(f"{where} has no context {context!r}")
-    cluster = named(document, "clusters", "cluster", str(found.get("cluster")))
-    user = named(document, "users", "user", str(found.get("user")))
+def pick(document: Mapping[str, Any], context: str, source: str) -> Config:
+    """Select a context and embed its certificates and key. Raises Unusable."""
+    selected = _lookup(document, "context", context)
+    if selected is None:
+        raise Unusable(f"{source} has no context {context!r}")
+    cluster = _lookup(document, "cluster", str(selected.get("cluster")))
+    user = _lookup(document, "user", str(selected.get("user"))) or {}
     if cluster is None or not cluster.get("server"):
-        raise Unusable(f"{where} has no cluster {found.get('cluster')!r} with a server")
-    return Config(context, cluster, user or {}, str(found.get("namespace") or ""))
+        raise Unusable(f"{source} has no cluster {selected.get('cluster')!r} with a server")
+    return Config(context, _embed_files(cluster), _embed_files(user), str(selected.get("namespace") or ""))
 
 
-def named(document: Mapping[str, Any], many: str, one: str, name: str) -> Mapping[str, Any] | None:
-    """What a list of a kubeconfig has under a name."""
-    rows = document.get(many)
-    for row in rows if isinstance(rows, list) else ():
-        if isinstance(row, dict) and row.get("name") == name and isinstance(row.get(one), dict):
-            return dict(row[one])
+def _entries(document: Mapping[str, Any], section: str) -> list[dict[str, Any]]:
+    entries = document.get(section)
+    return [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
+
+
+def _lookup(document: Mapping[str, Any], kind: str, name: str) -> dict[str, Any] | None:
+    for entry in _entries(document, f"{kind}s"):
+        if str(entry.get("name")) == name and isinstance(entry.get(kind), dict):
+            return dict(entry[kind])
     return None
+
+
+def _embed_files(fields: dict[str, Any]) -> dict[str, Any]:
+    """Replace PEM paths by their data. A tokenFile stays a path, because it is renewed in place."""
+    for name in _PEM_FILES:
+        if (path := fields.pop(name, None)) and not fields.get(f"{name}-data"):
+            fields[f"{name}-data"] = base64.b64encode(_read_bytes(Path(path))).decode()
+        try:
+            base64.b64decode("".join(str(fields.get(f"{name}-data") or "").split()), validate=True)
+        except ValueError:
+            raise Unusable(f"{name}-data is not valid base64") from None
+    return fields
+
+
+def _read_bytes(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise Unusable(f"{path}: {error.strerror}") from error

@@ -1,1 +1,1 @@
-"""The door to the API of one cluster: names, discovery, requests, apply, watches. Port Kube."""
+"""Kubernetes API adapter on the `kubernetes` client: kubeconfig, discovery, apply, delete and watch."""

@@ -1,55 +1,58 @@
-"""The Kube port over one cluster's real API. Each longer verb has a file of its own beside this one."""
+"""Implement Forge's Kubernetes interface for one cluster."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
+from kubernetes.dynamic.client import DynamicClient
+
 from forge.errors import OperationFailed
-from forge.host.kube import access, faults
-from forge.host.kube.apply import BUDGET_S, Applying, ref
-from forge.host.kube.delete import Deleting
-from forge.host.kube.exchange import MANAGER, METADATA, METADATA_LIST, SINGLY, Exchange
+from forge.host.kube import errors
+from forge.host.kube.api_resources import ApiResource, split
+from forge.host.kube.apply import ApplyOperation, object_ref
+from forge.host.kube.delete import DeleteOperation
+from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.labels import MANAGED
-from forge.host.kube.names import ApiResource, split
-from forge.host.kube.patience import Patience
-from forge.host.kube.residents import residents
-from forge.host.kube.together import together
-from forge.host.kube.transport import Request, Transport
-from forge.host.kube.watch import Watching
+from forge.host.kube.namespace_contents import list_user_objects
+from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
+from forge.host.kube.session import MAX_SINGLE_GETS, METADATA, METADATA_LIST, ApiSession
+from forge.host.kube.threads import parallel_map
+from forge.host.kube.watch import ObjectWatch
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import IntentCallback
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.objects import Object, ObjectRef
+from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.plan.values import Owner
 
-_GLANCE_S = 0.5
-"""Seconds that finding out which cluster it is may be tried again: `status` waits for it."""
+_IDENTITY_BUDGET_S = 0.5
+"""Short, because `status` waits for it."""
 
 
-def open_kube(reach: ClusterAccess, name: str = "") -> ApiKube:
-    """The API of the cluster *name* (for errors). Connects when first asked. Raises FG0751; FG0741 or FG0753
-    of the program that gives its credentials."""
-    file = access.AccessFile(reach.kubeconfig, reach.context)
-    return ApiKube(name or reach.context, Transport(file.credentials, file.renew))
+def open_kube(access: ClusterAccess, name: str = "") -> KubernetesClient:
+    """Create a client that connects on first use. *name* is the cluster's name in error messages.
+
+    Raises FG0751 for an unusable kubeconfig, and FG0741 or FG0753 for its credential plugin.
+    """
+    return KubernetesClient(ApiSession(name or access.context, access.kubeconfig, access.context))
 
 
-class ApiKube:
-    """See forge/plan/interfaces. Threads may share it."""
+class KubernetesClient:
+    """Thread-safe client for the API of one cluster."""
 
-    def __init__(self, name: str, transport: Transport) -> None:
-        self._transport = transport
-        self._exchange = Exchange(name, transport)
+    def __init__(self, session: ApiSession) -> None:
+        self._session = session
+        self._discovery = ResourceDiscovery(session)
 
     def close(self) -> None:
-        """Closes the connections that were kept. It may be used again."""
-        self._transport.close()
+        """Close idle connections. The client stays usable."""
+        self._session.close()
 
     def identity(self) -> str:
-        request = Request("GET", "/api/v1/namespaces/kube-system", timeout_s=5.0)
-        found = self._exchange.json(request, "read it", Patience(_GLANCE_S))
+        path, budget = "/api/v1/namespaces/kube-system", RetryBudget(_IDENTITY_BUDGET_S)
+        found = self._session.request("GET", path, "read Namespace kube-system", budget, _request_timeout=5.0)
         if found is None:
-            raise faults.refused("read", "Namespace kube-system", "it is not there")
+            raise errors.rejected("read", "Namespace kube-system", "it does not exist")
         return str(found["metadata"]["uid"])
 
     def apply(
@@ -62,57 +65,61 @@ class ApiKube:
         progress: Progress,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:
-        return Applying(self._exchange, objects, owner, places, progress, cancel).run(intend)
+        return ApplyOperation(self._session, self._discovery, objects, owner, places, progress, cancel).run(
+            intend
+        )
 
     def get(self, api_version: str, kind: str, namespace: str, name: str) -> Object | None:
-        resource = self._exchange.kind(api_version, kind)
+        resource = self._discovery.kind(api_version, kind)
         if resource is None:
             return None
         where = resource.path(namespace or "default", name)
-        return self._exchange.json(Request("GET", where), f"read {faults.named(kind, namespace, name)}")
+        return self._session.request("GET", where, f"read {errors.format_name(kind, namespace, name)}")
 
     def find(self, resource: str, namespace: str | None, *, selector: str = "") -> tuple[Object, ...]:
-        word, name = split(resource)
-        known = self._exchange.named(word)
-        if known is None:
+        type_name, name = split(resource)
+        api_resource = self._discovery.resolve(type_name)
+        if api_resource is None:
             return ()
-        where = (namespace or "default") if known.namespaced else ""
+        where = (namespace or "default") if api_resource.namespaced else ""
         if name:
-            found = self._exchange.json(Request("GET", known.path(where, name)), f"read {resource}")
-            return () if found is None else (_whole(found, known),)
-        query = {"labelSelector": selector} if selector else {}
-        return tuple(
-            _whole(one, known) for one in self._exchange.list(known.path(where), query, f"list {resource}")
+            found = self._session.request("GET", api_resource.path(where, name), f"read {resource}")
+            return () if found is None else (_with_type(found, api_resource),)
+        items = self._session.list(
+            api_resource.path(where), f"list {resource}", label_selector=selector or None
         )
+        return tuple(_with_type(item, api_resource) for item in items)
 
     def observe(self, refs: Collection[ObjectRef]) -> Mapping[ObjectRef, ObjectRef]:
         kinds: dict[tuple[str, str], list[ObjectRef]] = {}
-        for one in refs:
-            kinds.setdefault((one.api_version, one.kind), []).append(one)
-        asked = [(kind, tuple(of)) for kind, of in kinds.items()]
-        found = together(self._observe_kind, asked, 4)
-        return {known: now for part in found for known, now in part.items()}
+        for ref in refs:
+            kinds.setdefault((ref.api_version, ref.kind), []).append(ref)
+        group = [(kind, tuple(members)) for kind, members in kinds.items()]
+        found = parallel_map(self._observe_kind, group, 4)
+        return {ref: live for part in found for ref, live in part.items()}
 
     def _observe_kind(
-        self, asked: tuple[tuple[str, str], tuple[ObjectRef, ...]]
+        self, group: tuple[tuple[str, str], tuple[ObjectRef, ...]]
     ) -> dict[ObjectRef, ObjectRef]:
-        (api_version, kind), refs = asked
-        resource = self._exchange.kind(api_version, kind)
+        (api_version, kind), refs = group
+        resource = self._discovery.kind(api_version, kind)
         if resource is None:
             return {}
-        now: dict[tuple[str, str], ObjectRef] = {}
-        if len(refs) > SINGLY:
-            query = {"labelSelector": f"{MANAGED}=true"}
-            for one in self._exchange.list(resource.path(), query, f"list {kind}", METADATA_LIST):
-                at = ref(one, resource)
-                now[at.namespace, at.name] = at
-        for one in refs:
-            if (one.namespace, one.name) not in now:
-                request = Request("GET", resource.path(one.namespace, one.name), accept=METADATA)
-                single = self._exchange.json(request, f"read {faults.title(one)}")
+        live: dict[tuple[str, str], ObjectRef] = {}
+        if len(refs) > MAX_SINGLE_GETS:
+            action, selector = f"list {kind}", f"{MANAGED}=true"
+            for item in self._session.list(
+                resource.path(), action, accept=METADATA_LIST, label_selector=selector
+            ):
+                live_ref = object_ref(item, resource)
+                live[live_ref.namespace, live_ref.name] = live_ref
+        for ref in refs:
+            if (ref.namespace, ref.name) not in live:
+                path = resource.path(ref.namespace, ref.name)
+                single = self._session.request("GET", path, f"read {errors.describe(ref)}", accept=METADATA)
                 if single is not None:
-                    now[one.namespace, one.name] = ref(single, resource)
-        return {one: now[one.namespace, one.name] for one in refs if (one.namespace, one.name) in now}
+                    live[ref.namespace, ref.name] = object_ref(single, resource)
+        return {ref: live[ref.namespace, ref.name] for ref in refs if (ref.namespace, ref.name) in live}
 
     def delete(
         self,
@@ -122,81 +129,88 @@ class ApiKube:
         grace_s: int | None = None,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:
-        return Deleting(self._exchange, owner, cancel, grace_s).run(refs)
+        return DeleteOperation(self._session, self._discovery, owner, cancel, grace_s).run(refs)
 
     def watch(
         self, api_version: str, kind: str, namespace: str, name: str, *, cancel: Cancel, timeout_s: float
     ) -> Iterator[Object | None]:
-        what = ObjectRef(api_version, kind, namespace, name)
-        return Watching(self._exchange, what, cancel, timeout_s).run()
+        ref = ObjectRef(api_version, kind, namespace, name)
+        return ObjectWatch(self._session, self._discovery, ref, cancel, timeout_s).run()
 
     def namespace_contents(self, namespace: str) -> tuple[ObjectRef, ...]:
-        return residents(self._exchange, namespace)
+        return list_user_objects(self._session, self._discovery, namespace)
 
     def events(self, namespace: str, kind: str, name: str) -> tuple[str, ...]:
         fields = f"involvedObject.kind={kind},involvedObject.name={name}"
         path = f"/api/v1/namespaces/{namespace or 'default'}/events"
-        found = self._exchange.list(path, {"fieldSelector": fields}, f"list events of {name}")
-        return tuple(map(_event, sorted(found, key=_at)))[-_EVENTS:]
+        found = self._session.list(path, f"list events of {name}", field_selector=fields)
+        return tuple(map(_format_event, sorted(found, key=_event_time)))[-_MAX_EVENTS:]
 
     def pod_log(self, namespace: str, name: str, *, container: str = "", tail: int = 20) -> tuple[str, ...]:
         query = {"tailLines": str(tail), **({"container": container} if container else {})}
         path = f"/api/v1/namespaces/{namespace}/pods/{name}/log"
-        what = f"read the log of Pod {namespace}/{name}"
-        reply = self._exchange.ask(Request("GET", path, query, accept="*/*"), what)
-        if not reply.is_ok:
-            raise self._exchange.refused(reply, what)
-        return tuple(reply.body.decode("utf-8", "replace").splitlines()[-tail:])
+        action = f"read the log of Pod {namespace}/{name}"
+
+        def read(client: DynamicClient) -> bytes:
+            options = {"query_params": list(query.items()), "header_params": {"Accept": "*/*"}}
+            return bytes(client.request("GET", path, serialize=False, **options).data)
+
+        log = self._session.call(action, read) or b""
+        return tuple(log.decode("utf-8", "replace").splitlines()[-tail:])
 
     def patch(
         self, api_version: str, kind: str, namespace: str, name: str, change: Object, *, sub: str = ""
     ) -> Object:
-        what = f"patch {faults.named(kind, namespace, name)}"
-        resource = self._exchange.kind(api_version, kind)
+        action = f"patch {errors.format_name(kind, namespace, name)}"
+        resource = self._discovery.kind(api_version, kind)
         if resource is None:
-            raise faults.unknown_kind(api_version, kind)
-        query = {"fieldManager": MANAGER}
-        path = resource.path(namespace or "default", name, sub)
-        request = Request("PATCH", path, query, change, type="application/merge-patch+json")
-        reply = self._exchange.ask(request, what, Patience(BUDGET_S))
-        if not reply.is_ok:
-            raise self._exchange.refused(reply, what)
-        return reply.json()
+            raise errors.unknown_kind(api_version, kind)
+        patched = self._session.request(
+            "PATCH",
+            resource.path(namespace or "default", name, sub),
+            action,
+            RetryBudget(WRITE_BUDGET_S),
+            ignore=(),
+            body=change,
+            content_type="application/merge-patch+json",
+            field_manager=FIELD_MANAGER,
+        )
+        return patched or {}
 
     def token(self, namespace: str, service_account: str, lifetime_s: float) -> str:
-        what = f"get a token of ServiceAccount {namespace}/{service_account}"
+        action = f"create a token for ServiceAccount {namespace}/{service_account}"
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{service_account}/token"
         body = {
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenRequest",
-            "spec": {"expirationSeconds": max(_SHORTEST_TOKEN_S, int(lifetime_s))},
+            "spec": {"expirationSeconds": max(_MIN_TOKEN_LIFETIME_S, int(lifetime_s))},
         }
-        found = self._exchange.json(Request("POST", path, body=body), what, Patience(10.0))
+        found = self._session.request("POST", path, action, RetryBudget(10.0), body=body)
         if found is None:
             raise _no_account(namespace, service_account)
         return str(found["status"]["token"])
 
 
-_EVENTS = 10
-_SHORTEST_TOKEN_S = 600
-"""Kubernetes gives none for less than ten minutes."""
+_MAX_EVENTS = 10
+_MIN_TOKEN_LIFETIME_S = 600
+"""Kubernetes rejects shorter TokenRequests."""
 
 
 def _no_account(namespace: str, service_account: str) -> OperationFailed:
     return OperationFailed(
         "FG0749",
         f"there is no ServiceAccount {namespace}/{service_account}",
-        why="a token can only be had of one that is there",
-        hint="apply it in a step before this one",
+        why="a token can only be issued for an existing ServiceAccount",
+        hint="apply it in an earlier step",
     )
 
 
-def _whole(thing: Object, resource: ApiResource) -> Object:
-    """Items of a list say neither what they are nor of which version."""
-    return {**thing, "apiVersion": resource.api_version, "kind": resource.kind}
+def _with_type(item: Object, resource: ApiResource) -> Object:
+    """Add apiVersion and kind, which list items lack."""
+    return {**item, "apiVersion": resource.api_version, "kind": resource.kind}
 
 
-def _at(event: Mapping[str, Any]) -> str:
+def _event_time(event: Mapping[str, Any]) -> str:
     series = event.get("series") or {}
     return str(
         series.get("lastObservedTime")
@@ -207,7 +221,7 @@ def _at(event: Mapping[str, Any]) -> str:
     )
 
 
-def _event(event: Mapping[str, Any]) -> str:
+def _format_event(event: Mapping[str, Any]) -> str:
     count = (event.get("series") or {}).get("count") or event.get("count") or 1
     text = f"{event.get('reason', '')}: {str(event.get('message', '')).strip()}"
     return text if count in (0, 1) else f"{text} ({count} times)"

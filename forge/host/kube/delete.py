@@ -1,104 +1,107 @@
-"""Deletes objects with what they own, the other way round than they were applied, until they are gone."""
+"""Delete objects and their dependents in reverse apply order, and wait until they are gone."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 
-from forge.host.kube import faults
-from forge.host.kube.exchange import METADATA, Exchange
+from forge.host.kube import errors
+from forge.host.kube.api_resources import ApiResource
+from forge.host.kube.apply_order import rank
+from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.labels import is_owned
-from forge.host.kube.patience import Patience
-from forge.host.kube.ranks import rank
-from forge.host.kube.together import together
-from forge.host.kube.transport import Request
+from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
+from forge.host.kube.session import METADATA, ApiSession
+from forge.host.kube.threads import parallel_map
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
-AT_ONCE = 8
-BUDGET_S = 120.0
-GONE_S = 300.0
-"""Seconds until an object is gone: a namespace takes its pods down first, 30 s each by default."""
+_WORKERS = 8
+_TIMEOUT_S = 300.0
+"""A namespace first terminates its pods, whose default grace period is 30 s."""
 
 
-def _propagation(ref: ObjectRef) -> str:
-    """What runs, and custom objects, go after what they own, so that waiting for them is waiting for their
-    pods. Nobody waits for what belongs to anything else, and its controller may make it anew meanwhile."""
-    if ref.kind == "Pod":
-        return "Background"  # no need to wait for the garbage collector
-    return "Foreground" if rank(ref.api_version, ref.kind) in (2, 3) else "Background"
-
-
-class Deleting:
-    """One call of delete."""
+class DeleteOperation:
+    """One `delete` call."""
 
     def __init__(
-        self, exchange: Exchange, owner: Owner | None, cancel: Cancel, grace_s: int | None = None
+        self,
+        session: ApiSession,
+        discovery: ResourceDiscovery,
+        owner: Owner | None,
+        cancel: Cancel,
+        grace_s: int | None,
     ) -> None:
-        self._exchange = exchange
+        self._session = session
+        self._discovery = discovery
         self._owner = owner
-        self._cancel = cancel
         self._grace = {} if grace_s is None else {"gracePeriodSeconds": grace_s}
-        self._patience = Patience(BUDGET_S, cancel)
+        self._budget = RetryBudget(WRITE_BUDGET_S, cancel)
 
     def run(self, refs: Collection[ObjectRef]) -> tuple[ObjectRef, ...]:
-        """Those that were there. Raises FG0750 for what does not go."""
+        """Return the objects that were deleted. Raises FG0750 for one that stays terminating."""
         ranks: dict[int, list[ObjectRef]] = {}
         for ref in refs:
             ranks.setdefault(rank(ref.api_version, ref.kind), []).append(ref)
-        gone: list[ObjectRef] = []
-        for number in sorted(ranks, reverse=True):
-            gone += self._rank(ranks[number])
-        return tuple(gone)
+        return tuple(ref for number in sorted(ranks, reverse=True) for ref in self._delete_all(ranks[number]))
 
-    def _rank(self, refs: Sequence[ObjectRef]) -> list[ObjectRef]:
-        uids = together(self._begin, refs, AT_ONCE)
-        begun = [(ref, uid) for ref, uid in zip(refs, uids, strict=True) if uid]
-        together(self._await, begun, AT_ONCE)
-        return [ref for ref, _ in begun]
+    def _delete_all(self, refs: Sequence[ObjectRef]) -> list[ObjectRef]:
+        results = parallel_map(self._request_deletion, refs, _WORKERS)
+        terminating = [result for result in results if result]
+        parallel_map(
+            lambda target: wait_until_deleted(self._session, *target, self._budget), terminating, _WORKERS
+        )
+        return [ref for ref, result in zip(refs, results, strict=True) if result]
 
-    def _begin(self, ref: ObjectRef) -> str:
-        """Asks for its deletion; gives its uid, empty where it is not there, or not to be deleted."""
-        found = self._get(ref)
-        if found is None or (self._owner is not None and not is_owned(found, self._owner)):
-            return ""
-        uid = str(found["metadata"]["uid"])
+    def _request_deletion(self, ref: ObjectRef) -> tuple[ApiResource, ObjectRef] | None:
+        """Return the resource and the ref with its uid; None if the object is absent, foreign or replaced."""
+        resource = self._discovery.kind(ref.api_version, ref.kind)
+        if resource is None:
+            return None
+        live = _read_metadata(self._session, resource, ref, self._budget)
+        if live is None or (self._owner is not None and not is_owned(live, self._owner)):
+            return None
+        uid = str(live["metadata"]["uid"])
         if ref.uid and ref.uid != uid:
-            return ""
+            return None
         options = {
             "kind": "DeleteOptions",
             "apiVersion": "v1",
-            "propagationPolicy": _propagation(ref),
+            "propagationPolicy": _propagation_policy(ref),
             "preconditions": {"uid": uid},
             **self._grace,
         }
-        what = f"delete {faults.title(ref)}"
-        reply = self._exchange.ask(Request("DELETE", self._path(ref), body=options), what, self._patience)
-        if not reply.is_ok and reply.status not in (404, 409):  # 409: another one of its name by now
-            raise self._exchange.refused(reply, what)
-        return uid
+        path, action = resource.path(ref.namespace or "default", ref.name), f"delete {errors.describe(ref)}"
+        # 409: the name belongs to another object by now.
+        self._session.request("DELETE", path, action, self._budget, body=options, ignore=(404, 409))
+        return resource, replace(ref, uid=uid)
 
-    def _await(self, begun: tuple[ObjectRef, str]) -> None:
-        ref, uid = begun
-        deadline, wait = time.monotonic() + GONE_S, 0.02
-        while (found := self._get(ref)) is not None and found["metadata"].get("uid") == uid:
-            if self._cancel.wait(wait):
-                raise self._exchange.stopped(f"delete {faults.title(ref)}")
-            if time.monotonic() > deadline:
-                raise faults.stays(faults.title(ref), found, GONE_S)
-            wait = min(wait * 2, 1.0)
 
-    def _get(self, ref: ObjectRef) -> Object | None:
-        if self._exchange.kind(ref.api_version, ref.kind, again=False) is None and not self._is_served(ref):
-            return None
-        return self._exchange.json(
-            Request("GET", self._path(ref), accept=METADATA), f"read {faults.title(ref)}", self._patience
-        )
+def wait_until_deleted(
+    session: ApiSession, resource: ApiResource, ref: ObjectRef, budget: RetryBudget
+) -> Object | None:
+    """Wait until the object with the ref's uid is gone, and return its successor if any. Raises FG0750."""
+    live = None
+    for _ in session.poll(f"delete {errors.describe(ref)}", _TIMEOUT_S, budget.cancel):
+        live = _read_metadata(session, resource, ref, budget)
+        if live is None or live["metadata"].get("uid") != ref.uid:
+            return live
+    raise errors.still_terminating(errors.describe(ref), live or {}, _TIMEOUT_S)
 
-    def _is_served(self, ref: ObjectRef) -> bool:
-        return self._exchange.kind(ref.api_version, ref.kind) is not None
 
-    def _path(self, ref: ObjectRef) -> str:
-        resource = self._exchange.kind(ref.api_version, ref.kind, again=False)
-        return resource.path(ref.namespace or "default", ref.name) if resource is not None else ""
+def _read_metadata(
+    session: ApiSession, resource: ApiResource, ref: ObjectRef, budget: RetryBudget
+) -> Object | None:
+    path = resource.path(ref.namespace or "default", ref.name)
+    return session.request("GET", path, f"read {errors.describe(ref)}", budget, accept=METADATA)
+
+
+def _propagation_policy(ref: ObjectRef) -> str:
+    """Use foreground deletion for workloads and custom resources, so that waiting includes their pods.
+
+    Nothing waits for other dependents, and a controller could keep recreating them.
+    """
+    if ref.kind == "Pod":
+        return "Background"  # no need to wait for the garbage collector
+    return "Foreground" if rank(ref.api_version, ref.kind) in (2, 3) else "Background"

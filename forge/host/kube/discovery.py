@@ -1,75 +1,88 @@
-"""What an API server serves: two requests where it can say it at once, one a group where it cannot."""
+"""Look up API resources with the library's discovery, fetching only the groups that a lookup needs."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable
 
-from forge.host.kube.names import ApiResource, Index
-from forge.host.kube.transport import JSON, Reply, Request
+from kubernetes.dynamic.client import DynamicClient
+from kubernetes.dynamic.resource import ResourceList
 
-_AT_ONCE = ",".join(
-    [f"{JSON};g=apidiscovery.k8s.io;v={v};as=APIGroupDiscoveryList" for v in ("v2", "v2beta1")] + [JSON]
-)
+from forge.host.kube import errors
+from forge.host.kube.api_resources import BUILTIN, ApiResource, ResourceIndex
+from forge.host.kube.session import ApiSession
+from forge.host.kube.threads import parallel_map
 
-
-def discover(ask: Callable[[Request], Reply]) -> Index:
-    """Everything served now. *ask* raises for what is no answer. A group whose own server is down is
-    left out, as kubectl does."""
-    found: list[ApiResource] = []
-    for path in ("/api", "/apis"):
-        document = ask(Request("GET", path, accept=_AT_ONCE)).json()
-        if document.get("kind") == "APIGroupDiscoveryList":
-            found += at_once(document)
-        else:
-            for group_version, path_ in _old_paths(path, document):
-                reply = ask(Request("GET", path_))
-                found += old(group_version, reply.json()) if reply.is_ok else []
-    return Index(found)
+_ACTION = "discover API resources"
+_WORKERS = 8
 
 
-def at_once(document: dict[str, Any]) -> Iterator[ApiResource]:
-    """The resources of an aggregated answer, preferred versions first."""
-    for group in document.get("items") or ():
-        name = (group.get("metadata") or {}).get("name", "")
-        for version in group.get("versions") or ():
-            for one in version.get("resources") or ():
-                kind = one.get("responseKind") or {}
-                yield ApiResource(
-                    group=name,
-                    version=version.get("version", ""),
-                    kind=kind.get("kind", ""),
-                    plural=one.get("resource", ""),
-                    singular=one.get("singularResource", ""),
-                    short_names=tuple(one.get("shortNames") or ()),
-                    namespaced=one.get("scope") == "Namespaced",
-                    listed="list" in (one.get("verbs") or ()),
-                )
+class ResourceDiscovery:
+    """Successful lookups are cached per client, because a new client may lead to a recreated cluster."""
 
+    def __init__(self, session: ApiSession) -> None:
+        self._session = session
+        self._by_version: dict[tuple[DynamicClient, str], ResourceIndex] = {}
+        self._by_name: dict[tuple[DynamicClient, str], ApiResource | None] = {}
 
-def _old_paths(path: str, document: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """(group/version, its path) of an answer from before aggregated discovery (Kubernetes 1.26)."""
-    for version in document.get("versions") or ():
-        yield version, f"{path}/{version}"
-    for group in document.get("groups") or ():
-        preferred = (group.get("preferredVersion") or {}).get("groupVersion")
-        versions = [v["groupVersion"] for v in group.get("versions") or ()]
-        for version in sorted(versions, key=lambda v: v != preferred):
-            yield version, f"{path}/{version}"
+    def clear(self) -> None:
+        self._by_version.clear()
+        self._by_name.clear()
 
+    def kind(self, api_version: str, kind: str) -> ApiResource | None:
+        """Return the resource that serves a kind, or None."""
+        if builtin := BUILTIN.kind(api_version, kind):
+            return builtin
+        key = self._session.client(), api_version
+        index = self._by_version.get(key)
+        if index is None or index.kind(api_version, kind) is None:
+            index = self._by_version[key] = self.fetch(lambda served: served == api_version)
+        return index.kind(api_version, kind)
 
-def old(group_version: str, document: dict[str, Any]) -> Iterator[ApiResource]:
-    """The resources of one group and version."""
-    group, _, version = group_version.rpartition("/")
-    for one in document.get("resources") or ():
-        if "/" not in one.get("name", "/"):
-            yield ApiResource(
-                group=group,
-                version=version,
-                kind=one.get("kind", ""),
-                plural=one["name"],
-                singular=one.get("singularName", ""),
-                short_names=tuple(one.get("shortNames") or ()),
-                namespaced=bool(one.get("namespaced")),
-                listed="list" in (one.get("verbs") or ()),
+    def resolve(self, name: str) -> ApiResource | None:
+        """Return the resource for a kubectl-style type name, such as `deploy` or `widgets.example.org`."""
+        key, suffix = (self._session.client(), name), name.lower().partition(".")[2]
+        resource = self._by_name[key] = (
+            BUILTIN.resolve(name)
+            or self._by_name.get(key)
+            or self.fetch(lambda served: not suffix or suffix.endswith(served.partition("/")[0])).resolve(
+                name
             )
+        )
+        return resource
+
+    def fetch(self, include: Callable[[str], bool] = lambda _: True) -> ResourceIndex:
+        """Fetch the resources of the included API versions. Like kubectl, skip groups that are down."""
+        versions = ["v1"]
+        for group in (self._session.request("GET", "/apis", _ACTION) or {}).get("groups") or ():
+            preferred_first = (group.get("preferredVersion"), *(group.get("versions") or ()))
+            versions += dict.fromkeys(version["groupVersion"] for version in preferred_first if version)
+        results = parallel_map(self._fetch_version, list(filter(include, versions)), _WORKERS)
+        return ResourceIndex(resource for resources in results for resource in resources)
+
+    def _fetch_version(self, api_version: str) -> list[ApiResource]:
+        group, _, version = api_version.rpartition("/")
+        prefix = "apis" if group else "api"
+        try:
+            by_kind = self._session.call(
+                _ACTION,
+                lambda client: client.resources.get_resources_for_api_version(prefix, group, version, None),
+                ignore=(404,),
+            )
+        except (AttributeError, KeyError, TypeError, ValueError):
+            why = f"the discovery document of {api_version} is malformed"
+            raise errors.unreachable(self._session.cluster, why) from None
+        return [
+            ApiResource(
+                group,
+                version,
+                resource.kind,
+                resource.name,
+                resource.singular_name,
+                tuple(resource.short_names or ()),
+                namespaced=bool(resource.namespaced),
+                listable="list" in (resource.verbs or ()),
+            )
+            for resources in (by_kind or {}).values()
+            for resource in resources
+            if not isinstance(resource, ResourceList)
+        ]

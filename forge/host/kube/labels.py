@@ -1,4 +1,4 @@
-"""Whose an object is: the labels Forge puts on everything it applies. Pure."""
+"""Ownership labels on the Kubernetes objects that Forge creates."""
 
 from __future__ import annotations
 
@@ -17,31 +17,32 @@ def labels(owner: Owner) -> dict[str, str]:
 
 
 def selector(owner: Owner) -> str:
-    """The label selector of everything that is owner's."""
+    """Return the label selector for an environment's objects."""
     return f"{ENVIRONMENT_ID}={owner.environment_id}"
 
 
-def labelled(thing: Object, owner: Owner) -> Object:
-    """The object with owner's labels beside its own. The one given stays as it was."""
-    meta: dict[str, Any] = dict(thing.get("metadata") or {})
+def with_owner_labels(manifest: Object, owner: Owner) -> Object:
+    """Return a copy of the manifest with the ownership labels added."""
+    meta: dict[str, Any] = dict(manifest.get("metadata") or {})
     meta["labels"] = {**(meta.get("labels") or {}), **labels(owner)}
-    return {**thing, "metadata": meta}
+    return {**manifest, "metadata": meta}
 
 
-def relabelled(thing: Object, owner: Owner, standing: Object | None) -> Object:
-    """The object as it is applied over *standing*, what is there under its name. What Forge did not make is
-    changed and never becomes its own, so that it is never taken away; what another environment made stays
-    that one's."""
-    if standing is None or is_owned(standing, owner):
-        return labelled(thing, owner)
-    found = (standing.get("metadata") or {}).get("labels") or {}
-    theirs = {key: found[key] for key in (MANAGED, ENVIRONMENT, ENVIRONMENT_ID) if key in found}
-    meta: dict[str, Any] = dict(thing.get("metadata") or {})
-    meta["labels"] = {**(meta.get("labels") or {}), **theirs}
-    return {**thing, "metadata": meta}
+def label_for_apply(manifest: Object, owner: Owner, live: Object | None) -> Object:
+    """Label a manifest that will be applied over *live*.
+
+    An object that this environment did not create keeps its ownership labels, or none, so it is never pruned.
+    """
+    if live is None or is_owned(live, owner):
+        return with_owner_labels(manifest, owner)
+    found = (live.get("metadata") or {}).get("labels") or {}
+    existing = {key: found[key] for key in (MANAGED, ENVIRONMENT, ENVIRONMENT_ID) if key in found}
+    meta: dict[str, Any] = dict(manifest.get("metadata") or {})
+    meta["labels"] = {**(meta.get("labels") or {}), **existing}
+    return {**manifest, "metadata": meta}
 
 
-def is_owned(thing: Object, owner: Owner) -> bool:
-    """Whether it carries owner's labels: anything else Forge did not make, and leaves."""
-    found = (thing.get("metadata") or {}).get("labels") or {}
+def is_owned(manifest: Object, owner: Owner) -> bool:
+    """Return whether the object carries this environment's ownership labels."""
+    found = (manifest.get("metadata") or {}).get("labels") or {}
     return bool(found.get(MANAGED) == "true" and found.get(ENVIRONMENT_ID) == owner.environment_id)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from forge.errors import ToolMissing
-from forge.host.kube import faults
+from forge.host.kube import errors
 from tests.kit.fake_doors import Clustered
 from tests.kit.fake_host import Killed, Machine
 from tests.kit.fake_kube_api import FakeCluster
@@ -61,7 +61,7 @@ def manifest(lab: Clustered, name: str, *maps: str) -> str:
 def refuse(cluster: FakeCluster, what: str) -> None:
     def before(now: str) -> None:
         if now == what:
-            raise faults.refused("apply", "it", "no")
+            raise errors.rejected("apply", "it", "no")
 
     cluster.before = before
 

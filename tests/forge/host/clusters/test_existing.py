@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from forge.errors import ForgeError, NotOurs, OperationFailed
-from forge.host.clusters import existing, kubeconfig
+from forge.host.clusters import kubeconfig
 from forge.host.clusters.drivers import open_clusters
 from forge.plan.interfaces.clusters import Clusters
 from forge.plan.resources import ClusterResource, Driver
@@ -123,8 +123,8 @@ def test_removing_it_removes_our_traces_alone(
     [
         pytest.param(None, "has no context 'prod'", id="no file at all"),
         pytest.param("contexts: []", "has no context 'prod'", id="no such context"),
-        pytest.param("[", "cannot be read", id="no YAML"),
-        pytest.param("words", "no mapping", id="no kubeconfig"),
+        pytest.param("[", "invalid YAML", id="no YAML"),
+        pytest.param("words", "not a mapping", id="no kubeconfig"),
         pytest.param(
             "contexts: [{name: prod, context: {cluster: c}}]", "has no cluster 'c'", id="without its cluster"
         ),
@@ -243,8 +243,12 @@ class TestExtract:
             ],
         }
         (tmp_path / "one").write_text(yaml.safe_dump(document))
-        found = existing.extract("a", {"KUBECONFIG": str(tmp_path / "one")})
-        assert (found.ca, found.client, found.namespace) == (b"ca", b"crt\nkey", "n")
+        found = kubeconfig.extract("a", {"KUBECONFIG": str(tmp_path / "one")})
+        assert (found.ca, found.namespace) == (b"ca", "n")
+        assert [b64decode(found.user[f"client-{name}-data"]) for name in ("certificate", "key")] == [
+            b"crt",
+            b"key",
+        ]
         assert found.user["tokenFile"] == str(tmp_path / "token")
         again = tmp_path / "again"
         again.write_bytes(found.text())
@@ -258,7 +262,7 @@ class TestExtract:
             }
             (tmp_path / name).write_text(yaml.safe_dump(document))
         environ = {"KUBECONFIG": f"{tmp_path}/nowhere:{tmp_path}/one::{tmp_path}/two"}
-        assert existing.extract("a", environ).server == "https://one"
+        assert kubeconfig.extract("a", environ).server == "https://one"
 
     @pytest.mark.parametrize(
         ("environ", "paths"),
@@ -269,7 +273,7 @@ class TestExtract:
         ],
     )
     def test_where_it_looks(self, environ: dict[str, str], paths: list[str]) -> None:
-        assert [str(p) for p in existing.paths(environ)] == paths
+        assert [str(p) for p in kubeconfig.paths(environ)] == paths
 
 
 def test_a_cluster_that_changed_its_context_is_another(

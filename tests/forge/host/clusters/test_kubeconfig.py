@@ -36,7 +36,7 @@ def test_what_is_written_is_read_again(tmp_path: Path) -> None:
     (tmp_path / "k").write_bytes(CONFIG.text())
     found = kubeconfig.read(tmp_path / "k")
     assert found == CONFIG
-    assert (found.server, found.ca, found.client) == ("https://127.0.0.1:6443", b"CA", b"CRT\nKEY")
+    assert (found.server, found.ca) == ("https://127.0.0.1:6443", b"CA")
 
 
 def test_it_is_yaml_too(tmp_path: Path) -> None:
@@ -59,9 +59,9 @@ def test_no_key_shows_in_it() -> None:
     ("text", "why"),
     [
         pytest.param(None, "No such file", id="missing"),
-        pytest.param("{", "is no kubeconfig", id="broken JSON"),
-        pytest.param("a: [", "is no kubeconfig", id="broken YAML"),
-        pytest.param("[]", "no mapping", id="a list"),
+        pytest.param("{", "is not a kubeconfig", id="broken JSON"),
+        pytest.param("a: [", "is not a kubeconfig", id="broken YAML"),
+        pytest.param("[]", "not a mapping", id="a list"),
         pytest.param("{}", "has no context ''", id="empty"),
         pytest.param(json.dumps(document(contexts=None)), "has no context 'lab'", id="no contexts"),
         pytest.param(

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from forge.errors import OperationFailed
-from forge.host.kube.client import ApiKube, open_kube
+from forge.host.kube.client import KubernetesClient, open_kube
 from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.embedded_cluster import EmbeddedCluster, running
 from tests.kit.kube_contract import DEADLINE_S, OWNER, KubeContract, apply, delete, thing, widget_definition
@@ -27,7 +27,7 @@ def reach(cluster: EmbeddedCluster) -> ClusterAccess:
 
 
 @contextmanager
-def opened(cluster: EmbeddedCluster) -> Iterator[ApiKube]:
+def opened(cluster: EmbeddedCluster) -> Iterator[KubernetesClient]:
     kube = open_kube(reach(cluster), "east")
     try:
         yield kube
@@ -36,13 +36,13 @@ def opened(cluster: EmbeddedCluster) -> Iterator[ApiKube]:
 
 
 @pytest.fixture(scope="module")
-def kube(cluster: EmbeddedCluster) -> Iterator[ApiKube]:
+def kube(cluster: EmbeddedCluster) -> Iterator[KubernetesClient]:
     with opened(cluster) as kube:
         yield kube
 
 
 class TestApiKube(KubeContract):
-    def test_five_thousand_documents(self, kube: ApiKube, space: str) -> None:
+    def test_five_thousand_documents(self, kube: KubernetesClient, space: str) -> None:
         told: list[str] = []
         refs = kube.apply(
             [thing("ConfigMap", f"c{i}", space) for i in range(5000)],
@@ -53,7 +53,7 @@ class TestApiKube(KubeContract):
         assert kube.observe(refs) == {ref: ref for ref in refs}
         assert "applied 2,500 of 5,000 objects" in told
 
-    def test_everything_that_is_refused_is_told(self, kube: ApiKube, space: str) -> None:
+    def test_everything_that_is_refused_is_told(self, kube: KubernetesClient, space: str) -> None:
         objects = [
             thing("ConfigMap", "good", space),
             thing("ConfigMap", "Bad", space),
@@ -66,11 +66,11 @@ class TestApiKube(KubeContract):
         assert caught.value.changed is True
         assert kube.get("v1", "ConfigMap", space, "good") is not None
 
-    def test_a_field_that_does_not_exist_is_refused(self, kube: ApiKube, space: str) -> None:
+    def test_a_field_that_does_not_exist_is_refused(self, kube: KubernetesClient, space: str) -> None:
         with pytest.raises(OperationFailed, match="replicsa"):
             apply(kube, thing("Deployment", "w", space, "apps/v1", spec={"replicsa": 1}))
 
-    def test_a_namespace_goes_with_what_is_in_it(self, kube: ApiKube) -> None:
+    def test_a_namespace_goes_with_what_is_in_it(self, kube: KubernetesClient) -> None:
         refs = apply(kube, thing("Namespace", "short-lived"), thing("ConfigMap", "a", "short-lived"))
         assert delete(kube, refs[0]) == (refs[0],)
         assert kube.observe(refs) == {}
@@ -84,7 +84,7 @@ def test_a_server_that_comes_back_is_asked_again(tmp_path_factory: pytest.TempPa
         )
         assert next(watching) is None
         cluster.kill()
-        with pytest.raises(OperationFailed, match="API of cluster east does not answer") as caught:
+        with pytest.raises(OperationFailed, match="API of cluster east is unreachable") as caught:
             kube.identity()
         assert caught.value.may_pass
         restart = threading.Timer(0.3, cluster.start)
@@ -105,7 +105,7 @@ def test_a_cancel_ends_an_apply_to_a_server_that_is_away(tmp_path_factory: pytes
             kube.apply([thing("ConfigMap", "a")], owner=OWNER, progress=lambda _: None, cancel=cancel)
 
 
-def test_what_is_on_its_way_out_is_waited_for_before_it_is_made_again(kube: ApiKube) -> None:
+def test_what_is_on_its_way_out_is_waited_for_before_it_is_made_again(kube: KubernetesClient) -> None:
     held = thing("ConfigMap", "held")
     held["metadata"]["finalizers"] = ["lab.test/held"]
     (first,) = apply(kube, held)

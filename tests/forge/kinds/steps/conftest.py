@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.host.kube.client import ApiKube, open_kube
+from forge.host.kube.client import KubernetesClient, open_kube
 from tests.kit.embedded_node import EmbeddedNode, running_node
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
 from tests.kit.step_lab import StepLab, reach
@@ -20,14 +20,14 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedNode]:
 
 
 @pytest.fixture(scope="package")
-def kube(node: EmbeddedNode) -> Iterator[ApiKube]:
+def kube(node: EmbeddedNode) -> Iterator[KubernetesClient]:
     kube = open_kube(reach(node.cluster), "east")
     yield kube
     kube.close()
 
 
 @pytest.fixture
-def lab(tmp_path: Path, node: EmbeddedNode, kube: ApiKube) -> StepLab:
+def lab(tmp_path: Path, node: EmbeddedNode, kube: KubernetesClient) -> StepLab:
     """On the real cluster; its pool is part of what the cluster itself may give away."""
     pool = f"{node.balanced}.100-{node.balanced}.109"
     return StepLab(tmp_path, lambda _: kube, {"east": reach(node.cluster)}, {"east": pool})

@@ -11,7 +11,7 @@ import threading
 import pytest
 import yaml
 
-from forge.host.kube.client import ApiKube
+from forge.host.kube.client import KubernetesClient
 from forge.plan.objects import Object
 from forge.spec.load import load
 from forge.spec.model import Environment
@@ -28,7 +28,7 @@ APPLIED = {
 }
 
 
-def before(kube: ApiKube) -> None:
+def before(kube: KubernetesClient) -> None:
     """What their helm charts bring: namespace and definitions."""
     objects: list[Object] = [thing("Namespace", "grid-system")]
     for file in sorted((SHARED.parent / "crds").glob("*.yaml")):
@@ -45,7 +45,7 @@ def without_tools(environment: Environment) -> set[str]:
 @pytest.mark.slow
 @pytest.mark.shared
 @pytest.mark.parametrize("name", sorted(APPLIED))
-def test_their_stacks_apply(name: str, lab: StepLab, node: EmbeddedNode, kube: ApiKube) -> None:
+def test_their_stacks_apply(name: str, lab: StepLab, node: EmbeddedNode, kube: KubernetesClient) -> None:
     if not SHARED.is_dir():
         pytest.skip("../shared is not here")
     shutil.copytree(SHARED / name, lab.folder / "lab", dirs_exist_ok=True, symlinks=True)

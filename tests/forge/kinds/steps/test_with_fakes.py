@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from forge.errors import ForgeError, OperationFailed, ToolMissing, Unhealthy
-from forge.host.kube import faults
+from forge.host.kube import errors
 from forge.kinds.steps import kind
 from forge.plan import metallb
 from forge.plan.interfaces.clusters import ClusterAccess
@@ -172,7 +172,7 @@ def test_an_api_that_is_away_is_waited_for(fake: Fake) -> None:
         def index(self) -> Any:
             looks[0] -= 1
             if looks[0] > 0:
-                raise faults.unreachable("east", "connection refused")
+                raise errors.unreachable("east", "connection refused")
             return super().index
 
     flaky = Flaky(objects=cluster.objects, uid=cluster.uid)
@@ -187,7 +187,7 @@ def test_an_api_that_stays_away_ends_the_wait_with_the_reason(fake: Fake) -> Non
     class Away(FakeCluster):
         @property
         def index(self) -> Any:
-            raise faults.unreachable("east", "connection refused")
+            raise errors.unreachable("east", "connection refused")
 
     lab.kube = lambda name: FakeKube(Away(), name)
     with pytest.raises(Unhealthy, match=r"FG0736.*after 200ms: connection refused"):
@@ -203,7 +203,7 @@ def test_nothing_is_pruned_when_the_apply_failed(fake: Fake) -> None:
 
     def refuse(what: str) -> None:
         if what.startswith("apply"):
-            raise faults.refused("apply", "it", "no")
+            raise errors.rejected("apply", "it", "no")
 
     cluster.before = refuse
     with pytest.raises(ForgeError):
@@ -221,7 +221,7 @@ def test_retries_are_told_and_end(fake: Fake) -> None:
     def refuse(what: str) -> None:
         left[0] -= 1
         if left[0] >= 0:
-            raise faults.refused("apply", "it", "webhook says no")
+            raise errors.rejected("apply", "it", "webhook says no")
 
     cluster.before = refuse
     lab.run("{type: configmap, name: c, retries: 2}")

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
-from forge.host.kube import discovery
-from forge.host.kube.names import BUILTIN, ApiResource, Index, split
-from forge.host.kube.ranks import defined, ranked
-from forge.host.kube.together import together
+from forge.host.kube.api_resources import BUILTIN, ApiResource, ResourceIndex, split
+from forge.host.kube.apply_order import defined_kinds, group_by_rank
+from forge.host.kube.threads import parallel_map
 from tests.kit.kube_contract import thing, widget_definition
 
-INDEX = Index(
+INDEX = ResourceIndex(
     [
         *BUILTIN.resources,
         ApiResource("x.io", "v1", "Widget", "widgets", "widget", ("wd", "po")),
@@ -42,7 +39,7 @@ INDEX = Index(
     ],
 )
 def test_a_word_means_a_kind(word: str, expected: str | None) -> None:
-    found = INDEX.named(word)
+    found = INDEX.resolve(word)
     assert (found and f"{found.api_version} {found.kind}") == expected
 
 
@@ -78,8 +75,8 @@ def test_objects_are_sent_by_what_they_need() -> None:
         ("apps/v1", "StatefulSet"),
     ]
     objects = [thing(kind, "a", api_version=version) for version, kind in kinds]
-    assert ranked(objects) == [[5, 6], [3, 4], [2, 7], [1], [0]]
-    assert ranked([]) == []
+    assert group_by_rank(objects) == [[5, 6], [3, 4], [2, 7], [1], [0]]
+    assert group_by_rank([]) == []
 
 
 def test_definitions_say_what_they_bring() -> None:
@@ -88,30 +85,13 @@ def test_definitions_say_what_they_bring() -> None:
     odd = thing(
         "CustomResourceDefinition", "odd", api_version="apiextensions.k8s.io/v1", spec={"versions": [3]}
     )
-    assert defined([widget_definition(), gone, odd, thing("Secret", "s")]) == {("lab.test/v1", "Widget")}
-
-
-def test_discovery_of_both_kinds_is_read() -> None:
-    resource = {
-        "resource": "things",
-        "responseKind": {"kind": "Thing"},
-        "scope": "Namespaced",
-        "shortNames": ["th"],
-        "verbs": ["get", "list"],
+    assert defined_kinds([widget_definition(), gone, odd, thing("Secret", "s")]) == {
+        ("lab.test/v1", "Widget")
     }
-    group = {"metadata": {"name": "x.io"}, "versions": [{"version": "v1", "resources": [resource]}]}
-    expected = ApiResource("x.io", "v1", "Thing", "things", "", ("th",))
-    assert list(discovery.at_once({"items": [group]})) == [expected]
-    listed: dict[str, Any] = {"name": "things", "kind": "Thing", "namespaced": True, "shortNames": ["th"]}
-    listed |= {"verbs": ["list"]}
-    assert list(discovery.old("x.io/v1", {"resources": [listed, {"name": "things/status"}]})) == [expected]
-    question = {**listed, "verbs": ["create"]}
-    assert not next(discovery.old("x.io/v1", {"resources": [question]})).listed
-    assert list(discovery.at_once({})) == list(discovery.old("v1", {})) == []
 
 
 def test_work_is_done_together_in_order_and_an_error_stops_what_has_not_begun() -> None:
-    assert together(lambda n: n * n, range(100), 8) == [n * n for n in range(100)]
+    assert parallel_map(lambda n: n * n, range(100), 8) == [n * n for n in range(100)]
     begun: list[int] = []
 
     def work(number: int) -> int:
@@ -121,5 +101,5 @@ def test_work_is_done_together_in_order_and_an_error_stops_what_has_not_begun() 
         return number
 
     with pytest.raises(ValueError, match="no"):
-        together(work, range(10_000), 2)
+        parallel_map(work, range(10_000), 2)
     assert len(begun) < 10_000

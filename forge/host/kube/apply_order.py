@@ -1,10 +1,10 @@
-"""In which order objects are sent: what others need first. Deleted the other way round. Pure."""
+"""Order objects so that their dependencies are applied first and deleted last."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from forge.host.kube.names import BUILTIN, CRD
+from forge.host.kube.api_resources import BUILTIN, CRD
 from forge.plan.objects import Object
 
 _DEFINITIONS = ("Namespace", CRD)
@@ -13,8 +13,10 @@ _INTERCEPTORS = ("ValidatingWebhookConfiguration", "MutatingWebhookConfiguration
 
 
 def rank(api_version: str, kind: str) -> int:
-    """0 definitions, 1 what others refer to, 2 what runs, 3 custom objects, 4 webhooks, which stop
-    everything once they are there and what answers for them is not."""
+    """Return 0 for namespaces and CRDs, 1 for configuration, 2 for workloads and 3 for custom resources.
+
+    Webhooks and APIServices get 4, because they block requests until their backend runs.
+    """
     if kind in _DEFINITIONS:
         return 0
     if kind in _INTERCEPTORS:
@@ -26,20 +28,20 @@ def rank(api_version: str, kind: str) -> int:
     return 1 if builtin else 3
 
 
-def ranked(objects: Sequence[Object]) -> list[list[int]]:
-    """Indices of the objects by rank, in the order given within each; no rank is empty."""
+def group_by_rank(objects: Sequence[Object]) -> list[list[int]]:
+    """Group the objects' indices by ascending rank, keeping their order within a rank."""
     ranks: dict[int, list[int]] = {}
-    for index, thing in enumerate(objects):
-        ranks.setdefault(rank(str(thing.get("apiVersion")), str(thing.get("kind"))), []).append(index)
+    for index, manifest in enumerate(objects):
+        ranks.setdefault(rank(str(manifest.get("apiVersion")), str(manifest.get("kind"))), []).append(index)
     return [ranks[number] for number in sorted(ranks)]
 
 
-def defined(objects: Sequence[Object]) -> frozenset[tuple[str, str]]:
-    """(apiVersion, kind) of every kind that the definitions among the objects bring."""
+def defined_kinds(objects: Sequence[Object]) -> frozenset[tuple[str, str]]:
+    """Return the (apiVersion, kind) pairs that the CRDs among the objects serve."""
     found = set()
-    for thing in objects:
-        if thing.get("kind") == CRD:
-            spec = thing.get("spec") or {}
+    for manifest in objects:
+        if manifest.get("kind") == CRD:
+            spec = manifest.get("spec") or {}
             for version in spec.get("versions") or ():
                 if isinstance(version, dict) and version.get("served", True):
                     kind = str((spec.get("names") or {}).get("kind"))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-import ssl
+import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from forge.errors import OperationFailed
-from forge.host.kube import access
-from forge.host.kube.client import ApiKube
-from forge.host.kube.patience import Patience, may_pass
-from forge.host.kube.transport import Reply, Transport
+from forge.host.clusters.kubeconfig import Config
+from forge.host.kube.client import KubernetesClient
+from forge.host.kube.retry import ApiFailure, RetryBudget
+from forge.host.kube.session import ApiSession
 from forge.plan.objects import ObjectRef
 from tests.kit.kube_contract import OWNER, apply, delete, thing, widget_definition
 from tests.kit.scripted_api import ScriptedApi, failure, scripted
@@ -26,14 +26,22 @@ WEBHOOK = 'Internal error occurred: failed calling webhook "v.metallb.io": conne
 
 
 @contextmanager
-def speaking(script: Any, token: str = "") -> Iterator[tuple[ApiKube, ScriptedApi]]:
-    with scripted(script) as api:
-        credentials = access.Credentials(api.url, ssl.create_default_context(), token)
-        kube = ApiKube("east", Transport(lambda: credentials))
+def speaking(script: Any, token: str = "") -> Iterator[tuple[KubernetesClient, ScriptedApi]]:
+    with scripted(script) as api, tempfile.NamedTemporaryFile(buffering=0) as file:
+        file.write(Config("east", {"server": api.url}, {"token": token}).text())
+        kube = KubernetesClient(ApiSession("east", Path(file.name), ""))
         try:
             yield kube, api
         finally:
             kube.close()
+
+
+def discovery(api_version: str, kind: str) -> dict[str, Any]:
+    resource = {"name": f"{kind.lower()}s", "kind": kind, "namespaced": True}
+    return {
+        "/apis": {"groups": [{"versions": [{"groupVersion": api_version}]}]},
+        f"/apis/{api_version}": {"kind": "APIResourceList", "resources": [resource]},
+    }
 
 
 def accepting(body: Any) -> tuple[int, Any]:
@@ -138,7 +146,7 @@ def test_a_token_goes_along_and_never_into_an_error() -> None:
     with speaking(refusing(1000, 401, "Unauthorized"), token="s3cret") as (kube, api):
         with pytest.raises(OperationFailed) as caught:
             apply(kube, thing("ConfigMap", "a"))
-        assert api.headers[0]["Authorization"] == "Bearer s3cret"
+        assert api.headers[0]["authorization"] == "Bearer s3cret"
         assert "s3cret" not in repr(vars(caught.value))
 
 
@@ -146,12 +154,12 @@ def test_a_token_goes_along_and_never_into_an_error() -> None:
 def test_what_is_no_api_is_said(said: bytes) -> None:
     with (
         speaking(lambda *_: (200, said)) as (kube, _),
-        pytest.raises(OperationFailed, match="something else than JSON"),
+        pytest.raises(OperationFailed, match="not a JSON object"),
     ):
         kube.get("v1", "ConfigMap", "default", "a")
 
 
-def test_old_servers_are_asked_group_by_group() -> None:
+def test_discovery_skips_a_group_that_is_down() -> None:
     answers = {
         "/api": {"kind": "APIVersions", "versions": ["v1"]},
         "/apis": {
@@ -162,19 +170,21 @@ def test_old_servers_are_asked_group_by_group() -> None:
             ],
         },
         "/api/v1": {
+            "kind": "APIResourceList",
             "resources": [
                 {"name": "pods", "kind": "Pod", "namespaced": True},
                 {"name": "pods/log", "kind": "Pod"},
-            ]
+            ],
         },
         "/apis/x.io/v1": {
-            "resources": [{"name": "things", "kind": "Thing", "shortNames": ["th"], "namespaced": False}]
+            "kind": "APIResourceList",
+            "resources": [{"name": "things", "kind": "Thing", "shortNames": ["th"], "namespaced": False}],
         },
         "/apis/x.io/v1/things/one": {"metadata": {"name": "one"}},
     }
 
     def script(method: str, path: str, body: Any) -> tuple[int, Any]:
-        return (200, answers[path]) if path in answers else failure(404, "no", "NotFound")
+        return (200, answers[path]) if path in answers else failure(503, "down", "ServiceUnavailable")
 
     with speaking(script) as (kube, _):
         assert kube.find("th/one", None) == (
@@ -183,11 +193,10 @@ def test_old_servers_are_asked_group_by_group() -> None:
 
 
 def test_a_version_that_is_not_served_is_told_with_the_one_that_is() -> None:
-    resources = [{"resource": "things", "responseKind": {"kind": "Thing"}, "scope": "Cluster"}]
-    group = {"metadata": {"name": "x.io"}, "versions": [{"version": "v2", "resources": resources}]}
+    documents = discovery("x.io/v2", "Thing")
 
     def script(method: str, path: str, body: Any) -> tuple[int, Any]:
-        return 200, {"kind": "APIGroupDiscoveryList", "items": [group] if path == "/apis" else []}
+        return (200, documents[path]) if path in documents else NOTHING_THERE
 
     with speaking(script) as (kube, _), pytest.raises(OperationFailed) as caught:
         apply(kube, thing("Thing", "one", api_version="x.io/v1"))
@@ -251,15 +260,14 @@ def test_an_object_that_is_held_is_waited_for_until_cancelled() -> None:
     ],
 )
 def test_what_may_pass(status: int, reason: str, message: str, passes: bool) -> None:
-    body = json.dumps({"reason": reason, "message": message}).encode()
-    assert may_pass(Reply(status, body)) is passes
+    assert ApiFailure(status, message, reason).is_transient is passes
 
 
 def test_patience_ends() -> None:
-    assert Patience(0.0).pause(1) is False
+    assert RetryBudget(0.0).back_off(1) is False
     cancelled = threading.Event()
     cancelled.set()
-    assert Patience(60.0, cancelled).pause(1) is False
+    assert RetryBudget(60.0, cancelled).back_off(1) is False
 
 
 KUBECONFIG = """
@@ -273,22 +281,22 @@ users: [{name: u, user: {token: t}}, {name: program, user: {exec: {command: aws}
 @pytest.mark.parametrize(
     ("text", "context", "why"),
     [
-        pytest.param("{", "a", "no YAML", id="no YAML"),
-        pytest.param("- a", "a", "it is no kubeconfig", id="a list"),
+        pytest.param("{", "a", "invalid YAML", id="no YAML"),
+        pytest.param("- a", "a", "is not a kubeconfig", id="a list"),
         pytest.param(KUBECONFIG, "z", "no context 'z'", id="no such context"),
         pytest.param(
             KUBECONFIG.replace("exec", "auth-provider"),
             "b",
-            "has auth-provider, which Kubernetes has dropped",
+            "no longer supports auth-provider",
             id="an old auth provider",
         ),
         pytest.param(
             KUBECONFIG.replace("token: t", "token: 't t'"),
             "a",
-            "characters that no token has",
+            "invalid characters",
             id="a token with a blank",
         ),
-        pytest.param(KUBECONFIG.replace("https:", "ftp:"), "a", "no address", id="no address"),
+        pytest.param(KUBECONFIG.replace("https:", "ftp:"), "a", "not an HTTP or HTTPS URL", id="no address"),
         pytest.param(
             KUBECONFIG.replace("server:", "certificate-authority-data: '***', server:"),
             "a",
@@ -306,7 +314,7 @@ def test_an_access_file_that_cannot_be_used_is_refused(
     file = tmp_path / "config"
     file.write_text(text)
     with pytest.raises(OperationFailed) as caught:
-        access.read(file, context)
+        ApiSession("east", file, context)
     assert caught.value.code == "FG0751"
     assert why in caught.value.why
 
@@ -314,12 +322,12 @@ def test_an_access_file_that_cannot_be_used_is_refused(
 def test_the_current_context_is_taken_where_none_is_named(tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(KUBECONFIG)
-    assert access.read(file, "").token == "t"
+    assert ApiSession("east", file, "").client().configuration.api_key == {"BearerToken": "Bearer t"}
 
 
 def test_a_missing_access_file_is_refused(tmp_path: Path) -> None:
     with pytest.raises(OperationFailed, match="FG0751"):
-        access.read(tmp_path / "none", "a")
+        ApiSession("east", tmp_path / "none", "a")
 
 
 def test_deleting_asks_for_that_very_object() -> None:
@@ -340,13 +348,12 @@ def test_deleting_asks_for_that_very_object() -> None:
 def test_a_kind_that_is_established_and_not_served_everywhere_yet_is_sent_again() -> None:
     definition = widget_definition()
     refusals = [3]
-    resources = [{"resource": "widgets", "responseKind": {"kind": "Widget"}, "scope": "Namespaced"}]
-    group = {"metadata": {"name": "lab.test"}, "versions": [{"version": "v1", "resources": resources}]}
+    documents = discovery("lab.test/v1", "Widget")
     established = {"conditions": [{"type": "Established", "status": "True"}]}
 
     def script(method: str, path: str, body: Any) -> tuple[int, Any]:
-        if path in ("/api", "/apis"):
-            return 200, {"kind": "APIGroupDiscoveryList", "items": [group] if path == "/apis" else []}
+        if path in documents:
+            return 200, documents[path]
         if method == "GET":
             there = sent(api) and "customresourcedefinitions" in path
             return (200, {**definition, "status": established}) if there else NOTHING_THERE

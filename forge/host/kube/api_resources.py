@@ -1,7 +1,7 @@
-"""What an API serves, and which of it a user means by `deploy/web` or `widgets.example.org/x`. Pure.
+"""API resources, and kubectl's rules for resolving `deploy/web` or `widgets.example.org/x` to one.
 
-kubectl's rule: the words before the slash are a plural, singular, kind or short name, with its group
-(and version) behind dots where it is not unique; of two groups that have it, the first one served wins.
+A type is a plural, singular, kind or short name, optionally followed by version and group. If several groups
+match, the first one in discovery order wins.
 """
 
 from __future__ import annotations
@@ -9,14 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
+from urllib.parse import quote
 
 CRD = "CustomResourceDefinition"
 
 
 @dataclass(frozen=True, slots=True)
 class ApiResource:
-    """One kind in one version, as discovery tells it. group: empty for the core. listed: whether its
-    objects can be asked for together; some kinds are only questions (TokenReview)."""
+    """One kind in one API version. DynamicClient accepts it in place of its own Resource.
+
+    group: empty for the core group. listable: false for create-only kinds such as TokenReview.
+    """
 
     group: str
     version: str
@@ -25,27 +28,27 @@ class ApiResource:
     singular: str = ""
     short_names: tuple[str, ...] = ()
     namespaced: bool = True
-    listed: bool = True
+    listable: bool = True
 
     @property
     def api_version(self) -> str:
         return f"{self.group}/{self.version}" if self.group else self.version
 
-    def path(self, namespace: str = "", name: str = "", sub: str = "") -> str:
-        """The path of its objects, of one of them, or of its subresource. namespace: empty for all."""
+    def path(self, namespace: str = "", name: str | None = "", sub: str = "") -> str:
+        """Return the URL path of the collection, an object or a subresource. No namespace means all."""
         parts = [f"/apis/{self.group}" if self.group else "/api", self.version]
         if self.namespaced and namespace:
-            parts += ["namespaces", namespace]
-        return "/".join([*parts, self.plural, *filter(None, (name, sub))])
+            parts += ["namespaces", quote(namespace, safe="")]
+        return "/".join([*parts, self.plural, *filter(None, (quote(name or "", safe=":"), sub))])
 
     @property
-    def words(self) -> frozenset[str]:
-        """All it may be called, in small letters."""
+    def aliases(self) -> frozenset[str]:
+        """The lower-case type names that refer to this resource."""
         return frozenset(filter(None, (self.plural, self.singular, self.kind.lower(), *self.short_names)))
 
 
-class Index:
-    """Everything an API serves, in discovery's order: preferred versions first."""
+class ResourceIndex:
+    """API resources in discovery order, preferred versions first."""
 
     def __init__(self, resources: Iterable[ApiResource]) -> None:
         self.resources = tuple(resources)
@@ -54,28 +57,28 @@ class Index:
             self._by_kind.setdefault((resource.api_version, resource.kind), resource)
 
     def kind(self, api_version: str, kind: str) -> ApiResource | None:
-        """The resource a manifest means."""
+        """Look up a resource by a manifest's apiVersion and kind."""
         return self._by_kind.get((api_version, kind))
 
-    def named(self, text: str) -> ApiResource | None:
-        """The resource a user means by `deploy`, `deployments.apps`, `deployment.v1.apps`."""
-        word, _, rest = text.lower().partition(".")
-        for resource in self._by_word.get(word, ()):
+    def resolve(self, text: str) -> ApiResource | None:
+        """Look up a resource by a type name such as `deploy`, `deployments.apps` or `deployment.v1.apps`."""
+        alias, _, rest = text.lower().partition(".")
+        for resource in self._by_alias.get(alias, ()):
             if rest in ("", resource.group, f"{resource.version}.{resource.group}"):
                 return resource
         return None
 
     @cached_property
-    def _by_word(self) -> dict[str, list[ApiResource]]:
+    def _by_alias(self) -> dict[str, list[ApiResource]]:
         found: dict[str, list[ApiResource]] = {}
         for resource in self.resources:
-            for word in resource.words:
-                found.setdefault(word, []).append(resource)
+            for alias in resource.aliases:
+                found.setdefault(alias, []).append(resource)
         return found
 
 
 def split(resource: str) -> tuple[str, str]:
-    """`deployment/web` -> (`deployment`, `web`); the name is empty where only a type is given."""
+    """Split `deployment/web` into type and name. The name is empty for a bare type."""
     kind, _, name = resource.strip().partition("/")
     return kind.strip(), name.strip()
 
@@ -114,12 +117,12 @@ def _builtin() -> tuple[ApiResource, ...]:
     for row in rows.strip().splitlines():
         api_version, kind, plural, *rest = row.split()
         group, _, version = api_version.rpartition("/")
-        short = tuple(word for word in rest if word != "cluster")
+        short = tuple(alias for alias in rest if alias != "cluster")
         found.append(
             ApiResource(group, version, kind, plural, kind.lower(), short, namespaced="cluster" not in rest)
         )
     return tuple(found)
 
 
-BUILTIN = Index(_builtin())
-"""Kinds that every cluster serves alike: what is among them needs no discovery."""
+BUILTIN = ResourceIndex(_builtin())
+"""Kinds that every cluster serves, which need no discovery."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 import threading
 import time
@@ -13,9 +14,10 @@ from typing import Any
 import pytest
 
 from forge.errors import ForgeError, OperationFailed
-from forge.host.clusters import existing
-from forge.host.kube import access, exec_credential
+from forge.host.clusters.kubeconfig import extract, read
+from forge.host.kube import exec_plugin
 from forge.host.kube.client import open_kube
+from forge.host.kube.session import ApiSession
 from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.scripted_api import failure, scripted
 
@@ -58,7 +60,11 @@ def kubeconfig(folder: Path, server: str = "http://127.0.0.1:1", cluster: Any = 
 
 
 def token(file: Path) -> str:
-    return access.read(file, "far").token
+    return session_token(ApiSession("far", file, "far"))
+
+
+def session_token(session: ApiSession) -> str:
+    return session.client().configuration.api_key["BearerToken"].removeprefix("Bearer ")
 
 
 @pytest.mark.parametrize("version", [V1, "client.authentication.k8s.io/v1beta1"])
@@ -86,6 +92,7 @@ def test_it_is_told_of_the_cluster_where_it_wants_to_be(tmp_path: Path) -> None:
         "server": "http://127.0.0.1:1",
         "tls-server-name": "api.test",
         "config": {"audience": "a"},
+        "extensions": extensions,
     }
 
 
@@ -100,20 +107,19 @@ def test_a_program_on_path_is_found_there(tmp_path: Path, monkeypatch: pytest.Mo
 @pytest.mark.parametrize(
     ("text", "plugin", "words"),
     [
-        pytest.param("sys.exit('Error: log in first')", {}, "FG0753.*exit code 1: Error: log in first", id="it fails"),
-        pytest.param("pass", {}, "FG0753.*it is no JSON", id="it says nothing"),
-        pytest.param("print('[' * 100000)", {}, "FG0753.*it is no JSON", id="it writes nonsense"),
-        pytest.param("print('[]')", {}, "FG0753.*no ExecCredential", id="it writes a list"),
-        pytest.param("give(kind='Secret', token='t')", {}, "FG0753.*no ExecCredential", id="it writes another kind"),
-        pytest.param("give(version='v9', token='t')", {}, "FG0753.*is not of client", id="it writes another version"),
+        pytest.param("sys.exit('Error: log in first')", {}, "FG0753.*returned 1. Error: log in first", id="it fails"),
+        pytest.param("pass", {}, "FG0753.*failed to decode", id="it says nothing"),
+        pytest.param("print('[' * 100000)", {}, "FG0753", id="it writes nonsense"),
+        pytest.param("print('[]')", {}, "FG0753.*malformed response", id="it writes a list"),
+        pytest.param("give(version='v9', token='t')", {}, "FG0753.*does not match client", id="it writes another version"),
         pytest.param("give()", {}, "FG0753.*neither a token nor a certificate", id="it gives nothing"),
-        pytest.param("give(clientCertificateData='c')", {}, "FG0753.*without its key", id="a key is missing"),
-        pytest.param("give(token='t', expirationTimestamp='soon')", {}, "FG0753.*is no time", id="no time"),
-        pytest.param("give(token='a b')", {}, "FG0751.*characters that no token has", id="a token with a blank"),
-        pytest.param("give(token='a\\r\\nX: y')", {}, "FG0751.*characters that no token has", id="a header in it"),
+        pytest.param("give(clientCertificateData='c')", {}, "FG0753.*with its key", id="a key is missing"),
+        pytest.param("give(token='t', expirationTimestamp='soon')", {}, "FG0753.*not an RFC 3339 time", id="no time"),
+        pytest.param("give(token='a b')", {}, "FG0751.*invalid characters", id="a token with a blank"),
+        pytest.param("give(token='a\\r\\nX: y')", {}, "FG0751.*invalid characters", id="a header in it"),
         pytest.param("", {"apiVersion": "client.authentication.k8s.io/v1alpha1"}, "FG0751.*v1alpha1", id="too old"),
         pytest.param("", {"command": ""}, "FG0751.*no command", id="no command"),
-        pytest.param("", {"interactiveMode": "Always"}, "FG0751.*at a terminal", id="it wants a terminal"),
+        pytest.param("", {"interactiveMode": "Always"}, "FG0751.*needs a terminal", id="it wants a terminal"),
         pytest.param("", {"command": "no-such-cloud"}, "FG0741.*no-such-cloud", id="it is not installed"),
     ],
 )  # fmt: skip
@@ -135,25 +141,38 @@ def test_nothing_secret_is_in_its_errors(tmp_path: Path) -> None:
     with pytest.raises(OperationFailed) as caught:
         token(kubeconfig(tmp_path, env=[{"name": "KEY", "value": CANARY}]))
     error = caught.value
-    assert error.why == "it ended with exit code 3: ***"
+    assert error.why == "process returned 3. ***"
     assert CANARY not in f"{error!r} {error.hint} {error.detail}"
 
 
 def test_nothing_secret_is_in_what_is_remembered(tmp_path: Path) -> None:
     program(tmp_path, f"give(token={CANARY!r})")
-    assert CANARY not in repr(access.read(kubeconfig(tmp_path), "far"))
+    assert CANARY not in repr(exec_plugin.get_credential(read(kubeconfig(tmp_path), "far")))
 
 
-def test_one_that_does_not_end_is_ended_with_all_it_started(tmp_path: Path) -> None:
-    program(tmp_path, f"os.system('sleep 600 & echo $! > {tmp_path}/child'); time.sleep(600)")
-    plugin = {"apiVersion": V1, "command": "./login"}
-    with pytest.raises(OperationFailed, match=r"did not end within 1 s"):
-        exec_credential.ask(plugin, {}, tmp_path, {"PATH": "/usr/bin:/bin"}, timeout_s=1)
-    child = Path("/proc") / (tmp_path / "child").read_text().strip() / "stat"
-    deadline = time.monotonic() + 10
-    while child.exists() and " Z " not in child.read_text():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+def test_a_plugin_that_hangs_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    os.mkfifo(tmp_path / "release")
+    program(tmp_path, f"open({str(tmp_path / 'release')!r}).read()")
+    monkeypatch.setattr(exec_plugin, "TIMEOUT_S", 0.1)
+    with pytest.raises(OperationFailed, match=r"FG0753.*did not finish within 0.1 s"):
+        token(kubeconfig(tmp_path))
+    (tmp_path / "release").write_text("")
+
+
+def test_a_plugin_may_use_the_terminal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program(tmp_path, "give(token=input()) if count == 1 else sys.exit(1)")
+    keyboard, terminal = os.openpty()
+    with (
+        os.fdopen(keyboard, "wb", 0) as keys,
+        os.fdopen(terminal, "w") as tty,
+        monkeypatch.context() as patch,
+    ):
+        for stream in ("stdin", "stdout", "stderr"):
+            patch.setattr(sys, stream, tty)
+        keys.write(b"typed\n")
+        assert token(kubeconfig(tmp_path, interactiveMode="Always")) == "typed"
+        with pytest.raises(OperationFailed, match="FG0753"):
+            token(kubeconfig(tmp_path, interactiveMode="IfAvailable"))
 
 
 def until(delta: timedelta) -> str:
@@ -162,15 +181,15 @@ def until(delta: timedelta) -> str:
 
 def test_what_it_gave_is_kept_while_it_is_good(tmp_path: Path) -> None:
     program(tmp_path, f"give(token=str(count), expirationTimestamp={until(timedelta(hours=1))!r})")
-    file = access.AccessFile(kubeconfig(tmp_path), "far")
-    assert [file.credentials().token, token(file._file)] == ["1", "1"]
+    session = ApiSession("far", kubeconfig(tmp_path), "far")
+    assert [session_token(session), token(tmp_path / "config")] == ["1", "1"]
     assert runs(tmp_path) == 1
 
 
 def test_what_has_ended_is_asked_for_anew(tmp_path: Path) -> None:
     program(tmp_path, f"give(token=str(count), expirationTimestamp={until(timedelta(seconds=5))!r})")
-    file = access.AccessFile(kubeconfig(tmp_path), "far")
-    assert file.credentials().token == "2", "so near its end it is not used"
+    session = ApiSession("far", kubeconfig(tmp_path), "far")
+    assert session_token(session) == "2", "so near its end it is not used"
 
 
 def test_many_at_once_ask_it_once(tmp_path: Path) -> None:
@@ -190,7 +209,7 @@ def test_what_the_cluster_refuses_is_asked_for_anew_once(tmp_path: Path) -> None
     good = ["Bearer t2"]
 
     def script(method: str, path: str, body: Any) -> tuple[int, Any]:
-        if api.headers[-1].get("Authorization") not in good:
+        if api.headers[-1].get("authorization") not in good:
             return failure(401, "Unauthorized", "Unauthorized")
         return 200, {"metadata": {"name": "kube-system", "uid": "u"}}
 
@@ -216,8 +235,8 @@ def test_a_token_beside_it_wins(tmp_path: Path) -> None:
 
 def test_the_copy_of_an_existing_clusters_access_runs_the_same_program(tmp_path: Path) -> None:
     program(tmp_path, "give(token='t')")
-    config = existing.extract("far", {"KUBECONFIG": str(kubeconfig(tmp_path))})
+    config = extract("far", {"KUBECONFIG": str(kubeconfig(tmp_path))})
     copy = tmp_path / "elsewhere" / "kubeconfig"
     copy.parent.mkdir()
     copy.write_bytes(config.text())
-    assert access.read(copy, "far").token == "t"
+    assert token(copy) == "t"

@@ -1,0 +1,169 @@
+"""Build a `kubernetes` ApiClient for a kubeconfig context, and correct it where it differs from kubectl."""
+
+from __future__ import annotations
+
+import json
+import re
+import ssl
+import tempfile
+import threading
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote, urlsplit
+from urllib.request import getproxies_environment
+
+import urllib3
+from kubernetes.client import ApiClient, ApiException, Configuration
+from kubernetes.client.rest import RESTResponse
+from kubernetes.config.config_exception import ConfigException
+from kubernetes.config.kube_config import KubeConfigLoader
+
+from forge.host.clusters.kubeconfig import Config, Unusable
+
+CONNECT_TIMEOUT_S = 5.0
+_READ_TIMEOUT_S = 30.0
+_NOT_PRINTABLE_IN_YAML = re.compile(r"[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")
+_LOADER_LOCK = threading.Lock()
+"""The loader shares its temporary key files between all clients of a process."""
+
+
+class ContextApiClient(ApiClient):
+    """An ApiClient that never retries. Resolve an `exec` user first, with exec_plugin.py."""
+
+    def __init__(self, context: Config) -> None:
+        """Raises Unusable."""
+        try:
+            configuration, tls = _load(context)
+            _configure_proxy(configuration)
+            super().__init__(configuration)
+            self._impersonation = tuple(_impersonation_headers(context.user))
+        except ssl.SSLError:
+            raise Unusable("a certificate or key is not valid PEM, or they do not match") from None
+        except (ConfigException, OSError, ValueError, TypeError, AttributeError) as error:
+            raise Unusable(str(error)) from None
+        self.user_agent = "praxis-forge"
+        self.rest_client.pool_manager.connection_pool_kw["ssl_context"] = tls
+
+    def call_api(
+        self,
+        method: str,
+        url: str,
+        header_params: Any = None,
+        body: Any = None,
+        post_params: Any = None,
+        _request_timeout: Any = None,
+    ) -> RESTResponse:
+        headers = urllib3.HTTPHeaderDict(header_params)
+        headers.extend(self._impersonation)
+        if headers.get("Content-Type") == "application/apply-patch+yaml":
+            body = _yaml_compatible_json(body)
+        timeout = _request_timeout or (CONNECT_TIMEOUT_S, _READ_TIMEOUT_S)
+        return super().call_api(method, url, headers, body, post_params, timeout)
+
+
+def connection_failure(error: BaseException) -> str:
+    """Describe a transport error in one line, by its root cause."""
+    prefix = "proxy: " if isinstance(error, urllib3.exceptions.ProxyError) else ""
+    while isinstance(error, ApiException | urllib3.exceptions.HTTPError) and error.__context__:
+        error = error.__context__
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"{prefix}the server certificate is not trusted: {error.verify_message}"
+    return prefix + (str(getattr(error, "strerror", None) or error) or type(error).__name__)
+
+
+def _yaml_compatible_json(body: Any) -> bytes:
+    """Encode an apply patch. The server parses it as YAML, which rejects JSON's surrogate pairs."""
+    text = json.dumps(body, ensure_ascii=False)
+    return _NOT_PRINTABLE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode()
+
+
+def _load(context: Config) -> tuple[Configuration, ssl.SSLContext]:
+    if "://" not in context.server:  # kubectl uses plain HTTP then, and sends no credentials
+        context = replace(context.at(f"http://{context.server}"), user={})
+    if not context.server.startswith(("https://", "http://")):
+        raise ValueError(f"the server is not an HTTP or HTTPS URL: {context.server}")
+    user = {**context.user, "token": _token(context.user), "tokenFile": "", "auth-provider": "", "exec": ""}
+    context = replace(context, cluster=_without_empty(context.cluster), user=_without_empty(user))
+    configuration = Configuration(proxy="", retries=False, connection_pool_maxsize=16)
+    # The loader would keep keys in temporary files until exit, and a killed Forge would leave them behind.
+    with _LOADER_LOCK, tempfile.TemporaryDirectory(prefix="praxis-") as directory:
+        KubeConfigLoader(json.loads(context.text()), temp_file_path=directory).load_and_set(configuration)
+        tls = _tls_context(configuration)
+    configuration.ssl_ca_cert = configuration.cert_file = configuration.key_file = None
+    configuration.refresh_api_key_hook = None
+    return configuration, tls
+
+
+def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value}
+
+
+def _token(user: Mapping[str, Any]) -> str:
+    token = user.get("token")
+    if (file := user.get("tokenFile")) and (not token or Path(file).exists()):
+        token = Path(file).read_text("utf-8")
+    if not token and (provider := user.get("auth-provider")):
+        if provider.get("name") != "oidc":
+            raise ValueError(f"kubectl no longer supports auth-provider {provider.get('name')!r}; use `exec`")
+        # Never refreshed here: that would use up the refresh token in the user's own kubeconfig.
+        token = (provider.get("config") or {}).get("id-token")
+    token = str(token or "").strip()
+    if not re.fullmatch("[!-~]*", token):
+        raise ValueError("the token contains invalid characters")
+    return token
+
+
+def _tls_context(configuration: Configuration) -> ssl.SSLContext:
+    tls = ssl.create_default_context(cafile=configuration.ssl_ca_cert)
+    # Like Go, trust an intermediate CA, and accept certificates that lack key identifiers.
+    tls.verify_flags = tls.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    if not configuration.verify_ssl:
+        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        urllib3.disable_warnings(urllib3.exceptions.InsecureRequestWarning)
+    if configuration.cert_file:
+        tls.load_cert_chain(configuration.cert_file, configuration.key_file, password="")
+    return tls
+
+
+def _configure_proxy(configuration: Configuration) -> None:
+    """Use `proxy-url` always, and HTTPS_PROXY unless NO_PROXY matches or the server is on this host."""
+    server, proxy = urlsplit(configuration.host), configuration.proxy
+    if proxy:
+        configuration.no_proxy = ""
+    elif not _is_local(server.hostname or ""):
+        proxy = getproxies_environment().get(server.scheme)
+    if not proxy:
+        return
+    url = urlsplit(proxy if "://" in proxy else f"http://{proxy}")
+    if url.scheme.startswith("socks5"):
+        url = url._replace(scheme="socks5h")  # the proxy resolves the server's name
+    elif url.username:
+        login, _, address = url.netloc.rpartition("@")
+        configuration.proxy_headers = urllib3.make_headers(proxy_basic_auth=unquote(login))
+        url = url._replace(netloc=address)
+    configuration.proxy = url.geturl()
+    try:
+        urllib3.util.parse_url(url.geturl())
+    except ValueError:
+        raise ValueError("the proxy URL is invalid") from None  # not quoted: it may contain a password
+
+
+def _is_local(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback or ip_address(host).is_unspecified
+    except ValueError:
+        return host == "localhost"
+
+
+def _impersonation_headers(user: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    if not user.get("as"):
+        return
+    yield "Impersonate-User", str(user["as"])
+    if user.get("as-uid"):
+        yield "Impersonate-Uid", str(user["as-uid"])
+    yield from (("Impersonate-Group", str(group)) for group in user.get("as-groups") or ())
+    for key, values in (user.get("as-user-extra") or {}).items():
+        yield from ((f"Impersonate-Extra-{quote(key, safe='')}", str(value)) for value in values)

@@ -1,0 +1,69 @@
+"""Decide which API errors to retry, and for how long."""
+
+from __future__ import annotations
+
+import json
+import random
+import threading
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+
+from kubernetes.client import ApiException
+
+from forge.plan.interfaces.progress import Cancel
+
+WRITE_BUDGET_S = 120.0
+"""An admission webhook can take a minute to start."""
+_SCHEMA_ERRORS = ("typed patch object", "field not declared in schema", "failed to create manager")
+_FIRST_DELAY_S = 0.1
+_MAX_DELAY_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class ApiFailure:
+    """A failed request. status: 0 without a response. reason: from the Status object, such as `Conflict`."""
+
+    status: int
+    message: str
+    reason: str = ""
+    retry_after_s: float = 0.0
+
+    @classmethod
+    def from_response(cls, error: ApiException) -> ApiFailure:
+        body = error.body or ""
+        message, reason = body[:300].strip().partition("\n")[0] or f"HTTP {error.status}", ""
+        with suppress(ValueError, AttributeError):
+            status = json.loads(body)
+            message, reason = str(status.get("message") or message), str(status.get("reason") or "")
+        delay = (error.headers or {}).get("Retry-After", "")
+        return cls(error.status, message, reason, float(delay) if delay.isdecimal() else 0.0)
+
+    @property
+    def is_transient(self) -> bool:
+        if self.status in (0, 429, 502, 503, 504):
+            return True
+        if self.status == 500:  # server-side apply reports schema violations as 500 too
+            return not any(text in self.message for text in _SCHEMA_ERRORS)
+        if self.status == 409:  # a concurrent write, unless a delete's precondition failed
+            return self.reason in ("Conflict", "AlreadyExists") and "Precondition" not in self.message
+        return self.status == 403 and "being terminated" in self.message
+
+
+class RetryBudget:
+    """Allow retries until no request has succeeded for *seconds*. Parallel requests share one budget."""
+
+    def __init__(self, seconds: float, cancel: Cancel | None = None) -> None:
+        self.cancel = threading.Event() if cancel is None else cancel
+        self._seconds = seconds
+        self.reset()
+
+    def reset(self) -> None:
+        self._deadline = time.monotonic() + self._seconds
+
+    def back_off(self, attempt: int, at_least_s: float = 0.0) -> bool:
+        """Sleep after failed *attempt* (from 1). Return False if the budget is spent or cancelled."""
+        remaining = self._deadline - time.monotonic()
+        jitter = random.uniform(0.5, 1)  # noqa: S311 - not a secret
+        delay = max(at_least_s, min(_MAX_DELAY_S, _FIRST_DELAY_S * 2 ** (attempt - 1)) * jitter)
+        return remaining > 0 and not self.cancel.wait(min(delay, remaining))

@@ -1,0 +1,186 @@
+"""Call one cluster through a DynamicClient, with retries, cancellation and credential renewal."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+from kubernetes.client import ApiException
+from kubernetes.dynamic.client import DynamicClient
+from kubernetes.dynamic.discovery import LazyDiscoverer
+from urllib3.exceptions import HTTPError
+
+from forge.errors import ForgeError, Interrupted
+from forge.host.clusters import kubeconfig
+from forge.host.kube import errors, exec_plugin
+from forge.host.kube.api_client import ContextApiClient, connection_failure
+from forge.host.kube.retry import ApiFailure, RetryBudget
+from forge.host.kube.threads import CallAbandoned, call_until
+from forge.plan.interfaces.progress import Cancel
+
+T = TypeVar("T")
+METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
+METADATA_LIST = METADATA.replace("Metadata;", "MetadataList;", 1)
+MAX_SINGLE_GETS = 3
+"""More objects of one kind than this are listed instead of fetched one by one."""
+_PAGE_SIZE = 500
+_READ_BUDGET_S = 3.0
+
+
+class _UncachedDiscoverer(LazyDiscoverer):
+    """Skip the library's start-up requests and its cache file, which would outlive a recreated cluster."""
+
+    def __init__(self, client: DynamicClient, _cache_file: object) -> None:
+        self.client = client
+
+
+class ApiSession:
+    """A thread-safe connection to one cluster. *cluster* is its name in error messages."""
+
+    def __init__(self, cluster: str, path: Path, context: str) -> None:
+        """Raises FG0751 for an unusable kubeconfig, and FG0741 or FG0753 for its credential plugin."""
+        self.cluster = cluster
+        self._path = path
+        self._context = context
+        self._lock = threading.Lock()
+        self._connect()
+
+    def _connect(self, rejected: exec_plugin.ExecCredential | None = None) -> None:
+        version = _file_version(self._path)
+        try:
+            context = kubeconfig.read(self._path, self._context)
+            if credential := exec_plugin.get_credential(context, rejected):
+                context = replace(context, user={**context.user, **credential.user})
+            self._client = DynamicClient(ContextApiClient(context), discoverer=_UncachedDiscoverer)
+        except kubeconfig.Unusable as error:
+            raise errors.unusable_kubeconfig(self._path, str(error)) from None
+        self._version, self._credential = version, credential
+        self._is_renewable = bool(credential or context.user.get("tokenFile"))
+
+    def client(self) -> DynamicClient:
+        """Return the current client, replacing it if the credential expired or the kubeconfig changed."""
+        with self._lock:
+            if self._credential is not None and self._credential.is_expired:
+                self._connect()
+            elif _file_version(self._path) != self._version:
+                with suppress(ForgeError):  # the cluster is being recreated
+                    self._connect()
+            return self._client
+
+    def _renew(self, rejected: DynamicClient) -> bool:
+        with self._lock:
+            if self._client is rejected and self._is_renewable:
+                self._connect(self._credential)
+        return self.client() is not rejected
+
+    def close(self) -> None:
+        self._client.client.close()
+
+    def call(
+        self,
+        action: str,
+        operation: Callable[[DynamicClient], T],
+        budget: RetryBudget | None = None,
+        *,
+        ignore: Collection[int] = (),
+        source: str = "",
+    ) -> T | None:
+        """Run an idempotent *operation*, retrying transient failures. Return None for a status in *ignore*.
+
+        Errors quote *action* (`apply Deployment shop/web`) and *source* (the manifest). Raises FG0730
+        without a response, FG0755 for 401 and 403, FG0735 for other rejections, and Interrupted.
+        """
+        budget = budget or RetryBudget(_READ_BUDGET_S)
+        attempt, renewed = 0, False
+        while True:
+            attempt += 1
+            client = self.client()
+            try:
+                result = call_until(partial(operation, client), budget.cancel.is_set)
+            except CallAbandoned:
+                raise self.interrupted(action) from None
+            except (ApiException, HTTPError, OSError) as error:
+                failure = _failure(error)
+            else:
+                budget.reset()
+                return result
+            if failure.status == 401 and not renewed and self._renew(client):
+                renewed = True
+            elif not (failure.is_transient and budget.back_off(attempt, failure.retry_after_s)):
+                break
+        if failure.is_transient and budget.cancel.is_set():
+            raise self.interrupted(action)
+        if failure.status in ignore:
+            return None
+        raise errors.request_failed(self.cluster, action, failure, source)
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        action: str,
+        budget: RetryBudget | None = None,
+        *,
+        accept: str = "application/json",
+        ignore: Collection[int] = (404,),
+        **options: Any,
+    ) -> dict[str, Any] | None:
+        """Return a request's JSON response, or None for a status in *ignore*. options: DynamicClient's."""
+
+        def send(client: DynamicClient) -> dict[str, Any]:
+            headers = {"Accept": accept}
+            return self.parse(client.request(method, path, header_params=headers, serialize=False, **options))
+
+        return self.call(action, send, budget, ignore=ignore)
+
+    def list(self, path: str, action: str, budget: RetryBudget | None = None, **options: Any) -> list[Any]:
+        """Return the items of all pages; none if the path is not served."""
+        items: list[Any] = []
+        token = None
+        while True:
+            page = (
+                self.request("GET", path, action, budget, limit=_PAGE_SIZE, _continue=token, **options) or {}
+            )
+            items += page.get("items") or ()
+            if not (token := (page.get("metadata") or {}).get("continue")):
+                return items
+
+    def parse(self, response: Any) -> dict[str, Any]:
+        """Read a JSON object from a raw response. Raises FG0730 for anything else."""
+        with suppress(ValueError):
+            if isinstance(document := json.loads(response.data), dict):
+                return document
+        raise errors.unreachable(self.cluster, f"the HTTP {response.status} response is not a JSON object")
+
+    def poll(self, action: str, timeout_s: float, cancel: Cancel) -> Iterator[None]:
+        """Yield at growing intervals until the timeout. Raises Interrupted when cancelled."""
+        deadline, delay = time.monotonic() + timeout_s, 0.02
+        while time.monotonic() <= deadline:
+            yield
+            if cancel.wait(delay):
+                raise self.interrupted(action)
+            delay = min(delay * 2, 1.0)
+
+    def interrupted(self, action: str) -> Interrupted:
+        return Interrupted("FG0757", f"{action} in cluster {self.cluster} was stopped", signal_number=2)
+
+
+def _failure(error: Exception) -> ApiFailure:
+    if isinstance(error, ApiException) and error.status:
+        return ApiFailure.from_response(error)
+    return ApiFailure(0, connection_failure(error))
+
+
+def _file_version(path: Path) -> tuple[int, int, int] | None:
+    try:
+        status = path.stat()
+    except OSError:
+        return None
+    return status.st_ino, status.st_mtime_ns, status.st_size

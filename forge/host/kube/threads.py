@@ -1,0 +1,52 @@
+"""Run blocking API calls in parallel, or so that the caller can stop waiting for them."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from typing import TypeVar
+
+T = TypeVar("T")
+R = TypeVar("R")
+CANCEL_POLL_S = 0.1
+
+
+class CallAbandoned(Exception):
+    """The caller stopped waiting. The call continues on its daemon thread."""
+
+
+def parallel_map(function: Callable[[T], R], items: Sequence[T], workers: int) -> list[R]:
+    """Map in order. An exception skips the items not yet started and is raised when the others finish."""
+    if len(items) <= 1:
+        return [function(item) for item in items]
+    failures: list[Exception] = []
+
+    def call(item: T) -> R:
+        if failures:
+            raise failures[0]
+        try:
+            return function(item)
+        except Exception as error:
+            failures.append(error)
+            raise
+
+    with ThreadPoolExecutor(workers) as pool:
+        return list(pool.map(call, items))
+
+
+def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
+    """Return the result of *function*. Raises CallAbandoned once *should_stop* is true."""
+    future: Future[R] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(function())
+        except BaseException as error:  # noqa: BLE001 - raised in the caller
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    while not wait([future], CANCEL_POLL_S).done:
+        if should_stop():
+            raise CallAbandoned
+    return future.result()
