@@ -17,10 +17,11 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from importlib.metadata import version
 from pathlib import Path
-from typing import IO, cast
+from typing import IO, Annotated, Literal, cast
 
-import click
+import typer
 from rich.console import Console
 from rich.markup import escape
 
@@ -58,6 +59,7 @@ PROOF: tuple[Scenario, ...] = (
 """What a run plays where nothing is named."""
 
 SCENARIOS = (*PROOF, loss.SCENARIO)
+_DEFAULT_CONFIG = Path("environments/grid-edge/forge.yaml")
 _WITH_LOSS = ("failover", "loss")
 FAILED, USAGE, NO_LAB = 1, 2, 3
 _LIMITS = {
@@ -89,10 +91,28 @@ class _Stderr(io.TextIOBase):
         return getattr(sys.stderr, "encoding", "utf-8")
 
 
-@click.group(context_settings={"help_option_names": ["-h", "--help"]})
-@click.version_option(package_name="praxis-grid", prog_name="grid-e2e", message="%(prog)s %(version)s")
-def main() -> None:
-    """Prove on a lab that the grid keeps its promises."""
+main = typer.Typer(
+    context_settings={"help_option_names": ["-h", "--help"]},
+    no_args_is_help=True,
+    rich_markup_mode=None,
+    pretty_exceptions_enable=False,
+)
+
+
+def _print_version(requested: bool) -> None:
+    if requested:
+        typer.echo(f"grid-e2e {version('praxis-grid')}")
+        raise typer.Exit
+
+
+@main.callback()
+def root(
+    _version: Annotated[
+        bool,
+        typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version and exit."),
+    ] = False,
+) -> None:
+    """Run end-to-end scenarios against a grid-edge lab."""
 
 
 @main.command("list")
@@ -100,44 +120,43 @@ def list_() -> None:
     """Show the scenarios and what each proves."""
     width = max(len(s.name) for s in SCENARIOS)
     for scenario in SCENARIOS:
-        click.echo(f"{scenario.name:<{width}}  {scenario.intent}")
+        typer.echo(f"{scenario.name:<{width}}  {scenario.intent}")
 
 
-def _bounds(_context: click.Context, _option: click.Parameter, values: Sequence[str]) -> dict[Bound, float]:
+def _bounds(values: Sequence[str]) -> dict[Bound, float]:
     try:
         return parse_bounds(values)
     except ValueError as error:
-        raise click.BadParameter(str(error)) from error
+        raise typer.BadParameter(str(error), param_hint="'--bound'") from error
 
 
 @main.command()
-@click.option("-c", "--config", type=click.Path(path_type=Path), default=Path("environments/grid-edge/forge.yaml"), help="The lab's file.", show_default=True)  # fmt: skip  # noqa: E501
-@click.option("--runtime", type=click.Choice(("auto", "docker", "embedded")), help="Instead of the file's.")
-@click.option("--only", metavar="NAME,...", help="These scenarios, in this order; all of them by default.")
-@click.option("--repeat", type=click.IntRange(1, 1000), default=1, help="Play them so many times.")
-@click.option("--keep", is_flag=True, help="Leave the lab running, also where this command brought it up.")
-@click.option("--out", type=click.Path(path_type=Path), default=Path("e2e-report"), help="Where the report goes.", show_default=True)  # fmt: skip  # noqa: E501
-@click.option(
-    "--bound",
-    "bounds",
-    multiple=True,
-    metavar="NAME=SECONDS",
-    envvar="GRID_E2E_BOUNDS",
-    show_envvar=True,
-    callback=_bounds,
-    help=f"Fail if a measured time exceeds this. Repeatable. Names: {', '.join(Bound)}.",
-)
 def run(
     *,
-    config: Path,
-    runtime: str | None,
-    only: str | None,
-    repeat: int,
-    keep: bool,
-    out: Path,
-    bounds: Mapping[Bound, float],
+    config: Annotated[Path, typer.Option("-c", "--config", help="The lab's forge.yaml.")] = _DEFAULT_CONFIG,
+    runtime: Annotated[
+        Literal["auto", "docker", "embedded"] | None, typer.Option(help="Override spec.runtime.provider.")
+    ] = None,
+    only: Annotated[
+        str | None, typer.Option(metavar="NAME,...", help="Run only these scenarios, in this order.")
+    ] = None,
+    repeat: Annotated[int, typer.Option(min=1, max=1000, metavar="N", help="Run the scenarios N times.")] = 1,
+    keep: Annotated[bool, typer.Option("--keep", help="Leave the lab running afterwards.")] = False,
+    out: Annotated[Path, typer.Option(help="Directory for the report.")] = Path("e2e-report"),
+    bound: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME=SECONDS",
+            envvar="GRID_E2E_BOUNDS",
+            help=f"Fail if a measured time exceeds this. Repeatable. Names: {', '.join(Bound)}.",
+        ),
+    ] = None,
 ) -> None:
-    """Play scenarios; bring the lab up first where it is not, and down again then."""
+    """Run scenarios and write a report.
+
+    A lab that is not up is created first and removed afterwards.
+    """
+    bounds = _bounds(bound or ())
     chosen = _choose(only)
     _must_be_writable(out)
     lab = Lab(config.absolute(), runtime)
@@ -192,9 +211,9 @@ def _must_be_writable(out: Path) -> None:
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as fault:
-        raise click.UsageError(f"no report can be written to {out}: {fault.strerror}") from fault
+        raise typer.BadParameter(f"no report can be written to {out}: {fault.strerror}") from fault
     if not os.access(out, os.W_OK | os.X_OK):
-        raise click.UsageError(f"no report can be written to {out}: it is not yours to write")
+        raise typer.BadParameter(f"no report can be written to {out}: it is not yours to write")
 
 
 def _keep(lab: Lab, result: Result, out: Path) -> None:
@@ -215,22 +234,21 @@ def _take_down(lab: Lab, console: Console) -> None:
 
 
 @main.command()
-@click.argument("folder", type=click.Path(path_type=Path, exists=True), default=Path("e2e-report"))
-def report(folder: Path) -> None:
+def report(folder: Annotated[Path, typer.Argument(exists=True)] = Path("e2e-report")) -> None:
     """Show what a run left in a folder."""
     found = read_report(folder)
     if found is None:
-        raise click.UsageError(f"{folder} holds no report: there is no report.json of grid-e2e in it")
+        raise typer.BadParameter(f"{folder} holds no report: there is no report.json of grid-e2e in it")
     for scenario in found["scenarios"]:
         passed = sum(step["ok"] and not step.get("skipped") for step in scenario["steps"])
         state = "skipped" if scenario["skipped"] else "passed" if scenario["ok"] else "FAILED"
-        click.echo(f"{scenario['name']:<22} {state:<8} {passed} of {len(scenario['steps'])} steps")
+        typer.echo(f"{scenario['name']:<22} {state:<8} {passed} of {len(scenario['steps'])} steps")
         for step in (*scenario["steps"], *scenario.get("verdicts", ())):
             if step.get("skipped"):
-                click.echo(f"    {step['title']}\n        skipped: {step['skipped']}")
+                typer.echo(f"    {step['title']}\n        skipped: {step['skipped']}")
             if not step["ok"]:
-                click.echo(f"    {step['title']}\n        {step['fault']}")
-    click.echo(f"see {folder / 'report.html'}")
+                typer.echo(f"    {step['title']}\n        {step['fault']}")
+    typer.echo(f"see {folder / 'report.html'}")
     sys.exit(0 if found["ok"] else FAILED)
 
 
@@ -242,7 +260,7 @@ def _choose(only: str | None) -> tuple[Scenario, ...]:
     unknown = [name for name in names if name not in by_name]
     if unknown or not names:
         said = f"no scenario called {', '.join(unknown)}" if unknown else "no scenario is named"
-        raise click.UsageError(f"{said}; there are {', '.join(by_name)}")
+        raise typer.BadParameter(f"{said}; there are {', '.join(by_name)}")
     return tuple(by_name[name] for name in names)
 
 

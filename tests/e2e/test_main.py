@@ -8,7 +8,7 @@ from io import FileIO
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
+from typer.testing import CliRunner
 
 from e2e.lab import Lab
 from e2e.main import FAILED, NO_LAB, PROOF, SCENARIOS, USAGE, main, write

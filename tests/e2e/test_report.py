@@ -9,7 +9,7 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 import pytest
-from click.testing import CliRunner
+from typer.testing import CliRunner
 
 from e2e.lab import EAST
 from e2e.main import main
