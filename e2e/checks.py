@@ -12,10 +12,10 @@ from collections.abc import Callable, Collection, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from e2e.http_client import HttpResponse
 from e2e.kube import APPS
 from e2e.lab import MARK, US, LabMissing
 from e2e.scenario import Act, Broken, Evidence, NotYet, Run, Show
-from e2e.wire import Answer
 from grid.contract.overlay import Admission, Candidate, Overlay
 from grid.contract.reasons import OverlayRejected, RejectReason
 
@@ -29,7 +29,7 @@ def answered(name: str, status: int = 200) -> Show:
     """The answer that a step remembered under *name* has a status."""
 
     def show(run: Run) -> Evidence:
-        answer: Answer = run.recall(name)
+        answer: HttpResponse = run.recall(name)
         if answer.status != status:
             raise Broken(f"status {answer.status}, wanted {status}: {answer.error or answer.body[:200]!r}")
         facts = {"status": status, "request_id": answer.request_id, "took_ms": round(answer.took_s * 1e3, 1)}
@@ -43,7 +43,7 @@ def handled_by(name: str, site: str) -> Show:
     says that it answered it: the same id in the edge's log and in the simulator's."""
 
     def show(run: Run) -> Evidence:
-        answer: Answer = run.recall(name)
+        answer: HttpResponse = run.recall(name)
         if not answer.request_id:
             raise Broken(f"the answer {name!r} has no request id")
         decided = _with_id(run.lab.log(f"grid-edge-{run.memory.get('edge', US)}"), answer.request_id)
@@ -279,7 +279,7 @@ def error_code(name: str, code: str) -> Show:
     """The remembered answer is an OpenAI-shaped error with this code."""
 
     def show(run: Run) -> Evidence:
-        answer: Answer = run.recall(name)
+        answer: HttpResponse = run.recall(name)
         try:
             error = json.loads(answer.body)["error"]
         except (ValueError, KeyError, TypeError) as fault:

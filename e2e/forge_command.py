@@ -31,7 +31,7 @@ class ForgeCommand:
     def __call__(self, *arguments: str, timeout_s: float = 600.0, codes: Collection[int] = (0,)) -> str:
         """What the command says on stdout. Raises ForgeFailed for any other exit code than *codes*."""
         done = subprocess.run(
-            self._argv(arguments),
+            self.argv(arguments),
             env=self._environ(),
             capture_output=True,
             text=True,
@@ -48,11 +48,11 @@ class ForgeCommand:
 
     def shown(self, *arguments: str) -> None:
         """Runs it on this terminal: its progress is the user's. Raises ForgeFailed."""
-        done = subprocess.run(self._argv(arguments), env=self._environ(), check=False)
+        done = subprocess.run(self.argv(arguments), env=self._environ(), check=False)
         if done.returncode:
             raise ForgeFailed(arguments, done.returncode, "see above")
 
-    def _argv(self, arguments: tuple[str, ...]) -> list[str]:
+    def argv(self, arguments: tuple[str, ...]) -> list[str]:
         runtime = ("--runtime", self.runtime) if self.runtime is not None else ()
         return [sys.executable, "-P", "-m", "forge", "--config", str(self.config), *runtime, *arguments]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from e2e.http_client import Endpoint
 from e2e.scenario import Evidence, NotYet, Run, Show
-from e2e.wire import Endpoint, ask
 
 
 def refused(claim: str, endpoint: Callable[[Run], Endpoint], code: str = "") -> Show:
@@ -13,7 +13,7 @@ def refused(claim: str, endpoint: Callable[[Run], Endpoint], code: str = "") -> 
 
     def show(run: Run) -> Evidence:
         place = endpoint(run)
-        answer = ask(place, "POST", "/v1/chat/completions", b"{}", timeout_s=5.0)
+        answer = run.lab.send_inside(place, "POST", "/v1/chat/completions", "{}")
         seen = f"{answer.status} {answer.code}" if answer.status else answer.error
         if not (answer.code == code if code else is_tls_rejection(answer.error)):
             raise NotYet(f"{claim}: got {seen}, wanted {code or 'a TLS rejection'}")
@@ -28,6 +28,7 @@ def is_tls_rejection(error: str) -> bool:
         "SSLEOFError",
         "SSLZeroReturnError",
         "RemoteDisconnected",
+        "RemoteProtocolError: Server disconnected",
         "ConnectionResetError",
         "BrokenPipeError",
     )

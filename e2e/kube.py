@@ -1,22 +1,19 @@
-"""One cluster's API, by the kubeconfig that Forge keeps for it: reading objects, changing a few.
-
-A client of the standard library: what a scenario needs is a dozen requests with a client certificate.
-"""
+"""Read and change objects in a lab cluster with the `kubernetes` client, without retries or proxies."""
 
 from __future__ import annotations
 
-import base64
 import json
-import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlencode
 
 import yaml
+from kubernetes.client import ApiClient, ApiException, Configuration
+from kubernetes.config.kube_config import load_kube_config_from_dict
+from urllib3.exceptions import HTTPError
 
-from e2e.wire import Answer, Connection, Endpoint, Proof
+_TIMEOUT_S = 10.0
 
 Object = dict[str, Any]
 GRID = "/apis/grid.praxis-proxy.io/v1alpha1"
@@ -27,38 +24,29 @@ LEASE = "/apis/coordination.k8s.io/v1/namespaces/grid-system/leases/grid-operato
 
 
 class KubeRefused(Exception):
-    """The API answered with an error, or not at all."""
+    """The API server returned an error or did not respond."""
 
 
-@dataclass
 class Kube:
-    """May be used by one thread at a time."""
+    """Thread-safe client for one cluster. Objects are plain JSON, addressed by API path."""
 
-    cluster: str
-    connection: Connection
-
-    @classmethod
-    def open(cls, cluster: str, kubeconfig: Path, folder: Path) -> Kube:
-        """folder: of mode 0700, where the client's certificate and key are put for the TLS library."""
-        config = yaml.safe_load(kubeconfig.read_text(encoding="utf-8"))
-        server = config["clusters"][0]["cluster"]
-        user = config["users"][0]["user"]
-        ca = _kept(folder, f"{cluster}-ca.crt", server["certificate-authority-data"])
-        proof = Proof(
-            _kept(folder, f"{cluster}.crt", user["client-certificate-data"]),
-            _kept(folder, f"{cluster}.key", user["client-key-data"]),
+    def __init__(self, cluster: str, kubeconfig: Path) -> None:
+        self.cluster = cluster
+        configuration = Configuration(proxy="", retries=False)
+        load_kube_config_from_dict(
+            yaml.safe_load(kubeconfig.read_bytes()),
+            client_configuration=configuration,
+            temp_file_path=str(kubeconfig.parent),  # private, and removed with the cluster
         )
-        place = urlsplit(server["server"])
-        name = server.get("tls-server-name") or place.hostname or ""
-        endpoint = Endpoint(place.hostname or "", place.port or 443, name, ca, proof)
-        return cls(cluster, Connection(endpoint, retry_stale=True))
+        self._client = ApiClient(configuration)
+
+    def close(self) -> None:
+        self._client.close()
 
     def get(self, path: str) -> Object | None:
-        """The object at a path; None where there is none. Raises KubeRefused."""
-        answer = self.connection.ask("GET", path, headers={"Accept": "application/json"})
-        if answer.status == 404:
-            return None
-        return self._object(answer, "GET", path)
+        """Return the object, or None if it does not exist."""
+        body = self._request("GET", path, missing_ok=True)
+        return dict(json.loads(body)) if body else None
 
     def items(self, path: str, selector: str = "") -> list[Object]:
         query = f"?{urlencode({'labelSelector': selector})}" if selector else ""
@@ -66,45 +54,41 @@ class Kube:
         return list(found["items"]) if found is not None else []
 
     def create(self, path: str, manifest: Object) -> Object:
-        headers = {"Content-Type": "application/json", "Accept": "application/json"}
-        answer = self.connection.ask("POST", path, json.dumps(manifest).encode(), headers)
-        return self._object(answer, "POST", path)
+        return dict(json.loads(self._request("POST", path, manifest)))
 
     def merge(self, path: str, change: Mapping[str, Any]) -> Object:
-        """A merge patch."""
-        headers = {"Content-Type": "application/merge-patch+json", "Accept": "application/json"}
-        return self._object(
-            self.connection.ask("PATCH", path, json.dumps(change).encode(), headers), "PATCH", path
-        )
+        """Apply a JSON merge patch."""
+        return dict(json.loads(self._request("PATCH", path, change)))
 
     def delete(self, path: str, *, grace_s: int | None = None) -> None:
-        body = None if grace_s is None else json.dumps({"gracePeriodSeconds": grace_s}).encode()
-        headers = {"Content-Type": "application/json"} if body is not None else {}
-        answer = self.connection.ask("DELETE", path, body, headers)
-        if answer.status != 404:
-            self._object(answer, "DELETE", path)
+        options = None if grace_s is None else {"gracePeriodSeconds": grace_s}
+        self._request("DELETE", path, options, missing_ok=True)
 
     def log(self, pod: str, *, since_s: int = 3600) -> list[str]:
-        """A pod's log lines."""
-        answer = self.connection.ask("GET", f"{CORE}/pods/{pod}/log?sinceSeconds={since_s}")
-        if answer.status != 200:
+        """Return a pod's log lines; none if they are unavailable."""
+        try:
+            body = self._request("GET", f"{CORE}/pods/{pod}/log?sinceSeconds={since_s}")
+        except KubeRefused:
             return []
-        return answer.body.decode("utf-8", "replace").splitlines()
+        return body.decode("utf-8", "replace").splitlines()
 
-    def pods(self, app: str) -> list[Object]:
-        return self.items(f"{CORE}/pods", app)
+    def pods(self, selector: str) -> list[Object]:
+        return self.items(f"{CORE}/pods", selector)
 
-    @staticmethod
-    def _object(answer: Answer, method: str, path: str) -> Object:
-        if not 200 <= answer.status < 300:
-            raise KubeRefused(f"{method} {path}: {answer.status or answer.error} {answer.body[:300]!r}")
-        found: Object = answer.json()
-        return found
-
-
-def _kept(folder: Path, name: str, data: str) -> Path:
-    path = folder / name
-    with tempfile.NamedTemporaryFile("wb", dir=folder, delete=False) as file:
-        file.write(base64.b64decode(data))
-    Path(file.name).replace(path)
-    return path
+    def _request(self, method: str, path: str, body: Any = None, *, missing_ok: bool = False) -> bytes:
+        headers = {
+            "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"
+        }
+        request = self._client.param_serialize(
+            method, path, header_params=headers, body=body, auth_settings=["BearerToken"]
+        )
+        try:
+            response = self._client.call_api(*request, _request_timeout=_TIMEOUT_S)
+            data: bytes = response.read()
+        except (ApiException, HTTPError) as error:
+            raise KubeRefused(f"{method} {path}: {error}") from error
+        if response.status == 404 and missing_ok:
+            return b""
+        if not 200 <= response.status < 300:
+            raise KubeRefused(f"{method} {path}: {response.status} {data[:300]!r}")
+        return data

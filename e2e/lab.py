@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import fcntl
 import json
-import tempfile
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -19,8 +19,9 @@ from typing import Any
 import yaml
 
 from e2e.forge_command import ForgeCommand
+from e2e.http_client import Endpoint, HttpConnection, HttpResponse, send
 from e2e.kube import APPS, CORE, Kube
-from e2e.wire import Answer, Connection, Endpoint, Proof, ask
+from e2e.relay import RequestRelay
 from grid.contract.overlay import Overlay
 from grid.contract.parse import parse
 from grid.contract.status import GatewayStatus, read_status
@@ -43,6 +44,8 @@ UPSTREAM_OF = {SIM_A: EAST_A, SIM_B: EAST_B}
 ADMIN_PORT = 9901
 SYNC_PORT = 9902
 GATEWAY_PORT = 8443
+_RELAY_SERVICE = f"grid-overlay-sync-{EU}"
+"""No scenario stops this service."""
 MARK = "e2e"
 """Name of the mark that evidence is compared with."""
 
@@ -57,11 +60,9 @@ class Lab:
 
     config: Path
     runtime: str | None = None
-    _folder: tempfile.TemporaryDirectory[str] = field(
-        default_factory=lambda: tempfile.TemporaryDirectory("grid-e2e")
-    )
     _kubes: dict[str, Kube] = field(default_factory=dict)
-    _fresh: list[Kube] = field(default_factory=list)
+    _relay: RequestRelay | None = None
+    _lock: threading.Lock = field(default_factory=threading.Lock)
 
     @cached_property
     def forge(self) -> ForgeCommand:
@@ -97,33 +98,32 @@ class Lab:
         kubeconfig = self.state / "clusters" / cluster / "kubeconfig"
         if not kubeconfig.is_file():
             raise LabMissing(f"cluster {cluster} is not up: there is no {kubeconfig}")
-        if cluster not in self._kubes:
-            self._kubes[cluster] = Kube.open(cluster, kubeconfig, Path(self._folder.name))
-        return self._kubes[cluster]
-
-    def fresh_kube(self, cluster: str) -> Kube:
-        """The same for another thread: a connection of its own."""
-        kubeconfig = self.state / "clusters" / cluster / "kubeconfig"
-        self._fresh.append(Kube.open(cluster, kubeconfig, Path(self._folder.name)))
-        return self._fresh[-1]
+        with self._lock:
+            if cluster not in self._kubes:
+                self._kubes[cluster] = Kube(cluster, kubeconfig)
+            return self._kubes[cluster]
 
     def certificate(self, name: str) -> Path:
         return self.state / "runtime" / "certs" / name
 
-    def proof(self, leaf: str) -> Proof:
-        folder = self.certificate(leaf)
-        return Proof(folder / "tls.crt", folder / "tls.key")
+    def ca_pem(self, authority: str) -> str:
+        return (self.certificate(authority) / "ca.crt").read_text(encoding="utf-8")
+
+    def client_pem(self, leaf: str) -> str:
+        return "\n".join(
+            (self.certificate(leaf) / name).read_text("utf-8") for name in ("tls.crt", "tls.key")
+        )
 
     def api_key(self) -> str:
         return (self.state / "secrets" / "demo-api-key" / "value").read_text(encoding="utf-8").strip()
 
     def public(self, edge: str = US) -> Endpoint:
         """Where clients reach an edge."""
-        ca = self.certificate("public-ca") / "ca.crt"
+        ca = self.ca_pem("public-ca")
         return Endpoint("127.0.0.1", self.ports[f"grid-edge-{edge}"], PUBLIC_NAME, ca)
 
     def client(self, edge: str = US, timeout_s: float = 10.0) -> Client:
-        return Client(Connection(self.public(edge), timeout_s), self.api_key())
+        return Client(HttpConnection(self.public(edge), timeout_s), self.api_key())
 
     @cached_property
     def ports(self) -> Mapping[str, int]:
@@ -135,23 +135,46 @@ class Lab:
             raise LabMissing(f"{self.config} is no lab of the grid: {fault}") from fault
 
     @cached_property
+    def _first_status(self) -> Any:
+        return self.describe()
+
+    @cached_property
     def addresses(self) -> Mapping[str, str]:
         """service -> its address on the lab network."""
-        rows = self.describe()["resources"]
+        rows = self._first_status["resources"]
         live = {row["name"]: row["live"] for row in rows if row["kind"] == "service" and row["live"]}
         return {name: str(seen["address"]) for name, seen in live.items()}
 
-    def admin(self, edge: str, path: str) -> Answer:
+    def send_inside(
+        self, endpoint: Endpoint, method: str, path: str, body: str = "", timeout_s: float = 5.0
+    ) -> HttpResponse:
+        """Send one request to an address on the lab network, through a container unless it is embedded."""
+        if self._first_status["runtime"] == "embedded":
+            return send(endpoint, method, path, body, timeout_s)
+        with self._lock:
+            if self._relay is not None and self._relay.has_exited:
+                self._relay.close()
+                self._relay = None
+            python = self.forge.argv(("service", "exec", _RELAY_SERVICE, "--", "python3"))
+            relay = self._relay = self._relay or RequestRelay(python)
+        return relay.send(endpoint, method, path, body, timeout_s)
+
+    def admin(self, edge: str, path: str) -> HttpResponse:
         """A page of an edge's admin address."""
         address = self.addresses[f"grid-edge-{edge}"]
-        return ask(Endpoint(address, ADMIN_PORT, address, None), "GET", path, timeout_s=3.0)
+        return self.send_inside(Endpoint(address, ADMIN_PORT, address, None), "GET", path, timeout_s=3.0)
 
     def edge_status(self, edge: str = US) -> GatewayStatus:
-        return read_status(self.admin(edge, "/status").body)
+        answer = self.admin(edge, "/status")
+        if answer.error:
+            raise LabMissing(f"edge-{edge} does not report its status: {answer.error}")
+        return read_status(answer.body)
 
     def sync_status(self, edge: str = US) -> Any:
         address = self.addresses[f"grid-overlay-sync-{edge}"]
-        answer = ask(Endpoint(address, SYNC_PORT, address, None), "GET", "/status", timeout_s=3.0)
+        answer = self.send_inside(
+            Endpoint(address, SYNC_PORT, address, None), "GET", "/status", timeout_s=3.0
+        )
         if answer.status != 200:
             raise LabMissing(f"overlay-sync does not report its status: {answer.status or answer.error}")
         return answer.json()
@@ -163,9 +186,9 @@ class Lab:
         """Where its ConfigMap is in edge-control's API."""
         return f"{CORE}/configmaps/grid-overlay-{NETWORK}-edge-{edge}"
 
-    def rendered(self, edge: str = US, kube: Kube | None = None) -> Overlay:
+    def rendered(self, edge: str = US) -> Overlay:
         """The overlay as edge-control's operator wrote it last. Raises LabMissing where there is none."""
-        found = (kube or self.kube(CONTROL)).get(self.overlay_path(edge))
+        found = self.kube(CONTROL).get(self.overlay_path(edge))
         if found is None:
             raise LabMissing(f"there is no overlay for edge-{edge} yet")
         return parse(found["data"]["grid-config.json"].encode())
@@ -194,18 +217,17 @@ class Lab:
         return _objects(line for pod in pods for line in kube.log(pod["metadata"]["name"], since_s=since_s))
 
     def close(self) -> None:
-        for kube in (*self._kubes.values(), *self._fresh):
-            kube.connection.close()
-        self._kubes.clear()
-        self._fresh.clear()
-        self._folder.cleanup()
+        while self._kubes:
+            self._kubes.popitem()[1].close()
+        if self._relay is not None:
+            self._relay.close()
 
 
 @dataclass
 class Client:
     """A tenant of the public API. For one thread at a time."""
 
-    connection: Connection
+    connection: HttpConnection
     key: str
 
     def chat(
@@ -217,16 +239,16 @@ class Client:
         stream: bool = False,
         prompt: str = "hello",
         key: str | None = None,
-    ) -> Answer:
+    ) -> HttpResponse:
         """One chat completion."""
         body = {"model": model, "messages": [{"role": "user", "content": prompt}], "stream": stream}
         sent = {
             "Content-Type": "application/json",
-            "Authorization": f"Bearer {self.key if key is None else key}",
+            "Authorization": f"Bearer {self.key if key is None else key}".strip(),
             **({"X-Praxis-Session-ID": session} if session is not None else {}),
             **(headers or {}),
         }
-        return self.connection.ask("POST", "/v1/chat/completions", json.dumps(body).encode(), sent)
+        return self.connection.send("POST", "/v1/chat/completions", json.dumps(body).encode(), sent)
 
 
 def _objects(lines: Any) -> list[dict[str, Any]]:

@@ -67,7 +67,7 @@ _LIMITS = {
         "The embedded runtime isolates nothing: every program shares this machine's loopback network.",
         "NetworkPolicies are stored and not enforced.",
     ),
-    "docker": ("NetworkPolicies are enforced only where the cluster's network plug-in does.",),
+    "containers": ("NetworkPolicies are enforced only where the cluster's network plug-in does.",),
 }
 
 
@@ -135,7 +135,8 @@ def run(
     *,
     config: Annotated[Path, typer.Option("-c", "--config", help="The lab's forge.yaml.")] = _DEFAULT_CONFIG,
     runtime: Annotated[
-        Literal["auto", "docker", "embedded"] | None, typer.Option(help="Override spec.runtime.provider.")
+        Literal["auto", "docker", "podman", "embedded"] | None,
+        typer.Option(help="Override spec.runtime.provider."),
     ] = None,
     only: Annotated[
         str | None, typer.Option(metavar="NAME,...", help="Run only these scenarios, in this order.")
@@ -309,7 +310,7 @@ def _play(
         records=records,
         failovers=tuple(failovers),
         accept=Spread.of(delays),
-        limits=_LIMITS.get(runtime, ()),
+        limits=_LIMITS["embedded" if runtime == "embedded" else "containers"],
     )
 
 

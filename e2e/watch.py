@@ -10,10 +10,8 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from functools import partial
 
-from e2e.kube import Kube
-from e2e.lab import CONTROL, US, Lab
+from e2e.lab import US, Lab
 from e2e.observations import ACCEPTED, RENDERED, SYNCED, Noted
 from grid.contract.instants import read_instant
 
@@ -31,7 +29,7 @@ class Watch:
 
     @contextmanager
     def looking(self) -> Iterator[Watch]:
-        readers = (partial(self._rendered, self.lab.fresh_kube(CONTROL)), self._synced, self._accepted)
+        readers = (self._rendered, self._synced, self._accepted)
         threads = [threading.Thread(target=self._poll, args=(read,), daemon=True) for read in readers]
         for thread in threads:
             thread.start()
@@ -52,8 +50,8 @@ class Watch:
                     self.noted.append(found)
             self._stop.wait(_POLL_S)
 
-    def _rendered(self, kube: Kube) -> Noted | None:
-        overlay = self.lab.rendered(self.edge, kube)
+    def _rendered(self) -> Noted | None:
+        overlay = self.lab.rendered(self.edge)
         if overlay.generated_at is None:
             return None
         return Noted(overlay.generated_at, RENDERED, overlay.revision or 0, overlay)

@@ -5,33 +5,33 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from e2e import actions, checks, guards, routing, steady_state
+from e2e.http_client import Endpoint
 from e2e.isolation import exposure, leaks, pods
 from e2e.kube import CORE
 from e2e.lab import EAST, GATEWAY_PORT, US, WEST
 from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Show, Step, eventually
-from e2e.wire import Endpoint, Proof, ask
 
 
-def gateway(run: Run, site: str, name: str | None = None, proof: Proof | None = None) -> Endpoint:
+def gateway(run: Run, site: str, name: str | None = None, client_pem: str | None = None) -> Endpoint:
     """A provider's gateway by its load-balancer address."""
     service = run.lab.kube(site).get(f"{CORE}/services/provider-gateway")
     ingress = (service or {}).get("status", {}).get("loadBalancer", {}).get("ingress") or []
     if not ingress:
         raise Broken(f"the gateway of {site} has no address")
-    ca = run.lab.certificate("grid-ca") / "ca.crt"
-    return Endpoint(ingress[0]["ip"], GATEWAY_PORT, name or f"{site}.grid.internal", ca, proof)
+    ca = run.lab.ca_pem("grid-ca")
+    return Endpoint(ingress[0]["ip"], GATEWAY_PORT, name or f"{site}.grid.internal", ca, client_pem)
 
 
 def _gateway(site: str, leaf: str | None = None, name: str | None = None) -> Callable[[Run], Endpoint]:
-    return lambda run: gateway(run, site, name, run.lab.proof(leaf) if leaf else None)
+    return lambda run: gateway(run, site, name, run.lab.client_pem(leaf) if leaf else None)
 
 
 def _trusted(site: str) -> Show:
     """An edge's certificate is let in: without this, every refusal below would prove nothing."""
 
     def show(run: Run) -> Evidence:
-        place = gateway(run, site, proof=run.lab.proof(f"edge-{US}"))
-        answer = ask(place, "GET", "/v1/models", timeout_s=5.0)
+        place = gateway(run, site, client_pem=run.lab.client_pem(f"edge-{US}"))
+        answer = run.lab.send_inside(place, "GET", "/v1/models")
         if answer.status == 0:
             raise NotYet(f"the handshake failed: {answer.error}")
         if answer.code == "peer_not_trusted":
@@ -44,8 +44,8 @@ def _trusted(site: str) -> Show:
 
 def _wrong_name(run: Run) -> Evidence:
     """The east's gateway cannot prove that it is the west's."""
-    place = gateway(run, EAST, f"{WEST}.grid.internal", run.lab.proof(f"edge-{US}"))
-    answer = ask(place, "GET", "/v1/models", timeout_s=5.0)
+    place = gateway(run, EAST, f"{WEST}.grid.internal", run.lab.client_pem(f"edge-{US}"))
+    answer = run.lab.send_inside(place, "GET", "/v1/models")
     if "CERTIFICATE_VERIFY_FAILED" not in answer.error:
         raise NotYet(f"status {answer.status} {answer.error}")
     return Evidence("a gateway cannot pass for another site", answer.error)

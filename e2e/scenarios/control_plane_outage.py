@@ -9,9 +9,9 @@ from contextlib import closing
 
 from e2e import actions, checks, gossip, routing, steady_state, timed
 from e2e.bounds import Bound
+from e2e.http_client import HttpResponse
 from e2e.lab import CONTROL, EAST, EDGE, SYNC, US, Lab
 from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
-from e2e.wire import Answer
 
 _STREAM_TOKENS = 600
 """About three seconds at the simulator's default pace."""
@@ -24,7 +24,7 @@ class _Streams(threading.Thread):
         super().__init__(daemon=True)
         self._client = lab.client()
         self._finishing = threading.Event()
-        self._results: list[tuple[float, Answer]] = []
+        self._results: list[tuple[float, HttpResponse]] = []
 
     def run(self) -> None:
         with closing(self._client.connection):
@@ -35,7 +35,7 @@ class _Streams(threading.Thread):
                 if answer.status != 200:
                     return
 
-    def finish(self) -> list[tuple[float, Answer]]:
+    def finish(self) -> list[tuple[float, HttpResponse]]:
         """Let the open stream end; return each stream's start time and response."""
         self._finishing.set()
         self.join(120)

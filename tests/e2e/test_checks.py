@@ -7,17 +7,16 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from e2e import guards
-from e2e.lab import Lab
+from e2e.http_client import Endpoint, send
 from e2e.scenario import NotYet, Run
-from e2e.wire import Endpoint
 from tests.kit.backends import free_port
 
-RUN = Run(Lab(Path("forge.yaml")))
+RUN = Run(SimpleNamespace(send_inside=send))
 
 
 @contextmanager
