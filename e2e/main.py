@@ -26,14 +26,14 @@ from rich.console import Console
 from rich.markup import escape
 
 from e2e.bounds import Bound, parse_bounds
-from e2e.forge_command import ForgeFailed
-from e2e.lab import EAST, EU, US, Lab, LabMissing
-from e2e.numbers import Spread, accept_delays, failover
-from e2e.play import play_all
-from e2e.report.documents import Result
+from e2e.lab.forge_cli import ForgeFailed
+from e2e.lab.grid_lab import EAST, EU, US, Lab, LabMissing
+from e2e.report.failover_times import Spread, accept_delays, failover
 from e2e.report.files import keep_logs, read_report, write
+from e2e.report.json_junit import Result
 from e2e.report.terminal import print_step, print_summary
-from e2e.scenario import Scenario
+from e2e.runner.recorder import play_all
+from e2e.runner.scenario import Scenario
 from e2e.scenarios import (
     affinity,
     boundary,

@@ -9,12 +9,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from e2e.forge_command import ForgeFailed
-from e2e.kube import CORE, KubeRefused
-from e2e.lab import CLUSTERS, Lab, LabMissing
-from e2e.play import Record
-from e2e.report.documents import API_VERSION, Result, as_json, as_junit
-from e2e.report.page import page
+from e2e.lab.forge_cli import ForgeFailed
+from e2e.lab.grid_lab import CLUSTERS, Lab, LabMissing
+from e2e.lab.kube import CORE, KubeRefused
+from e2e.report.html_page import page
+from e2e.report.json_junit import API_VERSION, Result, as_json, as_junit
+from e2e.runner.recorder import Record
 
 
 def read_report(folder: Path) -> dict[str, Any] | None:

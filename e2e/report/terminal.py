@@ -7,8 +7,8 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
-from e2e.report.documents import STAGE_LABELS, Result, format_spread, spreads
-from e2e.scenario import Done, Scenario, Step
+from e2e.report.json_junit import STAGE_LABELS, Result, format_spread, spreads
+from e2e.runner.scenario import Done, Scenario, Step
 
 
 def print_step(console: Console, scenario: Scenario, step: Step, done: Done | None) -> None:

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from html import escape
 
-from e2e.observations import ACCEPTED, RENDERED, SYNCED
-from e2e.play import Record
+from e2e.runner.observations import ACCEPTED, RENDERED, SYNCED
+from e2e.runner.recorder import Record
 
 _WIDTH, _LEFT, _RIGHT = 1100, 190, 20
 _ROW = 26

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from e2e import actions, checks, routing, steady_state, timed
 from e2e.bounds import Bound
-from e2e.lab import EAST, EAST_A, EAST_B, EAST_CLUSTERS, SIM_B
-from e2e.scenario import Evidence, NotYet, Run, Scenario, Show, Step
+from e2e.lab.grid_lab import EAST, EAST_A, EAST_B, EAST_CLUSTERS, SIM_B
+from e2e.runner.scenario import Evidence, NotYet, Run, Scenario, Show, Step
+from e2e.steps import actions, checks, routing, steady_state, timing
 
 SESSIONS = tuple(f"affinity-{n:03d}" for n in range(48))
 
@@ -41,7 +41,7 @@ SCENARIO = Scenario(
             shows=(
                 routing.send_sessions("after kill", SESSIONS),
                 routing.only_moved("first", "after kill", {EAST_B: EAST_A}),
-                timed.delivered(
+                timing.delivered(
                     Bound.CONVERGENCE, "the edge avoids sim-b", checks.closed(EAST, names=(EAST_B,))
                 ),
             ),
@@ -50,7 +50,7 @@ SCENARIO = Scenario(
             "Restore the provider: no session moves back.",
             act=actions.restore(SIM_B),
             shows=(
-                timed.delivered(
+                timing.delivered(
                     Bound.RECOVERY, "sim-b is open", checks.open_to_new(EAST, names=EAST_CLUSTERS)
                 ),
                 routing.send_sessions("restored", SESSIONS),

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from e2e import actions, checks, guards, routing, steady_state
-from e2e.http_client import Endpoint
-from e2e.isolation import exposure, leaks, pods
-from e2e.kube import CORE
-from e2e.lab import EAST, GATEWAY_PORT, US, WEST
-from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Show, Step, eventually
+from e2e.lab.grid_lab import EAST, GATEWAY_PORT, US, WEST
+from e2e.lab.http_client import Endpoint
+from e2e.lab.kube import CORE
+from e2e.runner.scenario import Broken, Evidence, NotYet, Run, Scenario, Show, Step, eventually
+from e2e.steps import actions, checks, rejections, routing, steady_state
+from e2e.steps.isolation import exposure, leaks, pods
 
 
 def gateway(run: Run, site: str, name: str | None = None, client_pem: str | None = None) -> Endpoint:
@@ -54,9 +54,11 @@ def _wrong_name(run: Run) -> Evidence:
 def _mutual_tls(site: str) -> tuple[Show, ...]:
     return (
         eventually(_trusted(site), 10),
-        guards.refused("no certificate", _gateway(site)),
-        guards.refused("certificate from another CA", _gateway(site, "public")),
-        guards.refused("certificate of another organization", _gateway(site, "stranger"), "peer_not_trusted"),
+        rejections.refused("no certificate", _gateway(site)),
+        rejections.refused("certificate from another CA", _gateway(site, "public")),
+        rejections.refused(
+            "certificate of another organization", _gateway(site, "stranger"), "peer_not_trusted"
+        ),
     )
 
 

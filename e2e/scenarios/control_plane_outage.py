@@ -7,11 +7,11 @@ import threading
 import time
 from contextlib import closing
 
-from e2e import actions, checks, gossip, routing, steady_state, timed
 from e2e.bounds import Bound
-from e2e.http_client import HttpResponse
-from e2e.lab import CONTROL, EAST, EDGE, SYNC, US, Lab
-from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.lab.grid_lab import CONTROL, EAST, EDGE, SYNC, US, Lab
+from e2e.lab.http_client import HttpResponse
+from e2e.runner.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.steps import actions, checks, gossip, routing, steady_state, timing
 
 _STREAM_TOKENS = 600
 """About three seconds at the simulator's default pace."""
@@ -104,7 +104,7 @@ SCENARIO = Scenario(
             act=actions.both(gossip.change_providers, actions.restore(CONTROL)),
             shows=(
                 gossip.change_received,
-                timed.observed(Bound.REJOIN, checks.accepted()),
+                timing.observed(Bound.REJOIN, checks.accepted()),
             ),
         ),
         Step(

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from e2e import actions, checks, routing, steady_state, timed
 from e2e.bounds import Bound
-from e2e.lab import EAST, WEST
-from e2e.scenario import Act, Run, Scenario, Step
+from e2e.lab.grid_lab import EAST, WEST
+from e2e.runner.scenario import Act, Run, Scenario, Step
+from e2e.steps import actions, checks, routing, steady_state, timing
 from grid.contract.overlay import Admission, Overlay
 
 PROVIDERS = ((EAST, "sim-a"), (EAST, "sim-b"))
@@ -37,7 +37,7 @@ SCENARIO = Scenario(
             "Drain with existingOnly: that session stays, and a new one goes to provider-west.",
             act=_drain("existingOnly"),
             shows=(
-                timed.delivered(
+                timing.delivered(
                     Bound.DRAIN, "provider-east takes no new sessions", _all_are(Admission.EXISTING_ONLY)
                 ),
                 routing.served_by(EAST, session="existing"),
@@ -48,7 +48,7 @@ SCENARIO = Scenario(
             "Drain with all: the existing session moves too.",
             act=_drain("all"),
             shows=(
-                timed.delivered(Bound.DRAIN, "provider-east takes no requests", checks.gone_or_none(EAST)),
+                timing.delivered(Bound.DRAIN, "provider-east takes no requests", checks.gone_or_none(EAST)),
                 routing.served_by(WEST, session="existing"),
             ),
         ),

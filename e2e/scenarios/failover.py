@@ -5,10 +5,10 @@ Step 5 stops both east simulators gracefully. Step 17 kills one, so its sessions
 
 from __future__ import annotations
 
-from e2e import actions, checks, routing, steady_state, timed
 from e2e.bounds import Bound
-from e2e.lab import CONTROL, EAST, EAST_A, EAST_B, EAST_CLUSTERS, EDGE, SIM_A, SIM_B, SYNC, WEST, Lab
-from e2e.scenario import Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.lab.grid_lab import CONTROL, EAST, EAST_A, EAST_B, EAST_CLUSTERS, EDGE, SIM_A, SIM_B, SYNC, WEST, Lab
+from e2e.runner.scenario import Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.steps import actions, checks, routing, steady_state, timing
 from grid.contract.reasons import RejectReason
 
 WORKLOADS = ((EAST, "provider-gateway"), (WEST, "provider-gateway"), (CONTROL, "grid-operator"))
@@ -76,7 +76,7 @@ SCENARIO = Scenario(
             "7. The new overlay reaches the edge.",
             (
                 eventually(checks.synced(), Bound.PROPAGATION),
-                timed.delivered(Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed(EAST)),
+                timing.delivered(Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed(EAST)),
             ),
         ),
         Step("8. The next request succeeds.", act=actions.ask("second"), shows=(checks.answered("second"),)),
@@ -105,7 +105,7 @@ SCENARIO = Scenario(
             "14. Traffic returns to provider-east once it is back.",
             act=actions.restore(SIM_A, SIM_B),
             shows=(
-                timed.delivered(
+                timing.delivered(
                     Bound.RECOVERY, "provider-east is open", checks.open_to_new(EAST, names=EAST_CLUSTERS)
                 ),
                 checks.overlay("provider-east ranks first", checks.first_is(EAST)),
@@ -126,7 +126,7 @@ SCENARIO = Scenario(
             shows=(
                 routing.send_sessions("after kill", CORPUS),
                 routing.only_moved("corpus", "after kill", {EAST_A: EAST_B}),
-                timed.delivered(
+                timing.delivered(
                     Bound.CONVERGENCE, "the edge avoids sim-a", checks.closed(EAST, names=(EAST_A,))
                 ),
                 checks.nothing_restarted((EDGE, SYNC)),

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from e2e import actions, checks, routing, steady_state, timed
 from e2e.bounds import Bound
-from e2e.lab import CONTROL, EAST, EDGE, SYNC, US, Lab
-from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.lab.grid_lab import CONTROL, EAST, EDGE, SYNC, US, Lab
+from e2e.runner.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.steps import actions, checks, routing, steady_state, timing
 from grid.contract.digest import content_digest
 from grid.contract.reasons import RejectReason
 
@@ -75,7 +75,7 @@ def _spoil(what: str) -> Step:
             eventually(checks.edge_rejected(reason=reason, again=spoil), 20),
             eventually(checks.serves_last_good, 1),
             _request_succeeds,
-            timed.observed(Bound.REPAIR, _file_is_right),
+            timing.observed(Bound.REPAIR, _file_is_right),
         ),
     )
 
@@ -115,7 +115,7 @@ SCENARIO = Scenario(
             "The operator repairs a corrupted ConfigMap while the edge keeps serving.",
             act=_edit,
             shows=(
-                timed.observed(Bound.REPAIR, _restored),
+                timing.observed(Bound.REPAIR, _restored),
                 eventually(checks.serves_last_good, 1),
                 routing.served_by(EAST),
             ),

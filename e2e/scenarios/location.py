@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from e2e import checks, routing, steady_state
-from e2e.lab import EAST, EU, US, WEST
-from e2e.scenario import Evidence, NotYet, Run, Scenario, Show, Step
+from e2e.lab.grid_lab import EAST, EU, US, WEST
+from e2e.runner.scenario import Evidence, NotYet, Run, Scenario, Show, Step
+from e2e.steps import checks, routing, steady_state
 
 SPOOFED = {
     "X-Region": "eu-west",

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from e2e import actions, checks, steady_state, timed
 from e2e.bounds import Bound
-from e2e.lab import EAST, EAST_CLUSTERS, SIM_A, SIM_B
-from e2e.scenario import Scenario, Step
+from e2e.lab.grid_lab import EAST, EAST_CLUSTERS, SIM_A, SIM_B
+from e2e.runner.scenario import Scenario, Step
+from e2e.steps import actions, checks, steady_state, timing
 
 SCENARIO = Scenario(
     "loss",
@@ -15,13 +15,15 @@ SCENARIO = Scenario(
         Step(
             "Kill both model servers in provider-east: the edge routes around them.",
             act=actions.fault("kill", SIM_A, SIM_B),
-            shows=(timed.delivered(Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed(EAST)),),
+            shows=(
+                timing.delivered(Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed(EAST)),
+            ),
         ),
         Step(
             "Restore them: provider-east takes requests again.",
             act=actions.restore(SIM_A, SIM_B),
             shows=(
-                timed.delivered(
+                timing.delivered(
                     Bound.RECOVERY, "provider-east is open", checks.open_to_new(EAST, names=EAST_CLUSTERS)
                 ),
             ),

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from e2e import actions, checks, gossip, routing, steady_state
 from e2e.bounds import Bound
-from e2e.kube import CORE, LEASE, Object
-from e2e.lab import CONTROL, EAST, US
-from e2e.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.lab.grid_lab import CONTROL, EAST, US
+from e2e.lab.kube import CORE, LEASE, Object
+from e2e.runner.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.steps import actions, checks, gossip, routing, steady_state
 from grid.contract.instants import read_instant
 from grid.contract.overlay import Overlay
 

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from e2e.isolation.pods import LABEL
-from e2e.kube import CORE, POLICIES
-from e2e.lab import EAST, Lab
+from e2e.lab.grid_lab import EAST, Lab
+from e2e.lab.kube import CORE, POLICIES
 from e2e.main import SCENARIOS
 from e2e.scenarios import loss
+from e2e.steps.isolation.pods import LABEL
 from tests.kit.grid_labs import brought_up, copied, played, transcript
 from tests.kit.praxis_forge import processes_with
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from e2e.lab import Lab
-from e2e.scenario import Scenario
+from e2e.lab.grid_lab import Lab
+from e2e.runner.scenario import Scenario
 from e2e.scenarios import boundary, control_plane_outage, failover
 from forge.host.engine import Engine
 from tests.kind.fixtures import left_over, use_test_node

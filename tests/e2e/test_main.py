@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from e2e.lab import Lab
+from e2e.lab.grid_lab import Lab
 from e2e.main import FAILED, NO_LAB, PROOF, SCENARIOS, USAGE, main, write
-from e2e.report.documents import Result
+from e2e.report.json_junit import Result
 from tests.kit.records import BEGUN, record
 
 ROOT = Path(__file__).parents[2]

@@ -9,13 +9,13 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from e2e import actions, checks
-from e2e.kube import APPS, CORE
-from e2e.lab import CONTROL, EAST, EDGE, SYNC, WEST
+from e2e.lab.grid_lab import CONTROL, EAST, EDGE, SYNC, WEST
+from e2e.lab.kube import APPS, CORE
 from e2e.main import SCENARIOS
-from e2e.play import play_all
-from e2e.scenario import Act, eventually
-from e2e.verdict import TIMES, TRAFFIC
+from e2e.runner.recorder import play_all
+from e2e.runner.scenario import Act, eventually
+from e2e.runner.verdict import TIMES, TRAFFIC
+from e2e.steps import actions, checks
 from tests.kit.grid_labs import brought_up, copied, substitute, transcript
 
 EDGE_CONFIG, PROVIDER_CONFIG = "configs/praxis-edge.yaml", "configs/praxis-provider.yaml"

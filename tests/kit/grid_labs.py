@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from e2e.actions import replace_file
-from e2e.lab import Lab
-from e2e.play import Record, play_all
+from e2e.lab.grid_lab import Lab
 from e2e.report import files
-from e2e.scenario import Scenario
+from e2e.runner.recorder import Record, play_all
+from e2e.runner.scenario import Scenario
+from e2e.steps.actions import replace_file
 from tests.kit.backends import free_port
 
 ROOT = Path(__file__).parents[2]

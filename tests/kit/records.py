@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from e2e.lab import EAST, WEST
-from e2e.observations import ACCEPTED, RENDERED, SYNCED, Mark, Noted, Sent
-from e2e.play import Record
-from e2e.scenario import Done, Evidence, Played, Scenario, Step
+from e2e.lab.grid_lab import EAST, WEST
+from e2e.runner.observations import ACCEPTED, RENDERED, SYNCED, Mark, Noted, Sent
+from e2e.runner.recorder import Record
+from e2e.runner.scenario import Done, Evidence, Played, Scenario, Step
 from grid.contract.overlay import Admission, Candidate, Format, Overlay
 
 BEGUN = 1_000.0

@@ -1,0 +1,262 @@
+"""The grid-edge lab as the proof sees it: its names, its addresses, and what it says of itself.
+
+Everything is asked through `praxis-forge` or over the wire; names are those of
+environments/grid-edge/forge.yaml, and nothing here knows on which runtime it runs.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from e2e.lab.forge_cli import ForgeCommand
+from e2e.lab.http_client import Endpoint, HttpConnection, HttpResponse, send
+from e2e.lab.kube import APPS, CORE, Kube
+from e2e.lab.relay import RequestRelay
+from grid.contract.overlay import Overlay
+from grid.contract.parse import parse
+from grid.contract.status import GatewayStatus, read_status
+
+PUBLIC_NAME = "api.grid.test"
+MODEL = "shared-model"
+NETWORK = "production"
+CONTROL = "edge-control"
+EAST, WEST = "provider-east", "provider-west"
+CANDIDATES = 3
+"""Providers of the model: two in the east, one in the west."""
+CLUSTERS = (EAST, WEST, CONTROL)
+US, EU = "us-east", "eu-west"
+EDGE, SYNC = f"grid-edge-{US}", f"grid-overlay-sync-{US}"
+EAST_A, EAST_B, WEST_CLUSTER = f"gateway-{EAST}-a", f"gateway-{EAST}-b", f"gateway-{WEST}"
+EAST_CLUSTERS = (EAST_A, EAST_B)
+SIM_A, SIM_B = f"{EAST}/grid-system/deployment/sim-a", f"{EAST}/grid-system/deployment/sim-b"
+UPSTREAM_OF = {SIM_A: EAST_A, SIM_B: EAST_B}
+"""Workload -> the edge's upstream cluster that leads to it."""
+ADMIN_PORT = 9901
+SYNC_PORT = 9902
+GATEWAY_PORT = 8443
+_RELAY_SERVICE = f"grid-overlay-sync-{EU}"
+"""No scenario stops this service."""
+MARK = "e2e"
+"""Name of the mark that evidence is compared with."""
+
+
+class LabMissing(Exception):
+    """The lab is not there as the scenario needs it. Nothing was changed."""
+
+
+@dataclass
+class Lab:
+    """config: of the environment. runtime: None leaves the choice to Forge."""
+
+    config: Path
+    runtime: str | None = None
+    _kubes: dict[str, Kube] = field(default_factory=dict)
+    _relay: RequestRelay | None = None
+    _lock: threading.Lock = field(default_factory=threading.Lock)
+
+    @cached_property
+    def forge(self) -> ForgeCommand:
+        return ForgeCommand(self.config, self.runtime)
+
+    @property
+    def state(self) -> Path:
+        return self.config.parent / ".forge"
+
+    @contextmanager
+    def for_this_run_alone(self) -> Iterator[None]:
+        """Faults of two runs on one lab would spoil the evidence of both. The file itself is locked, so
+        that nothing stays behind. Raises LabMissing for no file, and where another run has it."""
+        try:
+            file = self.config.open("rb")
+        except OSError as fault:
+            raise LabMissing(f"there is no {self.config}: {fault.strerror}") from fault
+        with file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError as fault:
+                raise LabMissing(
+                    f"another grid-e2e is playing on {self.config}; wait for it to end"
+                ) from fault
+            yield
+
+    def describe(self) -> Any:
+        """What `praxis-forge status` says, whether all is well or not."""
+        return self.forge.data("status", codes=(0, 6))
+
+    def kube(self, cluster: str) -> Kube:
+        """A cluster's API, for the calling thread alone."""
+        kubeconfig = self.state / "clusters" / cluster / "kubeconfig"
+        if not kubeconfig.is_file():
+            raise LabMissing(f"cluster {cluster} is not up: there is no {kubeconfig}")
+        with self._lock:
+            if cluster not in self._kubes:
+                self._kubes[cluster] = Kube(cluster, kubeconfig)
+            return self._kubes[cluster]
+
+    def certificate(self, name: str) -> Path:
+        return self.state / "runtime" / "certs" / name
+
+    def ca_pem(self, authority: str) -> str:
+        return (self.certificate(authority) / "ca.crt").read_text(encoding="utf-8")
+
+    def client_pem(self, leaf: str) -> str:
+        return "\n".join(
+            (self.certificate(leaf) / name).read_text("utf-8") for name in ("tls.crt", "tls.key")
+        )
+
+    def api_key(self) -> str:
+        return (self.state / "secrets" / "demo-api-key" / "value").read_text(encoding="utf-8").strip()
+
+    def public(self, edge: str = US) -> Endpoint:
+        """Where clients reach an edge."""
+        ca = self.ca_pem("public-ca")
+        return Endpoint("127.0.0.1", self.ports[f"grid-edge-{edge}"], PUBLIC_NAME, ca)
+
+    def client(self, edge: str = US, timeout_s: float = 10.0) -> Client:
+        return Client(HttpConnection(self.public(edge), timeout_s), self.api_key())
+
+    @cached_property
+    def ports(self) -> Mapping[str, int]:
+        """service -> its port on this machine, as the file says. Raises LabMissing."""
+        try:
+            spec = yaml.safe_load(self.config.read_text(encoding="utf-8"))["spec"]
+            return {s["name"]: int(s["ports"][0]["host"]) for s in spec["services"] if s.get("ports")}
+        except (OSError, yaml.YAMLError, KeyError, TypeError, IndexError) as fault:
+            raise LabMissing(f"{self.config} is no lab of the grid: {fault}") from fault
+
+    @cached_property
+    def _first_status(self) -> Any:
+        return self.describe()
+
+    @cached_property
+    def addresses(self) -> Mapping[str, str]:
+        """service -> its address on the lab network."""
+        rows = self._first_status["resources"]
+        live = {row["name"]: row["live"] for row in rows if row["kind"] == "service" and row["live"]}
+        return {name: str(seen["address"]) for name, seen in live.items()}
+
+    def send_inside(
+        self, endpoint: Endpoint, method: str, path: str, body: str = "", timeout_s: float = 5.0
+    ) -> HttpResponse:
+        """Send one request to an address on the lab network, through a container unless it is embedded."""
+        if self._first_status["runtime"] == "embedded":
+            return send(endpoint, method, path, body, timeout_s)
+        with self._lock:
+            if self._relay is not None and self._relay.has_exited:
+                self._relay.close()
+                self._relay = None
+            python = self.forge.argv(("service", "exec", _RELAY_SERVICE, "--", "python3"))
+            relay = self._relay = self._relay or RequestRelay(python)
+        return relay.send(endpoint, method, path, body, timeout_s)
+
+    def admin(self, edge: str, path: str) -> HttpResponse:
+        """A page of an edge's admin address."""
+        address = self.addresses[f"grid-edge-{edge}"]
+        return self.send_inside(Endpoint(address, ADMIN_PORT, address, None), "GET", path, timeout_s=3.0)
+
+    def edge_status(self, edge: str = US) -> GatewayStatus:
+        answer = self.admin(edge, "/status")
+        if answer.error:
+            raise LabMissing(f"edge-{edge} does not report its status: {answer.error}")
+        return read_status(answer.body)
+
+    def sync_status(self, edge: str = US) -> Any:
+        address = self.addresses[f"grid-overlay-sync-{edge}"]
+        answer = self.send_inside(
+            Endpoint(address, SYNC_PORT, address, None), "GET", "/status", timeout_s=3.0
+        )
+        if answer.status != 200:
+            raise LabMissing(f"overlay-sync does not report its status: {answer.status or answer.error}")
+        return answer.json()
+
+    def overlay_file(self, edge: str = US) -> Path:
+        return self.state / "runtime" / f"edge-{edge}" / "overlay" / "grid-config.json"
+
+    def overlay_path(self, edge: str = US) -> str:
+        """Where its ConfigMap is in edge-control's API."""
+        return f"{CORE}/configmaps/grid-overlay-{NETWORK}-edge-{edge}"
+
+    def rendered(self, edge: str = US) -> Overlay:
+        """The overlay as edge-control's operator wrote it last. Raises LabMissing where there is none."""
+        found = self.kube(CONTROL).get(self.overlay_path(edge))
+        if found is None:
+            raise LabMissing(f"there is no overlay for edge-{edge} yet")
+        return parse(found["data"]["grid-config.json"].encode())
+
+    def workload(self, cluster: str, kind: str, name: str) -> dict[str, Any]:
+        """What a rollout or a restart of a workload changes. Raises LabMissing."""
+        found = self.kube(cluster).get(f"{APPS}/{kind}s/{name}")
+        if found is None:
+            raise LabMissing(f"there is no {kind} {name} in {cluster}")
+        template = found["spec"]["template"]["metadata"].get("annotations") or {}
+        return {
+            "image": found["spec"]["template"]["spec"]["containers"][0]["image"],
+            "restartedAt": template.get("kubectl.kubernetes.io/restartedAt"),
+            "revision": (found["metadata"].get("annotations") or {}).get("deployment.kubernetes.io/revision"),
+        }
+
+    def log(self, service: str, since_s: int = 60) -> list[dict[str, Any]]:
+        """A service's log lines of the last since_s seconds that are JSON objects."""
+        said = self.forge("service", "logs", service, "--since", f"{since_s}s", "--output", "json")
+        return _objects(json.loads(line)["text"] for line in said.splitlines())
+
+    def pod_log(self, cluster: str, selector: str, since_s: int = 60) -> list[dict[str, Any]]:
+        """The log lines of a cluster's pods of the last since_s seconds that are JSON objects."""
+        kube = self.kube(cluster)
+        pods = kube.pods(selector)
+        return _objects(line for pod in pods for line in kube.log(pod["metadata"]["name"], since_s=since_s))
+
+    def close(self) -> None:
+        while self._kubes:
+            self._kubes.popitem()[1].close()
+        if self._relay is not None:
+            self._relay.close()
+
+
+@dataclass
+class Client:
+    """A tenant of the public API. For one thread at a time."""
+
+    connection: HttpConnection
+    key: str
+
+    def chat(
+        self,
+        model: str = MODEL,
+        *,
+        session: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        stream: bool = False,
+        prompt: str = "hello",
+        key: str | None = None,
+    ) -> HttpResponse:
+        """One chat completion."""
+        body = {"model": model, "messages": [{"role": "user", "content": prompt}], "stream": stream}
+        sent = {
+            "Content-Type": "application/json",
+            "Authorization": f"Bearer {self.key if key is None else key}".strip(),
+            **({"X-Praxis-Session-ID": session} if session is not None else {}),
+            **(headers or {}),
+        }
+        return self.connection.send("POST", "/v1/chat/completions", json.dumps(body).encode(), sent)
+
+
+def _objects(lines: Any) -> list[dict[str, Any]]:
+    found = []
+    for line in lines:
+        if line.startswith("{"):
+            try:
+                found.append(json.loads(line))
+            except ValueError:
+                continue
+    return found

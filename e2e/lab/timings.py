@@ -1,0 +1,46 @@
+"""Read the configured times from a running lab."""
+
+from __future__ import annotations
+
+import re
+
+from e2e.bounds import LabTimings
+from e2e.lab.grid_lab import CONTROL, EAST, NETWORK, US, Lab, LabMissing
+from e2e.lab.kube import GRID, LEASE, Object
+
+_UNIT_S = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+
+
+def read_timings(lab: Lab) -> LabTimings:
+    """Read the grid's resources and the edge's effective configuration. Raises LabMissing."""
+    control = lab.kube(CONTROL)
+    try:
+        network = (control.get(f"{GRID}/gridnetworks/{NETWORK}") or {})["spec"]
+        providers = lab.kube(EAST).items(f"{GRID}/inferenceproviders")
+        max_age_s = lab.rendered().max_age_s or 0.0
+        return LabTimings(
+            detection_s=max(_detection_s(provider["spec"]["healthCheck"]) for provider in providers),
+            hold_down_s=_seconds(network["admissionPolicy"]["pressure"]["recoveryHoldDown"]),
+            lease_s=(control.get(LEASE) or {})["spec"]["leaseDurationSeconds"],
+            max_age_s=max_age_s,
+            stale_after_s=min([max_age_s, *_age_limits(lab.admin(US, "/config").json())]),
+        )
+    except (KeyError, ValueError) as error:
+        raise LabMissing(f"cannot read the lab's timings: missing or invalid {error}") from error
+
+
+def _detection_s(check: Object) -> float:
+    return int(check["failureThreshold"]) * (_seconds(check["interval"]) + _seconds(check["timeout"]))
+
+
+def _age_limits(config: Object) -> list[float]:
+    policies = [f.get("overlay_age", {}) for chain in config["filter_chains"] for f in chain["filters"]]
+    keys = ("not_ready_after_seconds", "expires_after_seconds")
+    return [policy[key] for policy in policies for key in keys if policy.get(key)]
+
+
+def _seconds(duration: str) -> float:
+    match = re.fullmatch(r"(\d+)(ms|s|m|h)", duration)
+    if match is None:
+        raise ValueError(f"duration {duration!r}")
+    return int(match[1]) * _UNIT_S[match[2]]

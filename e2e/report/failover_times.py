@@ -1,0 +1,85 @@
+"""How long a failover took, and where the time went. Pure: a record in, numbers out.
+
+    detected     fault -> the revision without the provider is rendered
+    synced       rendered -> overlay-sync has received it
+    accepted     received -> written to the file and loaded by the edge
+    converged    the sum of these three
+    answered     fault -> the first request sent after it that was answered: what a client sees
+
+Request failover is what a request that met the loss took, in milliseconds.
+"""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from e2e.runner.propagation import deliveries
+from e2e.runner.recorder import Record
+from grid.contract.overlay import Admission, Overlay
+
+
+@dataclass(frozen=True, slots=True)
+class Failover:
+    """Seconds each; None where it was not seen. slowest_ms: of the requests sent from the fault until the
+    edge routed anew. failed: requests in flight at a killed process. failed_elsewhere: all other failures."""
+
+    detected: float | None
+    synced: float | None
+    accepted: float | None
+    converged: float | None
+    answered: float | None
+    slowest_ms: float | None
+    failed: int
+    failed_elsewhere: int
+
+
+@dataclass(frozen=True, slots=True)
+class Spread:
+    """Of several values: median, 99th percentile and maximum. count: how many there were."""
+
+    count: int
+    p50: float
+    p99: float
+    max: float
+
+    @classmethod
+    def of(cls, values: Sequence[float]) -> Spread | None:
+        if not values:
+            return None
+        ordered = sorted(values)
+        last = len(ordered) - 1
+        return cls(len(ordered), statistics.median(ordered), ordered[round(last * 0.99)], ordered[-1])
+
+
+def failover(record: Record, site: str) -> Failover | None:
+    """Of the first fault of a record, as the loss of a site. None where there was none."""
+    fault = next((m.at for m in record.marks if m.lane == "fault"), None)
+    if fault is None:
+        return None
+    first = next(iter(deliveries(record.noted, fault, lambda overlay: _is_closed(overlay, site))), None)
+    end = first.accepted_at if first else record.ended_at
+    during = [s for s in record.sent if fault <= s.at <= end]
+    after = [s.ended_at for s in record.sent if s.at >= fault and s.ok]
+    return Failover(
+        detected=first.rendered_at - fault if first else None,
+        synced=first.synced_at - first.rendered_at if first else None,
+        accepted=first.accepted_at - first.synced_at if first else None,
+        converged=first.accepted_at - fault if first else None,
+        answered=min(after) - fault if after else None,
+        slowest_ms=max((s.took_s * 1e3 for s in during), default=None),
+        failed=sum(failure.in_flight for failure in record.failed_requests),
+        failed_elsewhere=sum(not failure.in_flight for failure in record.failed_requests),
+    )
+
+
+def accept_delays(record: Record) -> tuple[float, ...]:
+    """Return the seconds from render to acceptance by the edge, for each revision new in the record."""
+    initial = min((noted.revision for noted in record.noted), default=0)
+    found = deliveries(record.noted, record.at, lambda overlay: overlay.revision != initial)
+    return tuple(delivery.accepted_at - delivery.rendered_at for delivery in found)
+
+
+def _is_closed(overlay: Overlay, site: str) -> bool:
+    return not any(c.site == site and c.admission is Admission.NEW_AND_EXISTING for c in overlay.candidates)

@@ -1,0 +1,1 @@
+"""Run scenarios under background traffic, record what happens and judge it."""

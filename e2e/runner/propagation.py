@@ -1,0 +1,31 @@
+"""Follow one overlay revision through the operator, overlay-sync and the edge."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from e2e.runner.observations import ACCEPTED, SYNCED, Noted
+from grid.contract.overlay import Overlay
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """The three components' timestamps for one revision, so the stages always add up to the total."""
+
+    revision: int
+    rendered_at: float
+    synced_at: float
+    accepted_at: float
+
+
+def deliveries(noted: Sequence[Noted], since: float, wanted: Callable[[Overlay], bool]) -> list[Delivery]:
+    """Return the wanted revisions that were rendered after *since* and seen at every stage, oldest first."""
+    synced = {n.revision: n.at for n in reversed(noted) if n.place == SYNCED}
+    accepted = {n.revision: n.at for n in reversed(noted) if n.place == ACCEPTED}
+    return [
+        Delivery(n.revision, n.at, synced[n.revision], accepted[n.revision])
+        for n in noted
+        if n.overlay is not None and n.at >= since and wanted(n.overlay)
+        if n.revision in synced and n.revision in accepted
+    ]

@@ -1,0 +1,74 @@
+"""Judge a scenario's background traffic and measured times."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from e2e.runner.observations import Kill, Sent, Timing
+from e2e.runner.scenario import Done, Evidence
+
+TRAFFIC = "Background requests succeed, unless in flight at a killed process."
+TIMES = "Measured times are within their bounds."
+
+
+@dataclass(frozen=True, slots=True)
+class FailedRequest:
+    """A failed background request. in_flight: it was at a killed process, the only failure allowed."""
+
+    request: Sent
+    in_flight: bool
+
+    @property
+    def cause(self) -> str:
+        request = self.request
+        cause = f"{request.status or 'no response:'} {request.error}".strip()
+        if request.cluster:
+            cause += f" from {request.cluster}"
+        return f"{cause}, in flight when the provider was killed" if self.in_flight else cause
+
+
+def failed_requests(sent: Sequence[Sent], kills: Sequence[Kill]) -> tuple[FailedRequest, ...]:
+    """Classify every failed request, oldest first."""
+    failed = sorted((request for request in sent if not request.ok), key=lambda request: request.at)
+    in_flight = {request for kill in kills for request in _in_flight(failed, kill)}
+    return tuple(FailedRequest(request, request in in_flight) for request in failed)
+
+
+def _in_flight(failed: Sequence[Sent], kill: Kill) -> list[Sent]:
+    # Only a reset means that the backend had the request. If it never did, the edge should have retried.
+    cut = [
+        r
+        for r in failed
+        if r.error == "upstream_reset" and r.cluster == kill.cluster and r.ended_at >= kill.at
+    ]
+    # The first broken response proves that the process is dead, usually before `fault kill` returns.
+    dead_by = min([kill.gone_by, *(request.ended_at for request in cut)])
+    return [request for request in cut if request.at <= dead_by]
+
+
+def judge_traffic(sent: Sequence[Sent], kills: Sequence[Kill], at: float) -> Done:
+    """Fail if there was no traffic, or if a request failed that no kill explains."""
+    failed = failed_requests(sent, kills)
+    evidence = [Evidence("background requests", f"{len(sent)} sent, {len(failed)} failed")]
+    evidence += [Evidence(f"request {f.request.request_id}", f.cause) for f in failed if f.in_flight]
+    causes = Counter(failure.cause for failure in failed if not failure.in_flight)
+    fault = "" if sent else "no background request was sent"
+    if causes:
+        summary = "; ".join(f"{count} x {cause}" for cause, count in causes.most_common())
+        fault = f"{causes.total()} of {len(sent)} requests failed: {summary}"
+    return Done(TRAFFIC, at, at, tuple(evidence), fault)
+
+
+def judge_times(timings: Sequence[Timing], at: float) -> Done:
+    """Fail if a time exceeds its bound. The evidence is the longest time of each name."""
+    longest = {timing.name: timing for timing in sorted(timings, key=lambda timing: timing.seconds)}
+    evidence = tuple(Evidence(t.name, f"{t.seconds:.3f} s, bound {t.bound_s:g} s") for t in longest.values())
+    return Done(TIMES, at, at, evidence, "; ".join(_violation(t) for t in timings if not t.ok))
+
+
+def _violation(timing: Timing) -> str:
+    if timing.seconds < 0:
+        return f"{timing.name} is negative ({timing.seconds:.3f} s): the components' clocks disagree"
+    return f"{timing.name} took {timing.seconds:.3f} s, over its bound of {timing.bound_s:g} s"

@@ -1,0 +1,1 @@
+"""Actions and checks from which scenarios build their steps."""

@@ -1,0 +1,59 @@
+"""Search the lab's logs, configuration and status pages for its secrets."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from e2e.lab.grid_lab import CLUSTERS, EDGE, SYNC, US, Lab
+from e2e.lab.kube import CORE
+from e2e.runner.scenario import Broken, Evidence, NotYet, Run, Show
+
+_SECRETS = ("demo-api-key", "provider-token", "affinity-key")
+_HOPS = 3
+"""The edge, the provider gateway and the model server each log a request."""
+
+
+def no_secret_visible(request: str) -> Show:
+    """No secret is found. Positive control: the same search finds the remembered request at every hop."""
+
+    def show(run: Run) -> Evidence:
+        texts = _texts(run.lab)
+        for name in _SECRETS:
+            secret = _read(run.lab.state / "secrets" / name / "value").strip()
+            if places := [place for place, text in texts.items() if secret in text]:
+                raise Broken(f"{name} is visible in {', '.join(places)}")
+        hops = sum(run.recall(request).request_id in text for text in texts.values())
+        if hops < _HOPS:
+            raise NotYet(f"the logs are incomplete: only {hops} of {_HOPS} have the control request")
+        size = sum(map(len, texts.values()))
+        return Evidence("no secret found", f"{len(_SECRETS)} secrets, {len(texts)} places, {size} characters")
+
+    return show
+
+
+def _texts(lab: Lab) -> dict[str, str]:
+    """Collect the texts to search, by where they came from."""
+    texts = {
+        "forge status": lab.forge("status", "--output", "json", codes=(0, 6)),
+        "forge plan": lab.forge("plan", "--output", "json"),
+        "forge state": _read(lab.state / "state.json"),
+        "edge /status": lab.admin(US, "/status").body.decode(),
+        "edge /config": lab.admin(US, "/config").body.decode(),
+        "edge /metrics": lab.admin(US, "/metrics").body.decode(),
+        "overlay file": _read(lab.overlay_file()),
+    }
+    for service in (EDGE, SYNC):
+        texts[f"log of {service}"] = lab.forge("service", "logs", service)
+    for cluster in CLUSTERS:
+        kube = lab.kube(cluster)
+        for config in kube.items(f"{CORE}/configmaps"):
+            texts[f"{cluster} ConfigMap {config['metadata']['name']}"] = str(config.get("data"))
+        for pod in kube.items(f"{CORE}/pods"):
+            name = pod["metadata"]["name"]
+            texts[f"{cluster} log of {name}"] = "\n".join(kube.log(name))
+            texts[f"{cluster} pod {name}"] = str(pod["spec"]) + str(pod["status"])
+    return texts
+
+
+def _read(path: Path) -> str:
+    return path.read_text(encoding="utf-8", errors="replace")

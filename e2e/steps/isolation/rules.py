@@ -1,0 +1,64 @@
+"""Decide from Kubernetes objects and probe results whether a pod is isolated."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from e2e.lab.kube import Object
+from e2e.runner.scenario import Broken, Evidence, Skipped
+from e2e.steps.rejections import is_tls_rejection
+
+Results = Mapping[str, str]
+"""Probe name -> "connected", an HTTP status, or an error."""
+
+
+def external_routes(pods: Sequence[Object], services: Sequence[Object]) -> list[str]:
+    """List the ways to reach these pods from outside their cluster."""
+    routes = []
+    for pod in pods:
+        ports = [port for container in pod["spec"]["containers"] for port in container.get("ports", ())]
+        routes += [f"hostPort {port['hostPort']}" for port in ports if port.get("hostPort")]
+        if pod["spec"].get("hostNetwork"):
+            routes.append("hostNetwork")
+        for service in services:
+            spec = service["spec"]
+            selects = spec.get("selector") and spec["selector"].items() <= pod["metadata"]["labels"].items()
+            if selects and (spec["type"] != "ClusterIP" or spec.get("externalIPs")):
+                routes.append(f"{spec['type']} Service {service['metadata']['name']}")
+    return routes
+
+
+def judge_client_key(results: Results) -> Evidence:
+    """The model takes only the provider's token, so a request that succeeds through the edge carried it."""
+    seen = _expect(results, {"model with the provider token": "200", "model with the client key": "401"})
+    return Evidence("the client's key is not a provider credential", seen)
+
+
+def judge_credentials(results: Results) -> Evidence:
+    expected = {
+        "model with the provider token": "200",
+        "model without a token": "401",
+        "gateway with an untrusted certificate": "403",
+    }
+    seen, name = _expect(results, expected), "gateway without a certificate"
+    if not is_tls_rejection(results[name]):
+        raise Broken(f"{name}: got {results[name]}, wanted a TLS rejection")
+    return Evidence("pods authenticate their callers", f"{seen}; {name}: {results[name]}")
+
+
+def judge_policies(results: Results) -> Evidence:
+    """Detect enforcement with the verifier's own policy, so that a broken lab policy is never a skip."""
+    controls = {"model with the provider token": "200", "allowed port": "connected", "gateway": "connected"}
+    _expect(results, controls)
+    if results["denied port"] == "connected":
+        raise Skipped("this cluster does not enforce NetworkPolicies: a test policy blocked nothing")
+    if results["model"] != "connected":
+        return Evidence("an unrelated pod reaches the gateway but not the model server", results["model"])
+    raise Broken("an unrelated pod connected to the model server, though NetworkPolicies are enforced")
+
+
+def _expect(results: Results, expected: Results) -> str:
+    for name, outcome in expected.items():
+        if results[name] != outcome:
+            raise Broken(f"{name}: got {results[name]}, wanted {outcome}")
+    return "; ".join(f"{name}: {outcome}" for name, outcome in expected.items())
