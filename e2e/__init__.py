@@ -1,4 +1,4 @@
-"""The verifier: runs scenarios on the grid-edge lab and checks each promise. See docs/verifier.md.
+"""`grid-e2e`: run fault scenarios against the grid-edge lab. See docs/verifier.md.
 
-It uses `praxis-forge`, the network and `grid.contract`, and imports no other code of what it verifies.
+It uses `praxis-forge`, the network and `grid.contract`, and imports no other code that it verifies.
 """

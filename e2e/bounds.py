@@ -53,8 +53,8 @@ _DEFAULTS: dict[Bound, tuple[float, Callable[[LabTimings], float] | None]] = {
 
 def default_bound(name: Bound, timings: LabTimings | None) -> float:
     """Return the default in seconds. timings: None if the lab's configuration could not be read."""
-    margin_s, configured = _DEFAULTS[name]
-    return margin_s + (configured(timings) if configured is not None and timings is not None else 0.0)
+    margin_s, lab_timings = _DEFAULTS[name]
+    return margin_s + (lab_timings(timings) if lab_timings is not None and timings is not None else 0.0)
 
 
 def parse_bounds(assignments: Iterable[str]) -> dict[Bound, float]:

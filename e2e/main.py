@@ -1,7 +1,6 @@
-"""`grid-e2e`: plays scenarios on a lab, says how it went, and leaves a report.
+"""The `grid-e2e` command: run scenarios, print the results and write a report.
 
-Exit codes: 0 all passed, 1 something failed, 2 usage, 3 the lab is not there, half up or in use by another
-run, 130 stopped.
+Exit codes: 0 passed, 1 failed, 2 usage error, 3 the lab is unavailable or in use, 130 interrupted.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ from rich.console import Console
 from rich.markup import escape
 
 from e2e.bounds import Bound, parse_bounds
-from e2e.lab.forge_cli import ForgeFailed
-from e2e.lab.grid_lab import EAST, EU, US, Lab, LabMissing
-from e2e.report.failover_times import Spread, accept_delays, failover
-from e2e.report.files import keep_logs, read_report, write
-from e2e.report.json_junit import Result
+from e2e.lab.forge_cli import ForgeCommandFailed
+from e2e.lab.grid_lab import EAST, EU, US, GridLab, LabUnavailable
+from e2e.report.failover_times import Percentiles, accept_delays, measure_failover
+from e2e.report.files import read_report, save_logs, write
+from e2e.report.json_junit import RunReport
 from e2e.report.terminal import print_step, print_summary
-from e2e.runner.recorder import play_all
+from e2e.runner.recorder import run_scenarios
 from e2e.runner.scenario import Scenario
 from e2e.scenarios import (
     affinity,
@@ -46,7 +45,7 @@ from e2e.scenarios import (
 )
 from e2e.scenarios import failover as failover_scenario
 
-PROOF: tuple[Scenario, ...] = (
+DEFAULT_SCENARIOS: tuple[Scenario, ...] = (
     failover_scenario.SCENARIO,
     boundary.SCENARIO,
     last_good.SCENARIO,
@@ -56,26 +55,25 @@ PROOF: tuple[Scenario, ...] = (
     operator_restart.SCENARIO,
     control_plane_outage.SCENARIO,
 )
-"""What a run plays where nothing is named."""
 
-SCENARIOS = (*PROOF, loss.SCENARIO)
+SCENARIOS = (*DEFAULT_SCENARIOS, loss.SCENARIO)
 _DEFAULT_CONFIG = Path("environments/grid-edge/forge.yaml")
-_WITH_LOSS = ("failover", "loss")
+_FAILOVER_SCENARIOS = ("failover", "loss")
 FAILED, USAGE, NO_LAB = 1, 2, 3
 _LIMITS = {
     "embedded": (
-        "The embedded runtime isolates nothing: every program shares this machine's loopback network.",
-        "NetworkPolicies are stored and not enforced.",
+        "The embedded runtime has no network isolation: all processes share the host's loopback network.",
+        "NetworkPolicies are stored but not enforced.",
     ),
-    "containers": ("NetworkPolicies are enforced only where the cluster's network plug-in does.",),
+    "containers": ("NetworkPolicies are enforced only if the cluster's CNI plugin supports them.",),
 }
 
 
-class _Stderr(io.TextIOBase):
-    """Standard error while it takes anything: a run and its report do not end with their reader."""
+class _BestEffortStderr(io.TextIOBase):
+    """Ignore write errors, so that a closed pipe does not abort a run and lose its report."""
 
     def write(self, text: str) -> int:
-        with suppress(OSError, ValueError, AttributeError):  # full, closed, or never there
+        with suppress(OSError, ValueError, AttributeError):  # full, closed or None
             sys.stderr.write(text)
             sys.stderr.flush()
         return len(text)
@@ -117,7 +115,7 @@ def root(
 
 @main.command("list")
 def list_() -> None:
-    """Show the scenarios and what each proves."""
+    """List the scenarios and what each one checks."""
     width = max(len(s.name) for s in SCENARIOS)
     for scenario in SCENARIOS:
         typer.echo(f"{scenario.name:<{width}}  {scenario.intent}")
@@ -158,17 +156,17 @@ def run(
     A lab that is not up is created first and removed afterwards.
     """
     bounds = _bounds(bound or ())
-    chosen = _choose(only)
-    _must_be_writable(out)
-    lab = Lab(config.absolute(), runtime)
-    # Typeshed's IO has more methods than rich asks of one.
-    console = Console(file=cast("IO[str]", _Stderr()), highlight=False, soft_wrap=True)
+    chosen = _select_scenarios(only)
+    _check_writable(out)
+    lab = GridLab(config.absolute(), runtime)
+    # Typeshed's IO has more methods than rich needs.
+    console = Console(file=cast("IO[str]", _BestEffortStderr()), highlight=False, soft_wrap=True)
     cancel = _cancel_on_signals()
     try:
-        with lab.for_this_run_alone():
+        with lab.lock():
             code = _run(lab, chosen * repeat, console, cancel, keep=keep, out=out, bounds=bounds)
-    except LabMissing as missing:
-        console.print(f"[red]the lab is not there as it should be:[/] {escape(str(missing))}")
+    except LabUnavailable as missing:
+        console.print(f"[red]cannot use the lab:[/] {escape(str(missing))}")
         code = NO_LAB
     finally:
         lab.close()
@@ -176,7 +174,7 @@ def run(
 
 
 def _run(
-    lab: Lab,
+    lab: GridLab,
     chosen: Sequence[Scenario],
     console: Console,
     cancel: threading.Event,
@@ -185,61 +183,61 @@ def _run(
     out: Path,
     bounds: Mapping[Bound, float],
 ) -> int:
-    """The exit code. What this command began to bring up it takes down again, however it ended."""
-    refuse_others(lab)
-    ours = not (lab.state / "state.json").is_file()
+    """Return the exit code. A lab created here is removed even after a failure, unless *keep* is set."""
+    _check_is_grid_lab(lab)
+    created_here = not (lab.state / "state.json").is_file()
     try:
         _bring_up(lab, console)
-        result = _play(lab, chosen, console, cancel, bounds)
-        _keep(lab, result, out)
-    except ForgeFailed as failed:
-        console.print(f"[red]the lab is not there as it should be:[/] {escape(str(failed))}")
+        result = _run_scenarios(lab, chosen, console, cancel, bounds)
+        _save_report(lab, result, out)
+    except ForgeCommandFailed as failed:
+        console.print(f"[red]cannot use the lab:[/] {escape(str(failed))}")
         return NO_LAB
-    except OSError as fault:
-        console.print(f"[red]the report cannot be written:[/] {escape(str(fault))}")
+    except OSError as error:
+        console.print(f"[red]cannot write the report:[/] {escape(str(error))}")
         return FAILED
     finally:
-        if ours and not keep:
+        if created_here and not keep:
             _take_down(lab, console)
     print_summary(console, result, out)
-    if keep or not ours:
-        _how_to_look(lab, console)
+    if keep or not created_here:
+        _print_next_steps(lab, console)
     return 0 if result.ok else FAILED
 
 
-def _must_be_writable(out: Path) -> None:
-    """A run takes minutes: that its report has a place is known before it starts."""
+def _check_writable(out: Path) -> None:
+    """Check the report directory now, not after a run of several minutes."""
     try:
         out.mkdir(parents=True, exist_ok=True)
-    except OSError as fault:
-        raise typer.BadParameter(f"no report can be written to {out}: {fault.strerror}") from fault
+    except OSError as error:
+        raise typer.BadParameter(f"cannot write the report to {out}: {error.strerror}") from error
     if not os.access(out, os.W_OK | os.X_OK):
-        raise typer.BadParameter(f"no report can be written to {out}: it is not yours to write")
+        raise typer.BadParameter(f"cannot write the report to {out}: Permission denied")
 
 
-def _keep(lab: Lab, result: Result, out: Path) -> None:
+def _save_report(lab: GridLab, result: RunReport, out: Path) -> None:
     write(result, out)
     if not result.ok:
-        keep_logs(lab, out / "logs")
+        save_logs(lab, out / "logs")
 
 
-def _take_down(lab: Lab, console: Console) -> None:
+def _take_down(lab: GridLab, console: Console) -> None:
     if not (lab.state / "state.json").is_file():
         return
     console.print("taking the lab down")
     try:
-        lab.forge.shown("down")
-    except ForgeFailed as failed:
-        console.print(f"[red]the lab is still there, in part:[/] {escape(str(failed))}")
-        console.print(f"take it away with:  {forge_words(lab)} down")
+        lab.forge.run_attached("down")
+    except ForgeCommandFailed as failed:
+        console.print(f"[red]cannot remove the lab completely:[/] {escape(str(failed))}")
+        console.print(f"to try again:  {_forge_command(lab)} down")
 
 
 @main.command()
 def report(folder: Annotated[Path, typer.Argument(exists=True)] = Path("e2e-report")) -> None:
-    """Show what a run left in a folder."""
+    """Show the results in a report directory."""
     found = read_report(folder)
     if found is None:
-        raise typer.BadParameter(f"{folder} holds no report: there is no report.json of grid-e2e in it")
+        raise typer.BadParameter(f"{folder} contains no valid grid-e2e report.json")
     for scenario in found["scenarios"]:
         passed = sum(step["ok"] and not step.get("skipped") for step in scenario["steps"])
         state = "skipped" if scenario["skipped"] else "passed" if scenario["ok"] else "FAILED"
@@ -253,15 +251,15 @@ def report(folder: Annotated[Path, typer.Argument(exists=True)] = Path("e2e-repo
     sys.exit(0 if found["ok"] else FAILED)
 
 
-def _choose(only: str | None) -> tuple[Scenario, ...]:
+def _select_scenarios(only: str | None) -> tuple[Scenario, ...]:
     if only is None:
-        return PROOF
+        return DEFAULT_SCENARIOS
     by_name = {s.name: s for s in SCENARIOS}
     names = [name.strip() for name in only.split(",") if name.strip()]
     unknown = [name for name in names if name not in by_name]
     if unknown or not names:
-        said = f"no scenario called {', '.join(unknown)}" if unknown else "no scenario is named"
-        raise typer.BadParameter(f"{said}; there are {', '.join(by_name)}")
+        problem = f"unknown scenario {', '.join(unknown)}" if unknown else "--only names no scenario"
+        raise typer.BadParameter(f"{problem}; choose from {', '.join(by_name)}")
     return tuple(by_name[name] for name in names)
 
 
@@ -272,44 +270,49 @@ def _cancel_on_signals() -> threading.Event:
     return cancel
 
 
-def refuse_others(lab: Lab) -> None:
-    """Raises LabMissing for a file that is no lab of the grid, before anything is made."""
+def _check_is_grid_lab(lab: GridLab) -> None:
+    """Reject another environment before anything is created. Raises LabUnavailable."""
     missing = {f"grid-edge-{edge}" for edge in (US, EU)} - set(lab.ports)
     if missing:
-        raise LabMissing(
-            f"{lab.config} is another environment: it has no service {', '.join(sorted(missing))}"
+        raise LabUnavailable(
+            f"{lab.config} is not a grid-edge lab: it has no service {', '.join(sorted(missing))}"
         )
 
 
-def _bring_up(lab: Lab, console: Console) -> None:
-    """A lab that is up already is used as it is; one that is half up is completed. Raises ForgeFailed."""
+def _bring_up(lab: GridLab, console: Console) -> None:
+    """Run `praxis-forge up` unless the lab is already healthy. Raises ForgeCommandFailed."""
     if (lab.state / "state.json").is_file() and lab.describe()["ok"]:
         console.print(f"the lab is up: {escape(str(lab.config))}")
         return
     console.print("bringing the lab up")
-    lab.forge.shown("up")
+    lab.forge.run_attached("up")
 
 
-def _play(
-    lab: Lab,
+def _run_scenarios(
+    lab: GridLab,
     chosen: Sequence[Scenario],
     console: Console,
     cancel: threading.Event,
     bounds: Mapping[Bound, float],
-) -> Result:
-    begun = time.time()
-    records = play_all(lab, chosen, partial(print_step, console), cancel, bounds)
+) -> RunReport:
+    started = time.time()
+    records = run_scenarios(lab, chosen, partial(print_step, console), cancel, bounds)
     runtime = str(lab.describe()["runtime"])
-    failovers = [f for r in records if r.played.scenario.name in _WITH_LOSS if (f := failover(r, EAST))]
+    failovers = [
+        f
+        for r in records
+        if r.outcome.scenario.name in _FAILOVER_SCENARIOS
+        if (f := measure_failover(r, EAST))
+    ]
     delays = [delay for record in records for delay in accept_delays(record)]
-    return Result(
+    return RunReport(
         environment=lab.config.parent.name,
         runtime=runtime,
         machine=", ".join(_machine()),
-        at=begun,
+        at=started,
         records=records,
         failovers=tuple(failovers),
-        accept=Spread.of(delays),
+        accept=Percentiles.of(delays),
         limits=_LIMITS["embedded" if runtime == "embedded" else "containers"],
     )
 
@@ -319,30 +322,28 @@ def _machine() -> tuple[str, ...]:
     return f"{os.cpu_count()} cores", system, f"Python {platform.python_version()}"
 
 
-def forge_words(lab: Lab) -> str:
-    """How this terminal calls Forge for the lab: by its path where it is not on PATH, as in a checkout
-    whose `.venv` is not active."""
-    beside = Path(sys.executable).parent / "praxis-forge"
+def _forge_command(lab: GridLab) -> str:
+    """Return a Forge command line for the user, with a path if this virtualenv is not active."""
+    sibling = Path(sys.executable).parent / "praxis-forge"
     found = shutil.which("praxis-forge")
-    same = found is not None and Path(found).samefile(beside) if beside.exists() else found is not None
-    return f"{'praxis-forge' if same else os.path.relpath(beside)} -c {os.path.relpath(lab.config)}"
+    same = found is not None and Path(found).samefile(sibling) if sibling.exists() else found is not None
+    return f"{'praxis-forge' if same else os.path.relpath(sibling)} -c {os.path.relpath(lab.config)}"
 
 
-def _how_to_look(lab: Lab, console: Console) -> None:
-    """For a lab that is left running."""
-    forge = forge_words(lab)
+def _print_next_steps(lab: GridLab, console: Console) -> None:
+    forge = _forge_command(lab)
     root = os.path.relpath(lab.certificate("public-ca") / "ca.crt")
     key = os.path.relpath(lab.state / "secrets" / "demo-api-key" / "value")
     lines = (
-        "the lab is running; to look at it:",
+        "the lab is running; to inspect it:",
         f"  {forge} status",
         f"  {forge} service logs --follow",
         f"  {forge} cluster kubectl edge-control -- get gridnetworks,gridsites",
         f"  curl --cacert {root} --resolve api.grid.test:8443:127.0.0.1 \\",
         "       https://api.grid.test:8443/v1/models \\",
         f'       -H "Authorization: Bearer $(cat {key})"',
-        f"to break it:  {forge} fault stop provider-east/grid-system/deployment/sim-a",
-        f"to stop it:   {forge} down",
+        f"to inject a fault:  {forge} fault stop provider-east/grid-system/deployment/sim-a",
+        f"to remove it:       {forge} down",
     )
     console.print("\n" + "\n".join(lines), markup=False)
 

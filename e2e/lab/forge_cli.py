@@ -1,4 +1,4 @@
-"""The `praxis-forge` command, as a user runs it: arguments in, its JSON answer out."""
+"""Run `praxis-forge` as a subprocess, as a user would."""
 
 from __future__ import annotations
 
@@ -12,25 +12,25 @@ from pathlib import Path
 from typing import Any
 
 
-class ForgeFailed(Exception):
-    """A command ended with another exit code than was expected. code: its exit code."""
+class ForgeCommandFailed(Exception):
+    """`praxis-forge` exited with an unexpected code."""
 
-    def __init__(self, arguments: tuple[str, ...], code: int, said: str) -> None:
-        super().__init__(f"praxis-forge {' '.join(arguments)} ended with {code}: {said.strip()[-2000:]}")
+    def __init__(self, arguments: tuple[str, ...], code: int, output: str) -> None:
+        super().__init__(f"praxis-forge {' '.join(arguments)} exited with {code}: {output.strip()[-2000:]}")
         self.code = code
-        self.said = said
+        self.output = output
 
 
 @dataclass(frozen=True, slots=True)
-class ForgeCommand:
-    """config: the environment's file. runtime: given to every command; None leaves the choice to it."""
+class ForgeCli:
+    """Forge commands for one forge.yaml. runtime: the value of --runtime, if any."""
 
     config: Path
     runtime: str | None = None
 
     def __call__(self, *arguments: str, timeout_s: float = 600.0, codes: Collection[int] = (0,)) -> str:
-        """What the command says on stdout. Raises ForgeFailed for any other exit code than *codes*."""
-        done = subprocess.run(
+        """Return the command's stdout. Raises ForgeCommandFailed unless its exit code is in *codes*."""
+        process = subprocess.run(
             self.argv(arguments),
             env=self._environ(),
             capture_output=True,
@@ -38,19 +38,19 @@ class ForgeCommand:
             timeout=timeout_s,
             check=False,
         )
-        if done.returncode not in codes:
-            raise ForgeFailed(arguments, done.returncode, done.stderr or done.stdout)
-        return done.stdout
+        if process.returncode not in codes:
+            raise ForgeCommandFailed(arguments, process.returncode, process.stderr or process.stdout)
+        return process.stdout
 
     def data(self, *arguments: str, timeout_s: float = 600.0, codes: Collection[int] = (0,)) -> Any:
-        """The data of its JSON answer."""
+        """Return the `data` field of the command's JSON output."""
         return json.loads(self(*arguments, "--output", "json", timeout_s=timeout_s, codes=codes))["data"]
 
-    def shown(self, *arguments: str) -> None:
-        """Runs it on this terminal: its progress is the user's. Raises ForgeFailed."""
-        done = subprocess.run(self.argv(arguments), env=self._environ(), check=False)
-        if done.returncode:
-            raise ForgeFailed(arguments, done.returncode, "see above")
+    def run_attached(self, *arguments: str) -> None:
+        """Run the command with its output on the user's terminal. Raises ForgeCommandFailed."""
+        process = subprocess.run(self.argv(arguments), env=self._environ(), check=False)
+        if process.returncode:
+            raise ForgeCommandFailed(arguments, process.returncode, "see above")
 
     def argv(self, arguments: tuple[str, ...]) -> list[str]:
         runtime = ("--runtime", self.runtime) if self.runtime is not None else ()

@@ -1,8 +1,4 @@
-"""The grid-edge lab as the proof sees it: its names, its addresses, and what it says of itself.
-
-Everything is asked through `praxis-forge` or over the wire; names are those of
-environments/grid-edge/forge.yaml, and nothing here knows on which runtime it runs.
-"""
+"""Names, endpoints, status and logs of the lab in environments/grid-edge/forge.yaml."""
 
 from __future__ import annotations
 
@@ -18,9 +14,9 @@ from typing import Any
 
 import yaml
 
-from e2e.lab.forge_cli import ForgeCommand
+from e2e.lab.forge_cli import ForgeCli
 from e2e.lab.http_client import Endpoint, HttpConnection, HttpResponse, send
-from e2e.lab.kube import APPS, CORE, Kube
+from e2e.lab.kube import APPS, CORE, ClusterClient
 from e2e.lab.relay import RequestRelay
 from grid.contract.overlay import Overlay
 from grid.contract.parse import parse
@@ -32,7 +28,7 @@ NETWORK = "production"
 CONTROL = "edge-control"
 EAST, WEST = "provider-east", "provider-west"
 CANDIDATES = 3
-"""Providers of the model: two in the east, one in the west."""
+"""The number of providers of the model: two in provider-east and one in provider-west."""
 CLUSTERS = (EAST, WEST, CONTROL)
 US, EU = "us-east", "eu-west"
 EDGE, SYNC = f"grid-edge-{US}", f"grid-overlay-sync-{US}"
@@ -46,61 +42,63 @@ SYNC_PORT = 9902
 GATEWAY_PORT = 8443
 _RELAY_SERVICE = f"grid-overlay-sync-{EU}"
 """No scenario stops this service."""
-MARK = "e2e"
-"""Name of the mark that evidence is compared with."""
+EVIDENCE_MARK = "e2e"
+"""The name under which `praxis-forge evidence mark` stores the process baseline."""
 
 
-class LabMissing(Exception):
-    """The lab is not there as the scenario needs it. Nothing was changed."""
+class LabUnavailable(Exception):
+    """The lab, or a part that the scenario needs, is missing, unreachable or in use."""
 
 
 @dataclass
-class Lab:
-    """config: of the environment. runtime: None leaves the choice to Forge."""
+class GridLab:
+    """Access to a running lab. config: its forge.yaml. runtime: None lets Forge choose."""
 
     config: Path
     runtime: str | None = None
-    _kubes: dict[str, Kube] = field(default_factory=dict)
+    _kubes: dict[str, ClusterClient] = field(default_factory=dict)
     _relay: RequestRelay | None = None
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     @cached_property
-    def forge(self) -> ForgeCommand:
-        return ForgeCommand(self.config, self.runtime)
+    def forge(self) -> ForgeCli:
+        return ForgeCli(self.config, self.runtime)
 
     @property
     def state(self) -> Path:
         return self.config.parent / ".forge"
 
     @contextmanager
-    def for_this_run_alone(self) -> Iterator[None]:
-        """Faults of two runs on one lab would spoil the evidence of both. The file itself is locked, so
-        that nothing stays behind. Raises LabMissing for no file, and where another run has it."""
+    def lock(self) -> Iterator[None]:
+        """Exclude other runs, whose faults would corrupt the results. Raises LabUnavailable.
+
+        The lock is on forge.yaml itself, so no lock file is left behind.
+        """
         try:
             file = self.config.open("rb")
-        except OSError as fault:
-            raise LabMissing(f"there is no {self.config}: {fault.strerror}") from fault
+        except OSError as error:
+            raise LabUnavailable(f"cannot open {self.config}: {error.strerror}") from error
         with file:
             try:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError as fault:
-                raise LabMissing(
-                    f"another grid-e2e is playing on {self.config}; wait for it to end"
-                ) from fault
+            except BlockingIOError as error:
+                raise LabUnavailable(
+                    f"another grid-e2e is using {self.config}; wait for it to finish"
+                ) from error
             yield
 
     def describe(self) -> Any:
-        """What `praxis-forge status` says, whether all is well or not."""
+        """Return the output of `praxis-forge status`, even for an unhealthy lab."""
         return self.forge.data("status", codes=(0, 6))
 
-    def kube(self, cluster: str) -> Kube:
-        """A cluster's API, for the calling thread alone."""
+    def kube(self, cluster: str) -> ClusterClient:
+        """Return the shared client for a cluster. Raises LabUnavailable."""
         kubeconfig = self.state / "clusters" / cluster / "kubeconfig"
         if not kubeconfig.is_file():
-            raise LabMissing(f"cluster {cluster} is not up: there is no {kubeconfig}")
+            raise LabUnavailable(f"cluster {cluster} is not up: there is no {kubeconfig}")
         with self._lock:
             if cluster not in self._kubes:
-                self._kubes[cluster] = Kube(cluster, kubeconfig)
+                self._kubes[cluster] = ClusterClient(cluster, kubeconfig)
             return self._kubes[cluster]
 
     def certificate(self, name: str) -> Path:
@@ -118,21 +116,21 @@ class Lab:
         return (self.state / "secrets" / "demo-api-key" / "value").read_text(encoding="utf-8").strip()
 
     def public(self, edge: str = US) -> Endpoint:
-        """Where clients reach an edge."""
+        """Return an edge's published client endpoint."""
         ca = self.ca_pem("public-ca")
         return Endpoint("127.0.0.1", self.ports[f"grid-edge-{edge}"], PUBLIC_NAME, ca)
 
-    def client(self, edge: str = US, timeout_s: float = 10.0) -> Client:
-        return Client(HttpConnection(self.public(edge), timeout_s), self.api_key())
+    def client(self, edge: str = US, timeout_s: float = 10.0) -> ChatClient:
+        return ChatClient(HttpConnection(self.public(edge), timeout_s), self.api_key())
 
     @cached_property
     def ports(self) -> Mapping[str, int]:
-        """service -> its port on this machine, as the file says. Raises LabMissing."""
+        """Service name -> its first host port in forge.yaml. Raises LabUnavailable."""
         try:
             spec = yaml.safe_load(self.config.read_text(encoding="utf-8"))["spec"]
             return {s["name"]: int(s["ports"][0]["host"]) for s in spec["services"] if s.get("ports")}
-        except (OSError, yaml.YAMLError, KeyError, TypeError, IndexError) as fault:
-            raise LabMissing(f"{self.config} is no lab of the grid: {fault}") from fault
+        except (OSError, yaml.YAMLError, KeyError, TypeError, IndexError) as error:
+            raise LabUnavailable(f"{self.config} is not a grid-edge lab: {error}") from error
 
     @cached_property
     def _first_status(self) -> Any:
@@ -140,7 +138,7 @@ class Lab:
 
     @cached_property
     def addresses(self) -> Mapping[str, str]:
-        """service -> its address on the lab network."""
+        """Service name -> its address on the lab network."""
         rows = self._first_status["resources"]
         live = {row["name"]: row["live"] for row in rows if row["kind"] == "service" and row["live"]}
         return {name: str(seen["address"]) for name, seen in live.items()}
@@ -160,44 +158,46 @@ class Lab:
         return relay.send(endpoint, method, path, body, timeout_s)
 
     def admin(self, edge: str, path: str) -> HttpResponse:
-        """A page of an edge's admin address."""
+        """GET a path from an edge's admin port."""
         address = self.addresses[f"grid-edge-{edge}"]
         return self.send_inside(Endpoint(address, ADMIN_PORT, address, None), "GET", path, timeout_s=3.0)
 
     def edge_status(self, edge: str = US) -> GatewayStatus:
-        answer = self.admin(edge, "/status")
-        if answer.error:
-            raise LabMissing(f"edge-{edge} does not report its status: {answer.error}")
-        return read_status(answer.body)
+        response = self.admin(edge, "/status")
+        if response.error:
+            raise LabUnavailable(f"edge-{edge} does not report its status: {response.error}")
+        return read_status(response.body)
 
     def sync_status(self, edge: str = US) -> Any:
         address = self.addresses[f"grid-overlay-sync-{edge}"]
-        answer = self.send_inside(
+        response = self.send_inside(
             Endpoint(address, SYNC_PORT, address, None), "GET", "/status", timeout_s=3.0
         )
-        if answer.status != 200:
-            raise LabMissing(f"overlay-sync does not report its status: {answer.status or answer.error}")
-        return answer.json()
+        if response.status != 200:
+            raise LabUnavailable(
+                f"overlay-sync does not report its status: {response.status or response.error}"
+            )
+        return response.json()
 
     def overlay_file(self, edge: str = US) -> Path:
         return self.state / "runtime" / f"edge-{edge}" / "overlay" / "grid-config.json"
 
     def overlay_path(self, edge: str = US) -> str:
-        """Where its ConfigMap is in edge-control's API."""
+        """Return the API path of an edge's overlay ConfigMap in edge-control."""
         return f"{CORE}/configmaps/grid-overlay-{NETWORK}-edge-{edge}"
 
-    def rendered(self, edge: str = US) -> Overlay:
-        """The overlay as edge-control's operator wrote it last. Raises LabMissing where there is none."""
+    def read_overlay(self, edge: str = US) -> Overlay:
+        """Read the operator's latest overlay from its ConfigMap. Raises LabUnavailable."""
         found = self.kube(CONTROL).get(self.overlay_path(edge))
         if found is None:
-            raise LabMissing(f"there is no overlay for edge-{edge} yet")
+            raise LabUnavailable(f"there is no overlay for edge-{edge} yet")
         return parse(found["data"]["grid-config.json"].encode())
 
     def workload(self, cluster: str, kind: str, name: str) -> dict[str, Any]:
-        """What a rollout or a restart of a workload changes. Raises LabMissing."""
+        """Return the fields of a workload that a rollout or restart changes. Raises LabUnavailable."""
         found = self.kube(cluster).get(f"{APPS}/{kind}s/{name}")
         if found is None:
-            raise LabMissing(f"there is no {kind} {name} in {cluster}")
+            raise LabUnavailable(f"there is no {kind} {name} in {cluster}")
         template = found["spec"]["template"]["metadata"].get("annotations") or {}
         return {
             "image": found["spec"]["template"]["spec"]["containers"][0]["image"],
@@ -206,15 +206,17 @@ class Lab:
         }
 
     def log(self, service: str, since_s: int = 60) -> list[dict[str, Any]]:
-        """A service's log lines of the last since_s seconds that are JSON objects."""
-        said = self.forge("service", "logs", service, "--since", f"{since_s}s", "--output", "json")
-        return _objects(json.loads(line)["text"] for line in said.splitlines())
+        """Return a service's recent JSON log records."""
+        output = self.forge("service", "logs", service, "--since", f"{since_s}s", "--output", "json")
+        return _json_lines(json.loads(line)["text"] for line in output.splitlines())
 
     def pod_log(self, cluster: str, selector: str, since_s: int = 60) -> list[dict[str, Any]]:
-        """The log lines of a cluster's pods of the last since_s seconds that are JSON objects."""
+        """Return the recent JSON log records of the selected pods."""
         kube = self.kube(cluster)
         pods = kube.pods(selector)
-        return _objects(line for pod in pods for line in kube.log(pod["metadata"]["name"], since_s=since_s))
+        return _json_lines(
+            line for pod in pods for line in kube.log(pod["metadata"]["name"], since_s=since_s)
+        )
 
     def close(self) -> None:
         while self._kubes:
@@ -224,8 +226,8 @@ class Lab:
 
 
 @dataclass
-class Client:
-    """A tenant of the public API. For one thread at a time."""
+class ChatClient:
+    """A tenant's client for the public API. Not thread-safe."""
 
     connection: HttpConnection
     key: str
@@ -240,7 +242,7 @@ class Client:
         prompt: str = "hello",
         key: str | None = None,
     ) -> HttpResponse:
-        """One chat completion."""
+        """Request one chat completion."""
         body = {"model": model, "messages": [{"role": "user", "content": prompt}], "stream": stream}
         sent = {
             "Content-Type": "application/json",
@@ -251,7 +253,7 @@ class Client:
         return self.connection.send("POST", "/v1/chat/completions", json.dumps(body).encode(), sent)
 
 
-def _objects(lines: Any) -> list[dict[str, Any]]:
+def _json_lines(lines: Any) -> list[dict[str, Any]]:
     found = []
     for line in lines:
         if line.startswith("{"):

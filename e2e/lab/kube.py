@@ -23,11 +23,11 @@ POLICIES = "/apis/networking.k8s.io/v1/namespaces/grid-system/networkpolicies"
 LEASE = "/apis/coordination.k8s.io/v1/namespaces/grid-system/leases/grid-operator"
 
 
-class KubeRefused(Exception):
+class KubeRequestFailed(Exception):
     """The API server returned an error or did not respond."""
 
 
-class Kube:
+class ClusterClient:
     """Thread-safe client for one cluster. Objects are plain JSON, addressed by API path."""
 
     def __init__(self, cluster: str, kubeconfig: Path) -> None:
@@ -68,7 +68,7 @@ class Kube:
         """Return a pod's log lines; none if they are unavailable."""
         try:
             body = self._request("GET", f"{CORE}/pods/{pod}/log?sinceSeconds={since_s}")
-        except KubeRefused:
+        except KubeRequestFailed:
             return []
         return body.decode("utf-8", "replace").splitlines()
 
@@ -86,9 +86,9 @@ class Kube:
             response = self._client.call_api(*request, _request_timeout=_TIMEOUT_S)
             data: bytes = response.read()
         except (ApiException, HTTPError) as error:
-            raise KubeRefused(f"{method} {path}: {error}") from error
+            raise KubeRequestFailed(f"{method} {path}: {error}") from error
         if response.status == 404 and missing_ok:
             return b""
         if not 200 <= response.status < 300:
-            raise KubeRefused(f"{method} {path}: {response.status} {data[:300]!r}")
+            raise KubeRequestFailed(f"{method} {path}: {response.status} {data[:300]!r}")
         return data

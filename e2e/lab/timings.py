@@ -5,19 +5,19 @@ from __future__ import annotations
 import re
 
 from e2e.bounds import LabTimings
-from e2e.lab.grid_lab import CONTROL, EAST, NETWORK, US, Lab, LabMissing
+from e2e.lab.grid_lab import CONTROL, EAST, NETWORK, US, GridLab, LabUnavailable
 from e2e.lab.kube import GRID, LEASE, Object
 
 _UNIT_S = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
 
 
-def read_timings(lab: Lab) -> LabTimings:
-    """Read the grid's resources and the edge's effective configuration. Raises LabMissing."""
+def read_timings(lab: GridLab) -> LabTimings:
+    """Read the grid's resources and the edge's effective configuration. Raises LabUnavailable."""
     control = lab.kube(CONTROL)
     try:
         network = (control.get(f"{GRID}/gridnetworks/{NETWORK}") or {})["spec"]
         providers = lab.kube(EAST).items(f"{GRID}/inferenceproviders")
-        max_age_s = lab.rendered().max_age_s or 0.0
+        max_age_s = lab.read_overlay().max_age_s or 0.0
         return LabTimings(
             detection_s=max(_detection_s(provider["spec"]["healthCheck"]) for provider in providers),
             hold_down_s=_seconds(network["admissionPolicy"]["pressure"]["recoveryHoldDown"]),
@@ -26,7 +26,7 @@ def read_timings(lab: Lab) -> LabTimings:
             stale_after_s=min([max_age_s, *_age_limits(lab.admin(US, "/config").json())]),
         )
     except (KeyError, ValueError) as error:
-        raise LabMissing(f"cannot read the lab's timings: missing or invalid {error}") from error
+        raise LabUnavailable(f"cannot read the lab's timings: missing or invalid {error}") from error
 
 
 def _detection_s(check: Object) -> float:

@@ -1,1 +1,1 @@
-"""What came of a run, for people and programs: JUnit XML, JSON, and one HTML page that needs nothing else."""
+"""Report a run on the terminal and as JSON, JUnit XML and a self-contained HTML page."""

@@ -1,12 +1,10 @@
-"""How long a failover took, and where the time went. Pure: a record in, numbers out.
+"""Split the duration of a failover into stages.
 
-    detected     fault -> the revision without the provider is rendered
-    synced       rendered -> overlay-sync has received it
-    accepted     received -> written to the file and loaded by the edge
-    converged    the sum of these three
-    answered     fault -> the first request sent after it that was answered: what a client sees
-
-Request failover is what a request that met the loss took, in milliseconds.
+detected     fault -> the revision without the provider is rendered
+synced       rendered -> overlay-sync has received it
+accepted     received -> written to the file and loaded by the edge
+converged    the sum of these three
+answered     fault -> the first successful response to a request sent after it
 """
 
 from __future__ import annotations
@@ -16,14 +14,17 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from e2e.runner.propagation import deliveries
-from e2e.runner.recorder import Record
+from e2e.runner.recorder import ScenarioRecord
 from grid.contract.overlay import Admission, Overlay
 
 
 @dataclass(frozen=True, slots=True)
-class Failover:
-    """Seconds each; None where it was not seen. slowest_ms: of the requests sent from the fault until the
-    edge routed anew. failed: requests in flight at a killed process. failed_elsewhere: all other failures."""
+class FailoverTimes:
+    """Stage durations in seconds, or None if not observed. The field names are part of the JSON report.
+
+    slowest_ms: the slowest request sent between the fault and convergence. failed: requests in flight at a
+    killed process. failed_elsewhere: all other failed requests.
+    """
 
     detected: float | None
     synced: float | None
@@ -36,8 +37,8 @@ class Failover:
 
 
 @dataclass(frozen=True, slots=True)
-class Spread:
-    """Of several values: median, 99th percentile and maximum. count: how many there were."""
+class Percentiles:
+    """The size, median, 99th percentile and maximum of a sample."""
 
     count: int
     p50: float
@@ -45,7 +46,7 @@ class Spread:
     max: float
 
     @classmethod
-    def of(cls, values: Sequence[float]) -> Spread | None:
+    def of(cls, values: Sequence[float]) -> Percentiles | None:
         if not values:
             return None
         ordered = sorted(values)
@@ -53,16 +54,16 @@ class Spread:
         return cls(len(ordered), statistics.median(ordered), ordered[round(last * 0.99)], ordered[-1])
 
 
-def failover(record: Record, site: str) -> Failover | None:
-    """Of the first fault of a record, as the loss of a site. None where there was none."""
+def measure_failover(record: ScenarioRecord, site: str) -> FailoverTimes | None:
+    """Measure the failover from *site* after the record's first fault; None without a fault."""
     fault = next((m.at for m in record.marks if m.lane == "fault"), None)
     if fault is None:
         return None
-    first = next(iter(deliveries(record.noted, fault, lambda overlay: _is_closed(overlay, site))), None)
+    first = next(iter(deliveries(record.revisions, fault, lambda overlay: _is_closed(overlay, site))), None)
     end = first.accepted_at if first else record.ended_at
-    during = [s for s in record.sent if fault <= s.at <= end]
-    after = [s.ended_at for s in record.sent if s.at >= fault and s.ok]
-    return Failover(
+    during = [s for s in record.requests if fault <= s.at <= end]
+    after = [s.ended_at for s in record.requests if s.at >= fault and s.ok]
+    return FailoverTimes(
         detected=first.rendered_at - fault if first else None,
         synced=first.synced_at - first.rendered_at if first else None,
         accepted=first.accepted_at - first.synced_at if first else None,
@@ -74,10 +75,10 @@ def failover(record: Record, site: str) -> Failover | None:
     )
 
 
-def accept_delays(record: Record) -> tuple[float, ...]:
+def accept_delays(record: ScenarioRecord) -> tuple[float, ...]:
     """Return the seconds from render to acceptance by the edge, for each revision new in the record."""
-    initial = min((noted.revision for noted in record.noted), default=0)
-    found = deliveries(record.noted, record.at, lambda overlay: overlay.revision != initial)
+    initial = min((event.revision for event in record.revisions), default=0)
+    found = deliveries(record.revisions, record.at, lambda overlay: overlay.revision != initial)
     return tuple(delivery.accepted_at - delivery.rendered_at for delivery in found)
 
 

@@ -9,16 +9,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from e2e.lab.forge_cli import ForgeFailed
-from e2e.lab.grid_lab import CLUSTERS, Lab, LabMissing
-from e2e.lab.kube import CORE, KubeRefused
-from e2e.report.html_page import page
-from e2e.report.json_junit import API_VERSION, Result, as_json, as_junit
-from e2e.runner.recorder import Record
+from e2e.lab.forge_cli import ForgeCommandFailed
+from e2e.lab.grid_lab import CLUSTERS, GridLab, LabUnavailable
+from e2e.lab.kube import CORE, KubeRequestFailed
+from e2e.report.html_page import render_page
+from e2e.report.json_junit import API_VERSION, RunReport, as_json, as_junit
+from e2e.runner.recorder import ScenarioRecord
 
 
 def read_report(folder: Path) -> dict[str, Any] | None:
-    """What a run wrote there; None where none did, or where it cannot be read."""
+    """Load report.json; None if it is missing, unreadable or not from grid-e2e."""
     try:
         found = json.loads((folder / "report.json").read_text(encoding="utf-8"))
     except (OSError, ValueError):
@@ -26,45 +26,44 @@ def read_report(folder: Path) -> dict[str, Any] | None:
     return found if isinstance(found, dict) and found.get("apiVersion") == API_VERSION else None
 
 
-def write(result: Result, out: Path) -> None:
-    """The three documents, and a folder for every playing that failed. What an earlier run left there of
-    its failures goes: a report and the folders beside it are of one run."""
+def write(result: RunReport, out: Path) -> None:
+    """Write the reports and a directory per failed scenario, replacing those of an earlier run."""
     out.mkdir(parents=True, exist_ok=True)
     if read_report(out) is not None:
         for old in (*out.glob("failed-*"), out / "logs"):
             shutil.rmtree(old, ignore_errors=True)
     (out / "report.json").write_text(as_json(result), encoding="utf-8")
     (out / "junit.xml").write_text(as_junit(result), encoding="utf-8")
-    (out / "report.html").write_text(page(result), encoding="utf-8")
+    (out / "report.html").write_text(render_page(result), encoding="utf-8")
     failed: Counter[str] = Counter()
     for record in result.records:
-        if not record.played.ok:
-            name = record.played.scenario.name
+        if not record.outcome.ok:
+            name = record.outcome.scenario.name
             failed[name] += 1
-            _failure(
+            _write_failure(
                 record, out / (f"failed-{name}" if failed[name] == 1 else f"failed-{name}-{failed[name]}")
             )
 
 
-def _failure(record: Record, folder: Path) -> None:
-    """Transcript and overlays by revision of a scenario that failed."""
+def _write_failure(record: ScenarioRecord, folder: Path) -> None:
+    """Write a failed scenario's transcript and overlay revisions."""
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "transcript.txt").write_text(transcript(record), encoding="utf-8")
-    for noted in record.noted:
-        if noted.overlay is not None:
-            name = f"overlay-{noted.place}-{noted.revision}.txt"
-            (folder / name).write_text(f"{noted.at}\n{noted.overlay}\n", encoding="utf-8")
+    for event in record.revisions:
+        if event.overlay is not None:
+            name = f"overlay-{event.stage}-{event.revision}.txt"
+            (folder / name).write_text(f"{event.at}\n{event.overlay}\n", encoding="utf-8")
 
 
-def keep_logs(lab: Lab, folder: Path) -> None:
-    """What every service and pod has said, a file each, before the lab goes. What cannot be had is left."""
+def save_logs(lab: GridLab, folder: Path) -> None:
+    """Save every available service and pod log before the lab is removed."""
     folder.mkdir(parents=True, exist_ok=True)
-    with suppress(ForgeFailed, OSError):
+    with suppress(ForgeCommandFailed, OSError):
         for service in lab.forge.data("service", "list")["services"]:
             text = lab.forge("service", "logs", service["name"], "--no-prefix")
             (folder / f"{service['name']}.log").write_text(text, encoding="utf-8")
     for cluster in CLUSTERS:
-        with suppress(KubeRefused, LabMissing, OSError):
+        with suppress(KubeRequestFailed, LabUnavailable, OSError):
             kube = lab.kube(cluster)
             for pod in kube.items(f"{CORE}/pods"):
                 name = pod["metadata"]["name"]
@@ -72,10 +71,10 @@ def keep_logs(lab: Lab, folder: Path) -> None:
                 (folder / f"{cluster}-{name}.log").write_text(lines + "\n", encoding="utf-8")
 
 
-def transcript(record: Record) -> str:
+def transcript(record: ScenarioRecord) -> str:
     """Format a scenario's steps, verdicts, faults and failed requests as plain text."""
-    lines = [f"{record.played.scenario.name}: {record.played.scenario.intent}"]
-    for step in record.played.results:
+    lines = [f"{record.outcome.scenario.name}: {record.outcome.scenario.intent}"]
+    for step in record.outcome.results:
         state = "skip" if step.skipped else "ok  " if step.ok else "FAIL"
         lines.append(f"{state} {step.title} ({step.ended_at - step.at:.1f} s)")
         lines += [f"       {e.claim}: {e.seen}" for e in step.evidence]

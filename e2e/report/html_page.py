@@ -1,4 +1,4 @@
-"""One HTML page that holds a whole run: verdict, numbers, timelines, every step with its evidence. Pure."""
+"""Render a run as an HTML page with failover times, timelines and the evidence of every step."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from html import escape
 
-from e2e.report.failover_times import Spread
-from e2e.report.json_junit import STAGE_LABELS, Result, format_spread, spreads
+from e2e.report.failover_times import Percentiles
+from e2e.report.json_junit import STAGE_LABELS, RunReport, format_percentiles, stage_percentiles
 from e2e.report.timeline import timeline
-from e2e.runner.recorder import Record
-from e2e.runner.scenario import Done
+from e2e.runner.recorder import ScenarioRecord
+from e2e.runner.scenario import StepResult
 
 _STYLE = """
 :root{color-scheme:light dark;--ok:#15803d;--bad:#dc2626;--dim:#6b7280;--line:#d1d5db;--card:#f9fafb}
@@ -31,10 +31,10 @@ pre{white-space:pre-wrap;font-size:12px;margin:.3rem 0 .3rem 1.4rem}
 """
 
 
-def page(result: Result) -> str:
-    """The page. It loads nothing from anywhere."""
+def render_page(result: RunReport) -> str:
+    """Render the page. It loads no external resources."""
     when = datetime.fromtimestamp(result.at, UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
-    steps = [step for record in result.records for step in record.played.results]
+    steps = [step for record in result.records for step in record.outcome.results]
     passed, skipped = sum(s.ok and not s.skipped for s in steps), sum(bool(s.skipped) for s in steps)
     verdict = "passed" if result.ok else "failed"
     return "".join(
@@ -46,24 +46,24 @@ def page(result: Result) -> str:
             f"{len(result.records)} scenarios, ",
             f"{passed} of {len(steps)} checks passed, {skipped} skipped.</p>",
             *_limits(result),
-            *_numbers(result),
+            *_failover_table(result),
             *(part for record in result.records for part in _scenario(record)),
             "</html>",
         )
     )
 
 
-def _limits(result: Result) -> Iterator[str]:
+def _limits(result: RunReport) -> Iterator[str]:
     if result.limits:
-        yield "<p>What this run cannot show:</p><ul>"
+        yield "<p>Limitations of this runtime:</p><ul>"
         yield from (f"<li>{escape(limit)}</li>" for limit in result.limits)
         yield "</ul>"
 
 
-def _numbers(result: Result) -> Iterator[str]:
+def _failover_table(result: RunReport) -> Iterator[str]:
     if not result.failovers:
         return
-    found = spreads(result.failovers)
+    found = stage_percentiles(result.failovers)
     yield f"<h2>Failover</h2><p>{_times(len(result.failovers))}. "
     failed = sum(f.failed for f in result.failovers)
     elsewhere = sum(f.failed_elsewhere for f in result.failovers)
@@ -75,49 +75,49 @@ def _numbers(result: Result) -> Iterator[str]:
 
 
 def _times(count: int) -> str:
-    return "Once" if count == 1 else f"{count} times"
+    return "Measured once" if count == 1 else f"Measured {count} times"
 
 
-def _row(label: str, spread: Spread | None, stage: str = "") -> str:
-    value = "not measured" if spread is None else format_spread(spread, stage)
+def _row(label: str, percentiles: Percentiles | None, stage: str = "") -> str:
+    value = "not measured" if percentiles is None else format_percentiles(percentiles, stage)
     return f'<tr><td>{escape(label)}<td class="n">{value}</tr>'
 
 
-def _failed_requests(record: Record) -> Iterator[str]:
+def _failed_requests(record: ScenarioRecord) -> Iterator[str]:
     if failures := record.failed_requests:
         yield f"<details><summary>Failed requests ({len(failures)})</summary>"
         yield "<table><tr><th>Sent at<th>Request ID<th>Cause</tr>"
         for failure in failures:
-            request, shade = failure.request, "dim" if failure.in_flight else "bad"
+            request, color = failure.request, "dim" if failure.in_flight else "bad"
             yield f'<tr><td class="n">{request.at - record.at:.3f} s<td>{escape(request.request_id)}'
-            yield f'<td class="{shade}">{escape(failure.cause)}</tr>'
+            yield f'<td class="{color}">{escape(failure.cause)}</tr>'
         yield "</table></details>"
 
 
-def _scenario(record: Record) -> Iterator[str]:
-    played = record.played
-    state = "skipped" if played.skipped else "passed" if played.ok else "failed"
-    shade = "dim" if played.skipped else "ok" if played.ok else "bad"
-    yield f'<h2>{escape(played.scenario.name)} <span class="{shade}">{state}</span></h2>'
-    yield f"<p>{escape(played.scenario.intent)}</p>"
-    if played.skipped:
-        yield f'<p class="dim">{escape(played.skipped)}</p>'
+def _scenario(record: ScenarioRecord) -> Iterator[str]:
+    outcome = record.outcome
+    state = "skipped" if outcome.skipped else "passed" if outcome.ok else "failed"
+    color = "dim" if outcome.skipped else "ok" if outcome.ok else "bad"
+    yield f'<h2>{escape(outcome.scenario.name)} <span class="{color}">{state}</span></h2>'
+    yield f"<p>{escape(outcome.scenario.intent)}</p>"
+    if outcome.skipped:
+        yield f'<p class="dim">{escape(outcome.skipped)}</p>'
         return
-    failed = sum(not s.ok for s in record.sent)
-    yield f'<p class="dim">{len(record.sent)} background requests, {failed} failed.</p>'
+    failed = sum(not s.ok for s in record.requests)
+    yield f'<p class="dim">{len(record.requests)} background requests, {failed} failed.</p>'
     yield timeline(record)
     yield from _failed_requests(record)
-    for step in played.results:
+    for step in outcome.results:
         yield from _step(step)
-    for left in played.not_played:
-        yield f'<details><summary class="dim">not played: {escape(left.title)}</summary></details>'
+    for left in outcome.not_run:
+        yield f'<details><summary class="dim">not run: {escape(left.title)}</summary></details>'
 
 
-def _step(step: Done) -> Iterator[str]:
-    sign, shade = ("skipped:", "dim") if step.skipped else ("✓", "ok") if step.ok else ("✗", "bad")
+def _step(step: StepResult) -> Iterator[str]:
+    sign, color = ("skipped:", "dim") if step.skipped else ("✓", "ok") if step.ok else ("✗", "bad")
     took = f"{step.ended_at - step.at:.2f} s"
     opened = " open" if step.fault or step.skipped else ""
-    yield f'<details{opened}><summary><span class="{shade}">{sign}</span> {escape(step.title)} '
+    yield f'<details{opened}><summary><span class="{color}">{sign}</span> {escape(step.title)} '
     yield f'<span class="dim">{took}</span></summary>'
     if step.skipped:
         yield f'<pre class="dim">{escape(step.skipped)}</pre>'

@@ -1,4 +1,4 @@
-"""A run as JSON and as JUnit XML. Pure: records in, text out."""
+"""Format a run as JSON and as JUnit XML."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from dataclasses import asdict, dataclass
 from typing import Any
 from xml.etree import ElementTree as ET
 
-from e2e.report.failover_times import Failover, Spread
-from e2e.runner.recorder import Record
-from e2e.runner.scenario import Done
+from e2e.report.failover_times import FailoverTimes, Percentiles
+from e2e.runner.recorder import ScenarioRecord
+from e2e.runner.scenario import StepResult
 from e2e.runner.verdict import FailedRequest
 
 API_VERSION = "e2e.praxis.dev/v1alpha1"
@@ -26,26 +26,28 @@ _MIN_SAMPLES_FOR_P99 = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
-    """One run. runtime: what the lab is on, as Forge says. machine: for whoever compares numbers.
-    failovers: of every playing of the failover scenario. accept: render to acceptance, seconds."""
+class RunReport:
+    """The results of one `grid-e2e run`.
+
+    machine: a description of the host. accept: seconds from overlay render to gateway reload. limits: the
+    runtime's limitations.
+    """
 
     environment: str
     runtime: str
     machine: str
     at: float
-    records: tuple[Record, ...]
-    failovers: tuple[Failover, ...] = ()
-    accept: Spread | None = None
+    records: tuple[ScenarioRecord, ...]
+    failovers: tuple[FailoverTimes, ...] = ()
+    accept: Percentiles | None = None
     limits: tuple[str, ...] = ()
 
     @property
     def ok(self) -> bool:
-        return all(record.played.ok for record in self.records)
+        return all(record.outcome.ok for record in self.records)
 
 
-def as_json(result: Result) -> str:
-    """Everything, for programs."""
+def as_json(result: RunReport) -> str:
     document = {
         "apiVersion": API_VERSION,
         "environment": result.environment,
@@ -57,52 +59,57 @@ def as_json(result: Result) -> str:
         "scenarios": [_scenario(record) for record in result.records],
         "failover": {
             "runs": [asdict(f) for f in result.failovers],
-            "spread": {name: _spread(spread) for name, spread in spreads(result.failovers).items()},
-            "acceptedAfterRender": _spread(result.accept),
+            "spread": {
+                name: _percentiles(percentiles)
+                for name, percentiles in stage_percentiles(result.failovers).items()
+            },
+            "acceptedAfterRender": _percentiles(result.accept),
         },
     }
     return json.dumps(document, indent=1, ensure_ascii=False)
 
 
-def spreads(failovers: Sequence[Failover]) -> dict[str, Spread | None]:
-    """name of a part -> its spread over all runs."""
+def stage_percentiles(failovers: Sequence[FailoverTimes]) -> dict[str, Percentiles | None]:
+    """Return each failover stage's percentiles over all runs."""
     parts = ("detected", "synced", "accepted", "converged", "answered", "slowest_ms")
-    return {part: Spread.of([v for f in failovers if (v := getattr(f, part)) is not None]) for part in parts}
+    return {
+        part: Percentiles.of([v for f in failovers if (v := getattr(f, part)) is not None]) for part in parts
+    }
 
 
-def format_spread(spread: Spread, stage: str = "") -> str:
+def format_percentiles(percentiles: Percentiles, stage: str = "") -> str:
     """Format only the statistics that the sample size supports."""
     value = ("{:.0f} ms" if stage.endswith("_ms") else "{:.3f} s").format
-    if spread.count == 1:
-        return value(spread.max)
-    p99 = f", p99 {value(spread.p99)}" if spread.count >= _MIN_SAMPLES_FOR_P99 else ""
-    return f"median {value(spread.p50)}{p99}, max {value(spread.max)} ({spread.count} samples)"
+    if percentiles.count == 1:
+        return value(percentiles.max)
+    p99 = f", p99 {value(percentiles.p99)}" if percentiles.count >= _MIN_SAMPLES_FOR_P99 else ""
+    return f"median {value(percentiles.p50)}{p99}, max {value(percentiles.max)} ({percentiles.count} samples)"
 
 
-def as_junit(result: Result) -> str:
-    """One suite a scenario, one case a step."""
+def as_junit(result: RunReport) -> str:
+    """Format each scenario as a test suite and each step as a test case."""
     root = ET.Element("testsuites", name="grid-e2e")
     for record in result.records:
-        played = record.played
-        steps = played.results
+        outcome = record.outcome
+        steps = outcome.results
         suite = ET.SubElement(
             root,
             "testsuite",
-            name=played.scenario.name,
-            tests=str(len(steps) + len(played.not_played)),
+            name=outcome.scenario.name,
+            tests=str(len(steps) + len(outcome.not_run)),
             failures=str(sum(not step.ok for step in steps)),
-            skipped=str(sum(bool(step.skipped) for step in steps) + len(played.not_played)),
+            skipped=str(sum(bool(step.skipped) for step in steps) + len(outcome.not_run)),
             time=f"{record.ended_at - record.at:.3f}",
         )
         for step in steps:
-            _case(suite, played.scenario.name, step)
-        for left in played.not_played:
-            case = ET.SubElement(suite, "testcase", classname=played.scenario.name, name=left.title)
-            ET.SubElement(case, "skipped", message=played.skipped or "a step before it failed")
+            _case(suite, outcome.scenario.name, step)
+        for left in outcome.not_run:
+            case = ET.SubElement(suite, "testcase", classname=outcome.scenario.name, name=left.title)
+            ET.SubElement(case, "skipped", message=outcome.skipped or "an earlier step failed")
     return ET.tostring(root, encoding="unicode", xml_declaration=True)
 
 
-def _case(suite: ET.Element, scenario: str, step: Done) -> None:
+def _case(suite: ET.Element, scenario: str, step: StepResult) -> None:
     took = f"{step.ended_at - step.at:.3f}"
     case = ET.SubElement(suite, "testcase", classname=scenario, name=step.title, time=took)
     if not step.ok:
@@ -113,25 +120,25 @@ def _case(suite: ET.Element, scenario: str, step: Done) -> None:
     out.text = "\n".join(f"{e.claim}: {e.seen} ({e.within_s:.2f} s)" for e in step.evidence)
 
 
-def _scenario(record: Record) -> dict[str, Any]:
-    played = record.played
+def _scenario(record: ScenarioRecord) -> dict[str, Any]:
+    outcome = record.outcome
     return {
-        "name": played.scenario.name,
-        "intent": played.scenario.intent,
-        "ok": played.ok,
-        "skipped": played.skipped or None,
+        "name": outcome.scenario.name,
+        "intent": outcome.scenario.intent,
+        "ok": outcome.ok,
+        "skipped": outcome.skipped or None,
         "at": record.at,
         "endedAt": record.ended_at,
-        "steps": [_step(step) for step in played.steps],
-        "notPlayed": [step.title for step in played.not_played],
-        "marks": [asdict(mark) for mark in played.marks],
-        "requests": {"sent": len(record.sent), "failed": sum(not s.ok for s in record.sent)},
-        "verdicts": [_step(verdict) for verdict in played.verdicts],
+        "steps": [_step(step) for step in outcome.steps],
+        "notPlayed": [step.title for step in outcome.not_run],
+        "marks": [asdict(mark) for mark in outcome.marks],
+        "requests": {"sent": len(record.requests), "failed": sum(not s.ok for s in record.requests)},
+        "verdicts": [_step(verdict) for verdict in outcome.verdicts],
         "failedRequests": [_failed_request(failure) for failure in record.failed_requests],
         "timings": [
             {"name": t.name, "seconds": t.seconds, "bound": t.bound_s, "ok": t.ok} for t in record.timings
         ],
-        "revisions": [{"at": n.at, "place": n.place, "revision": n.revision} for n in record.noted],
+        "revisions": [{"at": n.at, "place": n.stage, "revision": n.revision} for n in record.revisions],
     }
 
 
@@ -148,7 +155,7 @@ def _failed_request(failure: FailedRequest) -> dict[str, Any]:
     }
 
 
-def _step(step: Done) -> dict[str, Any]:
+def _step(step: StepResult) -> dict[str, Any]:
     return {
         "title": step.title,
         "ok": step.ok,
@@ -160,5 +167,5 @@ def _step(step: Done) -> dict[str, Any]:
     }
 
 
-def _spread(spread: Spread | None) -> dict[str, Any] | None:
-    return None if spread is None else asdict(spread)
+def _percentiles(percentiles: Percentiles | None) -> dict[str, Any] | None:
+    return None if percentiles is None else asdict(percentiles)

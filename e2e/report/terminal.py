@@ -7,11 +7,11 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
-from e2e.report.json_junit import STAGE_LABELS, Result, format_spread, spreads
-from e2e.runner.scenario import Done, Scenario, Step
+from e2e.report.json_junit import STAGE_LABELS, RunReport, format_percentiles, stage_percentiles
+from e2e.runner.scenario import Scenario, Step, StepResult
 
 
-def print_step(console: Console, scenario: Scenario, step: Step, done: Done | None) -> None:
+def print_step(console: Console, scenario: Scenario, step: Step, done: StepResult | None) -> None:
     """Print a step's result, or the scenario's heading when its first step starts."""
     if done is None:
         if step is scenario.steps[0]:
@@ -28,13 +28,15 @@ def print_step(console: Console, scenario: Scenario, step: Step, done: Done | No
         console.print(f"      {done.fault}", style="red", markup=False)
 
 
-def print_summary(console: Console, result: Result, out: Path) -> None:
-    passed = sum(r.played.ok and not r.played.skipped for r in result.records)
-    shade = "green" if result.ok else "red"
-    console.print(f"\n[{shade}]{passed} of {len(result.records)} scenarios passed[/]")
-    for title in dict.fromkeys(step.title for r in result.records for step in r.played.steps if step.skipped):
+def print_summary(console: Console, result: RunReport, out: Path) -> None:
+    passed = sum(r.outcome.ok and not r.outcome.skipped for r in result.records)
+    color = "green" if result.ok else "red"
+    console.print(f"\n[{color}]{passed} of {len(result.records)} scenarios passed[/]")
+    for title in dict.fromkeys(
+        step.title for r in result.records for step in r.outcome.steps if step.skipped
+    ):
         console.print(f"  skipped: {title}", style="yellow", markup=False)
-    for stage, spread in spreads(result.failovers).items():
-        if spread is not None:
-            console.print(f"  {STAGE_LABELS[stage]}: {format_spread(spread, stage)}")
+    for stage, percentiles in stage_percentiles(result.failovers).items():
+        if percentiles is not None:
+            console.print(f"  {STAGE_LABELS[stage]}: {format_percentiles(percentiles, stage)}")
     console.print(f"report: {escape(str((out / 'report.html').absolute()))}")

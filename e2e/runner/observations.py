@@ -1,4 +1,4 @@
-"""What is recorded while a scenario runs. Instants are Unix seconds."""
+"""Requests, revisions and faults recorded while a scenario runs. Times are Unix seconds."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ RENDERED, SYNCED, ACCEPTED = "rendered", "synced", "accepted"
 
 
 @dataclass(frozen=True, slots=True)
-class Sent:
+class TrafficSample:
     """One background request.
 
     status: 0 without a response. error: the response's error code, or the transport error.
@@ -35,17 +35,17 @@ class Sent:
 
 
 @dataclass(frozen=True, slots=True)
-class Noted:
+class RevisionEvent:
     """An overlay revision at one stage, with that component's timestamp. Only RENDERED has the overlay."""
 
     at: float
-    place: str
+    stage: str
     revision: int
     overlay: Overlay | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class TimelineEvent:
     """An event on the report's timeline."""
 
     at: float
@@ -54,7 +54,7 @@ class Mark:
 
 
 @dataclass(frozen=True, slots=True)
-class Kill:
+class ProviderKill:
     """The provider behind the edge's upstream *cluster* died of SIGKILL between *at* and *gone_by*."""
 
     cluster: str
@@ -63,7 +63,7 @@ class Kill:
 
 
 @dataclass(frozen=True, slots=True)
-class Timing:
+class MeasuredTime:
     """A measured duration and the bound it must stay within."""
 
     name: str

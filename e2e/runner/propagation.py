@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from e2e.runner.observations import ACCEPTED, SYNCED, Noted
+from e2e.runner.observations import ACCEPTED, SYNCED, RevisionEvent
 from grid.contract.overlay import Overlay
 
 
 @dataclass(frozen=True, slots=True)
-class Delivery:
+class OverlayDelivery:
     """The three components' timestamps for one revision, so the stages always add up to the total."""
 
     revision: int
@@ -19,13 +19,15 @@ class Delivery:
     accepted_at: float
 
 
-def deliveries(noted: Sequence[Noted], since: float, wanted: Callable[[Overlay], bool]) -> list[Delivery]:
+def deliveries(
+    events: Sequence[RevisionEvent], since: float, wanted: Callable[[Overlay], bool]
+) -> list[OverlayDelivery]:
     """Return the wanted revisions that were rendered after *since* and seen at every stage, oldest first."""
-    synced = {n.revision: n.at for n in reversed(noted) if n.place == SYNCED}
-    accepted = {n.revision: n.at for n in reversed(noted) if n.place == ACCEPTED}
+    synced = {n.revision: n.at for n in reversed(events) if n.stage == SYNCED}
+    accepted = {n.revision: n.at for n in reversed(events) if n.stage == ACCEPTED}
     return [
-        Delivery(n.revision, n.at, synced[n.revision], accepted[n.revision])
-        for n in noted
+        OverlayDelivery(n.revision, n.at, synced[n.revision], accepted[n.revision])
+        for n in events
         if n.overlay is not None and n.at >= since and wanted(n.overlay)
         if n.revision in synced and n.revision in accepted
     ]

@@ -10,67 +10,68 @@ from dataclasses import dataclass, replace
 from subprocess import TimeoutExpired
 
 from e2e.bounds import Bound
-from e2e.lab.forge_cli import ForgeFailed
-from e2e.lab.grid_lab import EDGE, Lab
-from e2e.runner.observations import Kill, Mark, Noted, Sent, Timing
-from e2e.runner.revision_watch import Watch
-from e2e.runner.scenario import Done, Played, Run, Scenario, Step, play
-from e2e.runner.traffic import Traffic, located
+from e2e.lab.forge_cli import ForgeCommandFailed
+from e2e.lab.grid_lab import EDGE, GridLab
+from e2e.runner.observations import MeasuredTime, ProviderKill, RevisionEvent, TimelineEvent, TrafficSample
+from e2e.runner.revision_watch import RevisionWatch
+from e2e.runner.scenario import Scenario, ScenarioContext, ScenarioResult, Step, StepResult, run_scenario
+from e2e.runner.traffic import BackgroundTraffic, join_access_log
 from e2e.runner.verdict import FailedRequest, failed_requests, judge_times, judge_traffic
 
-Tell = Callable[[Scenario, Step, Done | None], None]
+StepCallback = Callable[[Scenario, Step, StepResult | None], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
-    """One playing with all that was seen beside it. sent: traffic, with the cluster that answered each.
-    noted: revisions. at, ended_at: Unix seconds."""
+class ScenarioRecord:
+    """A scenario's outcome with the traffic and overlay revisions seen meanwhile. Times are Unix seconds."""
 
-    played: Played
-    sent: tuple[Sent, ...]
-    noted: tuple[Noted, ...]
+    outcome: ScenarioResult
+    requests: tuple[TrafficSample, ...]
+    revisions: tuple[RevisionEvent, ...]
     at: float
     ended_at: float
-    kills: tuple[Kill, ...] = ()
-    timings: tuple[Timing, ...] = ()
+    kills: tuple[ProviderKill, ...] = ()
+    timings: tuple[MeasuredTime, ...] = ()
 
     @property
     def failed_requests(self) -> tuple[FailedRequest, ...]:
-        return failed_requests(self.sent, self.kills)
+        return failed_requests(self.requests, self.kills)
 
     @property
-    def marks(self) -> tuple[Mark, ...]:
-        return self.played.marks
+    def marks(self) -> tuple[TimelineEvent, ...]:
+        return self.outcome.marks
 
 
-def play_all(
-    lab: Lab,
+def run_scenarios(
+    lab: GridLab,
     scenarios: Sequence[Scenario],
-    tell: Tell,
+    on_step: StepCallback,
     cancel: threading.Event,
     bounds: Mapping[Bound, float] | None = None,
-) -> tuple[Record, ...]:
+) -> tuple[ScenarioRecord, ...]:
     """Run every scenario in order, also after one has failed. bounds: overrides of the defaults."""
     records = []
     for scenario in scenarios:
         if cancel.is_set():
             break
-        records.append(_record(scenario, Run(lab, cancel=cancel, bounds=bounds or {}), tell))
+        records.append(_record(scenario, ScenarioContext(lab, cancel=cancel, bounds=bounds or {}), on_step))
     return tuple(records)
 
 
-def _record(scenario: Scenario, run: Run, tell: Tell) -> Record:
-    traffic, begun = Traffic(run.lab), time.time()
-    with Watch(run.lab, run.revisions).looking(), traffic.flowing():
-        played = play(scenario, run, lambda step, done: tell(scenario, step, done))
+def _record(scenario: Scenario, run: ScenarioContext, on_step: StepCallback) -> ScenarioRecord:
+    traffic, started = BackgroundTraffic(run.lab), time.time()
+    with RevisionWatch(run.lab, run.revisions).running(), traffic.running():
+        outcome = run_scenario(scenario, run, lambda step, done: on_step(scenario, step, done))
     sent, ended = traffic.sent, time.time()
-    with suppress(ForgeFailed, TimeoutExpired):  # without the log, no failure is attributed to a kill
-        sent = located(sent, run.lab.log(EDGE, int(ended - begun) + 30))
-    if not played.skipped:
+    with suppress(ForgeCommandFailed, TimeoutExpired):  # without the log, no failure is attributed to a kill
+        sent = join_access_log(sent, run.lab.log(EDGE, int(ended - started) + 30))
+    if not outcome.skipped:
         if durations := [request.took_s for request in sent if request.ok]:
             run.measure(Bound.REQUEST, max(durations))
         verdicts = (judge_traffic(sent, run.kills, ended), judge_times(run.measured, ended))
-        played = replace(played, verdicts=verdicts)
+        outcome = replace(outcome, verdicts=verdicts)
         for verdict in verdicts:
-            tell(scenario, Step(verdict.title), verdict)
-    return Record(played, sent, tuple(run.revisions), begun, ended, tuple(run.kills), tuple(run.measured))
+            on_step(scenario, Step(verdict.title), verdict)
+    return ScenarioRecord(
+        outcome, sent, tuple(run.revisions), started, ended, tuple(run.kills), tuple(run.measured)
+    )

@@ -11,25 +11,25 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
-from e2e.lab.grid_lab import US, Lab
-from e2e.runner.observations import ACCEPTED, RENDERED, SYNCED, Noted
+from e2e.lab.grid_lab import US, GridLab
+from e2e.runner.observations import ACCEPTED, RENDERED, SYNCED, RevisionEvent
 from grid.contract.instants import read_instant
 
 _POLL_S = 0.1
 
 
 @dataclass
-class Watch:
-    """Poll the three components, one thread each, and append new revisions to *noted*."""
+class RevisionWatch:
+    """Poll the three components, one thread each, and append new revisions to *events*."""
 
-    lab: Lab
-    noted: list[Noted]
+    lab: GridLab
+    events: list[RevisionEvent]
     edge: str = US
     _stop: threading.Event = field(default_factory=threading.Event)
 
     @contextmanager
-    def looking(self) -> Iterator[Watch]:
-        readers = (self._rendered, self._synced, self._accepted)
+    def running(self) -> Iterator[RevisionWatch]:
+        readers = (self._read_operator, self._read_sync, self._read_edge)
         threads = [threading.Thread(target=self._poll, args=(read,), daemon=True) for read in readers]
         for thread in threads:
             thread.start()
@@ -40,28 +40,28 @@ class Watch:
             for thread in threads:
                 thread.join(30)
 
-    def _poll(self, read: Callable[[], Noted | None]) -> None:
+    def _poll(self, read: Callable[[], RevisionEvent | None]) -> None:
         last = -1
         while not self._stop.is_set():
             with suppress(Exception):  # scenarios stop these components; a step reports a missing revision
                 found = read()
                 if found is not None and found.revision != last:
                     last = found.revision
-                    self.noted.append(found)
+                    self.events.append(found)
             self._stop.wait(_POLL_S)
 
-    def _rendered(self) -> Noted | None:
-        overlay = self.lab.rendered(self.edge)
+    def _read_operator(self) -> RevisionEvent | None:
+        overlay = self.lab.read_overlay(self.edge)
         if overlay.generated_at is None:
             return None
-        return Noted(overlay.generated_at, RENDERED, overlay.revision or 0, overlay)
+        return RevisionEvent(overlay.generated_at, RENDERED, overlay.revision or 0, overlay)
 
-    def _synced(self) -> Noted:
+    def _read_sync(self) -> RevisionEvent:
         status = self.lab.sync_status(self.edge)
-        return Noted(read_instant(status["accepted_at"]), SYNCED, int(status["revision"]))
+        return RevisionEvent(read_instant(status["accepted_at"]), SYNCED, int(status["revision"]))
 
-    def _accepted(self) -> Noted | None:
+    def _read_edge(self) -> RevisionEvent | None:
         accepted = self.lab.edge_status(self.edge).accepted
         if accepted is None:
             return None
-        return Noted(accepted.accepted_at, ACCEPTED, accepted.revision or 0)
+        return RevisionEvent(accepted.accepted_at, ACCEPTED, accepted.revision or 0)

@@ -1,11 +1,7 @@
-"""A scenario as a value: an intent, and steps that each do something and then show that it came true.
+"""Define scenarios and run their steps.
 
-    Scenario(name, intent, steps)      intent: the one obligation it proves
-    Step(title, act, shows)            act changes the lab, shows check the result
-    a show                             looks once and gives Evidence, or raises NotYet
-    eventually(show, within_s)         the same, looked at until it holds; never a sleep for its own sake
-
-The transcript keeps every piece of evidence with the instant at which it was seen.
+A step performs an action and then runs checks. A check inspects the lab once and returns Evidence or raises;
+`eventually` retries it.
 """
 
 from __future__ import annotations
@@ -19,9 +15,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from e2e.bounds import Bound, LabTimings, default_bound
-from e2e.lab.grid_lab import Lab, LabMissing
-from e2e.lab.kube import KubeRefused
-from e2e.runner.observations import Kill, Mark, Noted, Timing
+from e2e.lab.grid_lab import GridLab, LabUnavailable
+from e2e.lab.kube import KubeRequestFailed
+from e2e.runner.observations import MeasuredTime, ProviderKill, RevisionEvent, TimelineEvent
 from grid.contract.status import StatusRejected
 
 _POLL_S = 0.1
@@ -29,22 +25,25 @@ _OVERTIME_S = 10.0
 """How long to keep waiting past a bound, so that the report can say by how much it was missed."""
 
 
-class NotYet(Exception):
-    """What should be seen is not to be seen now. The text says what is seen instead."""
+class CheckPending(Exception):
+    """The expected state is not there yet, so `eventually` retries. The message gives the actual state."""
 
 
-class Skipped(Exception):
-    """This runtime cannot show what the step checks. The scenario continues."""
+class StepSkipped(Exception):
+    """This runtime cannot verify the step. The scenario continues."""
 
 
-class Broken(Exception):
-    """A precondition does not hold: the step proves nothing, and so nothing after it does."""
+class CheckFailed(Exception):
+    """A check or its precondition failed, and retrying cannot help."""
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """claim: what was to be shown. seen: what was seen, in one line. facts: for programs; no secret is
-    among them. within_s: how long it took to come true, from the start of its step's looking."""
+    """The result of a passed check. The field names are part of the JSON report.
+
+    claim: the expectation. seen: a one-line observation. facts: machine-readable details, never secrets.
+    within_s: how long the check was retried.
+    """
 
     claim: str
     seen: str
@@ -52,39 +51,41 @@ class Evidence:
     within_s: float = 0.0
 
 
-Show = Callable[["Run"], Evidence]
-Act = Callable[["Run"], None]
+Check = Callable[["ScenarioContext"], Evidence]
+Action = Callable[["ScenarioContext"], None]
 
 
-def _nothing(_: Run) -> None:
-    """A step that only looks."""
+def _no_action(_: ScenarioContext) -> None:
+    """Do nothing, for a step that only has checks."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """act: what is done. shows: what must then be seen, in order."""
+    """An action, followed by checks that run in order."""
 
     title: str
-    shows: tuple[Show, ...] = ()
-    act: Act = _nothing
+    checks: tuple[Check, ...] = ()
+    action: Action = _no_action
 
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """intent: one sentence, the obligation. undo: puts the lab back, whatever happened. needs: says why
-    the scenario cannot hold on this lab, None where it can."""
+    """Steps that verify one guarantee, stated in *intent*.
+
+    cleanup: restores the lab, even after a failure. skip_reason: returns why the scenario cannot run, or
+    None.
+    """
 
     name: str
     intent: str
     steps: tuple[Step, ...]
-    undo: Act = _nothing
-    needs: Callable[[Lab], str | None] = lambda _: None
+    cleanup: Action = _no_action
+    skip_reason: Callable[[GridLab], str | None] = lambda _: None
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
-    """How a step went. at, ended_at: Unix seconds. fault: what failed, empty where nothing did.
-    skipped: why this runtime cannot show it."""
+class StepResult:
+    """The result of a step. Times are Unix seconds. *fault* and *skipped* hold the reason, or are empty."""
 
     title: str
     at: float
@@ -99,22 +100,24 @@ class Done:
 
 
 @dataclass(frozen=True, slots=True)
-class Played:
-    """How a scenario went. skipped: why it could not hold here, empty where it was played.
-    verdicts: the checks of the whole run, on background traffic and measured times."""
+class ScenarioResult:
+    """The results of a scenario's steps.
+
+    skipped: why it did not run, or empty. verdicts: the checks of background traffic and measured times.
+    """
 
     scenario: Scenario
-    steps: tuple[Done, ...]
-    marks: tuple[Mark, ...] = ()
+    steps: tuple[StepResult, ...]
+    marks: tuple[TimelineEvent, ...] = ()
     skipped: str = ""
-    verdicts: tuple[Done, ...] = ()
+    verdicts: tuple[StepResult, ...] = ()
 
     @property
-    def results(self) -> tuple[Done, ...]:
+    def results(self) -> tuple[StepResult, ...]:
         return (*self.steps, *self.verdicts)
 
     @property
-    def not_played(self) -> tuple[Step, ...]:
+    def not_run(self) -> tuple[Step, ...]:
         titles = {step.title for step in self.steps}
         return tuple(step for step in self.scenario.steps if step.title not in titles)
 
@@ -124,21 +127,21 @@ class Played:
 
 
 @dataclass
-class Run:
+class ScenarioContext:
     """The state of one run of a scenario.
 
     memory: what steps pass to each other. bounds: the user's overrides. timings: read by the first step.
     """
 
-    lab: Lab
+    lab: GridLab
     memory: dict[str, Any] = field(default_factory=dict)
-    marks: list[Mark] = field(default_factory=list)
+    marks: list[TimelineEvent] = field(default_factory=list)
     cancel: threading.Event = field(default_factory=threading.Event)
     bounds: Mapping[Bound, float] = field(default_factory=dict)
     timings: LabTimings | None = None
-    revisions: list[Noted] = field(default_factory=list)
-    kills: list[Kill] = field(default_factory=list)
-    measured: list[Timing] = field(default_factory=list)
+    revisions: list[RevisionEvent] = field(default_factory=list)
+    kills: list[ProviderKill] = field(default_factory=list)
+    measured: list[MeasuredTime] = field(default_factory=list)
     id: str = field(default_factory=lambda: secrets.token_hex(4))
 
     def session_id(self, name: str) -> str:
@@ -149,77 +152,81 @@ class Run:
         return self.bounds.get(name) or default_bound(name, self.timings)
 
     def measure(self, name: Bound, seconds: float) -> None:
-        self.measured.append(Timing(name, seconds, self.bound(name)))
+        self.measured.append(MeasuredTime(name, seconds, self.bound(name)))
 
-    def configured(self) -> LabTimings:
-        """Return the lab's configured times. Raises Broken before they were read."""
+    def lab_timings(self) -> LabTimings:
+        """Return the lab's configured times. Raises CheckFailed before they were read."""
         if self.timings is None:
-            raise Broken("no earlier step read the lab's timings")
+            raise CheckFailed("no earlier step read the lab's timings")
         return self.timings
 
     def mark(self, lane: str, text: str, at: float | None = None) -> None:
-        self.marks.append(Mark(time.time() if at is None else at, lane, text))
+        self.marks.append(TimelineEvent(time.time() if at is None else at, lane, text))
 
     def recall(self, name: str) -> Any:
-        """What an earlier step remembered. Raises Broken where it did not."""
+        """Return a value that an earlier step stored. Raises CheckFailed if none did."""
         if name not in self.memory:
-            raise Broken(f"no earlier step remembered {name!r}")
+            raise CheckFailed(f"no earlier step remembered {name!r}")
         return self.memory[name]
 
 
-def eventually(show: Show, within: float | Bound) -> Show:
+def eventually(check: Check, within: float | Bound) -> Check:
     """Retry a check for some seconds, or until well past a bound; fail with what was seen last."""
 
-    def look(run: Run) -> Evidence:
-        begun = time.monotonic()
+    def retry(run: ScenarioContext) -> Evidence:
+        started = time.monotonic()
         within_s = run.bound(within) + _OVERTIME_S if isinstance(within, Bound) else within
         while True:
             try:
-                found = show(run)
-            except (NotYet, KubeRefused, LabMissing, StatusRejected) as seen:
-                if time.monotonic() - begun >= within_s:
-                    raise NotYet(f"{seen} (for {within_s:g} s)") from seen
+                found = check(run)
+            except (CheckPending, KubeRequestFailed, LabUnavailable, StatusRejected) as seen:
+                if time.monotonic() - started >= within_s:
+                    raise CheckPending(f"{seen} (for {within_s:g} s)") from seen
             else:
-                took = time.monotonic() - begun
+                took = time.monotonic() - started
                 return Evidence(found.claim, found.seen, found.facts, took)
             if run.cancel.wait(_POLL_S):
-                raise Broken("the run was stopped")
+                raise CheckFailed("the run was stopped")
 
-    return look
+    return retry
 
 
-def play(scenario: Scenario, run: Run, tell: Callable[[Step, Done | None], None]) -> Played:
-    """Plays the steps in order until one fails; undoes what was done, always. tell: before a step with
-    None, after it with how it went."""
-    reason = scenario.needs(run.lab)
+def run_scenario(
+    scenario: Scenario, run: ScenarioContext, on_step: Callable[[Step, StepResult | None], None]
+) -> ScenarioResult:
+    """Run the steps until one fails, then clean up.
+
+    *on_step* is called with None before each step, and with its result afterwards.
+    """
+    reason = scenario.skip_reason(run.lab)
     if reason:
-        return Played(scenario, (), skipped=reason)
-    done: list[Done] = []
+        return ScenarioResult(scenario, (), skipped=reason)
+    results: list[StepResult] = []
     try:
         for step in scenario.steps:
-            tell(step, None)
-            done.append(_play(step, run))
-            tell(step, done[-1])
-            if not done[-1].ok:
+            on_step(step, None)
+            results.append(_run_step(step, run))
+            on_step(step, results[-1])
+            if not results[-1].ok:
                 break
     finally:
-        undone = _play(Step("Restore the lab.", act=scenario.undo), run)
-    if not undone.ok:
-        done.append(undone)
-        tell(Step(undone.title), undone)
-    return Played(scenario, tuple(done), tuple(run.marks))
+        restored = _run_step(Step("Restore the lab.", action=scenario.cleanup), run)
+    if not restored.ok:
+        results.append(restored)
+        on_step(Step(restored.title), restored)
+    return ScenarioResult(scenario, tuple(results), tuple(run.marks))
 
 
-def _play(step: Step, run: Run) -> Done:
+def _run_step(step: Step, run: ScenarioContext) -> StepResult:
     at, fault, skipped = time.time(), "", ""
     evidence: list[Evidence] = []
     try:
-        step.act(run)
-        evidence.extend(show(run) for show in step.shows)
-    except Skipped as reason:
+        step.action(run)
+        evidence.extend(check(run) for check in step.checks)
+    except StepSkipped as reason:
         skipped = str(reason)
-    except (NotYet, Broken) as seen:
+    except (CheckPending, CheckFailed) as seen:
         fault = str(seen)
-    except Exception as error:  # noqa: BLE001 - a bug or a lab that fell over: the report shows it
+    except Exception as error:  # noqa: BLE001 - a bug or a crashed lab: the report shows it
         fault = "".join(traceback.format_exception_only(error)).strip()
-    return Done(step.title, at, time.time(), tuple(evidence), fault, skipped)
+    return StepResult(step.title, at, time.time(), tuple(evidence), fault, skipped)

@@ -1,8 +1,4 @@
-"""Steady traffic through an edge while faults happen: one request after the other, each accounted for.
-
-A few connections ask at a fixed pace. Which provider answered is not asked of the public response,
-which says nothing of it, but joined later by the request's id from the edge's decision log.
-"""
+"""Send requests to an edge at a fixed rate while faults are injected, and record each result."""
 
 from __future__ import annotations
 
@@ -13,29 +9,29 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from e2e.lab.grid_lab import US, Lab
-from e2e.runner.observations import Sent
+from e2e.lab.grid_lab import US, GridLab
+from e2e.runner.observations import TrafficSample
 
 
 @dataclass
-class Traffic:
-    """per_second: over all connections."""
+class BackgroundTraffic:
+    """One sending thread per connection. per_second: the total request rate."""
 
-    lab: Lab
+    lab: GridLab
     edge: str = US
     connections: int = 4
     per_second: float = 40.0
-    _sent: list[Sent] = field(default_factory=list)
+    _sent: list[TrafficSample] = field(default_factory=list)
     _stop: threading.Event = field(default_factory=threading.Event)
 
     @property
-    def sent(self) -> tuple[Sent, ...]:
+    def sent(self) -> tuple[TrafficSample, ...]:
         return tuple(self._sent)
 
     @contextmanager
-    def flowing(self) -> Iterator[Traffic]:
+    def running(self) -> Iterator[BackgroundTraffic]:
         threads = [
-            threading.Thread(target=self._ask, args=(i,), name=f"traffic {i}", daemon=True)
+            threading.Thread(target=self._send_loop, args=(i,), name=f"traffic {i}", daemon=True)
             for i in range(self.connections)
         ]
         for thread in threads:
@@ -47,26 +43,28 @@ class Traffic:
             for thread in threads:
                 thread.join(30)
 
-    def _ask(self, number: int) -> None:
+    def _send_loop(self, number: int) -> None:
         client = self.lab.client(self.edge, timeout_s=10.0)
         pause = self.connections / self.per_second
         due = time.monotonic() + pause * number / self.connections
         while not self._stop.wait(max(0.0, due - time.monotonic())):
             due = max(due + pause, time.monotonic() - pause)
             at = time.time()
-            answer = client.chat()
-            error = answer.error or answer.code
-            self._sent.append(Sent(at, answer.took_s, answer.status, answer.request_id, error))
+            response = client.chat()
+            error = response.error or response.code
+            self._sent.append(TrafficSample(at, response.took_s, response.status, response.request_id, error))
         client.connection.close()
 
 
-def located(sent: tuple[Sent, ...], decisions: list[dict[str, Any]]) -> tuple[Sent, ...]:
-    """The same requests with the cluster that answered each, from the edge's decision log."""
+def join_access_log(
+    sent: tuple[TrafficSample, ...], decisions: list[dict[str, Any]]
+) -> tuple[TrafficSample, ...]:
+    """Add each request's upstream cluster from the edge's access log; responses do not reveal it."""
     by_id = {line["request_id"]: line for line in decisions if "request_id" in line}
-    return tuple(replace(s, **_decided(by_id.get(s.request_id, {}))) for s in sent)
+    return tuple(replace(s, **_routing_fields(by_id.get(s.request_id, {}))) for s in sent)
 
 
-def _decided(line: Mapping[str, Any]) -> dict[str, Any]:
+def _routing_fields(line: Mapping[str, Any]) -> dict[str, Any]:
     attempts = line.get("attempts")
     count = len(attempts) if isinstance(attempts, list) else int(attempts or 1)
     return {"cluster": str(line.get("cluster") or ""), "attempts": count}

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from e2e.runner.observations import Kill, Sent, Timing
-from e2e.runner.scenario import Done, Evidence
+from e2e.runner.observations import MeasuredTime, ProviderKill, TrafficSample
+from e2e.runner.scenario import Evidence, StepResult
 
 TRAFFIC = "Background requests succeed, unless in flight at a killed process."
 TIMES = "Measured times are within their bounds."
@@ -17,7 +17,7 @@ TIMES = "Measured times are within their bounds."
 class FailedRequest:
     """A failed background request. in_flight: it was at a killed process, the only failure allowed."""
 
-    request: Sent
+    request: TrafficSample
     in_flight: bool
 
     @property
@@ -29,14 +29,16 @@ class FailedRequest:
         return f"{cause}, in flight when the provider was killed" if self.in_flight else cause
 
 
-def failed_requests(sent: Sequence[Sent], kills: Sequence[Kill]) -> tuple[FailedRequest, ...]:
+def failed_requests(
+    sent: Sequence[TrafficSample], kills: Sequence[ProviderKill]
+) -> tuple[FailedRequest, ...]:
     """Classify every failed request, oldest first."""
     failed = sorted((request for request in sent if not request.ok), key=lambda request: request.at)
     in_flight = {request for kill in kills for request in _in_flight(failed, kill)}
     return tuple(FailedRequest(request, request in in_flight) for request in failed)
 
 
-def _in_flight(failed: Sequence[Sent], kill: Kill) -> list[Sent]:
+def _in_flight(failed: Sequence[TrafficSample], kill: ProviderKill) -> list[TrafficSample]:
     # Only a reset means that the backend had the request. If it never did, the edge should have retried.
     cut = [
         r
@@ -48,7 +50,7 @@ def _in_flight(failed: Sequence[Sent], kill: Kill) -> list[Sent]:
     return [request for request in cut if request.at <= dead_by]
 
 
-def judge_traffic(sent: Sequence[Sent], kills: Sequence[Kill], at: float) -> Done:
+def judge_traffic(sent: Sequence[TrafficSample], kills: Sequence[ProviderKill], at: float) -> StepResult:
     """Fail if there was no traffic, or if a request failed that no kill explains."""
     failed = failed_requests(sent, kills)
     evidence = [Evidence("background requests", f"{len(sent)} sent, {len(failed)} failed")]
@@ -58,17 +60,17 @@ def judge_traffic(sent: Sequence[Sent], kills: Sequence[Kill], at: float) -> Don
     if causes:
         summary = "; ".join(f"{count} x {cause}" for cause, count in causes.most_common())
         fault = f"{causes.total()} of {len(sent)} requests failed: {summary}"
-    return Done(TRAFFIC, at, at, tuple(evidence), fault)
+    return StepResult(TRAFFIC, at, at, tuple(evidence), fault)
 
 
-def judge_times(timings: Sequence[Timing], at: float) -> Done:
+def judge_times(timings: Sequence[MeasuredTime], at: float) -> StepResult:
     """Fail if a time exceeds its bound. The evidence is the longest time of each name."""
     longest = {timing.name: timing for timing in sorted(timings, key=lambda timing: timing.seconds)}
     evidence = tuple(Evidence(t.name, f"{t.seconds:.3f} s, bound {t.bound_s:g} s") for t in longest.values())
-    return Done(TIMES, at, at, evidence, "; ".join(_violation(t) for t in timings if not t.ok))
+    return StepResult(TIMES, at, at, evidence, "; ".join(_violation(t) for t in timings if not t.ok))
 
 
-def _violation(timing: Timing) -> str:
+def _violation(timing: MeasuredTime) -> str:
     if timing.seconds < 0:
         return f"{timing.name} is negative ({timing.seconds:.3f} s): the components' clocks disagree"
     return f"{timing.name} took {timing.seconds:.3f} s, over its bound of {timing.bound_s:g} s"

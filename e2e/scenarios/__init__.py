@@ -1,1 +1,1 @@
-"""The scenarios, a file each: SCENARIO is a value. They do not know each other; e2e/main.py lists them."""
+"""One independent module per scenario, each defining SCENARIO. e2e/main.py lists them."""

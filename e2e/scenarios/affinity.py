@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import EAST, EAST_A, EAST_B, EAST_CLUSTERS, SIM_B
-from e2e.runner.scenario import Evidence, NotYet, Run, Scenario, Show, Step
+from e2e.runner.scenario import Check, CheckPending, Evidence, Scenario, ScenarioContext, Step
 from e2e.steps import actions, checks, routing, steady_state, timing
 
 SESSIONS = tuple(f"affinity-{n:03d}" for n in range(48))
 
 
-def _bad_session(value: str) -> Show:
-    def show(run: Run) -> Evidence:
+def _bad_session(value: str) -> Check:
+    def check(run: ScenarioContext) -> Evidence:
         client = run.lab.client()
-        answer = client.chat(session=value)
+        response = client.chat(session=value)
         client.connection.close()
-        if answer.status != 400:
-            raise NotYet(f"status {answer.status}, wanted 400")
+        if response.status != 400:
+            raise CheckPending(f"status {response.status}, expected 400")
         return Evidence("the session ID is rejected", f"400 for {len(value)} characters")
 
-    return show
+    return check
 
 
 SCENARIO = Scenario(
@@ -37,20 +37,20 @@ SCENARIO = Scenario(
         ),
         Step(
             "Kill one provider: only its sessions move.",
-            act=actions.fault("kill", SIM_B),
-            shows=(
+            action=actions.fault("kill", SIM_B),
+            checks=(
                 routing.send_sessions("after kill", SESSIONS),
                 routing.only_moved("first", "after kill", {EAST_B: EAST_A}),
-                timing.delivered(
-                    Bound.CONVERGENCE, "the edge avoids sim-b", checks.closed(EAST, names=(EAST_B,))
+                timing.time_delivery(
+                    Bound.CONVERGENCE, "the edge avoids sim-b", checks.closed_to_new(EAST, names=(EAST_B,))
                 ),
             ),
         ),
         Step(
             "Restore the provider: no session moves back.",
-            act=actions.restore(SIM_B),
-            shows=(
-                timing.delivered(
+            action=actions.restore(SIM_B),
+            checks=(
+                timing.time_delivery(
                     Bound.RECOVERY, "sim-b is open", checks.open_to_new(EAST, names=EAST_CLUSTERS)
                 ),
                 routing.send_sessions("restored", SESSIONS),
@@ -59,5 +59,5 @@ SCENARIO = Scenario(
         ),
         Step("An oversized session ID is rejected.", (_bad_session("x" * 129),)),
     ),
-    undo=steady_state.restore,
+    cleanup=steady_state.restore,
 )

@@ -8,19 +8,27 @@ import time
 from contextlib import closing
 
 from e2e.bounds import Bound
-from e2e.lab.grid_lab import CONTROL, EAST, EDGE, SYNC, US, Lab
+from e2e.lab.grid_lab import CONTROL, EAST, EDGE, SYNC, US, GridLab
 from e2e.lab.http_client import HttpResponse
-from e2e.runner.scenario import Broken, Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.runner.scenario import (
+    CheckFailed,
+    CheckPending,
+    Evidence,
+    Scenario,
+    ScenarioContext,
+    Step,
+    eventually,
+)
 from e2e.steps import actions, checks, gossip, routing, steady_state, timing
 
 _STREAM_TOKENS = 600
 """About three seconds at the simulator's default pace."""
 
 
-class _Streams(threading.Thread):
+class _StreamingClient(threading.Thread):
     """Stream completions back to back, so that one is open whenever the overlay goes stale."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: GridLab) -> None:
         super().__init__(daemon=True)
         self._client = lab.client()
         self._finishing = threading.Event()
@@ -30,9 +38,9 @@ class _Streams(threading.Thread):
         with closing(self._client.connection):
             while not self._finishing.is_set():
                 started_at = time.time()
-                answer = self._client.chat(stream=True, prompt="word " * _STREAM_TOKENS)
-                self._results.append((started_at, answer))
-                if answer.status != 200:
+                response = self._client.chat(stream=True, prompt="word " * _STREAM_TOKENS)
+                self._results.append((started_at, response))
+                if response.status != 200:
                     return
 
     def finish(self) -> list[tuple[float, HttpResponse]]:
@@ -42,41 +50,43 @@ class _Streams(threading.Thread):
         return self._results
 
 
-def _start_streams(run: Run) -> None:
-    streams = run.memory["streams"] = _Streams(run.lab)
+def _start_streams(run: ScenarioContext) -> None:
+    streams = run.memory["streams"] = _StreamingClient(run.lab)
     streams.start()
 
 
-def _stale(run: Run) -> Evidence:
+def _stale(run: ScenarioContext) -> Evidence:
     status = run.lab.edge_status()
     serving, age_s = status.serving, status.age_s
     if serving is None or age_s is None:
-        raise Broken("the edge has dropped its overlay")
+        raise CheckFailed("the edge has dropped its overlay")
     if status.ready:
         run.memory["ready at age"] = age_s
-        raise NotYet(f"the edge is still ready with an overlay {age_s:.1f} s old")
+        raise CheckPending(f"the edge is still ready with an overlay {age_s:.1f} s old")
     reasons = ", ".join(status.not_ready)
-    stale_at = min(serving.accepted_at + run.configured().stale_after_s, serving.valid_until or math.inf)
+    stale_at = min(serving.accepted_at + run.lab_timings().stale_after_s, serving.valid_until or math.inf)
     if time.time() < stale_at:
-        raise Broken(f"the edge left rotation early, at an overlay age of {age_s:.1f} s: {reasons}")
+        raise CheckFailed(f"the edge left rotation early, at an overlay age of {age_s:.1f} s: {reasons}")
     run.memory["stale at"] = stale_at
     # Stopping a cluster can outlast the overlay, so the age at this poll would blame the edge for that.
     run.measure(Bound.UNREADY, max(run.memory.get("ready at age", 0), stale_at - serving.accepted_at))
     return Evidence("the edge is not ready", f"{reasons} at an overlay age of {age_s:.1f} s")
 
 
-def _streams_completed(run: Run) -> Evidence:
+def _streams_completed(run: ScenarioContext) -> Evidence:
     results = run.recall("streams").finish()
-    for _, answer in results:
-        if answer.status != 200 or not answer.body.rstrip().endswith(b"data: [DONE]"):
-            raise Broken(f"a stream was cut: {answer.status} {answer.error} {answer.body[-120:]!r}")
-    if not any(at + answer.took_s > run.recall("stale at") for at, answer in results):
-        raise Broken("the stream that was open when the overlay went stale has not ended")
-    longest_s = max(answer.took_s for _, answer in results)
+    for _, response in results:
+        if response.status != 200 or not response.body.rstrip().endswith(b"data: [DONE]"):
+            raise CheckFailed(
+                f"a stream was cut: {response.status} {response.error} {response.body[-120:]!r}"
+            )
+    if not any(at + response.took_s > run.recall("stale at") for at, response in results):
+        raise CheckFailed("the stream that was open when the overlay went stale has not ended")
+    longest_s = max(response.took_s for _, response in results)
     return Evidence("every stream ran to its end", f"{len(results)} streams of up to {longest_s:.1f} s")
 
 
-def _undo(run: Run) -> None:
+def _cleanup(run: ScenarioContext) -> None:
     if "streams" in run.memory:
         run.memory["streams"].finish()
     actions.restore_all(run)
@@ -91,7 +101,9 @@ SCENARIO = Scenario(
         steady_state.STEP,
         Step(
             "Start streaming, then stop the edge-control cluster.",
-            act=actions.both(actions.remember_processes, _start_streams, actions.fault("stop", CONTROL)),
+            action=actions.in_order(
+                actions.remember_processes, _start_streams, actions.fault("stop", CONTROL)
+            ),
         ),
         Step("The edge keeps routing with its last overlay.", (routing.served_by(EAST),)),
         Step(
@@ -101,10 +113,10 @@ SCENARIO = Scenario(
         Step("No stream is cut.", (_streams_completed,)),
         Step(
             "Start edge-control: its operator hears from both provider sites again.",
-            act=actions.both(gossip.change_providers, actions.restore(CONTROL)),
-            shows=(
+            action=actions.in_order(gossip.change_providers, actions.restore(CONTROL)),
+            checks=(
                 gossip.change_received,
-                timing.observed(Bound.REJOIN, checks.accepted()),
+                timing.time_until(Bound.REJOIN, checks.edge_has_revision()),
             ),
         ),
         Step(
@@ -115,5 +127,5 @@ SCENARIO = Scenario(
             ),
         ),
     ),
-    undo=_undo,
+    cleanup=_cleanup,
 )

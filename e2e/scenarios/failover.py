@@ -6,8 +6,20 @@ Step 5 stops both east simulators gracefully. Step 17 kills one, so its sessions
 from __future__ import annotations
 
 from e2e.bounds import Bound
-from e2e.lab.grid_lab import CONTROL, EAST, EAST_A, EAST_B, EAST_CLUSTERS, EDGE, SIM_A, SIM_B, SYNC, WEST, Lab
-from e2e.runner.scenario import Evidence, NotYet, Run, Scenario, Step, eventually
+from e2e.lab.grid_lab import (
+    CONTROL,
+    EAST,
+    EAST_A,
+    EAST_B,
+    EAST_CLUSTERS,
+    EDGE,
+    SIM_A,
+    SIM_B,
+    SYNC,
+    WEST,
+    GridLab,
+)
+from e2e.runner.scenario import CheckPending, Evidence, Scenario, ScenarioContext, Step, eventually
 from e2e.steps import actions, checks, routing, steady_state, timing
 from grid.contract.reasons import RejectReason
 
@@ -15,27 +27,27 @@ WORKLOADS = ((EAST, "provider-gateway"), (WEST, "provider-gateway"), (CONTROL, "
 CORPUS = tuple(f"corpus-{n:03d}" for n in range(64))
 
 
-def lab_is_up(run: Run) -> Evidence:
-    """Forge says that all is as the file wants it."""
-    said = run.lab.describe()
-    wrong = [f"{r['kind']}/{r['name']}" for r in said["resources"] if not r["ok"]]
-    if wrong or not said["up"]:
-        raise NotYet(f"not as forge.yaml says: {', '.join(wrong[:5]) or 'nothing is up'}")
-    return Evidence("the environment is up", f"{len(said['resources'])} resources on {said['runtime']}")
+def lab_is_up(run: ScenarioContext) -> Evidence:
+    """Check that Forge reports every resource as healthy and up to date."""
+    status = run.lab.describe()
+    wrong = [f"{r['kind']}/{r['name']}" for r in status["resources"] if not r["ok"]]
+    if wrong or not status["up"]:
+        raise CheckPending(f"resources differ from forge.yaml: {', '.join(wrong[:5]) or 'nothing is up'}")
+    return Evidence("the environment is up", f"{len(status['resources'])} resources on {status['runtime']}")
 
 
-def _one_provider(run: Run) -> Evidence:
+def _one_provider(run: ScenarioContext) -> Evidence:
     used = set(run.recall("repeated"))
     if len(used) != 1:
-        raise NotYet(f"one session went to {', '.join(sorted(used))}")
+        raise CheckPending(f"one session went to {', '.join(sorted(used))}")
     return Evidence("the session stays on one provider", used.pop())
 
 
-def _spoil(run: Run) -> None:
-    actions.replace_overlay_file(actions.tampered(run.lab))(run)
+def _corrupt(run: ScenarioContext) -> None:
+    actions.replace_overlay_file(actions.overlay_with_wrong_digest(run.lab))(run)
 
 
-def _needs(lab: Lab) -> str | None:
+def _skip_reason(lab: GridLab) -> str | None:
     return None if (lab.state / "state.json").is_file() else "the lab is not up"
 
 
@@ -43,46 +55,54 @@ SCENARIO = Scenario(
     "failover",
     "The loss of a region moves new requests to another one, without a restart of the edge.",
     (
-        Step("1. The lab is up and stable.", (eventually(lab_is_up, 60), steady_state.reached)),
+        Step("1. The lab is up and stable.", (eventually(lab_is_up, 60), steady_state.wait_until_stable)),
         Step(
             "2. Take a baseline of the running processes.",
-            act=actions.both(
+            action=actions.in_order(
                 actions.remember_processes, actions.remember_overlay, actions.remember_workloads(WORKLOADS)
             ),
-            shows=(checks.recorded((EDGE, SYNC)),),
+            checks=(checks.baseline_exists((EDGE, SYNC)),),
         ),
         Step(
             "3. A request to the public endpoint succeeds.",
-            act=actions.ask("first"),
-            shows=(checks.answered("first"),),
+            action=actions.send_request("first"),
+            checks=(checks.has_status("first"),),
         ),
         Step(
             "4. The logs trace it to the nearest region, provider-east.",
-            (eventually(checks.handled_by("first", EAST), routing.LOGGED_S),),
+            (eventually(checks.handled_by("first", EAST), routing.LOG_DELAY_S),),
         ),
         Step(
             "5. Shut down both model servers in provider-east.",
-            act=actions.fault("stop", SIM_A, SIM_B),
-            shows=(eventually(checks.stopped(SIM_A, SIM_B), 30),),
+            action=actions.fault("stop", SIM_A, SIM_B),
+            checks=(eventually(checks.no_ready_pods(SIM_A, SIM_B), 30),),
         ),
         Step(
             "6. The operator publishes an overlay that avoids provider-east.",
             (
-                eventually(checks.overlay("provider-east is closed", checks.closed(EAST)), Bound.CONVERGENCE),
+                eventually(
+                    checks.overlay("provider-east is closed", checks.closed_to_new(EAST)), Bound.CONVERGENCE
+                ),
                 checks.revision_changed(),
             ),
         ),
         Step(
             "7. The new overlay reaches the edge.",
             (
-                eventually(checks.synced(), Bound.PROPAGATION),
-                timing.delivered(Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed(EAST)),
+                eventually(checks.sync_has_revision(), Bound.PROPAGATION),
+                timing.time_delivery(
+                    Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed_to_new(EAST)
+                ),
             ),
         ),
-        Step("8. The next request succeeds.", act=actions.ask("second"), shows=(checks.answered("second"),)),
+        Step(
+            "8. The next request succeeds.",
+            action=actions.send_request("second"),
+            checks=(checks.has_status("second"),),
+        ),
         Step(
             "9. The logs trace it to provider-west.",
-            (eventually(checks.handled_by("second", WEST), routing.LOGGED_S),),
+            (eventually(checks.handled_by("second", WEST), routing.LOG_DELAY_S),),
         ),
         Step(
             "10. The edge and overlay-sync are still the same processes.",
@@ -94,8 +114,10 @@ SCENARIO = Scenario(
         ),
         Step(
             "12. The edge rejects a corrupted overlay file.",
-            act=actions.both(actions.remember_overlay, _spoil),
-            shows=(eventually(checks.edge_rejected(reason=RejectReason.DIGEST_MISMATCH, again=_spoil), 20),),
+            action=actions.in_order(actions.remember_overlay, _corrupt),
+            checks=(
+                eventually(checks.edge_rejected(reason=RejectReason.DIGEST_MISMATCH, repeat=_corrupt), 20),
+            ),
         ),
         Step(
             "13. The previous overlay still routes requests to provider-west.",
@@ -103,12 +125,12 @@ SCENARIO = Scenario(
         ),
         Step(
             "14. Traffic returns to provider-east once it is back.",
-            act=actions.restore(SIM_A, SIM_B),
-            shows=(
-                timing.delivered(
+            action=actions.restore(SIM_A, SIM_B),
+            checks=(
+                timing.time_delivery(
                     Bound.RECOVERY, "provider-east is open", checks.open_to_new(EAST, names=EAST_CLUSTERS)
                 ),
-                checks.overlay("provider-east ranks first", checks.first_is(EAST)),
+                checks.overlay("provider-east ranks first", checks.ranks_first(EAST)),
                 routing.served_by(EAST),
             ),
         ),
@@ -122,17 +144,17 @@ SCENARIO = Scenario(
         ),
         Step(
             "17. Kill one provider: the running edge moves its sessions to the other.",
-            act=actions.fault("kill", SIM_A),
-            shows=(
+            action=actions.fault("kill", SIM_A),
+            checks=(
                 routing.send_sessions("after kill", CORPUS),
                 routing.only_moved("corpus", "after kill", {EAST_A: EAST_B}),
-                timing.delivered(
-                    Bound.CONVERGENCE, "the edge avoids sim-a", checks.closed(EAST, names=(EAST_A,))
+                timing.time_delivery(
+                    Bound.CONVERGENCE, "the edge avoids sim-a", checks.closed_to_new(EAST, names=(EAST_A,))
                 ),
                 checks.nothing_restarted((EDGE, SYNC)),
             ),
         ),
     ),
-    undo=steady_state.restore,
-    needs=_needs,
+    cleanup=steady_state.restore,
+    skip_reason=_skip_reason,
 )

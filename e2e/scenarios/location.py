@@ -1,9 +1,9 @@
-"""Two edges see the same providers from two places; what a client says of its place changes nothing."""
+"""Each edge prefers providers in its own region and ignores location headers from clients."""
 
 from __future__ import annotations
 
 from e2e.lab.grid_lab import EAST, EU, US, WEST
-from e2e.runner.scenario import Evidence, NotYet, Run, Scenario, Show, Step
+from e2e.runner.scenario import Check, CheckPending, Evidence, Scenario, ScenarioContext, Step
 from e2e.steps import checks, routing, steady_state
 
 SPOOFED = {
@@ -17,16 +17,16 @@ SPOOFED = {
 }
 
 
-def _same_candidates(run: Run) -> Evidence:
-    """Both overlays hold the same providers."""
-    us, eu = run.lab.rendered(US), run.lab.rendered(EU)
+def _same_candidates(run: ScenarioContext) -> Evidence:
+    """Check that both edges' overlays list the same providers."""
+    us, eu = run.lab.read_overlay(US), run.lab.read_overlay(EU)
     if {c.stable_id for c in us.candidates} != {c.stable_id for c in eu.candidates}:
-        raise NotYet("the two overlays do not hold the same candidates")
+        raise CheckPending("the two overlays list different candidates")
     return Evidence("both edges know the same candidates", f"{len(us.candidates)} candidates")
 
 
-def _order(edge: str, site: str) -> Show:
-    return checks.overlay(f"edge-{edge} puts {site} first", checks.first_is(site), edge)
+def _order(edge: str, site: str) -> Check:
+    return checks.overlay(f"edge-{edge} puts {site} first", checks.ranks_first(site), edge)
 
 
 SCENARIO = Scenario(

@@ -14,20 +14,22 @@ SCENARIO = Scenario(
         steady_state.STEP,
         Step(
             "Kill both model servers in provider-east: the edge routes around them.",
-            act=actions.fault("kill", SIM_A, SIM_B),
-            shows=(
-                timing.delivered(Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed(EAST)),
+            action=actions.fault("kill", SIM_A, SIM_B),
+            checks=(
+                timing.time_delivery(
+                    Bound.CONVERGENCE, "the edge avoids provider-east", checks.closed_to_new(EAST)
+                ),
             ),
         ),
         Step(
             "Restore them: provider-east takes requests again.",
-            act=actions.restore(SIM_A, SIM_B),
-            shows=(
-                timing.delivered(
+            action=actions.restore(SIM_A, SIM_B),
+            checks=(
+                timing.time_delivery(
                     Bound.RECOVERY, "provider-east is open", checks.open_to_new(EAST, names=EAST_CLUSTERS)
                 ),
             ),
         ),
     ),
-    undo=steady_state.restore,
+    cleanup=steady_state.restore,
 )

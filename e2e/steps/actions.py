@@ -9,23 +9,23 @@ import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from e2e.lab.grid_lab import CONTROL, MARK, MODEL, UPSTREAM_OF, US, Lab
+from e2e.lab.grid_lab import CONTROL, EVIDENCE_MARK, MODEL, UPSTREAM_OF, US, GridLab
 from e2e.lab.kube import GRID
-from e2e.runner.observations import Kill
-from e2e.runner.scenario import Act, Broken, Run
+from e2e.runner.observations import ProviderKill
+from e2e.runner.scenario import Action, CheckFailed, ScenarioContext
 
 
-def both(*acts: Act) -> Act:
-    """One after the other."""
+def in_order(*sequence: Action) -> Action:
+    """Combine actions into one that runs them in sequence."""
 
-    def act(run: Run) -> None:
-        for each in acts:
+    def action(run: ScenarioContext) -> None:
+        for each in sequence:
             each(run)
 
-    return act
+    return action
 
 
-def ask(
+def send_request(
     name: str,
     *,
     edge: str = US,
@@ -33,106 +33,108 @@ def ask(
     session: str | None = None,
     headers: Mapping[str, str] | None = None,
     key: str | None = None,
-) -> Act:
-    """One request to an edge; its answer is remembered under *name*."""
+) -> Action:
+    """Send one request to an edge and store the response under *name*."""
 
-    def act(run: Run) -> None:
+    def action(run: ScenarioContext) -> None:
         client = run.lab.client(edge)
         run.memory["edge"] = edge
         session_id = None if session is None else run.session_id(session)
         run.memory[name] = client.chat(model, session=session_id, headers=headers, key=key)
         client.connection.close()
 
-    return act
+    return action
 
 
-def remember_processes(run: Run) -> None:
+def remember_processes(run: ScenarioContext) -> None:
     """Record every service's ID, PID, start time and restart count. Call once per scenario."""
-    run.memory["marked"] = run.lab.forge.data("evidence", "mark", MARK)["services"]
+    run.memory["marked"] = run.lab.forge.data("evidence", "mark", EVIDENCE_MARK)["services"]
 
 
-def remember_overlay(run: Run) -> None:
+def remember_overlay(run: ScenarioContext) -> None:
     """Record the overlay that the edge serves, and how many it has rejected."""
     status = run.lab.edge_status()
     if status.serving is None or status.serving.revision is None:
-        raise Broken(f"the edge has no overlay: {', '.join(map(str, status.not_ready))}")
+        raise CheckFailed(f"the edge has no overlay: {', '.join(map(str, status.not_ready))}")
     run.memory["revision_before"] = status.serving.revision
     run.memory["digest_before"] = status.serving.digest
     run.memory["rejections_before"] = status.rejections
 
 
-def remember_workloads(workloads: Collection[tuple[str, str]]) -> Act:
-    """(cluster, Deployment): what a rollout would change."""
+def remember_workloads(workloads: Collection[tuple[str, str]]) -> Action:
+    """Record the rollout state of (cluster, Deployment) pairs."""
 
-    def act(run: Run) -> None:
+    def action(run: ScenarioContext) -> None:
         for cluster, name in workloads:
             seen = run.lab.workload(cluster, "deployment", name)
             run.memory[f"workload {cluster}/deployment/{name}"] = seen
 
-    return act
+    return action
 
 
-def fault(how: str, *names: str) -> Act:
-    """`praxis-forge fault stop|kill` on workloads, services or clusters, in one command. It counts from
-    the instant at which the last of them was begun, as Forge's journal has it."""
+def fault(how: str, *names: str) -> Action:
+    """Run `praxis-forge fault stop|kill` on workloads, services or clusters.
 
-    def act(run: Run) -> None:
+    Measurements start at the latest fault time in Forge's state.
+    """
+
+    def action(run: ScenarioContext) -> None:
         run.memory.setdefault("faulty", set()).update(names)
         faults = run.lab.forge.data("fault", how, *names)["faults"]
         if how == "kill":
-            run.kills.extend(Kill(UPSTREAM_OF[f["name"]], f["at"], time.time()) for f in faults)
+            run.kills.extend(ProviderKill(UPSTREAM_OF[f["name"]], f["at"], time.time()) for f in faults)
         at = max(f["at"] for f in faults)
         run.mark("fault", f"{how} {', '.join(_short(name) for name in names)}", at)
 
-    return act
+    return action
 
 
 def _short(name: str) -> str:
-    """`provider-east/sim-a` of a workload's whole name."""
+    """Shorten a workload's full name to `provider-east/sim-a`."""
     parts = name.split("/")
     return name if len(parts) < 3 else f"{parts[0]}/{parts[-1]}"
 
 
-def restore(*names: str) -> Act:
-    """Ends faults."""
+def restore(*names: str) -> Action:
+    """Run `praxis-forge fault restore`."""
 
-    def act(run: Run) -> None:
+    def action(run: ScenarioContext) -> None:
         run.mark("fault", f"restore {', '.join(map(_short, names))}")
         run.lab.forge("fault", "restore", *names)
         run.memory.get("faulty", set()).difference_update(names)
 
-    return act
+    return action
 
 
-def restore_all(run: Run) -> None:
-    """Ends every fault that this run began."""
+def restore_all(run: ScenarioContext) -> None:
+    """Restore everything that this scenario stopped or killed."""
     names = sorted(run.memory.get("faulty", ()))
     if names:
         restore(*names)(run)
 
 
-def patch_overlay(text: str, edge: str = US) -> Act:
-    """Writes something else into the overlay's ConfigMap, behind the operator's back."""
+def patch_overlay(text: str, edge: str = US) -> Action:
+    """Overwrite the overlay in its ConfigMap, bypassing the operator."""
 
-    def act(run: Run) -> None:
+    def action(run: ScenarioContext) -> None:
         run.mark("fault", "corrupt the overlay ConfigMap")
         run.lab.kube(CONTROL).merge(run.lab.overlay_path(edge), {"data": {"grid-config.json": text}})
 
-    return act
+    return action
 
 
-def replace_overlay_file(text: str, edge: str = US) -> Act:
-    """Puts another file in the place of the one the edge reads, by rename as overlay-sync does."""
+def replace_overlay_file(text: str, edge: str = US) -> Action:
+    """Replace the overlay file that the edge reads, by rename as overlay-sync does."""
 
-    def act(run: Run) -> None:
+    def action(run: ScenarioContext) -> None:
         run.mark("fault", "corrupt the overlay file")
         replace_file(run.lab.overlay_file(edge), text)
 
-    return act
+    return action
 
 
 def replace_file(path: Path, text: str) -> None:
-    """By rename, so that nobody reads half of it; with the mode the old one had."""
+    """Replace a file atomically and keep its mode."""
     mode = path.stat().st_mode & 0o777 if path.exists() else 0o644
     handle, name = tempfile.mkstemp(dir=path.parent)
     with os.fdopen(handle, "w", encoding="utf-8") as file:
@@ -141,24 +143,24 @@ def replace_file(path: Path, text: str) -> None:
     Path(name).replace(path)
 
 
-def tampered(lab: Lab, edge: str = US) -> str:
-    """The overlay in force with one word changed: its digest does not fit any more."""
+def overlay_with_wrong_digest(lab: GridLab, edge: str = US) -> str:
+    """Return the current overlay with an invalid content digest."""
     found = lab.kube(CONTROL).get(lab.overlay_path(edge))
     if found is None:
-        raise Broken("there is no overlay to change")
+        raise CheckFailed("the overlay ConfigMap does not exist")
     document = json.loads(found["data"]["grid-config.json"])
     document["content_digest"] = "sha256:" + "0" * 64
     return json.dumps(document)
 
 
-def set_drain(mode: str | None, *providers: tuple[str, str]) -> Act:
+def set_drain(mode: str | None, *providers: tuple[str, str]) -> Action:
     """Set `trafficPolicy.drain` on (cluster, InferenceProvider) pairs; None removes the policy."""
 
-    def act(run: Run) -> None:
+    def action(run: ScenarioContext) -> None:
         policy = None if mode is None else {"drain": mode}
         for cluster, name in providers:
             run.lab.kube(cluster).merge(
                 f"{GRID}/inferenceproviders/{name}", {"spec": {"trafficPolicy": policy}}
             )
 
-    return act
+    return action

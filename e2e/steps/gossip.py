@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from e2e.bounds import Bound
 from e2e.lab.grid_lab import EAST, EAST_A, EAST_B, WEST, WEST_CLUSTER
-from e2e.runner.scenario import Evidence, Run, Show, eventually
+from e2e.runner.scenario import Check, Evidence, ScenarioContext, eventually
 from e2e.steps import actions, checks
 from grid.contract.overlay import Admission, Overlay
 
@@ -25,17 +25,19 @@ change_providers = actions.set_drain("existingOnly", *_PROVIDERS)
 revert_providers = actions.set_drain(None, *_PROVIDERS)
 
 
-def change_received(run: Run) -> Evidence:
+def change_received(run: ScenarioContext) -> Evidence:
     """Wait for the drain of `change_providers`, revert it, and wait for that too."""
     _wait_for(_DRAINED)(run)
     revert_providers(run)
     return _wait_for(_REOPENED)(run)
 
 
-def _wait_for(expected: dict[str, Admission]) -> Show:
-    def holds(overlay: Overlay) -> str | None:
+def _wait_for(expected: dict[str, Admission]) -> Check:
+    def mismatch(overlay: Overlay) -> str | None:
         actual = {candidate.cluster: candidate.admission for candidate in overlay.candidates}
         wrong = [cluster for cluster, admission in expected.items() if actual.get(cluster) is not admission]
         return f"the operator lacks the current state of {', '.join(wrong)}" if wrong else None
 
-    return eventually(checks.overlay("changes in both provider sites reach the overlay", holds), Bound.REJOIN)
+    return eventually(
+        checks.overlay("changes in both provider sites reach the overlay", mismatch), Bound.REJOIN
+    )

@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from e2e.lab.http_client import Endpoint
-from e2e.runner.scenario import Evidence, NotYet, Run, Show
+from e2e.runner.scenario import Check, CheckPending, Evidence, ScenarioContext
 
 
-def refused(claim: str, endpoint: Callable[[Run], Endpoint], code: str = "") -> Show:
+def rejects(claim: str, endpoint: Callable[[ScenarioContext], Endpoint], code: str = "") -> Check:
     """The server rejects a request: with the error *code*, or without one by ending the TLS connection."""
 
-    def show(run: Run) -> Evidence:
-        place = endpoint(run)
-        answer = run.lab.send_inside(place, "POST", "/v1/chat/completions", "{}")
-        seen = f"{answer.status} {answer.code}" if answer.status else answer.error
-        if not (answer.code == code if code else is_tls_rejection(answer.error)):
-            raise NotYet(f"{claim}: got {seen}, wanted {code or 'a TLS rejection'}")
-        return Evidence(claim, seen, {"address": place.address})
+    def check(run: ScenarioContext) -> Evidence:
+        target = endpoint(run)
+        response = run.lab.send_inside(target, "POST", "/v1/chat/completions", "{}")
+        seen = f"{response.status} {response.code}" if response.status else response.error
+        if not (response.code == code if code else is_tls_rejection(response.error)):
+            raise CheckPending(f"{claim}: got {seen}, expected {code or 'a TLS rejection'}")
+        return Evidence(claim, seen, {"address": target.address})
 
-    return show
+    return check
 
 
 def is_tls_rejection(error: str) -> bool:

@@ -7,76 +7,78 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 
 from e2e.lab.grid_lab import EAST_CLUSTERS, EDGE, US
-from e2e.runner.scenario import Broken, Evidence, NotYet, Run, Show, eventually
+from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, ScenarioContext, eventually
 from e2e.steps import actions, checks
 
-LOGGED_S = 10.0
+LOG_DELAY_S = 10.0
 """How long to wait for a log line: logs are written in batches."""
 
 
 def served_by(
     site: str, *, edge: str = US, session: str | None = None, headers: Mapping[str, str] | None = None
-) -> Show:
+) -> Check:
     """Send one request, never retried, and check that *site* served it."""
 
-    def show(run: Run) -> Evidence:
-        actions.ask("request", edge=edge, session=session, headers=headers)(run)
-        checks.answered("request")(run)
-        return eventually(checks.handled_by("request", site), LOGGED_S)(run)
+    def check(run: ScenarioContext) -> Evidence:
+        actions.send_request("request", edge=edge, session=session, headers=headers)(run)
+        checks.has_status("request")(run)
+        return eventually(checks.handled_by("request", site), LOG_DELAY_S)(run)
 
-    return show
+    return check
 
 
-def send_sessions(name: str, sessions: Sequence[str]) -> Show:
+def send_sessions(name: str, sessions: Sequence[str]) -> Check:
     """Send one request per entry and remember the list of upstream clusters as *name*."""
 
-    def show(run: Run) -> Evidence:
+    def check(run: ScenarioContext) -> Evidence:
         client = run.lab.client()
         with closing(client.connection):
-            answers = [client.chat(session=run.session_id(session)) for session in sessions]
-        failed = [f"{a.status} {a.error or a.code}" for a in answers if a.status != 200]
+            responses = [client.chat(session=run.session_id(session)) for session in sessions]
+        failed = [f"{a.status} {a.error or a.code}" for a in responses if a.status != 200]
         if failed:
-            raise Broken(f"{len(failed)} of {len(answers)} requests failed, the first with {failed[0]}")
-        return eventually(_locate(name, sessions, [a.request_id for a in answers]), LOGGED_S)(run)
+            raise CheckFailed(
+                f"{len(failed)} of {len(responses)} requests failed, the first with {failed[0]}"
+            )
+        return eventually(_locate(name, sessions, [a.request_id for a in responses]), LOG_DELAY_S)(run)
 
-    return show
+    return check
 
 
-def _locate(name: str, sessions: Sequence[str], request_ids: Sequence[str]) -> Show:
-    def show(run: Run) -> Evidence:
+def _locate(name: str, sessions: Sequence[str], request_ids: Sequence[str]) -> Check:
+    def check(run: ScenarioContext) -> Evidence:
         logged = {line.get("request_id"): line.get("cluster") for line in run.lab.log(EDGE)}
         if missing := set(request_ids) - set(logged):
-            raise NotYet(f"{len(missing)} of {len(request_ids)} requests are not in the edge's log")
+            raise CheckPending(f"{len(missing)} of {len(request_ids)} requests are not in the edge's log")
         clusters = run.memory[name] = [str(logged[request_id]) for request_id in request_ids]
         seen = ", ".join(f"{count} to {cluster}" for cluster, count in sorted(Counter(clusters).items()))
         facts = {"clusters": dict(zip(sessions, clusters, strict=True))}
         return Evidence("every request succeeded", seen, facts)
 
-    return show
+    return check
 
 
-def spread_over_east(name: str) -> Show:
+def spread_over_east(name: str) -> Check:
     """The sessions use both east providers and no other."""
 
-    def show(run: Run) -> Evidence:
+    def check(run: ScenarioContext) -> Evidence:
         used = sorted(set(run.recall(name)))
         if used != sorted(EAST_CLUSTERS):
-            raise NotYet(f"sessions went to {', '.join(used)}, wanted {' and '.join(EAST_CLUSTERS)}")
+            raise CheckPending(f"sessions went to {', '.join(used)}, expected {' and '.join(EAST_CLUSTERS)}")
         return Evidence("sessions use every provider of the nearest tier and no other", ", ".join(used))
 
-    return show
+    return check
 
 
-def only_moved(before: str, after: str, moves: Mapping[str, str]) -> Show:
+def only_moved(before: str, after: str, moves: Mapping[str, str]) -> Check:
     """Sessions moved as *moves* says (old cluster -> new cluster), and all others stayed."""
 
-    def show(run: Run) -> Evidence:
+    def check(run: ScenarioContext) -> Evidence:
         pairs = list(zip(run.recall(before), run.recall(after), strict=True))
         wrong = [f"{old} -> {new}" for old, new in pairs if new != moves.get(old, old)]
         if wrong:
-            raise NotYet(f"{len(wrong)} sessions are on the wrong provider, the first: {wrong[0]}")
+            raise CheckPending(f"{len(wrong)} sessions are on the wrong provider, the first: {wrong[0]}")
         moved = sum(old != new for old, new in pairs)
         claim = "only the failed provider's sessions moved" if moves else "no session moved"
         return Evidence(claim, f"{moved} moved, {len(pairs) - moved} stayed")
 
-    return show
+    return check

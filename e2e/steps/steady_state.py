@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import time
 
-from e2e.lab.grid_lab import CANDIDATES, EU, US, LabMissing
+from e2e.lab.grid_lab import CANDIDATES, EU, US, LabUnavailable
 from e2e.lab.timings import read_timings
-from e2e.runner.scenario import Evidence, NotYet, Run, Step, eventually
+from e2e.runner.scenario import CheckPending, Evidence, ScenarioContext, Step, eventually
 from e2e.steps import actions
 from grid.contract.overlay import Admission
 from grid.contract.reasons import OverlayRejected
@@ -14,44 +14,44 @@ from grid.contract.reasons import OverlayRejected
 _WAIT_S = 120.0
 
 
-def _open_revision(run: Run, edge: str) -> tuple[int | None, float]:
+def _open_revision(run: ScenarioContext, edge: str) -> tuple[int | None, float]:
     """Return the revision in which every provider is open, and when the edge accepted it."""
     try:
-        overlay = run.lab.rendered(edge)
-    except (LabMissing, OverlayRejected) as error:
-        raise NotYet(str(error)) from error
+        overlay = run.lab.read_overlay(edge)
+    except (LabUnavailable, OverlayRejected) as error:
+        raise CheckPending(str(error)) from error
     count = sum(candidate.admission is Admission.NEW_AND_EXISTING for candidate in overlay.candidates)
     if count != CANDIDATES:
-        raise NotYet(f"revision {overlay.revision}: {count} of {CANDIDATES} providers are open")
+        raise CheckPending(f"revision {overlay.revision}: {count} of {CANDIDATES} providers are open")
     status = run.lab.edge_status(edge)
     if status.serving is None or status.serving.revision != overlay.revision:
-        raise NotYet(f"edge-{edge} does not serve revision {overlay.revision}")
+        raise CheckPending(f"edge-{edge} does not serve revision {overlay.revision}")
     if not status.ready:
-        raise NotYet(f"edge-{edge} is not ready: {', '.join(status.not_ready)}")
+        raise CheckPending(f"edge-{edge} is not ready: {', '.join(status.not_ready)}")
     return overlay.revision, status.serving.accepted_at
 
 
-def _all_open(run: Run) -> Evidence:
+def _all_open(run: ScenarioContext) -> Evidence:
     revisions = [f"edge-{edge} revision {_open_revision(run, edge)[0]}" for edge in (US, EU)]
     return Evidence("both edges are ready and every provider is open", ", ".join(revisions))
 
 
-def _stable(run: Run) -> Evidence:
+def _stable(run: ScenarioContext) -> Evidence:
     revision, accepted_at = _open_revision(run, US)
     run.timings = run.timings or read_timings(run.lab)
     # A renewal moves accepted_at without changing the revision.
     since = run.memory.setdefault(f"revision {revision} since", accepted_at)
     if time.time() - since < run.timings.hold_down_s:
-        raise NotYet(f"revision {revision} is younger than the recovery hold-down")
+        raise CheckPending(f"revision {revision} is younger than the recovery hold-down")
     return _all_open(run)
 
 
-def restore(run: Run) -> None:
+def restore(run: ScenarioContext) -> None:
     """End the run's faults and wait until the next scenario can start."""
     actions.restore_all(run)
     if run.timings is not None:  # otherwise the lab was not steady to begin with
         eventually(_all_open, _WAIT_S)(run)
 
 
-reached = eventually(_stable, _WAIT_S)
-STEP = Step("Wait until every provider is open and the overlay is stable.", (reached,))
+wait_until_stable = eventually(_stable, _WAIT_S)
+STEP = Step("Wait until every provider is open and the overlay is stable.", (wait_until_stable,))

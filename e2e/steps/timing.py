@@ -6,33 +6,33 @@ import time
 
 from e2e.bounds import Bound
 from e2e.runner.propagation import deliveries
-from e2e.runner.scenario import Evidence, NotYet, Run, Show, eventually
-from e2e.steps.checks import Holds, overlay
+from e2e.runner.scenario import Check, CheckPending, Evidence, ScenarioContext, eventually
+from e2e.steps.checks import OverlayCondition, overlay
 
 
-def delivered(bound: Bound, claim: str, holds: Holds) -> Show:
+def time_delivery(bound: Bound, claim: str, mismatch: OverlayCondition) -> Check:
     """Measure from the latest fault until the edge has a matching overlay, by component timestamps."""
 
-    def show(run: Run) -> Evidence:
+    def check(run: ScenarioContext) -> Evidence:
         since = run.marks[-1].at
-        found = deliveries(tuple(run.revisions), since, lambda rendered: holds(rendered) is None)
+        found = deliveries(tuple(run.revisions), since, lambda rendered: mismatch(rendered) is None)
         if not found:
-            raise NotYet(f"{overlay(claim, holds)(run).seen} has not reached the edge")
+            raise CheckPending(f"{overlay(claim, mismatch)(run).seen} has not reached the edge")
         first = found[0]
         run.measure(bound, first.accepted_at - since)
         run.measure(Bound.PROPAGATION, first.accepted_at - first.rendered_at)
         seen = f"revision {first.revision} at the edge after {first.accepted_at - since:.3f} s"
         return Evidence(claim, seen, {"revision": first.revision})
 
-    return eventually(show, bound)
+    return eventually(check, bound)
 
 
-def observed(bound: Bound, check: Show) -> Show:
-    """Measure from the latest fault until *check* passes. Polling can only overstate the time."""
+def time_until(bound: Bound, condition: Check) -> Check:
+    """Measure from the latest fault until *condition* passes. Polling can only overstate the time."""
 
-    def show(run: Run) -> Evidence:
-        evidence = check(run)
+    def check(run: ScenarioContext) -> Evidence:
+        evidence = condition(run)
         run.measure(bound, time.time() - run.marks[-1].at)
         return evidence
 
-    return eventually(show, bound)
+    return eventually(check, bound)

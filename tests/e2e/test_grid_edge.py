@@ -1,4 +1,4 @@
-"""The grid-edge lab on this machine, without a container engine: every scenario holds, nothing is left."""
+"""Every scenario passes on the embedded runtime, and `down` leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from e2e.lab.grid_lab import EAST, Lab
+from e2e.lab.grid_lab import EAST, GridLab
 from e2e.lab.kube import CORE, POLICIES
 from e2e.main import SCENARIOS
 from e2e.scenarios import loss
 from e2e.steps.isolation.pods import LABEL
-from tests.kit.grid_labs import brought_up, copied, played, transcript
+from tests.kit.grid_labs import brought_up, copied, run_one, transcript
 from tests.kit.praxis_forge import processes_with
 
 QUICK = ("failover", "boundary", "location", "drain")
@@ -27,14 +27,14 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def lab(folder: Path) -> Iterator[Lab]:
+def lab(folder: Path) -> Iterator[GridLab]:
     with brought_up(copied(folder), "embedded") as lab:
         yield lab
     assert not lab.state.exists()
     assert processes_with(str(folder)) == {}
 
 
-def test_up_twice_changes_nothing(lab: Lab) -> None:
+def test_up_twice_changes_nothing(lab: GridLab) -> None:
     plan = lab.forge.data("plan")
     assert plan["changes"] == []
 
@@ -50,11 +50,11 @@ def runs():
 
 
 @pytest.mark.parametrize("scenario", list(runs()))
-def test_a_promise_is_kept(lab, scenario):
-    record = played(lab, scenario)
-    assert record.played.ok, transcript(record)
-    assert len(record.played.steps) == len(scenario.steps)
-    skipped = [step.title for step in record.played.steps if step.skipped]
+def test_scenario_passes(lab, scenario):
+    record = run_one(lab, scenario)
+    assert record.outcome.ok, transcript(record)
+    assert len(record.outcome.steps) == len(scenario.steps)
+    skipped = [step.title for step in record.outcome.steps if step.skipped]
     assert len(skipped) == (2 if scenario.name == "boundary" else 0), skipped
     for path in (f"{CORE}/pods", f"{CORE}/secrets", POLICIES):
         assert lab.kube(EAST).items(path, LABEL) == []
@@ -78,5 +78,5 @@ def test_the_command_fails_on_a_missed_bound_and_its_stage_times_add_up(lab, tmp
 @pytest.mark.long
 def test_ten_losses_in_a_row_fail_only_requests_in_flight(lab):
     for _ in range(10):
-        record = played(lab, loss.SCENARIO)
-        assert record.played.ok, transcript(record)
+        record = run_one(lab, loss.SCENARIO)
+        assert record.outcome.ok, transcript(record)

@@ -12,8 +12,8 @@ import pytest
 from e2e.lab.grid_lab import CONTROL, EAST, EDGE, SYNC, WEST
 from e2e.lab.kube import APPS, CORE
 from e2e.main import SCENARIOS
-from e2e.runner.recorder import play_all
-from e2e.runner.scenario import Act, eventually
+from e2e.runner.recorder import run_scenarios
+from e2e.runner.scenario import Action, eventually
 from e2e.runner.verdict import TIMES, TRAFFIC
 from e2e.steps import actions, checks
 from tests.kit.grid_labs import brought_up, copied, substitute, transcript
@@ -34,7 +34,7 @@ class Sabotage:
     fails: str
     reason: str
     edit: tuple[str, str, str] | None = None
-    before: tuple[str, Act] | None = None
+    before: tuple[str, Action] | None = None
     bounds: dict[str, float] = field(default_factory=dict)
 
 
@@ -56,7 +56,7 @@ def leak_api_key(run):
 
 def drop_west(run):
     actions.set_drain("all", (WEST, "sim-west"))(run)
-    eventually(checks.overlay("west is dropped", checks.gone_or_none(WEST)), 60)(run)
+    eventually(checks.overlay("west is dropped", checks.closed_to_all(WEST)), 60)(run)
 
 
 def ignore_overlay_age(run):
@@ -83,7 +83,7 @@ OTHERS = {
     "bindings-expire": Sabotage("affinity", "Restore the provider", "east-a -> gateway-provider-east-b", (EDGE_CONFIG, "algorithm: rendezvous", "ttl_secs: 1")),
     "drain-drops-sessions": Sabotage("drain", "Drain with existingOnly", "sent it to gateway-provider-west", NO_AFFINITY),
     "drain-ignored": Sabotage("drain", "Drain with all", "is existing_only", before=("Drain with all", stop_operator(CONTROL))),
-    "foreign-overlay": Sabotage("last_good", "The edge rejects another network", "wanted scope_mismatch", (EDGE_CONFIG, r" +network: production\n", "")),
+    "foreign-overlay": Sabotage("last_good", "The edge rejects another network", "expected scope_mismatch", (EDGE_CONFIG, r" +network: production\n", "")),
     "file-not-repaired": Sabotage("last_good", "The edge rejects an empty", "differs from the ConfigMap", before=("The edge rejects an empty", forge("fault", "stop", SYNC))),
     "configmap-not-repaired": Sabotage("last_good", "The operator repairs", "still corrupted", before=("The operator repairs", stop_operator(CONTROL))),
     "no-successor": Sabotage("operator_restart", "Force-delete", "no other operator", ("forge.yaml", "operators: 2", "operators: 1"), ("Force-delete", patch(CONTROL, f"{CORE}/configmaps/grid-operator-env", {"data": {"GRID_LEASE_S": "invalid"}}))),
@@ -96,7 +96,7 @@ OTHERS = {
     "model-published": Sabotage("boundary", "Model servers are not", "LoadBalancer Service sim", ("manifests/sim.yaml", r"  selector: \{app", r"  type: LoadBalancer\n\g<0>")),
     "stranger-trusted": Sabotage("boundary", "Provider gateways", "another organization: got", (PROVIDER_CONFIG, r"( +)trusted_peers:\n", r"\g<0>\1  - {organization: somebody-else}\n")),
     "secret-leaked": Sabotage("boundary", "No secret", "demo-api-key is visible in provider-west ConfigMap", before=("No secret", leak_api_key)),
-    "wrong-key-accepted": Sabotage("boundary", "The edge rejects", "status 200, wanted 401", ("configs/api-keys.json", r"\[", f'[{{"sha256": "{WRONG_KEY_HASH}", "tenant": "demo"}}, ')),
+    "wrong-key-accepted": Sabotage("boundary", "The edge rejects", "status 200, expected 401", ("configs/api-keys.json", r"\[", f'[{{"sha256": "{WRONG_KEY_HASH}", "tenant": "demo"}}, ')),
 }  # fmt: skip
 
 
@@ -107,8 +107,8 @@ def sabotaged_scenario(sabotage):
     if sabotage.before:
         title, action = sabotage.before
         (index,) = (i for i, step in enumerate(steps) if step.title.startswith(title))
-        steps[index] = replace(steps[index], act=actions.both(action, steps[index].act))
-    return replace(scenario, steps=tuple(steps), undo=actions.both())
+        steps[index] = replace(steps[index], action=actions.in_order(action, steps[index].action))
+    return replace(scenario, steps=tuple(steps), cleanup=actions.in_order())
 
 
 def test_every_scenario_has_a_sabotage_that_names_one_of_its_checks():
@@ -133,8 +133,8 @@ def test_a_broken_lab_fails_for_the_right_reason(sabotage, tmp_path):
         substitute(config.parent / name, pattern, replacement)
     with brought_up(config, "embedded") as lab:
         scenario = sabotaged_scenario(sabotage)
-        (record,) = play_all(lab, [scenario], lambda *_: None, threading.Event(), sabotage.bounds)
+        (record,) = run_scenarios(lab, [scenario], lambda *_: None, threading.Event(), sabotage.bounds)
     (tmp_path / "transcript.txt").write_text(transcript(record))
-    faults = [done.fault for done in record.played.results if done.title.startswith(sabotage.fails)]
+    faults = [done.fault for done in record.outcome.results if done.title.startswith(sabotage.fails)]
     assert re.search(sabotage.reason, "".join(faults)), transcript(record)
-    assert not record.played.ok
+    assert not record.outcome.ok

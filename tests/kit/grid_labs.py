@@ -1,4 +1,4 @@
-"""The grid-edge lab in a folder of a test's own, with ports of this machine that are free."""
+"""Run a private copy of the grid-edge lab on free host ports."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from e2e.lab.grid_lab import Lab
+from e2e.lab.grid_lab import GridLab
 from e2e.report import files
-from e2e.runner.recorder import Record, play_all
+from e2e.runner.recorder import ScenarioRecord, run_scenarios
 from e2e.runner.scenario import Scenario
 from e2e.steps.actions import replace_file
 from tests.kit.backends import free_port
@@ -54,9 +54,9 @@ def copied(folder: Path) -> Path:
 
 
 @contextmanager
-def brought_up(config: Path, runtime: str) -> Iterator[Lab]:
-    """The lab, up; taken down at the end, whatever happened."""
-    lab = Lab(config, runtime)
+def brought_up(config: Path, runtime: str) -> Iterator[GridLab]:
+    """Bring the lab up, and always take it down afterwards."""
+    lab = GridLab(config, runtime)
     try:
         lab.forge("up", timeout_s=900)
         yield lab
@@ -65,12 +65,12 @@ def brought_up(config: Path, runtime: str) -> Iterator[Lab]:
         lab.close()
 
 
-def played(lab: Lab, scenario: Scenario) -> Record:
-    """The record of one playing."""
-    (record,) = play_all(lab, (scenario,), lambda *_: None, threading.Event())
+def run_one(lab: GridLab, scenario: Scenario) -> ScenarioRecord:
+    """Run one scenario and return its record."""
+    (record,) = run_scenarios(lab, (scenario,), lambda *_: None, threading.Event())
     return record
 
 
-def transcript(record: Record) -> str:
+def transcript(record: ScenarioRecord) -> str:
     """The start of the transcript, for an assertion's message."""
     return "\n".join(files.transcript(record).splitlines()[:120])

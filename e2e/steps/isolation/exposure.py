@@ -6,32 +6,32 @@ import yaml
 
 from e2e.lab.grid_lab import EAST, EU, US, WEST
 from e2e.lab.kube import CORE
-from e2e.runner.scenario import Broken, Evidence, Run, Skipped
+from e2e.runner.scenario import CheckFailed, Evidence, ScenarioContext, StepSkipped
 from e2e.steps.checks import SIMULATORS
 from e2e.steps.isolation.rules import external_routes
 
 
-def models_are_internal(run: Run) -> Evidence:
+def models_are_internal(run: ScenarioContext) -> Evidence:
     """No Service or host port exposes a model server. Positive control: the gateway's Service is found."""
     count = 0
     for site in (EAST, WEST):
         kube = run.lab.kube(site)
         services, models = kube.items(f"{CORE}/services"), kube.pods(SIMULATORS)
         if not models or not external_routes(kube.pods("app=provider-gateway"), services):
-            raise Broken(f"{site} has no model server or no published gateway")
+            raise CheckFailed(f"{site} has no model server or no published gateway")
         if routes := external_routes(models, services):
-            raise Broken(f"a model server in {site} is exposed by {', '.join(routes)}")
+            raise CheckFailed(f"a model server in {site} is exposed by {', '.join(routes)}")
         count += len(models)
     return Evidence("model servers have only cluster-internal addresses", f"{count} pods")
 
 
-def only_edges_publish_ports(run: Run) -> Evidence:
+def only_edges_publish_ports(run: ScenarioContext) -> Evidence:
     """No cluster and no other service maps a port to the host."""
     spec = yaml.safe_load(run.lab.config.read_text(encoding="utf-8"))["spec"]
     publishers = {item["name"] for item in spec["services"] if item.get("ports")}
     publishers |= {c["name"] for c in spec["clusters"] if "extraPortMappings" in str(c.get("kindConfig"))}
     if others := publishers - {f"grid-edge-{edge}" for edge in (US, EU)}:
-        raise Broken(f"host ports are published by {', '.join(sorted(others))}")
+        raise CheckFailed(f"host ports are published by {', '.join(sorted(others))}")
     if run.lab.describe()["runtime"] == "embedded":
-        raise Skipped("embedded pods listen on the host's loopback network, so the host can reach them")
+        raise StepSkipped("embedded pods listen on the host's loopback network, so the host can reach them")
     return Evidence("only the edges publish host ports", ", ".join(sorted(publishers)))

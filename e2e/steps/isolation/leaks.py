@@ -4,34 +4,34 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from e2e.lab.grid_lab import CLUSTERS, EDGE, SYNC, US, Lab
+from e2e.lab.grid_lab import CLUSTERS, EDGE, SYNC, US, GridLab
 from e2e.lab.kube import CORE
-from e2e.runner.scenario import Broken, Evidence, NotYet, Run, Show
+from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, ScenarioContext
 
 _SECRETS = ("demo-api-key", "provider-token", "affinity-key")
 _HOPS = 3
 """The edge, the provider gateway and the model server each log a request."""
 
 
-def no_secret_visible(request: str) -> Show:
+def no_secret_visible(request: str) -> Check:
     """No secret is found. Positive control: the same search finds the remembered request at every hop."""
 
-    def show(run: Run) -> Evidence:
+    def check(run: ScenarioContext) -> Evidence:
         texts = _texts(run.lab)
         for name in _SECRETS:
             secret = _read(run.lab.state / "secrets" / name / "value").strip()
             if places := [place for place, text in texts.items() if secret in text]:
-                raise Broken(f"{name} is visible in {', '.join(places)}")
+                raise CheckFailed(f"{name} is visible in {', '.join(places)}")
         hops = sum(run.recall(request).request_id in text for text in texts.values())
         if hops < _HOPS:
-            raise NotYet(f"the logs are incomplete: only {hops} of {_HOPS} have the control request")
+            raise CheckPending(f"the logs are incomplete: only {hops} of {_HOPS} have the control request")
         size = sum(map(len, texts.values()))
         return Evidence("no secret found", f"{len(_SECRETS)} secrets, {len(texts)} places, {size} characters")
 
-    return show
+    return check
 
 
-def _texts(lab: Lab) -> dict[str, str]:
+def _texts(lab: GridLab) -> dict[str, str]:
     """Collect the texts to search, by where they came from."""
     texts = {
         "forge status": lab.forge("status", "--output", "json", codes=(0, 6)),

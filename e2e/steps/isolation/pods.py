@@ -11,8 +11,8 @@ import inspect
 import json
 
 from e2e.lab.grid_lab import EAST, GATEWAY_PORT
-from e2e.lab.kube import CORE, POLICIES, Kube, Object
-from e2e.runner.scenario import Broken, Evidence, NotYet, Run, eventually
+from e2e.lab.kube import CORE, POLICIES, ClusterClient, Object
+from e2e.runner.scenario import CheckFailed, CheckPending, Evidence, ScenarioContext, eventually
 from e2e.steps.isolation import probe, rules
 
 LABEL = "e2e.praxis.dev/probe"
@@ -21,7 +21,7 @@ _SECRETS_DIR = "/etc/probe"
 _WAIT_S = 120.0
 
 
-def run_probes(run: Run) -> None:
+def run_probes(run: ScenarioContext) -> None:
     """Run both pods, remember their results, and delete everything that was created."""
     kube = run.lab.kube(EAST)
     model_pod = _running_pod(kube, "app=sim-a")
@@ -42,15 +42,15 @@ def run_probes(run: Run) -> None:
         _clean_up(kube)
 
 
-def client_key_rejected(run: Run) -> Evidence:
+def client_key_rejected(run: ScenarioContext) -> Evidence:
     return rules.judge_client_key(run.recall("probes"))
 
 
-def credentials_required(run: Run) -> Evidence:
+def credentials_required(run: ScenarioContext) -> Evidence:
     return rules.judge_credentials(run.recall("probes"))
 
 
-def model_isolated(run: Run) -> Evidence:
+def model_isolated(run: ScenarioContext) -> Evidence:
     return rules.judge_policies(run.recall("probes"))
 
 
@@ -81,49 +81,49 @@ def _target(pod: Object, port: int) -> Object:
     return {"address": pod["status"]["podIP"], "port": port}
 
 
-def _running_pod(kube: Kube, selector: str) -> Object:
+def _running_pod(kube: ClusterClient, selector: str) -> Object:
     for pod in kube.pods(selector):
         if pod["status"].get("phase") == "Running" and not pod["metadata"].get("deletionTimestamp"):
             return pod
-    raise Broken(f"no pod with {selector} is running in {kube.cluster}")
+    raise CheckFailed(f"no pod with {selector} is running in {kube.cluster}")
 
 
-def _run_pod(run: Run, manifest: Object) -> Object:
+def _run_pod(run: ScenarioContext, manifest: Object) -> Object:
     """Create a pod, wait for its results, and return it with its address."""
     kube, name = run.lab.kube(EAST), manifest["metadata"]["name"]
     pod = kube.create(f"{CORE}/pods", manifest)
 
-    def reported(_: Run) -> Evidence:
+    def read_results(_: ScenarioContext) -> Evidence:
         pod.update(kube.get(f"{CORE}/pods/{name}") or {})
         status, last_line = pod["status"], "".join(kube.log(name)[-1:])
         if status.get("phase") == "Failed":
-            raise Broken(f"probe pod {name} failed: {last_line}")
+            raise CheckFailed(f"probe pod {name} failed: {last_line}")
         if not status.get("podIP") or not last_line.endswith("}"):
-            raise NotYet(f"probe pod {name} is {status.get('phase')} and has printed no results")
+            raise CheckPending(f"probe pod {name} is {status.get('phase')} and has printed no results")
         return Evidence("the probe pod reported", name, json.loads(last_line))
 
-    run.memory["probes"].update(eventually(reported, _WAIT_S)(run).facts)
+    run.memory["probes"].update(eventually(read_results, _WAIT_S)(run).facts)
     return pod
 
 
-def _clean_up(kube: Kube) -> None:
+def _clean_up(kube: ClusterClient) -> None:
     for path in (f"{CORE}/secrets", POLICIES, f"{CORE}/pods"):
         for item in kube.items(path, LABEL):
             kube.delete(f"{path}/{item['metadata']['name']}", grace_s=0)
 
 
-def _metadata(run: Run, role: str) -> Object:
+def _metadata(run: ScenarioContext, role: str) -> Object:
     return {"name": f"grid-e2e-{role}-{run.id}", "labels": {LABEL: role}}
 
 
-def _secret(run: Run) -> Object:
+def _secret(run: ScenarioContext) -> Object:
     files = {name: run.lab.certificate("stranger") / name for name in ("ca.crt", "tls.crt", "tls.key")}
     files |= {name: run.lab.state / "secrets" / name / "value" for name in ("demo-api-key", "provider-token")}
     data = {name: path.read_text(encoding="utf-8") for name, path in files.items()}
     return {"apiVersion": "v1", "kind": "Secret", "metadata": _metadata(run, "secrets"), "stringData": data}
 
 
-def _allow(run: Run, role: str, target: Object, port: int) -> Object:
+def _allow(run: ScenarioContext, role: str, target: Object, port: int) -> Object:
     rule = {"from": [{"podSelector": {"matchLabels": {LABEL: role}}}], "ports": [{"port": port}]}
     return {
         "apiVersion": "networking.k8s.io/v1",
@@ -133,7 +133,7 @@ def _allow(run: Run, role: str, target: Object, port: int) -> Object:
     }
 
 
-def _pod(run: Run, role: str, image: str, plan: Object) -> Object:
+def _pod(run: ScenarioContext, role: str, image: str, plan: Object) -> Object:
     container = {
         "name": "probe",
         "image": image,

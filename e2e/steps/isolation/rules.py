@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from e2e.lab.kube import Object
-from e2e.runner.scenario import Broken, Evidence, Skipped
+from e2e.runner.scenario import CheckFailed, Evidence, StepSkipped
 from e2e.steps.rejections import is_tls_rejection
 
-Results = Mapping[str, str]
+ProbeResults = Mapping[str, str]
 """Probe name -> "connected", an HTTP status, or an error."""
 
 
@@ -28,13 +28,13 @@ def external_routes(pods: Sequence[Object], services: Sequence[Object]) -> list[
     return routes
 
 
-def judge_client_key(results: Results) -> Evidence:
+def judge_client_key(results: ProbeResults) -> Evidence:
     """The model takes only the provider's token, so a request that succeeds through the edge carried it."""
     seen = _expect(results, {"model with the provider token": "200", "model with the client key": "401"})
     return Evidence("the client's key is not a provider credential", seen)
 
 
-def judge_credentials(results: Results) -> Evidence:
+def judge_credentials(results: ProbeResults) -> Evidence:
     expected = {
         "model with the provider token": "200",
         "model without a token": "401",
@@ -42,23 +42,23 @@ def judge_credentials(results: Results) -> Evidence:
     }
     seen, name = _expect(results, expected), "gateway without a certificate"
     if not is_tls_rejection(results[name]):
-        raise Broken(f"{name}: got {results[name]}, wanted a TLS rejection")
+        raise CheckFailed(f"{name}: got {results[name]}, expected a TLS rejection")
     return Evidence("pods authenticate their callers", f"{seen}; {name}: {results[name]}")
 
 
-def judge_policies(results: Results) -> Evidence:
+def judge_policies(results: ProbeResults) -> Evidence:
     """Detect enforcement with the verifier's own policy, so that a broken lab policy is never a skip."""
     controls = {"model with the provider token": "200", "allowed port": "connected", "gateway": "connected"}
     _expect(results, controls)
     if results["denied port"] == "connected":
-        raise Skipped("this cluster does not enforce NetworkPolicies: a test policy blocked nothing")
+        raise StepSkipped("this cluster does not enforce NetworkPolicies: a test policy blocked nothing")
     if results["model"] != "connected":
         return Evidence("an unrelated pod reaches the gateway but not the model server", results["model"])
-    raise Broken("an unrelated pod connected to the model server, though NetworkPolicies are enforced")
+    raise CheckFailed("an unrelated pod connected to the model server, though NetworkPolicies are enforced")
 
 
-def _expect(results: Results, expected: Results) -> str:
+def _expect(results: ProbeResults, expected: ProbeResults) -> str:
     for name, outcome in expected.items():
         if results[name] != outcome:
-            raise Broken(f"{name}: got {results[name]}, wanted {outcome}")
+            raise CheckFailed(f"{name}: got {results[name]}, expected {outcome}")
     return "; ".join(f"{name}: {outcome}" for name, outcome in expected.items())

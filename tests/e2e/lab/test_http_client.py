@@ -16,7 +16,7 @@ import pytest
 
 from e2e.lab import http_client
 from e2e.lab.http_client import Endpoint, HttpConnection
-from e2e.lab.kube import Kube, KubeRefused
+from e2e.lab.kube import ClusterClient, KubeRequestFailed
 from e2e.lab.relay import RequestRelay
 from e2e.steps.rejections import is_tls_rejection
 from tests.kit.backends import free_port
@@ -140,6 +140,6 @@ def test_a_kubernetes_request_is_sent_once(tmp_path, path):
             "clusters": [{"name": "a", "cluster": {"server": f"http://127.0.0.1:{server.server_port}"}}],
         }
         (tmp_path / "config").write_text(json.dumps(config))
-        with closing(Kube("a", tmp_path / "config")) as kube, pytest.raises(KubeRefused):
+        with closing(ClusterClient("a", tmp_path / "config")) as kube, pytest.raises(KubeRequestFailed):
             kube.get(path)
     assert server.paths == [path]

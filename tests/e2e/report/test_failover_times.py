@@ -1,4 +1,4 @@
-"""Where the time of a failover went, from what was noted on the way."""
+"""Failover stages and percentiles computed from scenario records."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from e2e.lab.grid_lab import EAST
-from e2e.report.failover_times import Spread, accept_delays, failover
-from e2e.runner.observations import SYNCED, Kill, Mark
-from e2e.runner.traffic import located
+from e2e.report.failover_times import Percentiles, accept_delays, measure_failover
+from e2e.runner.observations import SYNCED, ProviderKill, TimelineEvent
+from e2e.runner.traffic import join_access_log
 from tests.kit.records import BEGUN, loss, record, sent
 
-FAULT = Mark(BEGUN + 1.0, "fault", "stop east")
+FAULT = TimelineEvent(BEGUN + 1.0, "fault", "stop east")
 
 
 def test_the_parts_add_up_to_the_whole() -> None:
@@ -22,7 +22,7 @@ def test_the_parts_add_up_to_the_whole() -> None:
         sent(BEGUN + 1.5, status=502),
         sent(BEGUN + 4),
     )
-    found = failover(record(marks=(FAULT,), requests=requests, revisions=loss()), EAST)
+    found = measure_failover(record(marks=(FAULT,), requests=requests, revisions=loss()), EAST)
     assert found is not None
     assert found.detected == pytest.approx(0.9)
     assert found.synced == pytest.approx(0.1)
@@ -37,24 +37,26 @@ def test_requests_in_flight_at_a_kill_are_counted_apart():
     requests = [
         replace(sent(BEGUN + at, status=502, cluster="a"), error="upstream_reset") for at in (0.5, 1.0, 1.5)
     ]
-    killed = replace(record(marks=(FAULT,), requests=requests), kills=(Kill("a", FAULT.at, FAULT.at + 0.1),))
-    found = failover(killed, EAST)
+    killed = replace(
+        record(marks=(FAULT,), requests=requests), kills=(ProviderKill("a", FAULT.at, FAULT.at + 0.1),)
+    )
+    found = measure_failover(killed, EAST)
     assert (found.failed, found.failed_elsewhere) == (1, 2)
 
 
 def test_timestamps_out_of_order_are_not_clamped():
-    revisions = [replace(n, at=n.at - 0.3) if n.place == SYNCED else n for n in loss()]
-    found = failover(record(marks=(FAULT,), revisions=revisions), EAST)
+    revisions = [replace(n, at=n.at - 0.3) if n.stage == SYNCED else n for n in loss()]
+    found = measure_failover(record(marks=(FAULT,), revisions=revisions), EAST)
     assert found.synced == pytest.approx(-0.2)
     assert found.detected + found.synced + found.accepted == pytest.approx(found.converged)
 
 
 def test_without_a_fault_there_was_no_failover() -> None:
-    assert failover(record(revisions=loss()), EAST) is None
+    assert measure_failover(record(revisions=loss()), EAST) is None
 
 
 def test_what_was_not_seen_is_none() -> None:
-    found = failover(record(marks=(FAULT,)), EAST)
+    found = measure_failover(record(marks=(FAULT,)), EAST)
     assert found is not None
     assert (found.detected, found.converged, found.answered) == (None, None, None)
 
@@ -64,12 +66,12 @@ def test_each_revision_has_its_way_to_the_edge() -> None:
 
 
 def test_a_spread_of_nothing_is_none() -> None:
-    assert Spread.of([]) is None
-    assert Spread.of([3.0, 1.0, 2.0]) == Spread(3, 2.0, 3.0, 3.0)
+    assert Percentiles.of([]) is None
+    assert Percentiles.of([3.0, 1.0, 2.0]) == Percentiles(3, 2.0, 3.0, 3.0)
 
 
 def test_a_request_is_located_by_its_id() -> None:
-    one, other = located(
+    one, other = join_access_log(
         (sent(1.0), sent(2.0)),
         [{"request_id": "id-1.0", "cluster": "gateway-x", "attempts": [{}, {}]}, {"msg": "no id"}],
     )

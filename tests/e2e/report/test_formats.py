@@ -1,4 +1,4 @@
-"""The reports say the same of a run, whole, escaped, and need nothing beside them."""
+"""The JSON, JUnit and HTML reports are consistent, escaped and self-contained."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from typer.testing import CliRunner
 
 from e2e.lab.grid_lab import EAST
 from e2e.main import main
-from e2e.report.failover_times import Spread, failover
+from e2e.report.failover_times import Percentiles, measure_failover
 from e2e.report.files import write
-from e2e.report.html_page import page
-from e2e.report.json_junit import Result, as_json, as_junit, format_spread
+from e2e.report.html_page import render_page
+from e2e.report.json_junit import RunReport, as_json, as_junit, format_percentiles
 from e2e.report.timeline import timeline
-from e2e.runner.observations import Mark
-from e2e.runner.recorder import Record
+from e2e.runner.observations import TimelineEvent
+from e2e.runner.recorder import ScenarioRecord
 from e2e.runner.verdict import judge_traffic
 from tests.kit.records import BEGUN, loss, record, sent
 
 RELEASED = Path(__file__).parents[1] / "released"
 """Holds a report.json written by the first release."""
-MARKS = (Mark(BEGUN + 1.0, "fault", "stop <east>"),)
+MARKS = (TimelineEvent(BEGUN + 1.0, "fault", "stop <east>"),)
 REQUESTS = (
     sent(BEGUN + 0.5, cluster="gateway-provider-east"),
     sent(BEGUN + 2, cluster="gateway-provider-west"),
@@ -33,10 +33,10 @@ REQUESTS = (
 )
 
 
-def result(*records: Record) -> Result:
-    found = [f for r in records if (f := failover(r, EAST)) is not None]
-    return Result(
-        "grid-edge", "embedded", "2 cores", BEGUN, records, tuple(found), Spread.of([0.1]), ("a limit",)
+def result(*records: ScenarioRecord) -> RunReport:
+    found = [f for r in records if (f := measure_failover(r, EAST)) is not None]
+    return RunReport(
+        "grid-edge", "embedded", "2 cores", BEGUN, records, tuple(found), Percentiles.of([0.1]), ("a limit",)
     )
 
 
@@ -65,7 +65,7 @@ def test_junit_counts_what_failed_and_what_was_not_played() -> None:
 
 
 def test_the_page_is_whole_and_loads_nothing() -> None:
-    text = page(result(PASSED, FAILED, SKIPPED))
+    text = render_page(result(PASSED, FAILED, SKIPPED))
     assert not re.search(r"""(?:src|href)\s*=|url\(|@import""", text)
     assert "it was &lt;not&gt; so" in text
     assert "another &lt;thing&gt;" in text
@@ -85,15 +85,15 @@ def test_an_empty_record_has_a_timeline_too() -> None:
     ET.fromstring(timeline(record()))
 
 
-def every_format(played, folder):
-    write(result(replace(PASSED, played=played)), folder)
+def every_format(outcome, folder):
+    write(result(replace(PASSED, outcome=outcome)), folder)
     shown = CliRunner().invoke(main, ["report", str(folder)])
     texts = [(folder / name).read_text() for name in ("report.json", "report.html", "junit.xml")]
     return shown.exit_code, [*texts, shown.output]
 
 
 def test_failed_traffic_fails_every_format_though_all_steps_passed(tmp_path):
-    code, texts = every_format(replace(PASSED.played, verdicts=(judge_traffic(REQUESTS, (), 0),)), tmp_path)
+    code, texts = every_format(replace(PASSED.outcome, verdicts=(judge_traffic(REQUESTS, (), 0),)), tmp_path)
     assert code == 1
     assert all("1 of 3 requests failed" in text for text in texts)
     assert all(REQUESTS[-1].request_id in text for text in texts[:2])
@@ -101,9 +101,9 @@ def test_failed_traffic_fails_every_format_though_all_steps_passed(tmp_path):
 
 
 def test_a_skipped_step_is_not_counted_as_passed(tmp_path):
-    *steps, last = PASSED.played.steps
+    *steps, last = PASSED.outcome.steps
     code, texts = every_format(
-        replace(PASSED.played, steps=(*steps, replace(last, skipped="no CNI"))), tmp_path
+        replace(PASSED.outcome, steps=(*steps, replace(last, skipped="no CNI"))), tmp_path
     )
     assert code == 0
     assert all("no CNI" in text for text in texts)
@@ -113,10 +113,10 @@ def test_a_skipped_step_is_not_counted_as_passed(tmp_path):
 
 
 def test_percentiles_are_printed_only_with_enough_samples():
-    assert "p99" not in page(result(PASSED))
-    assert format_spread(Spread.of([1])) == "1.000 s"
-    assert format_spread(Spread.of([1, 3])) == "median 2.000 s, max 3.000 s (2 samples)"
-    assert "p99 98.000 s" in format_spread(Spread.of(range(100)))
+    assert "p99" not in render_page(result(PASSED))
+    assert format_percentiles(Percentiles.of([1])) == "1.000 s"
+    assert format_percentiles(Percentiles.of([1, 3])) == "median 2.000 s, max 3.000 s (2 samples)"
+    assert "p99 98.000 s" in format_percentiles(Percentiles.of(range(100)))
 
 
 def test_a_released_report_still_opens():

@@ -1,4 +1,4 @@
-"""A scenario stops at the first step that fails, tells what was seen, and always puts the lab back."""
+"""A scenario stops at the first failed step, keeps its evidence and always cleans up."""
 
 from __future__ import annotations
 
@@ -7,38 +7,49 @@ from pathlib import Path
 
 import pytest
 
-from e2e.lab.grid_lab import Lab
-from e2e.runner.scenario import Broken, Done, Evidence, NotYet, Run, Scenario, Skipped, Step, eventually, play
+from e2e.lab.grid_lab import GridLab
+from e2e.runner.scenario import (
+    CheckFailed,
+    CheckPending,
+    Evidence,
+    Scenario,
+    ScenarioContext,
+    Step,
+    StepResult,
+    StepSkipped,
+    eventually,
+    run_scenario,
+)
 
-LAB = Lab(Path("forge.yaml"))
+LAB = GridLab(Path("forge.yaml"))
 
 
-def shown(run: Run) -> Evidence:
+def shown(run: ScenarioContext) -> Evidence:
     return Evidence("it holds", "yes")
 
 
-def told(scenario: Scenario) -> tuple[list[str], list[Done], Run]:
+def told(scenario: Scenario) -> tuple[list[str], list[StepResult], ScenarioContext]:
     """Titles as they were begun, and how each ended."""
     begun: list[str] = []
-    ended: list[Done] = []
-    run = Run(LAB)
+    ended: list[StepResult] = []
+    run = ScenarioContext(LAB)
 
-    def tell(step: Step, done: Done | None) -> None:
+    def on_step(step: Step, done: StepResult | None) -> None:
         if done is None:
             begun.append(step.title)
         else:
             ended.append(done)
 
-    play(scenario, run, tell)
+    run_scenario(scenario, run, on_step)
     return begun, ended, run
 
 
-def read_a_key(run: Run) -> None:
+def read_a_key(run: ScenarioContext) -> None:
     run.lab.api_key()
 
 
-def fails(run: Run) -> Evidence:
-    raise NotYet("something else is seen")
+def fails(run: ScenarioContext) -> Evidence:
+    raise CheckPending("something else is seen")
 
 
 def test_steps_are_played_in_order_with_their_evidence() -> None:
@@ -52,13 +63,13 @@ def test_steps_are_played_in_order_with_their_evidence() -> None:
     ("step", "fault"),
     [
         pytest.param(Step("b", (shown, fails)), "something else is seen", id="a show does not hold"),
-        pytest.param(Step("b", act=lambda run: run.recall("x")), "no earlier step remembered 'x'", id="a broken precondition"),
-        pytest.param(Step("b", act=read_a_key), "FileNotFoundError", id="the lab fell over"),
+        pytest.param(Step("b", action=lambda run: run.recall("x")), "no earlier step remembered 'x'", id="a broken precondition"),
+        pytest.param(Step("b", action=read_a_key), "FileNotFoundError", id="the lab fell over"),
     ],
 )  # fmt: skip
 def test_the_first_failure_ends_it_and_the_lab_is_put_back(step: Step, fault: str) -> None:
-    undone: list[Run] = []
-    begun, ended, run = told(Scenario("s", "i", (Step("a"), step, Step("c")), undo=undone.append))
+    undone: list[ScenarioContext] = []
+    begun, ended, run = told(Scenario("s", "i", (Step("a"), step, Step("c")), cleanup=undone.append))
     assert begun == ["a", "b"]
     assert fault in ended[-1].fault
     assert undone == [run]
@@ -70,46 +81,54 @@ def test_what_was_shown_before_a_failure_is_kept() -> None:
 
 
 def test_a_lab_that_cannot_be_put_back_is_a_failure() -> None:
-    def undo(run: Run) -> None:
-        raise NotYet("it does not come back")
+    def cleanup(run: ScenarioContext) -> None:
+        raise CheckPending("it does not come back")
 
-    played = play(Scenario("s", "i", (Step("a"),), undo=undo), Run(LAB), lambda *_: None)
-    assert not played.ok
-    assert played.steps[-1].fault == "it does not come back"
+    outcome = run_scenario(
+        Scenario("s", "i", (Step("a"),), cleanup=cleanup), ScenarioContext(LAB), lambda *_: None
+    )
+    assert not outcome.ok
+    assert outcome.steps[-1].fault == "it does not come back"
 
 
 def test_what_cannot_hold_here_is_skipped_by_name() -> None:
-    played = play(Scenario("s", "i", (Step("a"),), needs=lambda _: "no engine"), Run(LAB), lambda *_: None)
-    assert (played.skipped, played.steps) == ("no engine", ())
+    outcome = run_scenario(
+        Scenario("s", "i", (Step("a"),), skip_reason=lambda _: "no engine"),
+        ScenarioContext(LAB),
+        lambda *_: None,
+    )
+    assert (outcome.skipped, outcome.steps) == ("no engine", ())
 
 
 def test_eventually_looks_until_it_holds() -> None:
-    looks: Iterator[NotYet | Evidence] = iter([NotYet("no"), NotYet("not yet"), Evidence("it holds", "now")])
+    looks: Iterator[CheckPending | Evidence] = iter(
+        [CheckPending("no"), CheckPending("not yet"), Evidence("it holds", "now")]
+    )
 
-    def show(run: Run) -> Evidence:
+    def show(run: ScenarioContext) -> Evidence:
         seen = next(looks)
-        if isinstance(seen, NotYet):
+        if isinstance(seen, CheckPending):
             raise seen
         return seen
 
-    assert eventually(show, 30)(Run(LAB)).seen == "now"
+    assert eventually(show, 30)(ScenarioContext(LAB)).seen == "now"
 
 
 def test_eventually_says_what_was_seen_last() -> None:
-    with pytest.raises(NotYet, match=r"something else is seen \(for 0 s\)"):
-        eventually(fails, 0)(Run(LAB))
+    with pytest.raises(CheckPending, match=r"something else is seen \(for 0 s\)"):
+        eventually(fails, 0)(ScenarioContext(LAB))
 
 
 def test_eventually_ends_with_the_run() -> None:
-    run = Run(LAB)
+    run = ScenarioContext(LAB)
     run.cancel.set()
-    with pytest.raises(Broken, match="stopped"):
+    with pytest.raises(CheckFailed, match="stopped"):
         eventually(fails, 30)(run)
 
 
 def test_a_skipped_step_keeps_its_evidence_and_the_scenario_continues():
     def skip(run):
-        raise Skipped("not on this runtime")
+        raise StepSkipped("not on this runtime")
 
     begun, ended, _ = told(Scenario("s", "i", (Step("a", (shown, skip)), Step("b"))))
     assert begun == ["a", "b"]

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from e2e.bounds import Bound, LabTimings, default_bound, parse_bounds
-from e2e.runner.observations import Kill, Sent, Timing
+from e2e.runner.observations import MeasuredTime, ProviderKill, TrafficSample
 from e2e.runner.verdict import failed_requests, judge_times, judge_traffic
 
-KILL = Kill("east-a", at=10.0, gone_by=11.0)
+KILL = ProviderKill("east-a", at=10.0, gone_by=11.0)
 
 
 def failed(at, took_s=0.1, status=502, cluster="east-a", error="upstream_reset"):
-    return Sent(at, took_s, status, f"id-{at}", error, cluster)
+    return TrafficSample(at, took_s, status, f"id-{at}", error, cluster)
 
 
 @pytest.mark.parametrize("at", [9.95, 10.5, 10.95])
@@ -59,7 +59,7 @@ def test_no_traffic_is_a_failure():
     ],
 )
 def test_every_measurement_is_compared_with_its_bound(seconds, fault):
-    assert judge_times([Timing("drain", seconds, 2), Timing("drain", 1, 2)], 0).fault == fault
+    assert judge_times([MeasuredTime("drain", seconds, 2), MeasuredTime("drain", 1, 2)], 0).fault == fault
 
 
 def test_default_bounds_follow_the_lab():

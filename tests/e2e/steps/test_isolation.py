@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from e2e.runner.scenario import Broken, Skipped
+from e2e.runner.scenario import CheckFailed, StepSkipped
 from e2e.steps.isolation.rules import external_routes, judge_credentials, judge_policies
 
 TIMEOUT = "TimeoutError: timed out"
@@ -26,26 +26,26 @@ def test_an_isolated_model_passes():
 
 
 def test_a_reachable_model_fails_where_policies_are_enforced():
-    with pytest.raises(Broken, match="connected to the model server"):
+    with pytest.raises(CheckFailed, match="connected to the model server"):
         judge_policies(ISOLATED | {"model": "connected"})
 
 
 @pytest.mark.parametrize("model", ["connected", TIMEOUT])
 def test_the_check_is_skipped_where_policies_are_not_enforced(model):
-    with pytest.raises(Skipped):
+    with pytest.raises(StepSkipped):
         judge_policies(ISOLATED | {"model": model, "denied port": "connected"})
 
 
 @pytest.mark.parametrize("control", ["allowed port", "gateway", "model with the provider token"])
 def test_a_failed_control_fails_the_check(control):
-    with pytest.raises(Broken, match=control):
+    with pytest.raises(CheckFailed, match=control):
         judge_policies(ISOLATED | {control: TIMEOUT})
 
 
 @pytest.mark.parametrize("probe", ["model without a token", "gateway without a certificate"])
 @pytest.mark.parametrize("result", ["200", TIMEOUT])
 def test_neither_success_nor_a_timeout_is_a_rejection(probe, result):
-    with pytest.raises(Broken, match=probe):
+    with pytest.raises(CheckFailed, match=probe):
         judge_credentials(ISOLATED | {probe: result})
 
 

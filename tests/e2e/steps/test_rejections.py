@@ -1,4 +1,4 @@
-"""A check of a refusal fails where the request came past the guard that was meant."""
+"""A rejection check passes only for the expected error."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from types import SimpleNamespace
 import pytest
 
 from e2e.lab.http_client import Endpoint, send
-from e2e.runner.scenario import NotYet, Run
+from e2e.runner.scenario import CheckPending, ScenarioContext
 from e2e.steps import rejections
 from tests.kit.backends import free_port
 
-RUN = Run(SimpleNamespace(send_inside=send))
+RUN = ScenarioContext(SimpleNamespace(send_inside=send))
 
 
 @contextmanager
@@ -48,19 +48,19 @@ def answering(status: int, code: str) -> Iterator[Endpoint]:
 
 def test_the_guard_that_was_meant_refuses() -> None:
     with answering(403, "peer_not_trusted") as place:
-        assert "403" in rejections.refused("refused", lambda _: place, "peer_not_trusted")(RUN).seen
+        assert "403" in rejections.rejects("refused", lambda _: place, "peer_not_trusted")(RUN).seen
 
 
 @pytest.mark.parametrize(
     ("wanted", "code"), [("peer_not_trusted", "candidate_not_served"), ("", "peer_not_trusted")]
 )
 def test_another_answer_means_that_it_came_past(wanted: str, code: str) -> None:
-    with answering(403, code) as place, pytest.raises(NotYet, match=code):
-        rejections.refused("refused", lambda _: place, wanted)(RUN)
+    with answering(403, code) as place, pytest.raises(CheckPending, match=code):
+        rejections.rejects("refused", lambda _: place, wanted)(RUN)
 
 
 @pytest.mark.parametrize("code", ["", "peer_not_trusted"])
 def test_a_closed_port_is_not_a_rejection(code):
     place = Endpoint("127.0.0.1", free_port(), "localhost", None)
-    with pytest.raises(NotYet, match="ConnectionRefusedError"):
-        rejections.refused("refused", lambda _: place, code)(RUN)
+    with pytest.raises(CheckPending, match="ConnectionRefusedError"):
+        rejections.rejects("refused", lambda _: place, code)(RUN)
