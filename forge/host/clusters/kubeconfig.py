@@ -98,7 +98,7 @@ class _KubeconfigLoader(yaml.SafeLoader):
 
 
 for _tag in ("timestamp", "binary", "value"):
-    _KubeconfigLoader.add_constructor(f"tag:yaml.org,2002:{_tag}", yaml.SafeLoader.construct_yaml_str)
+    _KubeconfigLoader.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: str(node.value))
 
 
 def parse(text: str | bytes) -> dict[str, Any]:
