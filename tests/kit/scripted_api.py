@@ -49,7 +49,7 @@ def scripted(script: Script) -> Iterator[ScriptedApi]:
             self.end_headers()
             self.wfile.write(body)
 
-        do_GET = do_PATCH = do_POST = do_DELETE = _answer  # noqa: N815 - the library's names
+        do_GET = do_PATCH = do_POST = do_PUT = do_DELETE = _answer  # noqa: N815 - the library's names
 
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the library's name
             pass

@@ -5,11 +5,13 @@ It also tells the cluster's id, so that one request answers both.
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass
 from typing import Any
 
 from forge.errors import OperationFailed
 from forge.host.clusters.api import Api, Silent
+from forge.host.kube.retry import MIN_ATTEMPTS
 from forge.plan.values import Owner
 
 NAME = "forge-owner"
@@ -39,6 +41,15 @@ def read(api: Api, timeout_s: float = 5.0) -> Marker | None:
 
 def write(api: Api, owner: Owner, fingerprint: str) -> str:
     """Marks the cluster; gives its id. Raises Silent, Stranger, OperationFailed."""
+    for attempt in range(1, MIN_ATTEMPTS):
+        try:
+            return _write_once(api, owner, fingerprint)
+        except (Silent, OperationFailed):  # a failure here would discard a new cluster
+            time.sleep(0.2 * attempt)
+    return _write_once(api, owner, fingerprint)
+
+
+def _write_once(api: Api, owner: Owner, fingerprint: str) -> str:
     identity = uid(api)
     body = _body(owner, fingerprint, identity)
     status, said = api.post(_MAPS, body)

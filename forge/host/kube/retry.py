@@ -18,6 +18,8 @@ WRITE_BUDGET_S = 120.0
 _SCHEMA_ERRORS = ("typed patch object", "field not declared in schema", "failed to create manager")
 _FIRST_DELAY_S = 0.1
 _MAX_DELAY_S = 5.0
+MIN_ATTEMPTS = 4
+"""For a server that is up but overloaded, where one timeout can use up a whole budget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +30,7 @@ class ApiFailure:
     message: str
     reason: str = ""
     retry_after_s: float = 0.0
+    connected: bool = True
 
     @classmethod
     def from_response(cls, error: ApiException) -> ApiFailure:
@@ -61,9 +64,12 @@ class RetryBudget:
     def reset(self) -> None:
         self._deadline = time.monotonic() + self._seconds
 
-    def back_off(self, attempt: int, at_least_s: float = 0.0) -> bool:
+    def back_off(self, attempt: int, failure: ApiFailure | None = None) -> bool:
         """Sleep after failed *attempt* (from 1). Return False if the budget is spent or cancelled."""
         remaining = self._deadline - time.monotonic()
+        if self._seconds and failure and failure.connected and attempt < MIN_ATTEMPTS:
+            remaining = max(remaining, _MAX_DELAY_S)
+        at_least_s = failure.retry_after_s if failure else 0.0
         jitter = random.uniform(0.5, 1)  # noqa: S311 - not a secret
         delay = max(at_least_s, min(_MAX_DELAY_S, _FIRST_DELAY_S * 2 ** (attempt - 1)) * jitter)
         return remaining > 0 and not self.cancel.wait(min(delay, remaining))

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 from kubernetes.client import ApiException
 from kubernetes.dynamic.client import DynamicClient
 from kubernetes.dynamic.discovery import LazyDiscoverer
-from urllib3.exceptions import HTTPError
+from urllib3.exceptions import HTTPError, ProtocolError, ReadTimeoutError
 
 from forge.errors import ForgeError, Interrupted
 from forge.host.clusters import kubeconfig
@@ -113,7 +113,7 @@ class ApiSession:
                 return result
             if failure.status == 401 and not renewed and self._renew(client):
                 renewed = True
-            elif not (failure.is_transient and budget.back_off(attempt, failure.retry_after_s)):
+            elif not (failure.is_transient and budget.back_off(attempt, failure)):
                 break
         if failure.is_transient and budget.cancel.is_set():
             raise self.interrupted(action)
@@ -175,7 +175,9 @@ class ApiSession:
 def _failure(error: Exception) -> ApiFailure:
     if isinstance(error, ApiException) and error.status:
         return ApiFailure.from_response(error)
-    return ApiFailure(0, connection_failure(error))
+    return ApiFailure(
+        0, connection_failure(error), connected=isinstance(error, ReadTimeoutError | ProtocolError)
+    )
 
 
 def _file_version(path: Path) -> tuple[int, int, int] | None:

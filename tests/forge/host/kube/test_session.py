@@ -11,8 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from kubernetes.client import ApiException
+from urllib3.exceptions import ConnectTimeoutError, NewConnectionError, ProtocolError, ReadTimeoutError
 
 from forge.errors import OperationFailed
+from forge.host.clusters import marker
+from forge.host.clusters.api import Api
 from forge.host.clusters.kubeconfig import Config
 from forge.host.kube.client import KubernetesClient
 from forge.host.kube.retry import ApiFailure, RetryBudget
@@ -366,3 +370,52 @@ def test_a_kind_that_is_established_and_not_served_everywhere_yet_is_sent_again(
         refs = apply(kube, definition, thing("Widget", "w", "shop", "lab.test/v1"))
         assert [r.kind for r in refs] == ["CustomResourceDefinition", "Widget"]
         assert sum("/widgets/" in line for line in sent(api)) == 4
+
+
+@pytest.mark.parametrize(
+    ("error", "attempts"),
+    [
+        (ReadTimeoutError(None, "/", "timed out"), 4),
+        (ProtocolError("connection reset"), 4),
+        (ApiException(429), 4),
+        (ApiException(500), 4),
+        (NewConnectionError(None, "connection refused"), 1),
+        (ConnectTimeoutError("timed out"), 1),
+    ],
+)
+def test_an_overloaded_server_is_retried_past_the_budget_and_a_stopped_one_is_not(tmp_path, error, attempts):
+    calls = []
+
+    def operation(client):
+        calls.append(client)
+        raise error
+
+    (tmp_path / "config").write_text(KUBECONFIG)
+    with pytest.raises(OperationFailed) as caught:
+        ApiSession("east", tmp_path / "config", "a").call("read it", operation, RetryBudget(1e-9))
+    assert (len(calls), caught.value.may_pass) == (attempts, True)
+
+
+def test_a_read_succeeds_after_a_timeout():
+    retried = threading.Event()
+
+    def script(method, path, body):
+        if len(api.asked) == 1:
+            retried.wait(60)
+        retried.set()
+        return 200, {"kind": "Namespace"}
+
+    with speaking(script) as (kube, api):
+        found = kube._session.request("GET", "/", "read it", RetryBudget(1e-9), _request_timeout=1.0)
+    assert found == {"kind": "Namespace"}
+
+
+def test_the_owner_marker_is_written_although_etcd_times_out():
+    posts = [failure(500, "etcdserver: request timed out"), failure(409, "exists", "AlreadyExists")]
+
+    def script(method, path, body):
+        return posts.pop(0) if method == "POST" else (200, {"metadata": {"uid": "u1"}})
+
+    with scripted(script) as api:
+        assert marker.write(Api(Config("east", {"server": api.url}, {})), OWNER, "f") == "u1"
+    assert [line.split()[0] for line in sent(api)] == ["POST", "POST", "PUT"]
