@@ -8,11 +8,14 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import settings
 
-pytest.register_assert_rewrite("tests.kit.host_contract", "tests.kit.material_contract")
+pytest.register_assert_rewrite(
+    "tests.kit.engine_contract", "tests.kit.host_contract", "tests.kit.material_contract"
+)
 
 # These come after the registration, because they import the modules that it names.
 from tests.kind.fixtures import kind  # noqa: E402
 from tests.kit.docker_engine import docker  # noqa: E402
+from tests.kit.podman_engine import podman  # noqa: E402
 from tests.real.control_plane import control_plane  # noqa: E402
 
 if TYPE_CHECKING:
@@ -20,7 +23,7 @@ if TYPE_CHECKING:
 
     from tests.kit.spread import Spread
 
-__all__ = ["control_plane", "docker", "kind"]
+__all__ = ["control_plane", "docker", "kind", "podman"]
 
 
 @pytest.hookimpl(optionalhook=True)

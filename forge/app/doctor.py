@@ -113,7 +113,7 @@ def _check_kind(wish: Wish) -> tuple[tuple[ImageResource, ...], str]:
     """The missing node images, and why kind cannot be run (empty if it can)."""
     clusters = [(c.node_image, c.kind_config) for c in wish.clusters.values() if c.driver is Driver.KIND]
     try:
-        return tuple(map(ImageResource, missing_node_images(clusters) if clusters else ())), ""
+        return tuple(map(ImageResource, missing_node_images(clusters, wish.runtime) if clusters else ())), ""
     except ToolMissing as error:
         return (), error.why or error.what
 

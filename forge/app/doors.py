@@ -38,7 +38,7 @@ class Doors:
 
     @property
     def images(self) -> Images:
-        from forge.host.images import open_images
+        from forge.host.images.loader import open_images
 
         return self._open("images", lambda: open_images(self._runtime, self._state_dir))
 

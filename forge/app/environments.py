@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from forge.errors import ForgeError
+from forge.host import leftovers
+from forge.host.engine import Engine
 from forge.plan.reports.environments import EnvironmentStatus, EnvironmentSummary, unregistered_environments
 from forge.plan.values import Owner
 from forge.state import registry
@@ -18,22 +21,23 @@ Note = Callable[[str], None]
 
 def environments(note: Note) -> tuple[EnvironmentSummary, ...]:
     """All that this user noted, and all that the container engine has things of. Changes nothing."""
-    engine = _on_engine(note)
-    known = {e.environment_id: _line(e, engine) for e in registry.entries()}
-    return (*known.values(), *unregistered_environments(known, engine))
+    entries = registry.entries()
+    on_docker = _count_on_engine("docker", note)
+    # Any podman command creates its storage, so Podman is queried only for users who have a lab on it.
+    on_podman = _count_on_engine("podman", note) if any(e.runtime == "podman" for e in entries) else {}
+    known = {e.environment_id: _line(e, on_podman if e.runtime == "podman" else on_docker) for e in entries}
+    unknown_on_podman = (
+        replace(line, runtime="podman") for line in unregistered_environments(known, on_podman)
+    )
+    return (*known.values(), *unregistered_environments(known, on_docker), *unknown_on_podman)
 
 
-def _on_engine(note: Note) -> Mapping[Owner, int]:
-    """Nothing where no engine answers: then nothing of it can be told."""
-    from forge.host import leftovers
-    from forge.host.containers import engine_reachable
-
-    if not engine_reachable():
-        return {}
+def _count_on_engine(runtime: str, note: Note) -> Mapping[Owner, int]:
+    engine = Engine(runtime)
     try:
-        return leftovers.on_engine(leftovers.open_engine())
+        return leftovers.count_by_owner(engine) if engine.is_reachable() else {}
     except ForgeError as error:
-        note(f"the container engine was not looked at: {error.why or error.what}")
+        note(f"cannot query {runtime}: {error.why or error.what}")
         return {}
 
 
@@ -74,8 +78,6 @@ def collect(note: Note, *, dry_run: bool = False) -> tuple[tuple[EnvironmentSumm
 def _collect(line: EnvironmentSummary) -> tuple[str, ...]:
     gone: tuple[str, ...] = ()
     if line.on_engine:
-        from forge.host import leftovers
-
-        gone = leftovers.remove(leftovers.open_engine(), line.owner)
+        gone = leftovers.remove(Engine(line.runtime), line.owner)
     registry.forget(line.owner.environment_id)
     return gone

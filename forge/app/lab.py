@@ -136,13 +136,6 @@ def choose_runtime(
     current = state.runtime if state is not None and state.resources else ""
     if asked == "auto":
         return current or _detect(spec, note, pull)
-    if asked == "podman":
-        raise ToolMissing(
-            "FG0404",
-            "podman is not supported yet",
-            hint="use `docker` or `embedded` (spec.runtime.provider, or --runtime)",
-            changed=False,
-        )
     if current and asked != current:
         raise UsageError(
             "FG0403",
@@ -155,10 +148,14 @@ def choose_runtime(
 
 def _detect(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
     """Choose docker unless the engine, kind or a node image is unavailable, and report the reason."""
-    from forge.host.containers import engine_reachable
+    from forge.host.engine import Engine
 
-    if not engine_reachable():
+    engine = Engine()
+    if not engine.is_reachable():
         note("runtime: embedded (no container engine answers on this machine)")
+        return "embedded"
+    if engine.remote_host:
+        note(f"runtime: embedded (the engine at {engine.endpoint} is remote; --runtime docker uses it)")
         return "embedded"
     made = [c for c in spec.clusters if c.driver != "existing"] if spec is not None else []
     if made:
@@ -183,12 +180,16 @@ def open_host(runtime: str, state_dir: Path) -> Host:
         from forge.host.embedded import EmbeddedHost
 
         return EmbeddedHost(state_dir)
-    if runtime == "docker":
-        from forge.host.containers import DockerHost
+    if runtime in ("docker", "podman"):
+        from forge.host.engine import Engine
+        from forge.host.engine.host import ContainerHost
 
-        return DockerHost(state_dir)
+        return ContainerHost(state_dir, Engine(runtime))
     raise ToolMissing(
-        "FG0404", f"runtime {runtime!r} is not supported", hint="use `docker` or `embedded`", changed=False
+        "FG0404",
+        f"runtime {runtime!r} is not supported",
+        hint="use `docker`, `podman` or `embedded`",
+        changed=False,
     )
 
 

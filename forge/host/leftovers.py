@@ -1,80 +1,48 @@
-"""What environments have on the container engine, whoever asks, and taking away what is nobody's any more."""
+"""Count and remove the containers, networks and KIND nodes of any environment, for `ls` and `gc`."""
 
 from __future__ import annotations
 
-import os
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from pathlib import Path
-from typing import Any
+from collections.abc import Mapping
 
-from forge.host import docker_labels, docker_service
 from forge.host.clusters import nodes
-from forge.host.docker_errors import refused_by_engine
-from forge.host.docker_socket import engine_socket
-from forge.host.engine import Engine, EngineRefused
+from forge.host.engine import Engine, EngineError
+from forge.host.engine.containers import force_remove
+from forge.host.engine.errors import operation_failed
+from forge.host.engine.labels import MANAGED, owner_of
 from forge.plan.values import Owner
 
-_ALL: Mapping[str, Any] = {"filters": {"label": [f"{docker_labels.MANAGED}=true"]}}
+_MANAGED = ("label", f"{MANAGED}=true")
 
 
-def open_engine() -> Engine:
-    """The engine of this machine. Raises ToolMissing."""
-    return Engine(engine_socket(os.environ, Path.home()))
-
-
-def on_engine(engine: Engine) -> Mapping[Owner, int]:
-    """Containers, networks and nodes of clusters of every environment, counted."""
-    counted: Counter[Owner] = Counter()
-    for _, owner in (*_containers(engine), *_networks(engine)):
-        counted[owner] += 1
-    for cluster, owner in _clusters(engine):
-        counted[owner] += len(cluster)
-    return counted
+def count_by_owner(engine: Engine) -> Mapping[Owner, int]:
+    owners = [owner_of(container.labels) for container in engine.containers(_MANAGED)]
+    owners += [owner_of(network.labels) for network in engine.networks()]
+    owners += [owner for cluster, owner in _clusters(engine) for _ in cluster]
+    return Counter(filter(None, owners))
 
 
 def remove(engine: Engine, owner: Owner) -> tuple[str, ...]:
-    """Takes all of an environment away; gives the names of what went. Raises OperationFailed."""
-    gone = []
+    """Remove everything that an environment owns and return the names. Raises OperationFailed."""
+    removed = []
     try:
-        for thing, whose in _containers(engine):
-            if whose == owner:
-                docker_service.remove_now(engine, thing["Id"])
-                gone.append(f"container {thing['Names'][0].removeprefix('/')}")
-        for cluster, whose in _clusters(engine):
-            if whose == owner:
+        for container in engine.containers(_MANAGED):
+            if owner_of(container.labels) == owner:
+                force_remove(engine, container.id)
+                removed.append(f"container {container.name}")
+        for cluster, cluster_owner in _clusters(engine):
+            if cluster_owner == owner:
                 nodes.remove(engine, cluster)
-                gone.append(f"cluster {cluster[0].cluster}")
-        for thing, whose in _networks(engine):
-            if whose == owner:
-                engine.delete(f"/networks/{thing['Id']}")
-                gone.append(f"network {thing['Name']}")
-    except EngineRefused as refused:
-        raise refused_by_engine(
-            f"cannot remove what environment {owner.environment} left", refused
-        ) from refused
-    return tuple(gone)
+                removed.append(f"cluster {cluster[0].cluster}")
+        networks = [network for network in engine.networks() if owner_of(network.labels) == owner]
+        engine.call(lambda client: client.network.remove([network.id for network in networks]))
+    except EngineError as error:
+        what = f"cannot remove the leftovers of environment {owner.environment}"
+        raise operation_failed(what, error) from error
+    return (*removed, *(f"network {network.name}" for network in networks))
 
 
-def _containers(engine: Engine) -> Iterator[tuple[Mapping[str, Any], Owner]]:
-    yield from _labelled(engine.get("/containers/json", {**_ALL, "all": True}))
-
-
-def _networks(engine: Engine) -> Iterator[tuple[Mapping[str, Any], Owner]]:
-    yield from _labelled(engine.get("/networks", _ALL))
-
-
-def _labelled(found: list[Mapping[str, Any]]) -> Iterator[tuple[Mapping[str, Any], Owner]]:
-    for thing in found:
-        owner = docker_labels.owner_of(thing.get("Labels"))
-        if owner is not None:
-            yield thing, owner
-
-
-def _clusters(engine: Engine) -> Iterator[tuple[tuple[nodes.Node, ...], Owner]]:
-    """Clusters by the network that their nodes are on: KIND labels its nodes with no owner."""
+def _clusters(engine: Engine) -> list[tuple[tuple[nodes.Node, ...], Owner | None]]:
+    """Pair each cluster with the owner of its network, since KIND nodes carry no owner label."""
     networks = nodes.owners(engine)
-    for cluster in nodes.find(engine).values():
-        owner = nodes.owner_of(cluster, networks)
-        if owner is not None:
-            yield cluster, owner
+    return [(cluster, nodes.owner_of(cluster, networks)) for cluster in nodes.find(engine).values()]

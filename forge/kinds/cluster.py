@@ -60,8 +60,8 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Clus
 
 
 def _check_drivers(resources: tuple[ClusterResource, ...], runtime: str) -> None:
-    unfit = {Driver.KIND: "embedded", Driver.EMBEDDED: "docker"}
-    wrong = [r for r in resources if unfit.get(r.driver) == runtime]
+    unfit = Driver.KIND if runtime == "embedded" else Driver.EMBEDDED
+    wrong = [r for r in resources if r.driver is unfit]
     if wrong:
         raise UsageError(
             "FG0718",

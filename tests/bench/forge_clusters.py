@@ -21,10 +21,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from forge.host import docker_network
 from forge.host.clusters.drivers import open_clusters
-from forge.host.engine import Engine
-from forge.host.images import open_images
+from forge.host.engine import Engine, networks
+from forge.host.images.loader import open_images
 from forge.plan.interfaces.clusters import Clusters
 from forge.plan.resources import ClusterResource, Driver, NetworkResource
 from forge.plan.values import Key, Owner
@@ -156,7 +155,7 @@ def engine() -> Iterator[Engine]:
 @contextlib.contextmanager
 def network(docker: Engine) -> Iterator[str]:
     wanted = NetworkResource("bench-net", f"{SUBNET}.0/22", f"{SUBNET}.0/24")
-    docker_network.create(docker, Key("network", "lab"), wanted, OWNER, "f")
+    networks.create(docker, Key("network", "lab"), wanted, OWNER, "f")
     yield wanted.name  # it goes with the engine
 
 

@@ -32,6 +32,8 @@ KUBECTLS = ("1.32", "1.37")
 KUBERNETES = "1.34.3"
 """Later kubelets refuse cgroup v1 by default."""
 
+PODMAN = "5.8.2"
+
 _KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 _TIMEOUT_S = 300.0
 
@@ -90,6 +92,19 @@ def kubernetes() -> Path:
             run(["micromamba", "create", "-y", "-q", "-p", f"{folder}/env", "-c", "conda-forge", *packages])
             Path(folder, "env").rename(prefix)
     return prefix / "bin"
+
+
+def podman() -> Path:
+    """Return the prefix with Podman and its helpers. Raises CannotFetch."""
+    prefix = _caches() / "podman" / PODMAN
+    if not (prefix / ".complete").exists():  # installed in place, because its paths are compiled in
+        if shutil.which("micromamba") is None:
+            raise CannotFetch("Podman comes from conda-forge: put micromamba on PATH")
+        shutil.rmtree(prefix, ignore_errors=True)
+        packages = [f"podman={PODMAN}", "aardvark-dns"]
+        run(["micromamba", "create", "-y", "-q", "-p", str(prefix), "-c", "conda-forge", *packages])
+        (prefix / ".complete").touch()
+    return prefix
 
 
 def cache() -> Path:
@@ -185,6 +200,7 @@ def main() -> int:
         for version in KUBECTLS:
             _say(version, binary := kubectl(version), run([str(binary), "version", "--client"]))
         sys.stdout.write(f"kubernetes: {unsupported() or kubernetes()}\n")
+        sys.stdout.write(f"podman: {unsupported() or podman()}\n")
     except CannotFetch as reason:
         sys.stderr.write(f"{reason}\n")
         return 1

@@ -29,10 +29,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
+import httpx
 import pytest
 
-from forge.errors import ForgeError
-from forge.host.engine import Engine, EngineRefused
+from tests.kit.docker_api import DockerApi
 
 PREFIX = "praxis-engine-"
 _SHIM = Path(__file__).parents[1] / "kind" / "runc-without-sys-resource"
@@ -58,8 +58,8 @@ class Home:
         return "pe" + self.path.name.removeprefix(PREFIX)[:8]
 
     @property
-    def engine(self) -> Engine:
-        return Engine(self.socket)
+    def engine(self) -> DockerApi:
+        return DockerApi(self.socket)
 
     def is_abandoned(self) -> bool:
         """Whether the process that uses it is dead."""
@@ -92,7 +92,7 @@ class DidNotStart(Exception):
 
 
 @pytest.fixture(scope="session")
-def docker() -> Iterator[Engine]:
+def docker() -> Iterator[DockerApi]:
     """The worker's own engine, started when the first test asks for it."""
     why_not = missing()
     if why_not is not None:
@@ -141,7 +141,7 @@ def sweep() -> None:
                 end(Home(path))
 
 
-def start() -> Home:
+def start(*flags: str) -> Home:
     """An engine in a new home, which this process uses."""
     home = Home(Path(tempfile.mkdtemp(prefix=PREFIX)))
     pid = str(os.getpid())
@@ -149,7 +149,7 @@ def start() -> Home:
     try:
         with _alone():
             _make_bridge(home.bridge)
-        launch(home)
+        launch(home, *flags)
     except BaseException:
         end(home)
         raise
@@ -160,21 +160,22 @@ def start() -> Home:
     return home
 
 
-def launch(home: Home) -> None:
+def launch(home: Home, *flags: str) -> None:
     """Starts dockerd in its home and waits until it answers. It is nobody's child, so that whoever
     sweeps it can see it end."""
     for file in ("pid", "exec/containerd/containerd.pid"):  # of one that died: it would be taken for alive
         (home.path / file).unlink(missing_ok=True)
     _make_bridge(home.bridge)
     log = home.path / "log"
-    argv = ["sh", "-c", '"$@" </dev/null >>"$0" 2>&1 & echo $!', str(log), *_command(home)]
+    argv = ["sh", "-c", '"$@" </dev/null >>"$0" 2>&1 & echo $!', str(log), *_command(home), *flags]
     started = subprocess.run(
         argv, check=True, stdout=subprocess.PIPE, start_new_session=True, env=os.environ | {"PATH": _path()}
     )
     until = time.monotonic() + _START_S
     while True:
-        with contextlib.suppress(ForgeError):
-            home.engine.ping(1.0)
+        with contextlib.suppress(OSError, httpx.HTTPError), socket.socket(socket.AF_UNIX) as probe:
+            probe.connect(home.socket)  # httpx leaks the socket of a failed connection
+            home.engine.get("/version")
             return
         if time.monotonic() > until or not Path("/proc", started.stdout.decode().strip()).exists():
             tail = log.read_text(encoding="utf-8", errors="replace")[-2000:]
@@ -229,7 +230,7 @@ def _make_bridge(name: str) -> None:
 def end(home: Home) -> None:
     """Removes what the engine runs, ends it and takes its traces away, also of one that was killed."""
     if home.pid() is not None:
-        with contextlib.suppress(EngineRefused, ForgeError):  # the rest goes in any case
+        with contextlib.suppress(httpx.HTTPError):  # the rest goes in any case
             empty(home.engine)
     halt(home)
     _kill_leftovers(home)
@@ -285,12 +286,12 @@ def halt(home: Home) -> None:
         time.sleep(0.02)
 
 
-def empty(engine: Engine) -> None:
+def empty(engine: DockerApi) -> None:
     """Removes all containers and networks: an engine leaves its networks' bridges behind when it ends."""
     containers = [f"/containers/{c['Id']}" for c in engine.get("/containers/json", {"all": True})]
     networks = [n for n in engine.get("/networks") if n["Name"] not in ("bridge", "host", "none")]
     for thing in (*containers, *(f"/networks/{n['Id']}" for n in networks)):
-        with contextlib.suppress(EngineRefused, ForgeError):  # the rest goes in any case
+        with contextlib.suppress(httpx.HTTPError):  # the rest goes in any case
             engine.delete(thing, {"force": True, "v": True})
 
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from forge.host.containers import DockerHost
 from forge.host.engine import Engine
+from forge.host.engine.host import ContainerHost
 from forge.plan.resources import ImageResource, NetworkMode, NetworkResource, PullPolicy, ServiceResource
 from forge.plan.values import Owner
 from tests.kit.docker_engine import new_name
@@ -34,9 +34,9 @@ def owner() -> Owner:
 
 
 @pytest.fixture
-def host(docker: Engine, tmp_path: Path) -> DockerHost:
+def host(docker: Engine, tmp_path: Path) -> ContainerHost:
     python_image(docker, IMAGE)
-    return DockerHost(tmp_path / "state", docker.socket_path)
+    return ContainerHost(tmp_path / "state", docker)
 
 
 @pytest.fixture

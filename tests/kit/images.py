@@ -20,9 +20,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from pathlib import Path
 
-from forge.host.docker_image import split
 from forge.host.engine import Engine
-from forge.host.unix_http import Query, Request
 
 PREFIX = "/opt/python"
 _BASE = "praxis.test/python:base"
@@ -36,20 +34,17 @@ _LIBRARY = re.compile(r"(/\S+\.so\S*) ")
 
 def python_image(engine: Engine, tag: str) -> str:
     """Makes the image present under that tag; gives its id. Quick from the second time on."""
-    if engine.find(f"/images/{_BASE}/json") is None:
-        import_tree(engine, _BASE, python_tree())
-    if tag != _BASE:
-        name, version = split(tag)
-        engine.post(f"/images/{_BASE}/tag", {"repo": name, "tag": version})
-    return str(engine.get(f"/images/{tag}/json")["Id"])
+    if image_id := engine.image_id(_BASE):
+        engine.client.image.tag(_BASE, tag)
+        return image_id
+    import_tree(engine, _BASE, python_tree())
+    return python_image(engine, tag)
 
 
 def import_tree(engine: Engine, tag: str, tree: bytes, *changes: str) -> None:
     """What `docker import` does. changes: lines of a Containerfile (`USER 1000`), beside the PATH."""
-    name, version = split(tag)
     lines = (f"ENV PATH={PREFIX}/bin:/usr/bin:/bin", f"ENV LD_LIBRARY_PATH={PREFIX}/lib", *changes)
-    query: Query = {"fromSrc": "-", "repo": name, "tag": version, "changes": lines}
-    engine.call(Request("POST", "/images/create", query, tree, timeout_s=300.0))
+    engine.run("import", *(f"--change={line}" for line in lines), "-", tag, stdin=tree)
 
 
 @cache

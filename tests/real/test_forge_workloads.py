@@ -6,7 +6,6 @@ from dataclasses import dataclass
 import pytest
 import yaml
 
-from forge.host import docker_exec
 from forge.host.engine import Engine
 from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge
@@ -85,7 +84,7 @@ class Lab:
         self.write("app.yaml", yaml.safe_dump_all(objects))
 
     def on_node(self, *argv):
-        return docker_exec.run(self.engine, self.node, argv).out.splitlines()
+        return self.engine.exec(self.node, argv).out.splitlines()
 
     def trace(self, name):
         return self.on_node("cat", f"/var/trace/{name}")

@@ -7,7 +7,6 @@ import socket
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from ipaddress import IPv4Interface, ip_address
 from typing import Final
 
@@ -34,11 +33,11 @@ class NodeBoot:
 
     @classmethod
     def inspect(cls, engine: Engine, nodes: Sequence[Node]) -> NodeBoot:
-        found = {n.name: details for n in nodes if (details := engine.find(f"/containers/{n.id}/json"))}
-        networks = [n for details in found.values() for n in details["NetworkSettings"]["Networks"].values()]
+        found = engine.inspect_containers([node.id for node in nodes])
+        networks = [network for container in found for network in container.networks.values()]
         return cls(
-            {name: datetime.fromisoformat(d["State"]["StartedAt"]).timestamp() for name, d in found.items()},
-            frozenset(IPv4Interface((n["Gateway"], n["IPPrefixLen"])) for n in networks if n["Gateway"]),
+            {container.name: container.started_at or 0.0 for container in found},
+            frozenset(IPv4Interface((n.gateway, n.ip_prefix_length)) for n in networks if n.gateway),
         )
 
     @property

@@ -6,7 +6,6 @@ forge.yaml, and a driver that was changed in the file still finds what the old o
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -21,9 +20,8 @@ from forge.host.clusters.embedded import EmbeddedClusters
 from forge.host.clusters.existing import ExistingClusters, Identify
 from forge.host.clusters.folder import Folder
 from forge.host.clusters.kind import KindClusters
-from forge.host.docker_errors import refused_by_engine
-from forge.host.docker_socket import engine_socket
-from forge.host.engine import Engine, EngineRefused
+from forge.host.engine import Engine, EngineError
+from forge.host.engine.errors import operation_failed
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, Driver
@@ -33,7 +31,7 @@ from forge.plan.values import Key, Observed, Owner, Recorded
 def open_clusters(
     runtime: str, state_dir: Path, identify: Identify | None = None, socket: str | None = None
 ) -> Clusters:
-    """runtime: `docker` or `embedded`. identify: asks an EXISTING cluster who it is; None: forge/host/kube
+    """runtime: as in forge.yaml. identify: asks an EXISTING cluster who it is; None: forge/host/kube
     does. socket: path of the engine's; None: where the docker command finds it."""
     return ClustersHere(runtime, state_dir, identify or _identify, socket)
 
@@ -55,6 +53,7 @@ class ClustersHere:
     def __init__(self, runtime: str, state_dir: Path, identify: Identify, socket: str | None = None) -> None:
         self._state_dir = state_dir.absolute()
         self._default = Driver.EMBEDDED if runtime == "embedded" else Driver.KIND
+        self._runtime = runtime
         self._socket = socket
         self._names: dict[Key, str] = {}
         self._known_kind: KindClusters | None = None
@@ -63,7 +62,7 @@ class ClustersHere:
 
     @cached_property
     def _engine(self) -> Engine:
-        return Engine(self._socket or engine_socket(os.environ, Path.home()))
+        return Engine(self._runtime, self._socket)
 
     @property
     def _kind(self) -> KindClusters:
@@ -183,8 +182,8 @@ def _in_words(what: str) -> Iterator[None]:
     """An engine's refusal as an error people can read."""
     try:
         yield
-    except EngineRefused as refused:
-        raise refused_by_engine(what, refused) from refused
+    except EngineError as refused:
+        raise operation_failed(what, refused) from refused
 
 
 def _no_access(name: str, why: str) -> OperationFailed:

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Final
 
 from forge.errors import ForgeError, OperationFailed
-from forge.host import command, docker_exec, docker_image
+from forge.host import command
 from forge.host.clusters import asked, kind_command, kubeconfig, marker, nodes, ready
 from forge.host.clusters.api import Api, Silent, Stranger
 from forge.host.clusters.asked import Asked
@@ -30,7 +30,8 @@ from forge.host.clusters.boot import NodeBoot
 from forge.host.clusters.folder import About, Folder
 from forge.host.clusters.kind_look import LOOK_S, Look
 from forge.host.clusters.nodes import Node
-from forge.host.engine import Engine, EngineRefused
+from forge.host.engine import Engine, EngineError
+from forge.host.images.pull import ensure_image
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -42,7 +43,7 @@ more only make each other's timeouts likelier."""
 
 class KindClusters:
     """state_dir: the environment's. engine: on which the nodes run; where it refuses something, that is
-    raised as it is (EngineRefused), and drivers.py puts it in words."""
+    raised as it is (EngineError), and drivers.py puts it in words."""
 
     def __init__(self, state_dir: Path, engine: Engine) -> None:
         self._state_dir = state_dir
@@ -81,6 +82,7 @@ class KindClusters:
         progress: Progress,
         cancel: Cancel,
     ) -> str:
+        kind_command.require_local_engine(self._engine, wanted.name)
         program = kind_command.program(os.environ)
         self._make_room(key, wanted, owner)
         folder = Folder(self._state_dir, wanted.name)
@@ -93,7 +95,7 @@ class KindClusters:
                 begun = True
                 config = self._run_kind(program, wanted, progress, cancel)
                 return self._finish(wanted, folder, about, config, progress, cancel)
-        except (ForgeError, EngineRefused):
+        except (ForgeError, EngineError):
             if not begun or self._clear(wanted.full_name):
                 folder.remove()
             raise
@@ -103,7 +105,7 @@ class KindClusters:
         stays, by which the next run knows it."""
         try:
             nodes.remove_all(self._engine, full_name)
-        except (EngineRefused, ForgeError):
+        except (EngineError, ForgeError):
             return False
         return True
 
@@ -143,7 +145,7 @@ class KindClusters:
     def _fetch(self, wanted: ClusterResource, progress: Progress, cancel: Cancel) -> None:
         """The node image, if it is named: kind would fetch it too, but says nothing meanwhile."""
         if wanted.node_image is not None:
-            docker_image.ensure(self._engine, ImageResource(wanted.node_image), progress, cancel)
+            ensure_image(self._engine, ImageResource(wanted.node_image), progress, cancel)
 
     def _run_kind(
         self, program: str, wanted: ClusterResource, progress: Progress, cancel: Cancel
@@ -157,7 +159,7 @@ class KindClusters:
             argv = [program, "create", "cluster", "--name", wanted.full_name]
             argv += ["--config", str(file), "--kubeconfig", str(access)]
             argv += ["--image", wanted.node_image] if wanted.node_image else []
-            env = kind_command.environment(os.environ, self._engine.socket_path, wanted.network)
+            env = kind_command.environment(os.environ, self._engine, wanted.network)
             env["KUBECONFIG"] = str(access)
             ended = command.run(argv, env, folder, kind_command.steps(progress), cancel)
             if ended.code is None:
@@ -213,7 +215,7 @@ class KindClusters:
 
     def _with_address(self, one: Asked) -> kubeconfig.Config:
         """The access file, written anew where the API is published elsewhere now, or where it is gone.
-        Raises OperationFailed, EngineRefused."""
+        Raises OperationFailed, EngineError."""
         now = nodes.find(self._engine, one.full_name).get(one.full_name, ())
         try:
             kept = config = kubeconfig.read(one.folder.kubeconfig)
@@ -231,7 +233,7 @@ class KindClusters:
         plane = next((node for node in now if node.role == "control-plane"), None)
         try:
             argv = ("cat", "/etc/kubernetes/admin.conf")
-            text = "" if plane is None else docker_exec.run(self._engine, plane.id, argv).out
+            text = "" if plane is None else self._engine.exec(plane.id, argv).out
             document = kubeconfig.parse(text)
             found = kubeconfig.pick(document, str(document.get("current-context")), one.full_name)
         except (kubeconfig.Unusable, ValueError) as error:

@@ -15,6 +15,8 @@ from typing import Any
 
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.command import Ended
+from forge.host.engine import Engine
+from forge.host.engine.errors import needs_local_engine
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import ClusterResource
 
@@ -25,7 +27,7 @@ _NOT_WORDS = re.compile(r"[^\x20-\x7e]+")
 _ENGINE_GONE = ("Cannot connect to the Docker daemon", "error during connect", "connection refused")
 """What the engine's client says while the engine restarts: then it is tried again."""
 
-_OURS = ("DOCKER_", "KIND_", "KUBE")
+_OURS = ("KIND_", "KUBE", "DOCKER_DEFAULT_PLATFORM")
 
 
 def program(environ: Mapping[str, str]) -> str:
@@ -74,14 +76,23 @@ def node_count(wanted: ClusterResource) -> int:
     return len(nodes) if nodes else wanted.control_planes + wanted.workers
 
 
-def environment(outer: Mapping[str, str], socket_path: str, network: str | None) -> dict[str, str]:
-    """The caller's, without what would lead kind elsewhere."""
+def require_local_engine(engine: Engine, cluster: str) -> None:
+    """Raise ToolMissing FG0303 if the engine is on another machine."""
+    if engine.remote_host:
+        raise needs_local_engine(
+            f"KIND cluster {cluster!r}",
+            engine.endpoint,
+            "kind publishes the API server on the loopback interface of the engine's machine",
+            "run Forge in the engine's network namespace (tcp://localhost), or use --runtime embedded",
+        )
+
+
+def environment(outer: Mapping[str, str], engine: Engine, network: str | None) -> dict[str, str]:
+    """Return the caller's environment, with kind pointed at this engine and network."""
     kept = {key: value for key, value in outer.items() if not key.startswith(_OURS)}
-    if outer.get("DOCKER_CONFIG"):
-        kept["DOCKER_CONFIG"] = outer["DOCKER_CONFIG"]
-    kept |= {"DOCKER_HOST": f"unix://{socket_path}", "KIND_EXPERIMENTAL_PROVIDER": "docker"}
+    kept |= {**engine.environ(), "KIND_EXPERIMENTAL_PROVIDER": engine.runtime}
     if network is not None:
-        kept["KIND_EXPERIMENTAL_DOCKER_NETWORK"] = network
+        kept[f"KIND_EXPERIMENTAL_{engine.runtime.upper()}_NETWORK"] = network
     return kept
 
 

@@ -6,7 +6,6 @@ from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from forge.errors import OperationFailed
-from forge.host import docker_exec
 from forge.host.clusters import nodes
 from forge.host.engine import Engine
 
@@ -62,12 +61,12 @@ def _run(engine: Engine, node: nodes.Node, uids: Collection[str], action: str) -
     filters = [
         f'labels."io.kubernetes.pod.uid"=="{uid}",labels."io.cri-containerd.kind"==container' for uid in uids
     ]
-    result = docker_exec.run(engine, node.id, ("sh", "-c", _SCRIPTS[action], "sh", *filters))
+    result = engine.exec(node.id, ("sh", "-c", _SCRIPTS[action], "sh", *filters))
     if result.code != 0:
         raise OperationFailed(
             "FG0788",
             f"cannot {action} pod containers on node {node.name}",
             why=result.text.splitlines()[-1] if result.text else "they are still running after 30 s",
-            hint=f"inspect them with: docker exec {node.name} ctr -n k8s.io tasks ls",
+            hint=f"inspect them with: {engine.runtime} exec {node.name} ctr -n k8s.io tasks ls",
             changed=True,
         )

@@ -12,11 +12,9 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
 
-from forge.host import docker_labels, docker_service
-from forge.host.engine import Engine, EngineRefused
-from forge.host.unix_http import Query
+from forge.host.engine import Engine, EngineError, containers, labels
+from forge.host.engine.models import ContainerInfo
 from forge.plan.values import Owner
 
 CLUSTER = "io.x-k8s.kind.cluster"
@@ -30,7 +28,7 @@ _QUIET_S = 0.3
 class Node:
     """One container. role: `control-plane`, `worker`, `external-load-balancer`. state: the engine's
     word. networks: ids, or names while it was never started (engines settle the id then). port: of this
-    machine on which its API is published, None for none. status: the engine's words for people."""
+    machine on which its API is published, None for none."""
 
     id: str
     name: str
@@ -40,7 +38,6 @@ class Node:
     networks: tuple[str, ...] = ()
     port: int | None = None
     bind: str = "127.0.0.1"
-    status: str = ""
 
     @property
     def running(self) -> bool:
@@ -50,9 +47,8 @@ class Node:
 def find(engine: Engine, cluster: str | None = None) -> dict[str, tuple[Node, ...]]:
     """Nodes by cluster, of one cluster or of all; control planes first, as they are to be started."""
     label = CLUSTER if cluster is None else f"{CLUSTER}={cluster}"
-    query: Query = {"all": True, "filters": {"label": [label]}}
     found: dict[str, list[Node]] = {}
-    for container in engine.get("/containers/json", query):
+    for container in engine.containers(("label", label)):
         node = _node(container)
         found.setdefault(node.cluster, []).append(node)
     return {name: tuple(sorted(nodes, key=_place)) for name, nodes in found.items()}
@@ -63,36 +59,32 @@ def _place(node: Node) -> tuple[int, str]:
     return (order.index(node.role) if node.role in order else len(order), node.name)
 
 
-def _node(container: Mapping[str, Any]) -> Node:
-    labels = container.get("Labels") or {}
-    networks = (container.get("NetworkSettings") or {}).get("Networks") or {}
-    asked_for = (str((container.get("HostConfig") or {}).get("NetworkMode", "")),)
-    published = [p for p in container.get("Ports") or () if p.get("PrivatePort") == _API_PORT]
-    public: Mapping[str, Any] = next((p for p in published if p.get("PublicPort")), {})
+def _node(container: ContainerInfo) -> Node:
+    networks = tuple(network.network_id or name for name, network in container.networks.items())
+    api = next((port for port in container.ports if port.container == _API_PORT), None)
     return Node(
-        id=str(container["Id"]),
-        name=str((container.get("Names") or [""])[0]).removeprefix("/"),
-        cluster=str(labels.get(CLUSTER, "")),
-        role=str(labels.get(ROLE, "")),
-        state=str(container.get("State", "")),
-        networks=tuple(str(n.get("NetworkID") or name) for name, n in networks.items()) or asked_for,
-        port=public.get("PublicPort"),
-        bind=str(public.get("IP") or "127.0.0.1"),
-        status=str(container.get("Status") or ""),
+        id=container.id,
+        name=container.name,
+        cluster=container.labels.get(CLUSTER, ""),
+        role=container.labels.get(ROLE, ""),
+        state=container.status,
+        networks=networks or (container.network_mode,),
+        port=api.host if api else None,
+        bind=api.bind if api else "127.0.0.1",
     )
 
 
 def owners(engine: Engine) -> dict[str, Owner]:
     """Network id, and name where only one has it, -> whose it is, of the networks of environments."""
-    found = engine.get("/networks")
-    names = Counter(str(n["Name"]) for n in found)
+    found = engine.networks()
+    names = Counter(n.name for n in found)
     owned: dict[str, Owner] = {}
     for network in found:
-        owner = docker_labels.owner_of(network.get("Labels"))
+        owner = labels.owner_of(network.labels)
         if owner is not None:
-            owned[str(network["Id"])] = owner
-            if names[str(network["Name"])] == 1:
-                owned[str(network["Name"])] = owner
+            owned[network.id] = owner
+            if names[network.name] == 1:
+                owned[network.name] = owner
     return owned
 
 
@@ -120,11 +112,18 @@ def start(engine: Engine, nodes: Collection[Node]) -> None:
     """Starts those that do not run, in their order: a restart gives addresses in that order again."""
     for node in nodes:
         if not node.running:
-            engine.post(f"/containers/{node.id}/{'unpause' if node.state == 'paused' else 'start'}")
+            _start(engine, node)
+
+
+def _start(engine: Engine, node: Node) -> None:
+    if node.state == "paused":
+        engine.call(lambda client: client.container.unpause(node.id))
+    else:
+        engine.call(lambda client: client.container.start(node.id))
 
 
 def restart(engine: Engine, nodes: Collection[Node]) -> None:
-    _at_once(nodes, lambda n: engine.post(f"/containers/{n.id}/restart", {"t": _STOP_S}))
+    _at_once(nodes, lambda n: engine.call(lambda client: client.container.restart(n.id, time=_STOP_S)))
 
 
 def stop(engine: Engine, nodes: Collection[Node]) -> None:
@@ -134,15 +133,22 @@ def stop(engine: Engine, nodes: Collection[Node]) -> None:
 
 def _stop(engine: Engine, node: Node) -> None:
     try:
-        engine.post(f"/containers/{node.id}/stop", {"t": _STOP_S})
-    except EngineRefused as refused:
-        if refused.status not in (304, 404):
+        containers.graceful_stop(engine, node.id, _STOP_S)
+    except EngineError as refused:
+        if not refused.not_found:
             raise
 
 
 def remove(engine: Engine, nodes: Collection[Node]) -> None:
     """With their anonymous volumes. Those that are gone are a success."""
-    _at_once(nodes, lambda n: docker_service.remove_now(engine, n.id))
+    _at_once(nodes, lambda n: _remove(engine, n))
+
+
+def _remove(engine: Engine, node: Node) -> None:
+    containers.force_remove(engine, node.id)
+    if engine.is_podman:  # kind gives each node a separate volume, labelled with the node's name
+        volumes = engine.call(lambda client: client.volume.list(filters=[("label", f"{node.name}=true")]))
+        engine.call(lambda client: client.volume.remove(list(volumes)))
 
 
 def remove_all(engine: Engine, cluster: str, within_s: float = 10.0) -> None:
@@ -151,7 +157,7 @@ def remove_all(engine: Engine, cluster: str, within_s: float = 10.0) -> None:
     until, quiet = time.monotonic() + within_s, 0.0
     while quiet < _QUIET_S and time.monotonic() < until:
         nodes = find(engine, cluster).get(cluster, ())
-        with suppress(EngineRefused):  # one that is just being made; it is there in the next look
+        with suppress(EngineError):  # one that is just being made; it is there in the next look
             remove(engine, nodes)
         quiet = 0.0 if nodes else quiet + 0.1
         time.sleep(0.1)

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from forge.host import docker_image
+from forge.errors import OperationFailed
 from forge.host.clusters.kind_command import program
-from forge.host.docker_socket import engine_socket
-from forge.host.engine import Engine, EngineRefused
+from forge.host.engine import Engine
+from forge.host.images.pull import ensure_image
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ImageResource
 
@@ -31,7 +31,9 @@ def default_node_image(kind: str) -> str | None:
         return None
 
 
-def missing_node_images(clusters: Iterable[tuple[str | None, Mapping[str, Any] | None]]) -> tuple[str, ...]:
+def missing_node_images(
+    clusters: Iterable[tuple[str | None, Mapping[str, Any] | None]], runtime: str = "docker"
+) -> tuple[str, ...]:
     """The node images that the engine lacks, for clusters given as (nodeImage, kindConfig).
 
     Raises ToolMissing FG0700 without the kind command.
@@ -43,7 +45,7 @@ def missing_node_images(clusters: Iterable[tuple[str | None, Mapping[str, Any] |
         for node in (config or {}).get("nodes") or (None,)
     )
     images = (image or default_node_image(kind) for image in named)
-    return tuple(image for image in images if image and not _is_present(image))
+    return tuple(image for image in images if image and not _is_present(Engine(runtime), image))
 
 
 def pull_node_image(reference: str, note: Progress, cancel: Cancel) -> None:
@@ -56,18 +58,11 @@ def pull_node_image(reference: str, note: Progress, cancel: Cancel) -> None:
             due = time.monotonic() + _PROGRESS_INTERVAL_S
             note(f"node image {reference.partition('@')[0]}: {text}")
 
-    try:
-        docker_image.ensure(_engine(), ImageResource(reference), progress, cancel)
-    except EngineRefused as refused:
-        raise docker_image.missing(reference, refused.message) from refused
+    ensure_image(Engine(), ImageResource(reference), progress, cancel)
 
 
-def _is_present(reference: str) -> bool:
+def _is_present(engine: Engine, reference: str) -> bool:
     try:
-        return docker_image.identity(_engine(), reference) is not None
-    except EngineRefused:
+        return engine.image_id(reference) is not None
+    except OperationFailed:
         return False
-
-
-def _engine() -> Engine:
-    return Engine(engine_socket(os.environ, Path.home()))

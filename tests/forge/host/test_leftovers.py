@@ -37,10 +37,10 @@ def test_an_orphans_things_go_and_others_stay(
     on_it = {"network": NetworkMode.ENVIRONMENT, "network_name": network.name}
     lab.create(make_service("web", program.stay(), **on_it))
     lab.create(make_service("other", program.stay()), owner=other_owner)
-    counted = leftovers.on_engine(docker)
+    counted = leftovers.count_by_owner(docker)
     assert (counted[lab.owner], counted[other_owner]) == (2, 1)
     gone = leftovers.remove(docker, lab.owner)
     assert gone == (f"container {lab.owner.environment}-web", f"network {network.name}")
-    counted = leftovers.on_engine(docker)
+    counted = leftovers.count_by_owner(docker)
     assert (counted.get(lab.owner, 0), counted[other_owner]) == (0, 1)
     assert leftovers.remove(docker, lab.owner) == ()

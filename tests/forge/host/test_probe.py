@@ -72,10 +72,10 @@ def test_http_says_refused_where_nobody_listens() -> None:
         pytest.param(b"HTTP/1.1 400 x\r\n\r\n", False, "HTTP 400", id="400 fails"),
         pytest.param(b"HTTP/1.1 503 Busy\r\n\r\n", False, "HTTP 503", id="busy fails"),
         pytest.param(b"HTTP/1.1 200\r\n", True, "HTTP 200", id="a head cut short still has its status"),
-        pytest.param(b"SSH-2.0-OpenSSH\r\n", False, "the answer is not HTTP", id="another protocol fails"),
-        pytest.param(b"HTTP/1.1 2x0 OK\r\n\r\n", False, "the answer is not HTTP", id="no number fails"),
-        pytest.param(b"", False, "closed without an answer", id="an end without a word fails"),
-        pytest.param(b"A" * 20_000, False, "the answer is not HTTP", id="a head without end is bounded"),
+        pytest.param(b"SSH-2.0-OpenSSH\r\n", False, "the response is not HTTP", id="another protocol fails"),
+        pytest.param(b"HTTP/1.1 2x0 OK\r\n\r\n", False, "the response is not HTTP", id="no number fails"),
+        pytest.param(b"", False, "closed without a response", id="an end without a word fails"),
+        pytest.param(b"A" * 20_000, False, "the response is not HTTP", id="a head without end is bounded"),
     ],
 )
 def test_http_judges_the_status(answer: bytes, ok: bool, detail: str) -> None:
@@ -103,7 +103,7 @@ def test_http_speaks_ipv6() -> None:
 def test_http_gives_up_on_a_peer_that_says_nothing() -> None:
     with listener(None) as (port, _):
         result = probe.http("127.0.0.1", port, "/", 0.2)
-    assert (result.ok, result.detail) == (False, "no answer within 0.2 s")
+    assert (result.ok, result.detail) == (False, "no response within 0.2 s")
 
 
 def test_http_gives_up_on_a_peer_that_drips() -> None:
@@ -129,5 +129,5 @@ def test_http_gives_up_on_a_peer_that_drips() -> None:
         took = time.monotonic() - begun
         stop.set()
         thread.join(30)
-    assert result.detail == "no answer within 0.3 s"
+    assert result.detail == "no response within 0.3 s"
     assert took < 20

@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.host import docker_network
-from forge.host.engine import Engine
+from forge.host.engine import Engine, networks
 from forge.plan.resources import NetworkResource
 from forge.plan.values import Key, Observed, Owner, Phase
 from tests.kit.docker_engine import new_name
@@ -50,10 +49,10 @@ def an_owner() -> Owner:
 def lab_network(docker: Engine, owner: Owner) -> Iterator[str]:
     wanted = NetworkResource(f"{owner.environment}-net", f"{SUBNET}.0/22", f"{SUBNET}.0/24")
     key = Key("network", "lab")
-    identity = docker_network.create(docker, key, wanted, owner, "f")
+    identity = networks.create(docker, key, wanted, owner, "f")
     try:
         yield wanted.name
     finally:
         for container in docker.get("/containers/json", {"all": True}):
             docker.delete(f"/containers/{container['Id']}", {"force": True, "v": True})
-        docker_network.remove(docker, Observed(key, owner, "f", Phase.PRESENT, id=identity))
+        networks.remove(docker, Observed(key, owner, "f", Phase.PRESENT, id=identity))

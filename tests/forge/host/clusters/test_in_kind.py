@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import os
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
@@ -14,11 +13,11 @@ from typing import Any
 import pytest
 
 from forge.errors import Interrupted, OperationFailed
-from forge.host import docker_exec, node_images
 from forge.host.balancers import MetalLB
 from forge.host.clusters.drivers import open_clusters
 from forge.host.engine import Engine
-from forge.host.images import open_images
+from forge.host.images.loader import open_images
+from forge.host.images.pull import qualify
 from forge.host.kube.client import open_kube
 from forge.plan.interfaces.clusters import Images
 from forge.plan.resources import (
@@ -186,50 +185,6 @@ class TestLoad:
 
 
 @pytest.mark.kind
-class TestFeed:
-    """A file as a command's input: whole, at once for several, and ended when it is told to."""
-
-    @pytest.mark.parametrize("size", [pytest.param(0, id="empty"), pytest.param(9_000_001, id="9 MB")])
-    def test_all_of_it_arrives(self, cluster: Made, docker: Engine, tmp_path: Path, size: int) -> None:
-        data = os.urandom(1000) * (size // 1000 + 1)
-        file = tmp_path / "data"
-        file.write_bytes(data[:size])
-        with file.open("rb") as opened:
-            ran = docker_exec.feed(
-                docker,
-                node(cluster, "control-plane"),
-                ["python3", "-c", HASH],
-                opened,
-                size,
-                threading.Event(),
-            )
-        assert (ran.code, ran.out.strip()) == (0, hashlib.sha256(data[:size]).hexdigest())
-
-    def test_a_command_that_reads_nothing_is_no_trouble(
-        self, cluster: Made, docker: Engine, tmp_path: Path
-    ) -> None:
-        file = tmp_path / "data"
-        file.write_bytes(bytes(20_000_000))
-        with file.open("rb") as opened:
-            name = node(cluster, "control-plane")
-            argv = ["sh", "-c", "echo no >&2; exit 7"]
-            ran = docker_exec.feed(docker, name, argv, opened, 20_000_000, threading.Event())
-        assert (ran.code, ran.text) == (7, "no")
-
-    def test_cancelled_it_gives_no_code(self, cluster: Made, docker: Engine, tmp_path: Path) -> None:
-        file, cancel = tmp_path / "data", threading.Event()
-        file.write_bytes(b"x")
-        threading.Timer(0.2, cancel.set).start()
-        with file.open("rb") as opened:
-            argv = ["python3", "-c", "import time; time.sleep(30)"]
-            ran = docker_exec.feed(docker, node(cluster, "control-plane"), argv, opened, 1, cancel)
-        assert ran.code is None
-
-
-HASH = "import hashlib, sys; print(hashlib.sha256(sys.stdin.buffer.read()).hexdigest())"
-
-
-@pytest.mark.kind
 class TestMetalLB:
     def test_a_service_gets_an_address_of_the_pool(
         self, cluster: Made, docker: Engine, request: pytest.FixtureRequest, tmp_path: Path
@@ -330,9 +285,7 @@ class TestBuild:
 
 def forget(docker: Engine, name: str, reference: str) -> None:
     """Takes an image off a node, as a garbage collector does."""
-    ran = docker_exec.run(
-        docker, name, ["ctr", "-n", "k8s.io", "images", "rm", node_images.qualified(reference)]
-    )
+    ran = docker.exec(name, ["ctr", "-n", "k8s.io", "images", "rm", qualify(reference)])
     assert ran.code == 0, ran.text
 
 
@@ -341,7 +294,7 @@ def broken(docker: Engine, name: str, program: str, code: int = 1) -> Iterator[N
     """Make the node's image imports report a full disk and exit with *code*."""
 
     def run(*argv: str) -> None:
-        ran = docker_exec.run(docker, name, argv)
+        ran = docker.exec(name, argv)
         assert ran.code == 0, ran.text
 
     run("cp", program, "/var/kept")

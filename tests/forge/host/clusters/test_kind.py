@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from forge.errors import Interrupted, NotOurs, OperationFailed, ToolMissing
-from forge.host import docker_labels
 from forge.host.clusters import kubeconfig, nodes
 from forge.host.clusters.boot import NodeBoot
 from forge.host.clusters.drivers import open_clusters
 from forge.host.engine import Engine
+from forge.host.engine.labels import resource_labels
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner, Phase
@@ -292,7 +292,7 @@ def _runs_kind(full_name: str) -> bool:
 def _network_of(docker: Engine, owner: Owner | None) -> Iterator[str]:
     """A network of that owner, or one without labels."""
     name = docker_engine.new_name()
-    labels = {} if owner is None else docker_labels.labels(Key("network", "lab"), owner, "f")
+    labels = {} if owner is None else resource_labels(Key("network", "lab"), owner, "f")
     made = docker.post("/networks/create", body={"Name": name, "CheckDuplicate": True, "Labels": labels})
     try:
         yield name

@@ -10,6 +10,7 @@ import pytest
 from forge.errors import ToolMissing
 from forge.host.clusters import kind_command
 from forge.host.command import Ended
+from forge.host.engine import Engine
 from forge.plan.resources import ClusterResource, Driver
 
 WANTED = ClusterResource("east", "forge-east", Driver.KIND)
@@ -78,7 +79,7 @@ def test_nothing_of_the_callers_leads_kind_elsewhere() -> None:
         "KUBECONFIG": "/home/me/.kube/config",
         "HTTPS_PROXY": "http://proxy",
     }
-    assert kind_command.environment(outer, "/run/docker.sock", "lab-net") == {
+    assert kind_command.environment(outer, Engine("docker", "/run/docker.sock"), "lab-net") == {
         "PATH": "/bin",
         "HOME": "/home/me",
         "DOCKER_CONFIG": "/config",

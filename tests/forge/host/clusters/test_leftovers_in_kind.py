@@ -33,9 +33,9 @@ def test_an_orphaned_cluster_goes_with_its_network(
     clusters = open_clusters("docker", tmp_path, socket=docker.socket_path)
     key = Key("cluster", "east")
     clusters.create(key, wanted, lab_owner, FINGERPRINT, silent, threading.Event())
-    assert leftovers.on_engine(docker)[lab_owner] == 2
+    assert leftovers.count_by_owner(docker)[lab_owner] == 2
     assert leftovers.remove(docker, Owner(lab_owner.environment, "another")) == ()
     assert nodes.find(docker, name)
     assert leftovers.remove(docker, lab_owner) == (f"cluster {name}", f"network {network}")
     assert nodes.find(docker, name) == {}
-    assert lab_owner not in leftovers.on_engine(docker)
+    assert lab_owner not in leftovers.count_by_owner(docker)

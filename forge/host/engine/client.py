@@ -1,0 +1,285 @@
+"""A python-on-whales client with timeouts, retries across engine restarts, and batched inspection.
+
+python-on-whales cannot cancel a command or stream to its stdin. Commands that need either (logs, exec,
+build, pull, save) take their argv from it and run under forge.host.command.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import contextmanager, suppress
+from functools import cached_property
+from ipaddress import ip_address
+from typing import IO, Any, Literal, TypeVar
+from urllib.parse import urlsplit
+
+from python_on_whales import DockerClient, utils
+from python_on_whales.exceptions import DockerException
+
+from forge.errors import ForgeError, Interrupted, OperationFailed, ToolMissing
+from forge.host import command
+from forge.host.command import CommandOutput
+from forge.host.engine import errors
+from forge.host.engine.errors import EngineError
+from forge.host.engine.models import ContainerInfo, NetworkInfo, normalize_image_id
+from forge.plan.interfaces.progress import Cancel
+
+T = TypeVar("T")
+
+_RESTART_S = 10.0
+"""How long to wait for an engine that has responded before; a restart takes a few seconds."""
+
+_POLL_S = 0.2
+_TIMEOUT_S = 120.0
+_PING_S = 10.0
+_INTERRUPTED = (-signal.SIGINT, -signal.SIGTERM, 128 + signal.SIGINT, 128 + signal.SIGTERM)
+
+
+class Engine:
+    """A Docker or Podman engine. Thread-safe. socket: a unix socket path that overrides DOCKER_HOST."""
+
+    def __init__(self, runtime: str = "docker", socket: str | None = None) -> None:
+        self.is_podman = runtime == "podman"
+        self.runtime: Literal["docker", "podman"] = "podman" if self.is_podman else "docker"
+        self._host = f"unix://{socket}" if socket else None
+        self._has_responded = False
+
+    @cached_property
+    def client(self) -> DockerClient:
+        """Raises ToolMissing FG0309 if the command-line client is not installed."""
+        program = shutil.which(self.runtime)
+        if program is None:
+            raise ToolMissing(
+                "FG0309",
+                f"the {self.runtime} command is missing",
+                why=f"there is no {self.runtime} on PATH",
+                hint="install it, or choose another --runtime",
+                changed=False,
+            )
+        return DockerClient(host=self._host, client_call=[program], client_type=self.runtime)
+
+    @cached_property
+    def endpoint(self) -> str:
+        """The address that the client connects to."""
+        if self.is_podman:
+            return os.environ.get("CONTAINER_HOST") or "podman's default connection"
+        if address := self._host or os.environ.get("DOCKER_HOST"):
+            return address if "://" in address else f"tcp://{address}"
+        try:
+            return str(utils.run(self.argv("context", "inspect", "--format={{.Endpoints.docker.Host}}")))
+        except DockerException as error:
+            why = EngineError(error.stderr or "").reason
+            raise errors.unreachable(self.runtime, "the current docker context", why) from None
+
+    @cached_property
+    def remote_host(self) -> str | None:
+        """The engine's host name, or None if it shares this machine's loopback interface."""
+        try:
+            url = urlsplit(self.endpoint)
+        except ValueError as error:
+            raise errors.unreachable(self.runtime, self.endpoint, str(error)) from None
+        if url.scheme not in ("tcp", "ssh") or url.hostname in (None, "localhost"):
+            return None
+        with suppress(ValueError):
+            if ip_address(url.hostname or "").is_loopback:
+                return None
+        return url.hostname
+
+    def argv(self, *args: str) -> list[str]:
+        return [*map(str, self.client.docker_cmd), *args]
+
+    def environ(self) -> dict[str, str]:
+        """The variables that point another program, such as kind, at this engine."""
+        return {"DOCKER_HOST": self._host} if self._host else {}
+
+    def call(self, action: Callable[[DockerClient], T], timeout_s: float = _TIMEOUT_S) -> T:
+        """Run a python-on-whales call. Raises EngineError, ToolMissing FG0301, OperationFailed FG0302."""
+        self._require_supported_endpoint()
+        deadline = time.monotonic() + (_RESTART_S if self._has_responded else 0.0)
+        while True:
+            try:
+                result = _with_timeout(lambda: action(self.client), timeout_s)
+            except TimeoutError:
+                raise errors.connection_lost(self.endpoint, f"no response within {timeout_s:g} s") from None
+            except DockerException as failure:
+                error = EngineError(failure.stderr or f"{self.runtime} exited with {failure.return_code}")
+                if failure.return_code in _INTERRUPTED or error.message.endswith("context canceled"):
+                    # Ctrl-C reaches the whole foreground process group, the client included.
+                    raise Interrupted("FG0308", f"{self.runtime} was interrupted", signal_number=2) from None
+                if not error.unreachable or time.monotonic() >= deadline:
+                    # Not chained: the library's exception quotes stdout, which may hold secrets.
+                    raise self.classify(error) from None
+                time.sleep(_POLL_S)
+            else:
+                self._has_responded = True
+                return result
+
+    def classify(self, error: EngineError) -> Exception:
+        """Convert a connection failure to a Forge error; return any other error unchanged."""
+        if error.unreachable or (error.connection_lost and not self._has_responded):
+            return errors.unreachable(self.runtime, self.endpoint, error.reason)
+        return errors.connection_lost(self.endpoint, error.reason) if error.connection_lost else error
+
+    def _require_supported_endpoint(self) -> None:
+        if self.endpoint.startswith("ssh://") and not self.is_podman:
+            why = "Forge supports unix:// and tcp:// endpoints, not ssh://"
+            hint = "unset DOCKER_HOST, choose another docker context, or run Forge on that machine"
+            raise errors.needs_local_engine("Forge", self.endpoint, why, hint)
+
+    def run(self, *args: str, stdin: bytes = b"", env: Mapping[str, str] | None = None) -> str:
+        """Run a subcommand with options that python-on-whales has no parameters for; return its stdout."""
+        return self.call(lambda _: str(utils.run(self.argv(*args), input=stdin, env=dict(env or {}))))
+
+    def query(self, what: str, action: Callable[[DockerClient], T]) -> T:
+        """Run a read-only call, retrying once if the connection drops. Raises only Forge errors."""
+        try:
+            with suppress(OperationFailed):
+                return self.call(action, _TIMEOUT_S / 2)
+            return self.call(action, _TIMEOUT_S / 2)
+        except EngineError as error:
+            raise errors.operation_failed(f"cannot {what}", error) from None
+
+    def describe(self) -> str:
+        """Return the engine's name and version. Raises ToolMissing if it does not respond."""
+        self._require_supported_endpoint()
+        if self.is_podman:
+            argv = self.argv("info", "--format=Podman {{.Version.Version}}")
+        else:
+            name = '{{or .Server.Platform.Name "Docker Engine"}}'
+            argv = self.argv(
+                "version", "--format", name + " {{.Server.Version}} (API {{.Server.APIVersion}})"
+            )
+        with command.start(argv) as running:
+            output = running.output(timeout_s=_PING_S)
+        if output.code != 0:
+            why = EngineError(output.err).reason or f"no response within {_PING_S:g} s"
+            raise errors.unreachable(self.runtime, self.endpoint, why)
+        return f"{output.out.strip()} at {self.endpoint}"
+
+    def is_reachable(self) -> bool:
+        try:
+            self.describe()
+        except ForgeError:
+            return False
+        return True
+
+    def info(self, template: str) -> str:
+        """Render a Go template over the engine's `info`."""
+        argv = self.argv("info", "--format", template)
+        return self.query("read the engine's settings", lambda _: str(utils.run(argv)))
+
+    def containers(self, *filters: Any, names: Collection[str] = ()) -> list[ContainerInfo]:
+        """Inspect the containers that match all (key, value) *filters*, plus those called *names*."""
+        listed = self.query("list containers", lambda c: c.container.list(all=True, filters=filters))
+        return self.inspect_containers([*(container.id for container in listed), *names])
+
+    def inspect_containers(self, references: Sequence[str]) -> list[ContainerInfo]:
+        unique = {raw["Id"]: raw for raw in self._inspect("container", references)}
+        return [ContainerInfo.parse(raw) for raw in unique.values()]
+
+    def container(self, reference: str) -> ContainerInfo | None:
+        """Inspect a container by its full id or exact name; engines also match id prefixes."""
+        return next((c for c in self.inspect_containers([reference]) if reference in (c.id, c.name)), None)
+
+    def networks(self) -> list[NetworkInfo]:
+        listed = self.query("list networks", lambda client: client.network.list())
+        return [NetworkInfo.parse(raw) for raw in self._inspect("network", [n.id for n in listed])]
+
+    def image_id(self, reference: str) -> str | None:
+        return next((normalize_image_id(raw["Id"]) for raw in self._inspect("image", [reference])), None)
+
+    def _inspect(self, kind: str, references: Sequence[str]) -> list[dict[str, Any]]:
+        """Take one snapshot of many objects, skipping missing ones.
+
+        The library's own objects start a process each, and another for any attribute read 10 ms later.
+        """
+
+        def inspect(_: DockerClient) -> str:
+            try:
+                return str(utils.run(self.argv(kind, "inspect", "--", *references)))
+            except DockerException as failure:
+                if not EngineError(failure.stderr or "").not_found:
+                    raise
+                return failure.stdout or ""
+
+        text = self.query(f"inspect {kind}s", inspect) if references else ""
+        return json.loads(text.strip() or "[]") or []
+
+    def exits(self, container_id: str) -> list[tuple[int, int]]:
+        """Return (Unix nanoseconds, exit code) of a container's past exits, oldest first.
+
+        Only events keep these across restarts. Docker remembers its last 256 events in all.
+        """
+        bounds = ["--stream=false"] if self.is_podman else ["--since=0", f"--until={time.time():.6f}"]
+        filters = [f"--filter=container={container_id}", "--filter=event=die"]
+        argv = self.argv("events", "--format={{json .}}", *bounds, *filters)
+        events = map(json.loads, self.query("read events", lambda _: str(utils.run(argv))).splitlines())
+        if self.is_podman:
+            return sorted((e.get("timeNano", 0), e.get("ContainerExitCode", 0)) for e in events)
+        return sorted((e["timeNano"], int(e["Actor"]["Attributes"]["exitCode"])) for e in events)
+
+    def exec(
+        self,
+        container: str,
+        argv: Sequence[str],
+        timeout_s: float = 60.0,
+        *,
+        stdin: IO[bytes] | None = None,
+        cancel: Cancel | None = None,
+    ) -> CommandOutput:
+        """Run a command in a container. After a timeout it may keep running: engines cannot stop it.
+
+        stdin: a file that is sent whole; several calls may share it.
+        """
+        flags = () if stdin is None else ("--interactive",)
+        full_argv = self.argv("exec", *flags, container, *argv)
+        with _pipe_from(stdin) as pipe, command.start(full_argv, stdin=pipe) as running:
+            output = running.output(cancel, timeout_s)
+        if output.code and isinstance(error := self.classify(EngineError(output.err)), ForgeError):
+            raise error
+        return output
+
+
+def _with_timeout(action: Callable[[], T], timeout_s: float) -> T:
+    """Wait for *action* in a daemon thread, because python-on-whales has no timeouts."""
+    future: Future[T] = Future()
+
+    def work() -> None:
+        try:
+            future.set_result(action())
+        except Exception as error:  # noqa: BLE001 - re-raised by result()
+            future.set_exception(error)
+
+    threading.Thread(target=work, daemon=True).start()
+    return future.result(timeout_s)
+
+
+@contextmanager
+def _pipe_from(file: IO[bytes] | None) -> Iterator[int]:
+    """Yield a pipe that delivers *file* without moving its position."""
+    if file is None:
+        yield subprocess.DEVNULL
+        return
+    reader, writer = os.pipe()
+
+    def copy() -> None:
+        offset = 0
+        with suppress(BrokenPipeError), os.fdopen(writer, "wb") as pipe:
+            while chunk := os.pread(file.fileno(), 1024 * 1024, offset):
+                offset += pipe.write(chunk)
+
+    thread = threading.Thread(target=copy, daemon=True)
+    thread.start()
+    try:
+        yield reader
+    finally:
+        os.close(reader)
+        thread.join()

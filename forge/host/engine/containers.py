@@ -1,0 +1,238 @@
+"""Create, start, stop and remove service containers. A failed creation leaves nothing behind."""
+
+from __future__ import annotations
+
+import math
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from ipaddress import ip_address
+from pathlib import Path
+
+from python_on_whales import DockerClient, utils
+
+from forge.errors import ForgeError, Interrupted, OperationFailed
+from forge.host.engine import errors, health, ports
+from forge.host.engine.client import Engine
+from forge.host.engine.create_args import HostUser, container_args, split_env
+from forge.host.engine.errors import EngineError
+from forge.host.engine.labels import RESTART_POLICY, belongs_to, resource_labels
+from forge.host.engine.models import ContainerInfo
+from forge.host.engine.observed import is_marked_stopped
+from forge.host.images.pull import image_missing
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.resources import Mount, RestartPolicy, ServiceResource
+from forge.plan.values import Key, Observed, Owner
+
+_REMOVE_S = 30.0
+_UPDATE_S = 3.0
+_POLL_S = 0.1
+
+
+def create(
+    engine: Engine,
+    key: Key,
+    service: ServiceResource,
+    owner: Owner,
+    fingerprint: str,
+    host_user: HostUser,
+    cancel: Cancel,
+) -> str:
+    """Create and start a container, replacing a leftover of this environment; return its id."""
+    require_reachable_ports(engine, service)
+    args = container_args(
+        service,
+        resource_labels(key, owner, fingerprint),
+        host_user,
+        podman=engine.is_podman,
+        health_port=health.port_to_publish(engine, service),
+    )
+    if leftover := engine.container(service.container):
+        if not belongs_to(leftover.labels, key, owner):
+            raise errors.name_conflict(engine.runtime, "container", leftover.name, leftover.labels)
+        force_remove(engine, leftover.id)
+    for mount in service.mounts:
+        _prepare_mount(mount, service, host_user)
+    env_file, inherited = split_env(service)
+    try:
+        container_id = engine.run("container", "create", *args, stdin=env_file, env=inherited)
+    except EngineError as error:
+        raise _cannot_create(engine, service, error) from None
+    except OSError as error:  # the arguments or the environment exceed the kernel's limit
+        raise _cannot_start(engine, service, EngineError(str(error))) from None
+    try:
+        if cancel.is_set():
+            raise Interrupted("FG0308", f"starting {key} was interrupted", signal_number=2)
+        _start(engine, container_id, service)
+    except BaseException:
+        with suppress(EngineError, ForgeError):  # report the original failure
+            force_remove(engine, container_id)
+        raise
+    return container_id
+
+
+def require_reachable_ports(engine: Engine, service: ServiceResource) -> None:
+    """Raise ToolMissing FG0303 for a port that would be published on another machine's loopback."""
+    for port in service.ports:
+        if engine.remote_host and ip_address(port.bind).is_loopback:
+            raise errors.needs_local_engine(
+                f"port {port.bind}:{port.host} of service {service.name!r}",
+                engine.endpoint,
+                "it would listen on the loopback interface of the engine's machine",
+                f"set bindAddress to 0.0.0.0 and connect to {engine.remote_host}:{port.host}",
+            )
+
+
+def start(engine: Engine, observed: Observed, service: ServiceResource) -> None:
+    """Start or unpause an existing container, and restore its restart policy."""
+    container = engine.container(observed.id)
+    try:
+        if container and container.status == "paused":
+            engine.call(lambda client: client.container.unpause(observed.id))
+        if container and container.restart_policy != service.restart.value:
+            _set_policy(engine, observed.id, service.restart.value)
+    except EngineError as error:
+        raise _cannot_start(engine, service, error) from None
+    _start(engine, observed.id, service)
+
+
+def stop(engine: Engine, observed: Observed, grace_s: float) -> None:
+    """Stop a container and keep it stopped. Succeeds if it is gone or has already exited."""
+    container = engine.container(observed.id)
+    if container is None:
+        return
+    try:
+        if not engine.is_podman and RESTART_POLICY in container.labels and not is_marked_stopped(container):
+            _set_policy(engine, container.id, stopped_policy(container.restart_policy))
+        _terminate(engine, container, grace_s)
+    except EngineError as error:
+        if not error.not_found:
+            raise errors.operation_failed(f"cannot stop {observed.key}", error) from error
+
+
+def stopped_policy(policy: str) -> str:
+    """Return the restart policy that marks a Docker container as stopped by Forge.
+
+    Docker does not report why a container exited, and labels are immutable. So the mark is a policy that
+    differs from the labelled one, and under which not even an engine restart starts the container.
+    """
+    return "unless-stopped" if policy == RestartPolicy.NO else "no"
+
+
+def remove(engine: Engine, observed: Observed, grace_s: float) -> None:
+    """Stop and remove a container in any state. Succeeds if it is gone."""
+    container = engine.container(observed.id)
+    if container is None:
+        return
+    try:
+        with suppress(EngineError):  # the forced removal handles a container that cannot be stopped
+            _terminate(engine, container, grace_s)
+        force_remove(engine, container.id)
+    except EngineError as error:
+        raise errors.operation_failed(f"cannot remove {observed.key}", error) from error
+
+
+def force_remove(engine: Engine, container_id: str) -> None:
+    """Kill and remove a container with its anonymous volumes, waiting for a removal in progress."""
+    if engine.is_podman:  # `podman rm --force` would wait 10 s for SIGTERM to work
+        with suppress(EngineError):
+            graceful_stop(engine, container_id, 0)
+    _retry(engine, lambda client: client.container.remove(container_id, force=True, volumes=True), _REMOVE_S)
+
+
+def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
+    """Send SIGTERM, then SIGKILL after *grace_s*, rounded up to whole seconds."""
+    # python-on-whales 0.81 drops an integer `time`, and formats a timedelta in a way the clients reject.
+    argv = engine.argv("container", "stop", "-t", str(math.ceil(grace_s)), container_id)
+    engine.call(lambda _: utils.run(argv), grace_s + 60.0)
+
+
+def _terminate(engine: Engine, container: ContainerInfo, grace_s: float) -> None:
+    if grace_s <= 0:
+        with suppress(EngineError):  # not running
+            engine.call(lambda client: client.container.kill(container.id))
+    elif container.status == "paused":  # it would never see SIGTERM
+        engine.call(lambda client: client.container.unpause(container.id))
+    graceful_stop(engine, container.id, grace_s)  # after a kill too, or the engine may restart it
+
+
+def _set_policy(engine: Engine, container_id: str, policy: str) -> None:
+    """Retry briefly: Docker rejects updates while the process exits, which a crash loop does constantly."""
+    _retry(engine, lambda client: client.container.update(container_id, restart=policy), _UPDATE_S)
+
+
+def _retry(engine: Engine, action: Callable[[DockerClient], None], within_s: float) -> None:
+    """Repeat *action* until it succeeds or its container is gone."""
+    deadline = time.monotonic() + within_s
+    while True:
+        try:
+            return engine.call(action)
+        except EngineError as error:
+            if error.not_found:
+                return None
+            if time.monotonic() >= deadline:
+                raise
+            time.sleep(_POLL_S)
+
+
+def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) -> None:
+    """Create a missing source directory for the user and the state group; the engine's would be root's."""
+    source = Path(mount.source)
+    if source.exists():
+        return
+    if not mount.create:
+        raise OperationFailed(
+            "FG0311",
+            f"a volume source of service {service.name!r} is missing",
+            why=f"{mount.source} does not exist",
+            hint="create it, or correct the volume's source",
+            changed=False,
+        )
+    for folder in reversed([p for p in (source, *source.parents) if not p.exists()]):
+        folder.mkdir(exist_ok=True)
+        folder.chmod(0o770)
+        with suppress(PermissionError):  # the user is not in that group
+            os.chown(folder, -1, host_user.group)
+
+
+def _start(engine: Engine, container_id: str, service: ServiceResource) -> None:
+    try:
+        engine.call(lambda client: client.container.start(container_id))
+    except EngineError as error:
+        raise _cannot_start(engine, service, error) from None
+
+
+def _cannot_create(engine: Engine, service: ServiceResource, raw: EngineError) -> ForgeError:
+    error = EngineError(errors.redact(raw.message, service.env.values()))
+    if raw.not_found and "image" in raw.message.lower():
+        return image_missing(engine, service.image, "the container engine no longer has it")
+    if "bind source path does not exist" in raw.message and engine.endpoint.startswith("tcp://"):
+        hint = "share the lab's directory with the engine under the same path"
+        feature = f"a volume of service {service.name!r}"
+        return errors.needs_local_engine(feature, engine.endpoint, error.reason, hint)
+    name_taken = "is already in use" in raw.message
+    if name_taken and (holder := engine.container(service.container)):
+        return errors.name_conflict(engine.runtime, "container", holder.name, holder.labels)
+    failed = errors.operation_failed(f"cannot create service {service.name!r}", error)
+    failed.may_pass = name_taken  # the holder of the name is gone again
+    return failed
+
+
+def _cannot_start(engine: Engine, service: ServiceResource, error: EngineError) -> OperationFailed:
+    what = f"service {service.name!r} cannot start"
+    if held := ports.conflicting_holder(engine, service, error.message):
+        return OperationFailed(
+            "FG0312",
+            what,
+            why=f"port {held.port} of {held.bind} is held by {held.holder}",
+            hint="free the port, or choose another host port",
+            changed=False,
+        )
+    why = EngineError(errors.redact(error.message, service.env.values())).reason
+    if service.address and any(text in why for text in ("ddress already in use", "already allocated")):
+        attached = engine.containers(("network", service.network_name))
+        holder = next((c.name for c in attached if c.is_up and c.address == service.address), None)
+        why = f"its address {service.address} is taken" + (f" by container {holder}" if holder else "")
+    hint = "correct the service in forge.yaml, or its image"
+    return OperationFailed("FG0313", what, why=why, hint=hint, changed=False)

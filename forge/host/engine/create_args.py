@@ -1,0 +1,130 @@
+"""Build the arguments of `container create` and `network create`. No I/O.
+
+python-on-whales' own methods do not fit: one puts environment values in argv, the other has no --ip-range.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from ipaddress import ip_network
+
+from python_on_whales.client_config import Command
+
+from forge.errors import OperationFailed
+from forge.host.engine.labels import RESTART_POLICY, Labels
+from forge.plan.resources import Mount, NetworkMode, NetworkResource, ServiceResource
+
+_MAX_ENV_LINE = 60_000
+"""Bytes. The clients reject env-file lines over 64 KiB."""
+
+_CLIENT_SETTING = re.compile(r"PATH|HOME|DOCKER_(HOST|CONTEXT|CONFIG)|CONTAINER_HOST|(LD|DYLD|XDG)_\w+")
+
+
+@dataclass(frozen=True, slots=True)
+class HostUser:
+    """The user who runs Forge.
+
+    user: `uid:gid` for containers, None for root. group: the gid of the state directory.
+    keep_id: map the user to the same uid inside the container, which rootless Podman needs.
+    """
+
+    user: str | None
+    group: int
+    keep_id: bool = False
+
+
+def network_args(network: NetworkResource, labels: Labels) -> list[str]:
+    subnet = ip_network(network.subnet)
+    args = Command(["--driver", "bridge", "--subnet", str(subnet), "--gateway", str(subnet[1])])
+    args.add_simple_arg("--ip-range", network.dynamic)
+    args.add_args_mapping("--label", labels)
+    return [*args, network.name]
+
+
+def container_args(
+    service: ServiceResource,
+    labels: Labels,
+    host_user: HostUser,
+    *,
+    podman: bool = False,
+    health_port: int | None = None,
+) -> list[str]:
+    """Return arguments that go with `split_env`'s results. health_port: published on a free loopback port."""
+    args = Command(["--name", service.container, "--pull", "never", "--restart", service.restart.value])
+    args.add_args_mapping("--label", {**labels, RESTART_POLICY: service.restart.value})
+    # Every engine can read this driver back. The limits keep a long-running lab from filling the disk.
+    args.extend(["--log-driver", "json-file", "--log-opt", "max-size=20m"])
+    args.extend(["--http-proxy=false"] if podman else ["--log-opt", "max-file=3"])
+    args.extend(["--env-file", "/dev/stdin"])
+    args.add_args_iterable("--env", split_env(service)[1])
+    args.add_args_iterable("--mount", map(_mount, service.mounts))
+    args.add_simple_arg("--user", _user(service, host_user))
+    args.add_flag("--userns=keep-id", host_user.keep_id)
+    if service.inherit_host_group:
+        args.add_simple_arg("--group-add", str(host_user.group))
+    return [*args, *_network(service, health_port), "--", service.image, *service.args]
+
+
+def split_env(service: ServiceResource) -> tuple[bytes, Mapping[str, str]]:
+    """Split a service's variables into an env file for stdin and the client's own environment.
+
+    The environment carries only what an env file cannot: multi-line and very long values.
+    """
+    values = {} if service.address is None else {"POD_IP": service.address}
+    values |= {name: secret.reveal() for name, secret in service.env.items()}
+    env_file, inherited = b"", {}
+    for name, value in values.items():
+        if re.search("[\0\ud800-\udfff]", value):
+            raise _invalid_env(service, name, "contains a NUL byte or is not UTF-8")
+        line = f"{name}={value}\n".encode()
+        if len(line) <= _MAX_ENV_LINE and "\n" not in value and "\r" not in value:
+            env_file += line
+        elif _CLIENT_SETTING.fullmatch(name):
+            raise _invalid_env(service, name, "must be one line, because the engine's client reads it too")
+        else:
+            inherited[name] = value
+    return env_file, inherited
+
+
+def _invalid_env(service: ServiceResource, name: str, problem: str) -> OperationFailed:
+    return OperationFailed(
+        "FG0313",
+        f"service {service.name!r} cannot start",
+        why=f"the value of {name} {problem}",
+        hint="correct the value, or mount it as a file",
+        changed=False,
+    )
+
+
+def _user(service: ServiceResource, host_user: HostUser) -> str | None:
+    """Under root the image's user is kept, unless the service mounts state files that only root can read."""
+    mounts_state = any(mount.create for mount in service.mounts) and not service.inherit_host_group
+    return host_user.user or ("0:0" if mounts_state else None)
+
+
+def _mount(mount: Mount) -> str:
+    """--mount takes a CSV record, so commas and quotes in paths need quoting."""
+    fields = ["type=bind", f"source={mount.source}", f"target={mount.target}"]
+    record = io.StringIO()
+    csv.writer(record).writerow([*fields, "readonly"] if mount.read_only else fields)
+    return record.getvalue().removesuffix("\r\n")
+
+
+def _network(service: ServiceResource, health_port: int | None) -> list[str]:
+    if service.network is NetworkMode.HOST:
+        return ["--network", "host"]
+    if service.network is NetworkMode.ENVIRONMENT and service.network_name is not None:
+        args = Command(["--network", service.network_name, "--network-alias", service.name])
+        args.add_simple_arg("--ip", service.address)
+    else:
+        args = Command(["--network", "bridge"])
+    for port in service.ports:
+        bind = f"[{port.bind}]" if ":" in port.bind else port.bind
+        args.add_simple_arg("--publish", f"{bind}:{port.host or ''}:{port.container}")
+    if health_port is not None:
+        args.add_simple_arg("--publish", f"127.0.0.1::{health_port}")
+    return args

@@ -1,0 +1,142 @@
+"""Health checks for containers, whether or not this machine can reach their addresses.
+
+TCP and HTTP checks use the first path that exists:
+
+1. the container's address, if this machine is on its bridge (a local engine on Linux)
+2. a published port; `port_to_publish` adds one where the bridge is out of reach (Docker Desktop, rootless)
+3. bash, python3 or nc inside the container (a remote engine, or a check added to a running service)
+"""
+
+from __future__ import annotations
+
+import math
+import socket
+import sys
+from ipaddress import ip_address, ip_network
+
+from forge.errors import OperationFailed
+from forge.host import probe as probes
+from forge.host.engine.client import Engine
+from forge.host.engine.models import ContainerInfo
+from forge.plan.interfaces.host import ProbeResult
+from forge.plan.resources import HealthCheck, NetworkMode, ProbeType, ServiceResource
+from forge.plan.values import Observed
+
+_LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - looked up, not bound
+_DISCARD_PORT = 9
+_CLIENT_START_S = 0.5
+"""Added to the timeout of a check that runs in the container, for starting the engine's client."""
+
+_NO_PROGRAM = (126, 127)
+
+# Each takes an address, a port, a timeout and a request (empty for TCP), and prints the status line.
+_PYTHON = """
+import socket, sys
+_, address, port, timeout, request = sys.argv
+peer = socket.create_connection((address, int(port)), float(timeout))
+if request:
+    peer.sendall(request.encode())
+    sys.stdout.buffer.write(peer.makefile("rb").readline(1024))
+"""
+_BASH = """
+exec 3<>"/dev/tcp/$1/$2" || exit 1
+[ -z "$4" ] || { printf %s "$4" >&3; read -r -t "$3" line <&3; printf %s "$line"; }
+"""
+_NC = """
+command -v nc >/dev/null || exit 127
+[ -n "$4" ] || { nc -z -w "$3" "$1" "$2" 2>/dev/null || nc -w "$3" "$1" "$2"; exit; }  # some lack -z
+printf %s "$4" | nc -w "$3" "$1" "$2" | { read -r line; printf %s "$line"; }
+"""
+_IN_CONTAINER = (("bash", "-c", _BASH, "probe"), ("python3", "-ISc", _PYTHON), ("sh", "-c", _NC, "probe"))
+
+
+def probe(engine: Engine, observed: Observed, service: ServiceResource, check: HealthCheck) -> ProbeResult:
+    try:
+        if check.type is ProbeType.EXEC:
+            code = engine.exec(observed.id, check.command, check.timeout_s + _CLIENT_START_S).code
+            if code is None:
+                return probes.timeout_result(check.timeout_s)
+            return ProbeResult(ok=code == 0, detail=f"exit code {code}")
+        container = engine.container(observed.id)
+        if container is None or not container.is_up:
+            return ProbeResult(ok=False, detail="the container is not running")
+        return _probe_port(engine, container, service, check)
+    except OperationFailed as error:
+        return ProbeResult(ok=False, detail=error.why)
+
+
+def port_to_publish(engine: Engine, service: ServiceResource) -> int | None:
+    """Return the health check's port if this machine can reach it only by publishing it."""
+    check = service.health
+    if check is None or check.type is ProbeType.EXEC or service.network is NetworkMode.HOST:
+        return None
+    if engine.remote_host or any(port.container == check.port for port in service.ports):
+        return None
+    name = service.network_name or ("podman" if engine.is_podman else "bridge")
+    subnets = [ip_network(s, strict=False) for n in engine.networks() if n.name == name for s in n.subnets]
+    return None if any(_is_on_bridge(str(s[-2]), str(s[1])) for s in subnets) else check.port
+
+
+def published_endpoint(
+    container: ContainerInfo, port: int, remote_host: str | None
+) -> tuple[str, int] | None:
+    """Return the address at which this machine reaches a published container port."""
+    for published in container.ports:
+        if published.container != port:
+            continue
+        if remote_host is None:
+            return _LOOPBACK.get(published.bind, published.bind), published.host
+        if ip_address(published.bind).is_unspecified:
+            return remote_host, published.host
+    return None
+
+
+def _probe_port(
+    engine: Engine, container: ContainerInfo, service: ServiceResource, check: HealthCheck
+) -> ProbeResult:
+    address = container.address or "127.0.0.1"
+    if service.network is NetworkMode.HOST:
+        is_direct = sys.platform == "linux"  # elsewhere the host network is that of a VM
+    else:
+        is_direct = any(_is_on_bridge(address, network.gateway) for network in container.networks.values())
+    is_direct = is_direct and engine.remote_host is None
+    target = (
+        (address, check.port) if is_direct else published_endpoint(container, check.port, engine.remote_host)
+    )
+    if target is None:
+        return _probe_inside(engine, container.id, address, check)
+    if check.type is ProbeType.TCP:
+        return probes.tcp(*target, check.timeout_s, proxied=not is_direct)
+    return probes.http(*target, check.path, check.timeout_s)
+
+
+def _is_on_bridge(address: str, gateway: str | None) -> bool:
+    """Whether packets to *address* would leave from the bridge's gateway. Sends nothing."""
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
+            udp.connect((address, _DISCARD_PORT))
+            return bool(udp.getsockname()[0] == gateway)
+    except OSError:
+        return False
+
+
+def _probe_inside(engine: Engine, container_id: str, address: str, check: HealthCheck) -> ProbeResult:
+    request = probes.http_request(address, check.port, check.path) if check.type is ProbeType.HTTP else ""
+    args = (address, str(check.port), str(math.ceil(check.timeout_s)), request)
+    for program in _IN_CONTAINER:
+        output = engine.exec(container_id, (*program, *args), check.timeout_s + _CLIENT_START_S)
+        if output.code in _NO_PROGRAM:
+            continue
+        if output.code is None or "timed out" in output.err:
+            return probes.timeout_result(check.timeout_s)
+        if "refused" in output.err:
+            return ProbeResult(ok=False, detail="connection refused")
+        if output.code:
+            return ProbeResult(ok=False, detail=output.text.rpartition("\n")[2] or "connection failed")
+        return (
+            probes.status_result(output.out.encode()) if request else ProbeResult(ok=True, detail="connected")
+        )
+    detail = (
+        f"port {check.port} is not reachable from here, and the image has no bash, python3 or nc: publish it"
+    )
+    return ProbeResult(ok=False, detail=detail)

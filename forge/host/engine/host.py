@@ -1,0 +1,133 @@
+"""The Host interface on Docker or Podman."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import time
+from collections.abc import Collection, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import cached_property
+from pathlib import Path
+
+from forge.errors import OperationFailed
+from forge.host.engine import containers, health, labels, logs, networks
+from forge.host.engine.client import Engine
+from forge.host.engine.create_args import HostUser
+from forge.host.engine.models import ContainerInfo
+from forge.host.engine.observed import infer_podman_status, match_keys, observe_network, observe_service
+from forge.host.engine.ports import find_holders
+from forge.host.images import pull
+from forge.plan.interfaces.host import LogLine, NetworkUsage, ProbeResult
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ServiceResource
+from forge.plan.values import Key, Observed, Owner, Phase
+
+
+class ContainerHost:
+    """Runs services as containers. The group of *state_dir* is the one that `inheritHostGroup` adds."""
+
+    def __init__(self, state_dir: Path, engine: Engine) -> None:
+        self._state_dir = state_dir
+        self._engine = engine
+
+    @property
+    def runtime(self) -> str:
+        return self._engine.runtime
+
+    def describe(self) -> str:
+        return self._engine.describe()
+
+    def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
+        engine = self._engine
+        names = [name for key, name in wanted.items() if key.kind == "service"]
+        with ThreadPoolExecutor() as pool:
+            listing = pool.submit(engine.containers, ("label", labels.ENVIRONMENT_ID), names=names)
+            images = {
+                k: pool.submit(engine.image_id, name) for k, name in wanted.items() if k.kind == "image"
+            }
+            all_networks = engine.networks()
+        matched = match_keys("network", all_networks, owner, wanted)
+        found = {key: observe_network(key, network) for key, network in matched.items()}
+        for key, container in match_keys("service", listing.result(), owner, wanted).items():
+            found[key] = self._observe_service(key, container, {network.id for network in all_networks})
+        for key, image in images.items():
+            if image_id := image.result():
+                found[key] = Observed(key, None, None, Phase.PRESENT, id=image_id)
+        return found
+
+    def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
+        return NetworkUsage(networks.used_subnets(self._engine), find_holders(self._engine, ports))
+
+    def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
+        return networks.create(self._engine, key, wanted, owner, fingerprint)
+
+    def remove_network(self, observed: Observed) -> None:
+        networks.remove(self._engine, observed)
+
+    def ensure_image(self, key: Key, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
+        return pull.ensure_image(self._engine, wanted, progress, cancel)
+
+    def create_service(
+        self, key: Key, wanted: ServiceResource, owner: Owner, fingerprint: str, cancel: Cancel
+    ) -> str:
+        self._state_dir.mkdir(parents=True, exist_ok=True)
+        user = f"{os.geteuid()}:{os.getegid()}" if os.geteuid() else None
+        host_user = HostUser(user, self._state_dir.stat().st_gid, bool(user) and self._is_rootless_podman)
+        return containers.create(self._engine, key, wanted, owner, fingerprint, host_user, cancel)
+
+    @cached_property
+    def _is_rootless_podman(self) -> bool:
+        return self._engine.is_podman and self._engine.info("{{.Host.Security.Rootless}}") == "true"
+
+    def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
+        containers.start(self._engine, observed, wanted)
+
+    def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+        containers.stop(self._engine, observed, grace_s)
+
+    def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+        containers.remove(self._engine, observed, grace_s)
+
+    def inspect_service(self, key: Key, container: str) -> Observed | None:
+        found = self._engine.container(container)
+        return None if found is None else self._observe_service(key, found)
+
+    def _observe_service(
+        self, key: Key, container: ContainerInfo, network_ids: Collection[str] | None = None
+    ) -> Observed:
+        if self._engine.is_podman:
+            container = infer_podman_status(container, time.time())
+        exits = self._engine.exits(container.id) if container.is_up and container.restarts else []
+        return observe_service(key, container, network_ids, exits[-1][1] if exits else None)
+
+    def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
+        return health.probe(self._engine, observed, wanted, check)
+
+    def logs(
+        self,
+        observed: Observed,
+        *,
+        tail: int | None = None,
+        since: float | None = None,
+        follow: bool = False,
+        cancel: Cancel | None = None,
+    ) -> Iterator[LogLine]:
+        return logs.read(self._engine, observed, tail=tail, since=since, follow=follow, cancel=cancel)
+
+    def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:
+        container = self._engine.container(observed.id)
+        if container is None or container.status != "running":
+            raise OperationFailed(
+                "FG0314",
+                f"cannot run a command in {observed.key}",
+                why=f"its container is {container.status if container else 'gone'}",
+                hint=f"start it first: praxis-forge service start {observed.key.name}",
+                changed=False,
+            )
+        # python-on-whales passes output through only together with a terminal.
+        argv = self._engine.argv("exec", "--interactive", *(["--tty"] if tty else []), observed.id, *command)
+        return subprocess.run(argv, check=False).returncode
+
+    def close(self, owner: Owner) -> None:
+        """Do nothing: Forge does not own the engine."""

@@ -1,0 +1,45 @@
+"""Ownership labels on containers and networks. Only the environment id proves ownership, never a name."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from forge.plan.values import Key, Owner
+
+PREFIX = "dev.praxis.forge/"
+MANAGED = PREFIX + "managed"
+ENVIRONMENT = PREFIX + "environment"
+ENVIRONMENT_ID = PREFIX + "environment-id"
+RESOURCE = PREFIX + "resource"
+SPEC_HASH = PREFIX + "spec-hash"
+RESTART_POLICY = PREFIX + "restart"
+
+Labels = Mapping[str, str]
+
+
+def resource_labels(key: Key, owner: Owner, fingerprint: str) -> dict[str, str]:
+    return {
+        MANAGED: "true",
+        ENVIRONMENT: owner.environment,
+        ENVIRONMENT_ID: owner.environment_id,
+        RESOURCE: str(key),
+        SPEC_HASH: fingerprint,
+    }
+
+
+def owner_of(labels: Labels | None) -> Owner | None:
+    if not labels or not labels.get(ENVIRONMENT_ID):
+        return None
+    return Owner(labels.get(ENVIRONMENT, ""), labels[ENVIRONMENT_ID])
+
+
+def key_of(labels: Labels | None) -> Key | None:
+    """Return the resource key, or None if its label is missing or malformed."""
+    try:
+        return Key.parse((labels or {}).get(RESOURCE, ""))
+    except ValueError:
+        return None
+
+
+def belongs_to(labels: Labels | None, key: Key, owner: Owner) -> bool:
+    return (labels or {}).get(ENVIRONMENT_ID) == owner.environment_id and key_of(labels) == key

@@ -1,0 +1,127 @@
+"""Snapshots of containers and networks, with the differences between Docker and Podman removed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from python_on_whales.components.container.models import ContainerState, NetworkInspectResult
+
+_PODMAN_STATUS = {
+    "stopped": "exited",
+    "stopping": "running",
+    "configured": "created",
+    "initialized": "created",
+}
+_ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - the meaning of an empty HostIp
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedPort:
+    bind: str
+    host: int
+    container: int
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerInfo:
+    """One `container inspect` result, without the environment, which holds secrets.
+
+    status: in Docker's terms. networks: by name. ports: TCP ports published now.
+    stopped_by_user: reported by Podman only.
+    """
+
+    id: str
+    name: str
+    status: str
+    state: ContainerState
+    labels: Mapping[str, str]
+    image_id: str
+    restart_policy: str
+    restarts: int
+    stopped_by_user: bool
+    network_mode: str
+    networks: Mapping[str, NetworkInspectResult]
+    ports: tuple[PublishedPort, ...]
+
+    @classmethod
+    def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
+        state, settings = raw["State"], raw.get("NetworkSettings") or {}
+        status = _PODMAN_STATUS.get(state["Status"], state["Status"])
+        published = settings.get("Ports") if status in ("running", "paused") else None
+        return cls(
+            id=raw["Id"],
+            name=raw["Name"].removeprefix("/"),
+            status=status,
+            state=ContainerState(**state),
+            labels=raw["Config"].get("Labels") or {},
+            image_id=normalize_image_id(raw.get("Image") or ""),
+            restart_policy=raw["HostConfig"].get("RestartPolicy", {}).get("Name") or "no",
+            restarts=raw.get("RestartCount") or 0,
+            stopped_by_user=bool(state.get("StoppedByUser")),
+            network_mode=raw["HostConfig"].get("NetworkMode") or "",
+            networks={
+                name: NetworkInspectResult(**n) for name, n in (settings.get("Networks") or {}).items()
+            },
+            ports=tuple(
+                PublishedPort(
+                    b["HostIp"] or _ALL_ADDRESSES, int(b["HostPort"]), int(port.removesuffix("/tcp"))
+                )
+                for port, bindings in (published or {}).items()
+                if port.endswith("/tcp")
+                for b in bindings or ()
+            ),
+        )
+
+    @property
+    def is_up(self) -> bool:
+        return self.status in ("running", "paused")
+
+    @property
+    def started_at(self) -> float | None:
+        return _unix_time(self.state.started_at)
+
+    @property
+    def finished_at(self) -> float | None:
+        return _unix_time(self.state.finished_at)
+
+    @property
+    def address(self) -> str | None:
+        """The current IP address, or the static one that a stopped container will get again."""
+        for network in self.networks.values():
+            static = network.ipam_config.ipv4_address if network.ipam_config else None
+            if address := network.ip_address or static:
+                return address
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkInfo:
+    """One `network inspect` result. endpoints: container id -> name, from Docker only."""
+
+    id: str
+    name: str
+    labels: Mapping[str, str] = field(default_factory=dict)
+    subnets: tuple[str, ...] = ()
+    endpoints: Mapping[str, str] = field(default_factory=dict)
+
+    @classmethod
+    def parse(cls, raw: Mapping[str, Any]) -> NetworkInfo:
+        if "id" in raw:  # Podman; python-on-whales' model has no field for its subnets
+            subnets = tuple(entry["subnet"] for entry in raw.get("subnets") or ())
+            return cls(raw["id"], raw["name"], raw.get("labels") or {}, subnets)
+        subnets = tuple(c["Subnet"] for c in (raw.get("IPAM") or {}).get("Config") or () if c.get("Subnet"))
+        endpoints = {key: e.get("Name") or key[:12] for key, e in (raw.get("Containers") or {}).items()}
+        return cls(raw["Id"], raw["Name"], raw.get("Labels") or {}, subnets, endpoints)
+
+
+def normalize_image_id(image_id: str) -> str:
+    """Add the `sha256:` prefix that Podman omits."""
+    return image_id if not image_id or ":" in image_id else f"sha256:{image_id}"
+
+
+def _unix_time(instant: datetime | None) -> float | None:
+    """Engines report "never" as Go's zero time, in the year 1."""
+    return None if instant is None or instant.year == 1 else instant.timestamp()

@@ -1,0 +1,123 @@
+"""Map containers and networks to observed resources. No I/O.
+
+created            BROKEN: an interrupted run never started it
+running            RUNNING
+paused             STOPPED
+restarting         STARTING
+exited             STOPPED if Forge stopped it, else COMPLETED or FAILED by exit code
+dead, removing     BROKEN
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
+from typing import TypeVar
+
+from forge.host.engine.labels import RESTART_POLICY, SPEC_HASH, key_of, owner_of
+from forge.host.engine.models import ContainerInfo, NetworkInfo
+from forge.plan.values import Key, Observed, Owner, Phase
+
+T = TypeVar("T", ContainerInfo, NetworkInfo)
+
+_PODMAN_RESTART_S = 10.0
+"""Podman restarts a container at once. One that is still down after this long will stay down."""
+
+
+def observe_service(
+    key: Key, container: ContainerInfo, networks: Collection[str] | None = None, last_exit: int | None = None
+) -> Observed:
+    """Describe a container. networks: the ids of existing networks. last_exit: for a restarted container."""
+    phase, detail = _phase(container, networks)
+    has_exited = not container.is_up and container.started_at is not None
+    return Observed(
+        key=key,
+        owner=owner_of(container.labels),
+        fingerprint=container.labels.get(SPEC_HASH),
+        phase=phase,
+        id=container.id,
+        pid=container.state.pid or None,
+        started_at=container.started_at,
+        restarts=container.restarts,
+        exit_code=container.state.exit_code if has_exited and last_exit is None else last_exit,
+        address=container.address,
+        detail=detail,
+        image_id=container.image_id,
+    )
+
+
+def observe_network(key: Key, network: NetworkInfo) -> Observed:
+    labels = network.labels
+    return Observed(key, owner_of(labels), labels.get(SPEC_HASH), Phase.PRESENT, id=network.id)
+
+
+def infer_podman_status(container: ContainerInfo, now: float) -> ContainerInfo:
+    """Podman has no `restarting` status, and may report `created` for a container that has run."""
+    if container.status not in ("exited", "created") or container.started_at is None:
+        return container
+    policy = container.restart_policy
+    will_restart = policy != "no" and (policy != "on-failure" or bool(container.state.exit_code))
+    is_recent = now - (container.finished_at or 0.0) < _PODMAN_RESTART_S
+    restarting = will_restart and is_recent and not container.stopped_by_user
+    return replace(container, status="restarting" if restarting else "exited")
+
+
+def is_marked_stopped(container: ContainerInfo) -> bool:
+    """Whether the container was stopped on purpose; see `containers.stopped_policy`."""
+    policy = container.restart_policy
+    return container.stopped_by_user or container.labels.get(RESTART_POLICY, policy) != policy
+
+
+def match_keys(kind: str, objects: Iterable[T], owner: Owner, names: Mapping[Key, str]) -> dict[Key, T]:
+    """Pick one object per key: by the owner's labels first, then by the desired name.
+
+    Objects of another environment with the same name come last. They reveal a second checkout of the lab.
+    """
+    keys = {name: key for key, name in names.items() if key.kind == kind}
+    best: dict[Key, tuple[int, T]] = {}
+    for item in objects:
+        holder, key = owner_of(item.labels), key_of(item.labels)
+        if holder and key and key.kind == kind and holder.environment_id == owner.environment_id:
+            rank = 2
+        elif item.name in keys:
+            rank, key = 1, keys[item.name]
+        elif holder and key and key.kind == kind and holder.environment == owner.environment:
+            rank = 0
+        else:
+            continue
+        if key not in best or best[key][0] < rank:
+            best[key] = rank, item
+    return {key: item for key, (_, item) in best.items()}
+
+
+def _phase(container: ContainerInfo, networks: Collection[str] | None) -> tuple[Phase, str]:
+    match container.status:
+        case "running":
+            return Phase.RUNNING, ""
+        case "paused":
+            return Phase.STOPPED, "paused"
+        case "restarting":
+            return Phase.STARTING, "waiting to restart"
+        case "exited":
+            return _exited_phase(container, networks)
+        case "created":
+            return Phase.BROKEN, "created but never started"
+        case other:
+            return Phase.BROKEN, f"container status is {other}"
+
+
+def _exited_phase(container: ContainerInfo, networks: Collection[str] | None) -> tuple[Phase, str]:
+    state = container.state
+    detail = "killed, out of memory" if state.oom_killed else state.error or ""
+    if networks is not None and _lost_network(container, networks):
+        return Phase.BROKEN, "its network is gone"
+    if is_marked_stopped(container):
+        return Phase.STOPPED, detail
+    return (Phase.FAILED if state.exit_code else Phase.COMPLETED), detail
+
+
+def _lost_network(container: ContainerInfo, existing: Collection[str]) -> bool:
+    if not container.networks:
+        return container.network_mode not in ("host", "none")
+    # Some Podman versions report a network's name as its id.
+    return any(n.network_id not in (None, "", name, *existing) for name, n in container.networks.items())

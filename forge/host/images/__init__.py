@@ -1,0 +1,1 @@
+"""Pull and build container images, and load them into KIND nodes."""

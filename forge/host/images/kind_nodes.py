@@ -1,0 +1,109 @@
+"""List and import images in the containerd of KIND nodes.
+
+`kind load` is not used: it requests every platform of an image, which fails with Docker's containerd store,
+saves the image once per cluster, and does not verify the result.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import tomllib
+from collections.abc import Collection, Mapping, Sequence
+from typing import IO
+
+from forge.errors import OperationFailed
+from forge.host.clusters.nodes import Node
+from forge.host.engine import Engine
+from forge.host.images.pull import qualify
+from forge.plan.interfaces.progress import Cancel
+
+_DEFAULT_SNAPSHOTTER = "overlayfs"
+_SNAPSHOTTER_TABLES = (("io.containerd.grpc.v1.cri", "containerd"), ("io.containerd.cri.v1.images", None))
+"""The tables that name the snapshotter in versions 2 and 3 of containerd's configuration."""
+
+_IMPORT = 'ctr --namespace=k8s.io images import --digests "--snapshotter=$1" - >&2 && crictl images -o json'
+
+
+def list_images(engine: Engine, node: Node) -> dict[str, str]:
+    """Map each qualified reference on the node to its image id. Raises OperationFailed FG0713."""
+    return _query(engine, node, ("crictl", "images", "-o", "json"))[0]
+
+
+def inspect(engine: Engine, node: Node) -> tuple[dict[str, str], str]:
+    """Return the node's images and its snapshotter, which kind picks by file system, in one exec."""
+    images, config = _query(engine, node, ("sh", "-c", "crictl images -o json && containerd config dump"))
+    return images, parse_snapshotter(config)
+
+
+def import_archive(
+    engine: Engine, node: Node, snapshotter: str, reference: str, archive: IO[bytes], cancel: Cancel
+) -> dict[str, str]:
+    """Import a saved image and return the node's images; empty if cancelled."""
+    argv = ("sh", "-c", _IMPORT, "sh", snapshotter)
+    output = engine.exec(node.id, argv, math.inf, stdin=archive, cancel=cancel)
+    if output.code is None:
+        return {}
+    if output.code == 0 and (parsed := _parse_images(output.out)):
+        return parsed[0]
+    lines = tuple(output.text.splitlines()[-10:])
+    raise cannot_load(reference, node, lines[-1] if lines else f"ctr exited with code {output.code}", lines)
+
+
+def parse_snapshotter(config: str) -> str:
+    try:
+        plugins = tomllib.loads(config).get("plugins") or {}
+    except tomllib.TOMLDecodeError:
+        return _DEFAULT_SNAPSHOTTER
+    for plugin, inner in _SNAPSHOTTER_TABLES:
+        table = plugins.get(plugin) or {}
+        if name := (table.get(inner) or {} if inner else table).get("snapshotter"):
+            return str(name)
+    return _DEFAULT_SNAPSHOTTER
+
+
+def common_id(listings: Collection[Mapping[str, str]], reference: str) -> str | None:
+    """Return the reference's image id if all nodes agree on it."""
+    ids = {images.get(qualify(reference)) for images in listings}
+    return ids.pop() if len(ids) == 1 else None
+
+
+def cannot_load(reference: str, node: Node, why: str, detail: tuple[str, ...] = ()) -> OperationFailed:
+    return OperationFailed(
+        "FG0713",
+        f"cannot load image {reference!r} into node {node.name}",
+        why=why,
+        hint="run `praxis-forge up` again to retry on the nodes that lack it",
+        detail=detail,
+    )
+
+
+def _query(engine: Engine, node: Node, argv: Sequence[str]) -> tuple[dict[str, str], str]:
+    output = engine.exec(node.id, argv)
+    if output.code == 0 and (parsed := _parse_images(output.out)):
+        return parsed
+    ending = "timed out" if output.code is None else f"exited with code {output.code}"
+    raise OperationFailed(
+        "FG0713",
+        f"cannot list the images on node {node.name}",
+        why=output.text.rpartition("\n")[2] or f"crictl {ending}",
+        hint=f"check the node's log: {engine.runtime} logs {node.name}",
+        changed=False,
+    )
+
+
+def _parse_images(text: str) -> tuple[dict[str, str], str] | None:
+    """Parse crictl's JSON at the start of *text*; return the images and the remaining text."""
+    text = text.lstrip()
+    try:
+        listing, end = json.JSONDecoder().raw_decode(text)
+    except ValueError:
+        return None
+    if not isinstance(listing, dict):
+        return None
+    images = {
+        str(name): str(image["id"])
+        for image in listing.get("images") or ()
+        for name in (*(image.get("repoTags") or ()), *(image.get("repoDigests") or ()))
+    }
+    return images, text[end:]

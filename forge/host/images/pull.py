@@ -1,0 +1,141 @@
+"""Pull images, with progress and cancellation.
+
+The docker client prints byte counts only to a terminal, so python-on-whales cannot report them. A pull
+from a local Docker therefore uses httpx on its socket. The client handles registry logins and other engines.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Mapping
+from typing import Any
+
+import httpx
+
+from forge.errors import Interrupted, OperationFailed
+from forge.host import command
+from forge.host.engine import Engine, EngineError, errors
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.resources import ImageResource, PullPolicy
+
+_REGISTRY_S = 600.0
+"""The engine stays silent until the registry responds or the engine gives up on it."""
+
+_POLL_S = 0.1
+_NEEDS_LOGIN = ("denied", "unauthorized", "authentication required", "no basic auth", "toomanyrequests")
+_TRANSIENT = ("timeout", "TLS handshake", "connection reset", "EOF")
+
+
+def ensure_image(engine: Engine, image: ImageResource, progress: Progress, cancel: Cancel) -> str:
+    """Return the image's id, pulling it if it is missing. Raises OperationFailed FG0307."""
+    reference = image.reference
+    if image_id := engine.image_id(reference):
+        return image_id
+    if image.pull is PullPolicy.NEVER:
+        raise image_missing(
+            engine, reference, "it is not on this machine, and its pull policy forbids pulling"
+        )
+    progress("pulling")
+    failure = _pull(engine, reference, progress, cancel)
+    if cancel.is_set():
+        raise Interrupted("FG0308", f"the pull of {reference!r} was interrupted", signal_number=2)
+    if failure:
+        error = image_missing(engine, reference, f"it is not on this machine and cannot be pulled: {failure}")
+        error.may_pass = any(text in failure for text in _TRANSIENT)
+        raise error
+    if image_id := engine.image_id(reference):
+        return image_id
+    raise image_missing(engine, reference, "the registry returned a different image")
+
+
+def image_missing(engine: Engine, reference: str, why: str) -> OperationFailed:
+    return OperationFailed(
+        "FG0307",
+        f"image {reference!r} is missing",
+        why=why,
+        hint=f"load it (`{engine.runtime} load`), or build it with spec.images[].build",
+        changed=False,
+    )
+
+
+def split_reference(reference: str) -> tuple[str, str]:
+    """Return the name and the tag or digest. The default is `latest`; without it the API pulls all tags."""
+    if "@" in reference:
+        name, _, digest = reference.partition("@")
+        return name, digest
+    name, colon, tag = reference.rpartition(":")
+    return (name, tag) if colon and "/" not in tag else (reference, "latest")
+
+
+def qualify(reference: str) -> str:
+    """Add Docker's default registry and tag: `app` becomes `docker.io/library/app:latest`."""
+    first, slash, _ = reference.partition("/")
+    if not slash:
+        reference = f"docker.io/library/{reference}"
+    elif not ("." in first or ":" in first or first == "localhost"):
+        reference = f"docker.io/{reference}"
+    last = reference.rpartition("/")[2]
+    return reference if ":" in last or "@" in last else f"{reference}:latest"
+
+
+class PullProgress:
+    """Sums the engine's per-layer download events into one progress line."""
+
+    def __init__(self, progress: Progress) -> None:
+        self._progress = progress
+        self._current: dict[str, int] = {}
+        self._total: dict[str, int] = {}
+        self._last_line = ""
+
+    def update(self, event: Mapping[str, Any]) -> None:
+        layer, status, detail = event.get("id", ""), event.get("status"), event.get("progressDetail") or {}
+        if status in ("Download complete", "Pull complete") and layer in self._total:
+            self._current[layer] = self._total[layer]
+        elif status == "Downloading" and detail.get("total"):
+            self._current[layer], self._total[layer] = detail.get("current", 0), detail["total"]
+            current, total = (sum(sizes.values()) / 1e6 for sizes in (self._current, self._total))
+            if (line := f"pulling, {current:.0f} of {total:.0f} MB") != self._last_line:
+                self._last_line = line
+                self._progress(line)
+
+
+def _pull(engine: Engine, reference: str, progress: Progress, cancel: Cancel) -> str:
+    """Return the engine's error message, or an empty string."""
+    if not engine.is_podman and engine.endpoint.startswith("unix://"):
+        failure = asyncio.run(_pull_until_cancelled(engine.endpoint, reference, progress, cancel))
+        if not any(text in failure.lower() for text in _NEEDS_LOGIN):
+            return failure
+        progress("pulling with the docker command's login")
+    # Podman would ask which registry a short name means.
+    with command.start(engine.argv("pull", "--quiet", "--", qualify(reference))) as running:
+        output = running.output(cancel)
+    return (EngineError(output.err).reason or f"exit code {output.code}") if output.code else ""
+
+
+async def _pull_until_cancelled(endpoint: str, reference: str, progress: Progress, cancel: Cancel) -> str:
+    """On return, asyncio.run cancels the request, and the closed connection ends the engine's pull."""
+    request = asyncio.ensure_future(_pull_by_api(endpoint, reference, PullProgress(progress)))
+    while not request.done() and not cancel.is_set():
+        await asyncio.wait([request], timeout=_POLL_S)
+    try:
+        return request.result() if request.done() else ""
+    except (httpx.HTTPError, ValueError) as error:
+        raise errors.connection_lost(endpoint, str(error) or type(error).__name__) from error
+
+
+async def _pull_by_api(endpoint: str, reference: str, progress: PullProgress) -> str:
+    name, tag = split_reference(reference)
+    transport = httpx.AsyncHTTPTransport(uds=endpoint.removeprefix("unix://"), trust_env=False)
+    async with (
+        httpx.AsyncClient(transport=transport, timeout=_REGISTRY_S, trust_env=False) as client,
+        client.stream(
+            "POST", "http://docker/images/create", params={"fromImage": name, "tag": tag}
+        ) as response,
+    ):
+        failure = f"HTTP {response.status_code}" if response.is_error else ""
+        async for line in response.aiter_lines():
+            event = json.loads(line or "{}")
+            failure = event.get("errorDetail", event).get("message") or event.get("error") or failure
+            progress.update(event)
+    return failure

@@ -1,0 +1,116 @@
+"""Finding the engine, and the errors for one that is missing, silent or broken."""
+
+import socket
+import threading
+
+import pytest
+
+from forge.errors import Interrupted, OperationFailed, ToolMissing
+from forge.host.engine import Engine, logs
+from forge.plan.values import Key, Observed, Phase
+
+
+@pytest.fixture(autouse=True)
+def private_settings(tmp_path, monkeypatch):
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/s")
+    monkeypatch.delenv("DOCKER_CONTEXT", raising=False)
+
+
+@pytest.fixture
+def scripted(tmp_path, monkeypatch):
+    """Make an Engine whose `docker` is a shell script."""
+
+    def make(script):
+        (tmp_path / "docker").touch(mode=0o755)
+        (tmp_path / "docker").write_text(f"#!/bin/sh\n{script}")
+        monkeypatch.setenv("PATH", str(tmp_path))
+        return Engine()
+
+    return make
+
+
+@pytest.mark.parametrize(
+    ("address", "remote_host"),
+    [
+        ("unix:///run/x.sock", None),
+        ("tcp://localhost:2375", None),
+        ("tcp://127.0.0.1:2375", None),
+        ("tcp://[::1]:2375", None),
+        ("tcp://docker:2376", "docker"),
+        ("docker:2375", "docker"),
+    ],
+)
+def test_which_addresses_are_remote(monkeypatch, address, remote_host):
+    monkeypatch.setenv("DOCKER_HOST", address)
+    assert Engine().remote_host == remote_host
+
+
+def test_ssh_is_refused_by_name(monkeypatch, scripted):
+    monkeypatch.setenv("DOCKER_HOST", "ssh://far.invalid")
+    with pytest.raises(ToolMissing, match="not ssh://") as refused:
+        scripted("exit 0").networks()
+    assert refused.value.code == "FG0303"
+
+
+@pytest.mark.parametrize("runtime", ["docker", "podman"])
+def test_a_missing_client_is_named(monkeypatch, tmp_path, runtime):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(ToolMissing, match=f"the {runtime} command is missing"):
+        Engine(runtime).networks()
+
+
+def test_a_denied_socket_suggests_its_group(scripted):
+    engine = scripted(
+        "echo permission denied while trying to connect to the Docker daemon socket >&2; exit 1"
+    )
+    with pytest.raises(ToolMissing) as refused:
+        engine.networks()
+    assert "usermod" in refused.value.hint
+
+
+def test_ctrl_c_in_the_client_is_an_interruption(scripted):
+    with pytest.raises(Interrupted):
+        scripted("exit 130").networks()
+
+
+def test_a_query_is_repeated_after_a_lost_connection(scripted):
+    engine = scripted("exit 0")
+    engine.networks()
+    scripted('[ -e "$0.ran" ] && exit; : >"$0.ran"; echo error during connect: EOF >&2; exit 1')
+    assert engine.networks() == []
+
+
+def test_a_log_that_breaks_off_is_an_error(scripted):
+    observed = Observed(Key("service", "web"), None, None, Phase.RUNNING, id="c1")
+    with pytest.raises(OperationFailed, match="lost the connection"):
+        list(logs.read(scripted("echo unexpected EOF >&2; exit 1"), observed))
+
+
+def test_a_call_that_hangs_times_out(scripted):
+    release = threading.Event()
+    with pytest.raises(OperationFailed, match="no response within") as failed:
+        scripted("").call(lambda _: release.wait(), timeout_s=0.05)
+    release.set()
+    assert (failed.value.code, failed.value.may_pass) == ("FG0302", True)
+
+
+@pytest.mark.docker
+def test_the_current_context_is_used(docker, monkeypatch):
+    monkeypatch.delenv("DOCKER_HOST")
+    docker.run("context", "create", "near", f"--docker=host=unix://{docker.socket_path}")
+    monkeypatch.setenv("DOCKER_CONTEXT", "near")
+    engine, version = Engine(), docker.get("/version")
+    assert engine.endpoint == f"unix://{docker.socket_path}"
+    assert f"{version['Version']} (API {version['ApiVersion']})" in engine.describe()
+
+
+@pytest.mark.docker
+def test_a_missing_dead_or_silent_socket_is_unreachable(docker, tmp_path, monkeypatch):
+    with socket.socket(socket.AF_UNIX) as server:
+        for next_state in (lambda: server.bind(f"{tmp_path}/s"), server.listen):
+            with pytest.raises(ToolMissing, match=f"cannot reach a container engine at unix://{tmp_path}/s"):
+                Engine().networks()
+            next_state()
+        monkeypatch.setattr("forge.host.engine.client._PING_S", 0.2)
+        assert not Engine().is_reachable()

@@ -1,0 +1,22 @@
+"""A container engine keeps the Host contract."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.kit.docker_lab import host, image, make_service, network, owner
+from tests.kit.engine_contract import EngineContract
+from tests.kit.host_contract import free_port, lab, other_owner, program
+
+__all__ = ["free_port", "host", "image", "lab", "make_service", "network", "other_owner", "owner", "program"]
+
+pytestmark = pytest.mark.docker
+
+
+@pytest.fixture
+def engine(docker):
+    return docker
+
+
+class TestContract(EngineContract):
+    pass

@@ -1,0 +1,61 @@
+"""A build's lines, its Containerfile and its builder, without an engine."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from forge.errors import OperationFailed
+from forge.host.images import build
+from forge.plan.resources import BuildRecipe
+
+
+@pytest.mark.parametrize(
+    ("line", "told"),
+    [
+        pytest.param("Step 2/5 : RUN make all", ["step 2/5: RUN make all"], id="the older builder"),
+        pytest.param("#7 [2/5] RUN make", ["step 2/5: RUN make"], id="BuildKit"),
+        pytest.param("#7 [build 2/5] RUN make", ["step 2/5: RUN make"], id="BuildKit, of a stage"),
+        pytest.param("[1/2] STEP 2/5: RUN make", ["step 2/5: RUN make"], id="Podman"),
+        pytest.param("#7 0.123 compiling", [], id="output of a step"),
+        pytest.param("Step 1/1 : RUN " + "x" * 200, ["step 1/1: RUN " + "x" * 66], id="a long one is cut"),
+    ],
+)
+def test_its_steps_are_told(line: str, told: list[str]) -> None:
+    found: list[str] = []
+    tell = build.step_reporter(found.append)
+    tell(line)
+    tell(line)
+    assert found == told
+
+
+@pytest.mark.parametrize(
+    ("names", "found"),
+    [
+        pytest.param(["Dockerfile"], "Dockerfile", id="one"),
+        pytest.param(["Containerfile", "Dockerfile"], "Containerfile", id="both"),
+    ],
+)
+def test_the_file_it_is_built_by(tmp_path: Path, names: list[str], found: str) -> None:
+    for name in names:
+        (tmp_path / name).touch()
+    assert build.containerfile("app", BuildRecipe(str(tmp_path))) == tmp_path / found
+    named = BuildRecipe(str(tmp_path), file="/elsewhere/File")
+    assert build.containerfile("app", named) == Path("/elsewhere/File")
+
+
+def test_a_context_without_one_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(OperationFailed, match="no Containerfile and no Dockerfile"):
+        build.containerfile("app", BuildRecipe(str(tmp_path)))
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize("works", [True, False])
+def test_buildkit_is_used_if_its_plugin_works(docker, tmp_path: Path, monkeypatch, works: bool) -> None:
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    plugin = tmp_path / "cli-plugins" / "docker-buildx"
+    plugin.parent.mkdir()
+    plugin.touch(mode=0o755)
+    plugin.write_text("""#!/bin/sh\necho '{"SchemaVersion": "0.1.0", "Vendor": "test"}'""" if works else "")
+    assert build.has_buildx(docker) is works

@@ -1,0 +1,42 @@
+"""A reference names one image, and a pull's progress is read in bytes."""
+
+from __future__ import annotations
+
+import pytest
+
+from forge.host.images.pull import PullProgress, split_reference
+
+
+@pytest.mark.parametrize(
+    ("reference", "name", "tag"),
+    [
+        ("nginx", "nginx", "latest"),
+        ("nginx:1.27", "nginx", "1.27"),
+        ("localhost:5000/web", "localhost:5000/web", "latest"),
+        ("localhost:5000/web:dev", "localhost:5000/web", "dev"),
+        ("web@sha256:abc", "web", "sha256:abc"),
+    ],
+)
+def test_a_reference_has_a_name_and_a_tag(reference: str, name: str, tag: str) -> None:
+    assert split_reference(reference) == (name, tag)
+
+
+def layer(name: str, status: str, current: int = 0, total: int = 0) -> dict[str, object]:
+    return {"id": name, "status": status, "progressDetail": {"current": current, "total": total}}
+
+
+def test_progress_is_the_sum_of_the_layers_and_never_said_twice() -> None:
+    said: list[str] = []
+    progress = PullProgress(said.append)
+    for event in [
+        {"status": "Pulling from web", "id": "latest"},
+        layer("a", "Pulling fs layer"),
+        layer("a", "Downloading", 1_000_000, 10_000_000),
+        layer("a", "Downloading", 1_000_001, 10_000_000),
+        layer("b", "Downloading", 2_000_000, 30_000_000),
+        layer("a", "Download complete"),
+        layer("b", "Downloading", 3_000_000, 30_000_000),
+        layer("b", "Extracting", 1, 30_000_000),
+    ]:
+        progress.update(event)
+    assert said == ["pulling, 1 of 10 MB", "pulling, 3 of 40 MB", "pulling, 13 of 40 MB"]
