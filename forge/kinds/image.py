@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from forge.errors import UsageError
 from forge.plan.fingerprint import LENGTH, fingerprint
-from forge.plan.ignore import Ignored
+from forge.plan.ignore import DockerIgnore
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import BuildRecipe, ImageResource, PullPolicy, Secret
 from forge.plan.values import Change, Desired, Key, Observed
@@ -89,23 +89,23 @@ def _content(path: str, files: Files) -> str:
     return f"link {place.readlink()}" if place.is_symlink() else files.digest(path)
 
 
-def _ignored(build: Build, files: Files) -> Ignored:
+def _ignored(build: Build, files: Files) -> DockerIgnore:
     beside = [] if build.file is None else [f"{build.file}.dockerignore"]
     for path in (*beside, posixpath.join(build.context, ".dockerignore")):
         if files.exists(path):
-            return Ignored.parse(files.read(path).decode("utf-8", "replace"))
-    return Ignored.parse("")
+            return DockerIgnore.parse(files.read(path).decode("utf-8", "replace"))
+    return DockerIgnore.parse("")
 
 
-def _walk(root: str, inner: str, files: Files, ignored: Ignored) -> Iterator[str]:
+def _walk(root: str, inner: str, files: Files, ignored: DockerIgnore) -> Iterator[str]:
     """Files of the context in order, by their path in it."""
     for name in files.folder(posixpath.join(root, inner)) or ():
         path = posixpath.join(inner, name)
-        if ignored.hides_all_of(path):
+        if ignored.excludes_tree(path):
             continue
         if _is_folder(posixpath.join(root, path), files):
             yield from _walk(root, path, files, ignored)
-        elif not ignored.hides(path):
+        elif not ignored.excludes(path):
             yield path
 
 

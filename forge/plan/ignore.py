@@ -1,65 +1,71 @@
-"""What a .dockerignore hides of a build's context. Pure.
+"""Match paths against a .dockerignore file. No I/O.
 
-Docker's rules, as far as files have them: one pattern a line, `*` and `?` within a name, `**` over
-folders, `!` takes back, the last pattern that fits decides, and a folder that is hidden hides all in it.
+pathspec does the globbing. Docker differs from git in that every pattern is anchored at the context root,
+and `!` can re-include a file inside an excluded directory.
 """
 
 from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
+import warnings
 from dataclasses import dataclass
+from functools import cache
+
+from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern
 
 
 @dataclass(frozen=True, slots=True)
-class Ignored:
-    """patterns: in order, each with whether it hides."""
+class DockerIgnore:
+    """rules: (pattern, whether it excludes), last line first, because the last match decides."""
 
-    patterns: tuple[tuple[re.Pattern[str], bool], ...] = ()
+    rules: tuple[tuple[str, bool], ...] = ()
 
     @classmethod
-    def parse(cls, text: str) -> Ignored:
-        lines = (line.strip() for line in text.splitlines())
-        return cls(tuple(_pattern(line) for line in lines if line and not line.startswith("#")))
+    def parse(cls, text: str) -> DockerIgnore:
+        lines = [line.strip() for line in reversed(text.removeprefix("\ufeff").splitlines())]
+        return cls(tuple((_normalize(line), line[0] != "!") for line in lines if line and line[0] != "#"))
 
-    def hides(self, path: str) -> bool:
-        """Whether the build does not see this file. path: relative to the context."""
-        hidden = False
-        for pattern, hides in self.patterns:
-            if any(pattern.fullmatch(part) for part in _with_parents(path)):
-                hidden = hides
-        return hidden
+    def excludes(self, path: str) -> bool:
+        """Whether the build does not see *path*, which is relative to the context."""
+        return next((excludes for pattern, excludes in self.rules if _matches(pattern, path)), False)
 
-    def hides_all_of(self, folder: str) -> bool:
-        """Whether nothing in the folder can be seen, so that nobody need look into it."""
-        return self.hides(folder) and all(hides for _, hides in self.patterns)
+    def excludes_tree(self, folder: str) -> bool:
+        """Whether *folder* is excluded and no later `!` pattern can match anything in it."""
+        for pattern, excludes in self.rules:
+            if _matches(pattern, folder):
+                return excludes
+            if not excludes and _may_match_below(pattern, folder):
+                return False
+        return False
 
 
-def _with_parents(path: str) -> Iterator[str]:
-    while path:
-        yield path
+def _normalize(line: str) -> str:
+    pattern = posixpath.normpath(line.removeprefix("!").strip().lstrip("/"))
+    return re.sub(r"(^|/)\*\*(?=[^/])", r"\1**/*", pattern)  # unlike git's, Docker's `**.go` crosses folders
+
+
+def _may_match_below(pattern: str, folder: str) -> bool:
+    for glob, name in zip(pattern.split("/"), folder.split("/"), strict=False):
+        if "**" in glob:
+            return True
+        if not _matches(glob, name):
+            return False
+    return True
+
+
+def _matches(pattern: str, path: str) -> bool:
+    """Whether the pattern matches *path* or one of its parents."""
+    compiled = _compile(pattern)
+    while path and not compiled.match_file(path):
         path = posixpath.dirname(path)
+    return bool(path)
 
 
-def _pattern(line: str) -> tuple[re.Pattern[str], bool]:
-    hides = not line.startswith("!")
-    clean = posixpath.normpath(line.removeprefix("!").strip().lstrip("/"))
-    return re.compile(_expression(clean)), hides
-
-
-def _expression(pattern: str) -> str:
-    found, place = "", 0
-    while place < len(pattern):
-        rest = pattern[place:]
-        if rest.startswith("**/"):
-            found, place = found + "(?:.*/)?", place + 3
-        elif rest.startswith("**"):
-            found, place = found + ".*", place + 2
-        elif rest[0] == "*":
-            found, place = found + "[^/]*", place + 1
-        elif rest[0] == "?":
-            found, place = found + "[^/]", place + 1
-        else:
-            found, place = found + re.escape(rest[0]), place + 1
-    return found
+@cache
+def _compile(pattern: str) -> GitIgnoreSpecPattern:
+    try:
+        with warnings.catch_warnings(action="ignore", category=FutureWarning):  # re warns about `[[`
+            return GitIgnoreSpecPattern(f"/{pattern}")
+    except (ValueError, re.error):
+        return GitIgnoreSpecPattern("")  # matches nothing; the build reports the bad pattern

@@ -1,4 +1,4 @@
-"""A .dockerignore hides what docker's own rules say it hides."""
+"""Matching paths against .dockerignore patterns."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.plan.ignore import Ignored
+from forge.plan.ignore import DockerIgnore
 
 
 @pytest.mark.parametrize(
@@ -31,10 +31,18 @@ from forge.plan.ignore import Ignored
         pytest.param("!keep\n*", "keep", True, id="the last one decides"),
         pytest.param("a\n!a/b", "a/b", False, id="one in a hidden folder is taken back"),
         pytest.param("a.b", "aXb", False, id="a dot is a dot"),
+        pytest.param("*.py[cod]", "a.pyc", True, id="a character class"),
+        pytest.param("[^a]", "a", False, id="a negated class"),
+        pytest.param("\\*", "a", False, id="an escaped star"),
+        pytest.param("**.go", "b/a.go", True, id="two stars before a suffix"),
+        pytest.param("**/cache", "a/b/cache/c", True, id="a folder at any depth"),
+        pytest.param("README", "readme", False, id="case matters"),
+        pytest.param("\ufeffa\r\nb\r\n", "a", True, id="BOM and CRLF"),
+        pytest.param("[z-a]\n[[\nb\\\na", "a", True, id="bad patterns are skipped"),
     ],
 )
 def test_hides(text: str, path: str, hidden: bool) -> None:
-    assert Ignored.parse(text).hides(path) is hidden
+    assert DockerIgnore.parse(text).excludes(path) is hidden
 
 
 @pytest.mark.parametrize(
@@ -43,12 +51,29 @@ def test_hides(text: str, path: str, hidden: bool) -> None:
         pytest.param("a", True, id="hidden"),
         pytest.param("b", False, id="not hidden"),
         pytest.param("a\n!a/b", False, id="something may be taken back"),
+        pytest.param("*\n!b\n!ab/c", True, id="outside an allow-list"),
+        pytest.param("*\n!*/b", False, id="a wildcard reaches in"),
+        pytest.param("*\n!**/b", False, id="two stars reach in"),
+        pytest.param("!a/b\na", True, id="excluded again later"),
     ],
 )
 def test_hides_all_of_a_folder(text: str, hidden: bool) -> None:
-    assert Ignored.parse(text).hides_all_of("a") is hidden
+    assert DockerIgnore.parse(text).excludes_tree("a") is hidden
 
 
 @given(st.text())
 def test_any_text_is_read(text: str) -> None:
-    Ignored.parse(text).hides("a/b")
+    DockerIgnore.parse(text).excludes("a/b")
+
+
+def joined(*segments: str) -> st.SearchStrategy[str]:
+    return st.lists(st.sampled_from(segments), min_size=1, max_size=3).map("/".join)
+
+
+RULES = st.lists(st.tuples(st.sampled_from(["", "!"]), joined("a", "b", "*", "**", "a*", "**b")).map("".join))
+
+
+@given(RULES, joined("a", "b", "ab"), joined("a", "b", "ab"))
+def test_pruning_never_drops_an_included_file(rules: list[str], folder: str, file: str) -> None:
+    ignore = DockerIgnore.parse("\n".join(rules))
+    assert ignore.excludes(f"{folder}/{file}") or not ignore.excludes_tree(folder)
