@@ -84,5 +84,5 @@ class Doors:
             return cast("T", self._opened[name])  # each name has one maker
 
 
-Opener: TypeAlias = "Callable[[Lab, str, Owner], resource_kind.Lab]"
+Opener: TypeAlias = "Callable[[Lab, str, Owner], resource_kind.LabAdapters]"
 """(lab, runtime, owner) -> its doors."""

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from forge.state.model import State
 
 Note = Callable[[str], None]
-Doors = Callable[[str], "resource_kind.Lab"]
+Doors = Callable[[str], "resource_kind.LabAdapters"]
 """runtime -> the ports beside the host's."""
 
 DEFAULT_POOL = 20

@@ -1,1 +1,1 @@
-"""One file a kind of resource, each with desire, observe, apply and remove. Kinds do not know each other."""
+"""Resource kinds: independent modules that each implement `desire`, `apply` and `remove`."""

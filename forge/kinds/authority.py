@@ -1,4 +1,4 @@
-"""Certificate authorities of the lab: made once, kept as long as their subject stays."""
+"""Certificate authorities. A CA keeps its key until its subject changes."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ KIND: Final = "authority"
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Raises UsageError FG0775, naming everything that a certificate cannot carry."""
+    """Return the declared CAs. Raises UsageError FG0775, listing every invalid name."""
     authorities = spec.spec.certificates.authorities if spec.spec.certificates else ()
     resources = tuple(_resource(authority, context) for authority in authorities)
-    wrong = [f"authority {r.name}: {what}" for r in resources for what in invalid_names(r)]
-    if wrong:
+    problems = [f"authority {r.name}: {what}" for r in resources for what in invalid_names(r)]
+    if problems:
         raise UsageError(
             "FG0775",
-            "an authority cannot carry its names",
-            why="; ".join(wrong),
+            "a certificate authority has an invalid name",
+            why="; ".join(problems),
             hint="correct spec.certificates.authorities",
             changed=False,
         )
@@ -43,12 +43,12 @@ def _resource(authority: Authority, context: PlanContext) -> AuthorityResource:
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, AuthorityResource):
-        raise TypeError(f"{desired.key} is no authority")
-    return site.material.make_authority(resource, desired.fingerprint)
+        raise TypeError(f"{desired.key} is not an authority")
+    return context.material.make_authority(resource, desired.fingerprint)
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    site.material.remove(observed.key)
+def remove(observed: Observed, context: ApplyContext) -> None:
+    context.material.remove(observed.key)

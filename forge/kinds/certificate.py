@@ -1,4 +1,4 @@
-"""Certificates of the lab: issued by its authorities, renewed in place before they end."""
+"""Leaf certificates, issued by the lab's CAs and renewed in place before they expire."""
 
 from __future__ import annotations
 
@@ -19,16 +19,15 @@ KIND: Final = "certificate"
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Raises UsageError FG0775, naming everything that a certificate cannot carry, and FG0787 for those
-    that would take each other's place."""
+    """Return the certificates. Raises UsageError FG0775 (invalid name) or FG0787 (same directory)."""
     leaves = spec.spec.certificates.leaves if spec.spec.certificates else ()
     resources = tuple(_resource(leaf, context) for leaf in leaves)
-    wrong = [f"certificate {r.name}: {what}" for r in resources for what in invalid_names(r)]
-    if wrong:
+    problems = [f"certificate {r.name}: {what}" for r in resources for what in invalid_names(r)]
+    if problems:
         raise UsageError(
             "FG0775",
-            "a certificate cannot carry its names",
-            why="; ".join(wrong),
+            "a certificate has an invalid name",
+            why="; ".join(problems),
             hint="correct spec.certificates.leaves",
             changed=False,
         )
@@ -39,21 +38,21 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 def _refuse_shared(spec: Environment, leaves: tuple[LeafResource, ...], context: PlanContext) -> None:
     authorities = spec.spec.certificates.authorities if spec.spec.certificates else ()
     places = [(f"authority {a.name}", f"{context.state_dir}/runtime/certs/{a.name}") for a in authorities]
-    wrong = list(
+    problems = list(
         destination_conflicts([*places, *((f"certificate {leaf.name}", leaf.directory) for leaf in leaves)])
     )
-    if wrong:
+    if problems:
         raise UsageError(
             "FG0787",
-            "two certificates would take each other's place",
-            why="; ".join(wrong),
+            "two certificates would overwrite each other",
+            why="; ".join(problems),
             hint="give each its own `directory`",
             changed=False,
         )
 
 
 def _desired(resource: LeafResource) -> Desired:
-    """An authority that is certified anew is followed: ca.crt beside the leaf must be its own."""
+    """Make the leaf follow its CA, so that its ca.crt is refreshed when the CA is reissued."""
     authority = Key("authority", resource.authority)
     return Desired(
         key=Key(KIND, resource.name),
@@ -82,18 +81,18 @@ def _resource(leaf: Leaf, context: PlanContext) -> LeafResource:
 
 
 def _directory(leaf: Leaf, context: PlanContext) -> str:
-    """`.forge/...` is the state directory, wherever that is."""
+    """Resolve the leaf's output directory, mapping `.forge/` to the state directory."""
     path = posixpath.normpath(leaf.directory or f".forge/runtime/certs/{leaf.name}")
     first, _, rest = path.partition("/")
     return posixpath.join(context.state_dir, rest) if first == ".forge" else f"{context.root}/{path}"
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, LeafResource):
-        raise TypeError(f"{desired.key} is no certificate")
-    return site.material.make_leaf(resource, desired.fingerprint)
+        raise TypeError(f"{desired.key} is not a certificate")
+    return context.material.make_leaf(resource, desired.fingerprint)
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    site.material.remove(observed.key)
+def remove(observed: Observed, context: ApplyContext) -> None:
+    context.material.remove(observed.key)

@@ -1,7 +1,7 @@
-"""Certificates in clusters: a leaf as a Secret of type kubernetes.io/tls, with ca.crt.
+"""Copy certificates into clusters as kubernetes.io/tls Secrets that include ca.crt.
 
-Its fingerprint holds the hash of the certificate it carries, so that a renewed one is seen to be missing
-in the cluster, whatever stopped the run that renewed it.
+The fingerprint includes the certificate's hash, so a stale Secret is detected even if the run that renewed
+the certificate was interrupted.
 """
 
 from __future__ import annotations
@@ -23,14 +23,16 @@ from forge.spec.model import Environment
 
 KIND: Final = "certificate-secret"
 _APPLIED_BY: Final = "dev.praxis.forge/resource"
-"""The annotation that says what applied an object last: a step's key, or this kind."""
+"""Annotation that names the last applier of an object: a step's key, or this kind."""
 OWNED_BY: Final = "dev.praxis.forge/environment-id"
-"""The label by which an object is known to be an environment's; forge/host/kube/labels.py sets it."""
+"""Ownership label, set by the Kubernetes adapter."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """With an empty fingerprint while the certificate is not issued yet. Raises UsageError FG0787 where
-    two certificates would be one Secret."""
+    """Return the declared Secrets, with an empty fingerprint until their certificate is issued.
+
+    Raises UsageError FG0787 if two certificates target the same Secret.
+    """
     leaves = spec.spec.certificates.leaves if spec.spec.certificates else ()
     resources = [
         LeafSecretResource(leaf.name, s.cluster, s.name, s.namespace) for leaf in leaves for s in leaf.secrets
@@ -40,24 +42,24 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def _refuse_shared(resources: Sequence[LeafSecretResource]) -> None:
-    wrong = list(
+    problems = list(
         destination_conflicts(
             (f"certificate {r.leaf}", f"Secret {r.namespace}/{r.secret} of cluster {r.cluster}")
             for r in resources
         )
     )
-    if wrong:
+    if problems:
         raise UsageError(
             "FG0787",
-            "two certificates would take each other's place",
-            why="; ".join(wrong),
+            "two certificates would overwrite each other",
+            why="; ".join(problems),
             hint="give each its own Secret",
             changed=False,
         )
 
 
 def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
-    """The Secret of the certificate that is on disk now."""
+    """Recompute the Secret's desired state from the certificate now on disk."""
     return next(d for d in desire(spec, context) if d.key == key)
 
 
@@ -76,44 +78,46 @@ def _desired(resource: LeafSecretResource, issued: Mapping[str, str]) -> Desired
 
 
 def _secret_fingerprint(resource: LeafSecretResource, certificate: str) -> str:
-    """Of the Secret with this certificate in it."""
     return hashlib.sha256(f"{fingerprint(resource)} {certificate}".encode()).hexdigest()[:LENGTH]
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> ApplyResult:
-    """Raises NotOurs FG0776 for a Secret of that name that somebody else made."""
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> ApplyResult:
+    """Apply the Secret. Raises NotOurs FG0776 if it exists and this lab does not own it."""
     resource = desired.resource
     if not isinstance(resource, LeafSecretResource):
-        raise TypeError(f"{desired.key} is no Secret of a certificate")
-    kube = site.kube(resource.cluster)
-    _refuse_foreign(resource, kube, site)
-    issued = site.facts().fingerprints[resource.leaf]
+        raise TypeError(f"{desired.key} is not a certificate Secret")
+    kube = context.kube(resource.cluster)
+    _refuse_foreign(resource, kube, context)
+    issued = context.facts().fingerprints[resource.leaf]
     identity = kube.identity()
-    objects = [*_namespace(resource, kube), _secret(resource, site)]
+    objects = [*_namespace(resource, kube), _secret(resource, context)]
     refs = kube.apply(
         objects,
-        owner=site.owner,
-        intend=lambda refs: site.intend(ApplyIntent(identity, _secrets(refs))),
-        progress=site.progress,
-        cancel=site.cancel,
+        owner=context.owner,
+        intend=lambda refs: context.intend(ApplyIntent(identity, _secrets(refs))),
+        progress=context.progress,
+        cancel=context.cancel,
     )
     return ApplyResult(identity, _secret_fingerprint(resource, issued), objects=_secrets(refs))
 
 
 def _secrets(refs: Iterable[ObjectRef]) -> tuple[ObjectRef, ...]:
-    """Without the namespace, which steps may apply as well, and change."""
+    """Keep only the Secrets. Steps may also apply and change the namespace, so it is not tracked."""
     return tuple(ref for ref in refs if ref.kind == "Secret")
 
 
-def _refuse_foreign(resource: LeafSecretResource, kube: Kube, site: ApplyContext) -> None:
+def _refuse_foreign(resource: LeafSecretResource, kube: Kube, context: ApplyContext) -> None:
     found = kube.get("v1", "Secret", resource.namespace, resource.secret)
     if found is None:
         return
     labels = (found.get("metadata") or {}).get("labels") or {}
-    if labels.get(OWNED_BY) != site.owner.environment_id:
+    if labels.get(OWNED_BY) != context.owner.environment_id:
         raise NotOurs(
             "FG0776",
-            f"Secret {resource.namespace}/{resource.secret} in cluster {resource.cluster} is not ours",
+            (
+                f"Secret {resource.namespace}/{resource.secret} in cluster {resource.cluster} does not "
+                "belong to this lab"
+            ),
             why="it exists, and does not carry this environment's label",
             hint=f"name another Secret for certificate {resource.leaf}, or remove that one yourself",
             changed=False,
@@ -121,15 +125,15 @@ def _refuse_foreign(resource: LeafSecretResource, kube: Kube, site: ApplyContext
 
 
 def _namespace(resource: LeafSecretResource, kube: Kube) -> list[Object]:
-    """Made where it is missing, with a mark that it was made for this."""
+    """Return the Namespace to create, annotated for later cleanup, if it is missing."""
     if kube.get("v1", "Namespace", "", resource.namespace) is not None:
         return []
     metadata = {"name": resource.namespace, "annotations": {_APPLIED_BY: KIND}}
     return [{"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}]
 
 
-def _secret(resource: LeafSecretResource, site: ApplyContext) -> Object:
-    certificate, key, ca = site.material.read_leaf(resource.leaf)
+def _secret(resource: LeafSecretResource, context: ApplyContext) -> Object:
+    certificate, key, ca = context.material.read_leaf(resource.leaf)
     data = {"tls.crt": certificate, "tls.key": key, "ca.crt": ca}
     return {
         "apiVersion": "v1",
@@ -140,33 +144,32 @@ def _secret(resource: LeafSecretResource, site: ApplyContext) -> Object:
     }
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    """A Secret that somebody else made since under its name stays. A namespace that was made for it goes
-    too, once nothing is left in it."""
+def remove(observed: Observed, context: ApplyContext) -> None:
+    """Delete the Secret if this lab still owns it, and the namespace created for it once that is empty."""
     cluster, _, namespace, name = observed.key.name.split("/")
-    kube = site.kube(cluster)
-    made = site.previous or (ObjectRef("v1", "Secret", namespace, name),)
-    kube.delete(made, owner=site.owner, cancel=site.cancel)
+    kube = context.kube(cluster)
+    made = context.previous or (ObjectRef("v1", "Secret", namespace, name),)
+    kube.delete(made, owner=context.owner, cancel=context.cancel)
     found = kube.get("v1", "Namespace", "", namespace)
-    if found is None or not _created_for_certificate(found, site):
+    if found is None or not _created_for_certificate(found, context):
         return
     try:
         left = kube.namespace_contents(namespace)
     except OperationFailed as error:
-        site.progress(
-            f"namespace {namespace} stays: what is in it cannot be read ({error.why or error.what})"
+        context.progress(
+            f"keeping namespace {namespace}: cannot list its contents ({error.why or error.what})"
         )
         return
     if left:
         more = f" and {len(left) - 1} more" if len(left) > 1 else ""
-        site.progress(f"namespace {namespace} stays: {left[0].kind} {left[0].name}{more} is in it")
+        context.progress(f"keeping namespace {namespace}: it contains {left[0].kind} {left[0].name}{more}")
         return
     it = ObjectRef("v1", "Namespace", "", namespace, str(found["metadata"]["uid"]))
-    kube.delete((it,), owner=site.owner, cancel=site.cancel)
+    kube.delete((it,), owner=context.owner, cancel=context.cancel)
 
 
-def _created_for_certificate(namespace: Object, site: ApplyContext) -> bool:
-    """Whether this kind made it, and no step has applied it since."""
+def _created_for_certificate(namespace: Object, context: ApplyContext) -> bool:
+    """Whether the namespace was created for a certificate Secret and no step has applied it since."""
     meta = namespace["metadata"]
-    ours = (meta.get("labels") or {}).get(OWNED_BY) == site.owner.environment_id
+    ours = (meta.get("labels") or {}).get(OWNED_BY) == context.owner.environment_id
     return ours and (meta.get("annotations") or {}).get(_APPLIED_BY) == KIND

@@ -1,7 +1,7 @@
-"""Kubernetes clusters: KIND ones on an engine, embedded ones without, existing ones as they are.
+"""Kubernetes clusters: KIND, embedded or existing.
 
-Left out of the fingerprint is what changes nothing that was made: the pool, which the load balancer's own
-objects carry, and what stands for which image, which an embedded cluster reads anew.
+The fingerprint excludes the load-balancer pool and the image-to-command mapping, because both can change
+without recreating the cluster.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ _LAB = Key("network", "lab")
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Raises UsageError FG0718, naming every cluster whose driver this runtime does not have."""
+    """Return the declared clusters. Raises UsageError FG0718 for drivers that the runtime lacks."""
     resources = tuple(_resource(cluster, spec, context) for cluster in spec.spec.clusters)
     _check_drivers(resources, context.runtime)
     return tuple(_desired(resource, spec, context) for resource in resources)
 
 
 def driver_of(cluster: Cluster, runtime: str) -> Driver:
-    """As the file says; where it says nothing, what the runtime has."""
+    """Return the cluster's configured driver, or the runtime's default."""
     if cluster.driver is not None:
         return Driver(cluster.driver)
     return Driver.EMBEDDED if runtime == "embedded" else Driver.KIND
@@ -60,14 +60,14 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Clus
 
 
 def _check_drivers(resources: tuple[ClusterResource, ...], runtime: str) -> None:
-    unfit = Driver.KIND if runtime == "embedded" else Driver.EMBEDDED
-    wrong = [r for r in resources if r.driver is unfit]
-    if wrong:
+    unsupported = Driver.KIND if runtime == "embedded" else Driver.EMBEDDED
+    problems = [r for r in resources if r.driver is unsupported]
+    if problems:
         raise UsageError(
             "FG0718",
-            f"not every cluster can be made on the {runtime} runtime",
-            why="; ".join(f"cluster {r.name!r} has driver: {r.driver}" for r in wrong),
-            hint="leave driver out, and the runtime's own is taken; or choose another --runtime",
+            f"the {runtime} runtime does not support every cluster's driver",
+            why="; ".join(f"cluster {r.name!r} has driver: {r.driver}" for r in problems),
+            hint="omit `driver` to use the runtime's default, or choose another --runtime",
             changed=False,
         )
 
@@ -91,19 +91,21 @@ def _is_built(reference: str, spec: Environment) -> bool:
     return any(image.name == reference and image.build is not None for image in spec.spec.images)
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, ClusterResource):
-        raise TypeError(f"{desired.key} is no cluster")
-    clusters = site.clusters
+        raise TypeError(f"{desired.key} is not a cluster")
+    clusters = context.clusters
     if change.verb is Verb.START and observed is not None:
-        clusters.start(observed, resource, site.progress, site.cancel)
+        clusters.start(observed, resource, context.progress, context.cancel)
         return observed.id
     if change.verb is Verb.REPLACE and observed is not None and not observed.kept:
-        clusters.remove(observed, resource.full_name, site.cancel)
-    return clusters.create(desired.key, resource, site.owner, desired.fingerprint, site.progress, site.cancel)
+        clusters.remove(observed, resource.full_name, context.cancel)
+    return clusters.create(
+        desired.key, resource, context.owner, desired.fingerprint, context.progress, context.cancel
+    )
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    """The name that it has on the engine is known from its own folder."""
-    site.clusters.remove(observed, "", site.cancel)
+def remove(observed: Observed, context: ApplyContext) -> None:
+    """Delete the cluster. The adapter reads its full name from the cluster's state directory."""
+    context.clusters.remove(observed, "", context.cancel)

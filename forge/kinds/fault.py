@@ -24,11 +24,10 @@ from forge.stack.conditions import WaitState, evaluate_condition, parse_conditio
 from forge.stack.workloads import managers_before_scaling, pod_selector
 
 KILL_ANNOTATION: Final = "dev.praxis.forge/kill"
-"""Annotation of a pod: when it is deleted, its processes get SIGKILL and nothing before it. Forge's own
-kubelet (forge/embedded/node) knows it."""
+"""Pod annotation that makes the embedded kubelet skip SIGTERM and send SIGKILL on deletion."""
 
 READY_S: Final = 300.0
-"""How long a workload may take to be available again, if the step's own time does not end before."""
+"""Maximum wait for a restored workload to become available, unless the step times out first."""
 
 _SCALE_DOWN_S: Final = 5.0
 """How long frozen pods wait for their controller to act on the new replica count."""
@@ -37,7 +36,7 @@ _AVAILABLE = parse_condition("available")
 
 
 def replicas(workload: Object) -> int:
-    """How many it asks for; Kubernetes takes one where it does not say."""
+    """Return spec.replicas, which defaults to 1."""
     found = (workload.get("spec") or {}).get("replicas")
     return 1 if found is None else int(found)
 
@@ -47,41 +46,48 @@ def generation(workload: Object) -> int:
 
 
 def find(fault: Fault, kube: Kube) -> Object | None:
-    """The workload, if it is the one that was held down."""
+    """Return the faulted workload, or None if it was deleted or recreated."""
     target = fault.target
     found = kube.get(API_VERSION, target.kind, target.namespace or "", target.name)
     return found if found is not None and found["metadata"]["uid"] == fault.uid else None
 
 
-def inject(fault: Fault, site: ApplyContext) -> None:
-    """Takes its pods away and keeps them away. Raises Interrupted FG0406 when cancelled, Unhealthy
-    FG0782 where they do not end in time; it stays held down then."""
-    kube = site.kube(fault.target.cluster)
+def inject(fault: Fault, context: ApplyContext) -> None:
+    """Scale the workload to zero and wait for its pods to terminate.
+
+    Raises Interrupted FG0406 on cancel or Unhealthy FG0782 on timeout; the fault then stays active.
+    """
+    kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
     if workload is None:
         return
     selector = pod_selector(workload)
     if fault.mode is FaultMode.KILL:
-        _kill(kube, fault, selector, site)
+        _kill(kube, fault, selector, context)
     else:
         _scale_to_zero(kube, fault)
-    _await_termination(kube, fault, selector, site)
+    _await_termination(kube, fault, selector, context)
 
 
-def restore(fault: Fault, site: ApplyContext) -> int | None:
-    """Gives it its replicas back and waits until it is available. Gives its generation where nobody
-    else changed it meanwhile, else None. One that is gone, or was scaled by somebody, is left."""
-    kube = site.kube(fault.target.cluster)
+def restore(fault: Fault, context: ApplyContext) -> int | None:
+    """Restore the replica count and wait until the workload is available.
+
+    Returns its generation, or None if someone else changed it. A workload that was deleted or scaled up in
+    the meantime is left alone.
+    """
+    kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
-    if workload is not None and replicas(workload) and _replace_marked(kube, fault, workload, site):
-        _await_available(kube, fault, site)
+    if workload is not None and replicas(workload) and _replace_marked(kube, fault, workload, context):
+        _await_available(kube, fault, context)
         return None
     if workload is None or replicas(workload):
-        site.progress("it is gone" if workload is None else "it is up already")
+        context.progress(
+            "the workload no longer exists" if workload is None else "the workload is already scaled up"
+        )
         return None
     untouched = generation(workload) == fault.generation + 1
     scaled = generation(_scale(kube, workload, fault.replicas))
-    _await_available(kube, fault, site)
+    _await_available(kube, fault, context)
     return scaled if untouched else None
 
 
@@ -105,56 +111,58 @@ def _scale_to_zero(kube: Kube, fault: Fault) -> None:
         _scale(kube, workload, 0)
 
 
-def _kill(kube: Kube, fault: Fault, selector: str, site: ApplyContext) -> None:
+def _kill(kube: Kube, fault: Fault, selector: str, context: ApplyContext) -> None:
     pods = _pods(kube, fault, selector)
     for pod in pods:
         _mark(kube, _ref(pod))
-    match site.clusters.driver(fault.target.cluster):
+    match context.clusters.driver(fault.target.cluster):
         case Driver.KIND:
-            _kill_on_nodes(kube, fault, selector, pods, site)
+            _kill_on_nodes(kube, fault, selector, pods, context)
         case Driver.EMBEDDED:
             _scale_to_zero(kube, fault)
         case Driver.EXISTING:
-            site.progress("warning: Forge cannot reach an existing cluster's nodes; pods get SIGTERM first")
+            context.progress(
+                "warning: Forge cannot reach an existing cluster's nodes; pods get SIGTERM first"
+            )
             _scale_to_zero(kube, fault)
             # With a grace period of 0 the API would drop the pod before its processes have exited.
-            doomed = _await_scale_down(kube, fault, selector, pods, site)
-            kube.delete([_ref(pod) for pod in doomed], grace_s=1, cancel=site.cancel)
+            remaining = _await_scale_down(kube, fault, selector, pods, context)
+            kube.delete([_ref(pod) for pod in remaining], grace_s=1, cancel=context.cancel)
 
 
 def _kill_on_nodes(
-    kube: Kube, fault: Fault, selector: str, pods: Sequence[Object], site: ApplyContext
+    kube: Kube, fault: Fault, selector: str, pods: Sequence[Object], context: ApplyContext
 ) -> None:
     """Killing first would let the kubelet restart the containers, and deleting first would send SIGTERM.
     A frozen process handles no signal, and the kubelet does not restart a deleted pod."""
     placement = _placement(pods)
     try:
-        site.clusters.pause_pods(fault.target.cluster, placement)
+        context.clusters.pause_pods(fault.target.cluster, placement)
         _scale_to_zero(kube, fault)
-        doomed = _await_scale_down(kube, fault, selector, pods, site)
-        placement |= _placement(doomed)
-        kube.delete([_ref(pod) for pod in doomed], grace_s=0, cancel=site.cancel)
+        remaining = _await_scale_down(kube, fault, selector, pods, context)
+        placement |= _placement(remaining)
+        kube.delete([_ref(pod) for pod in remaining], grace_s=0, cancel=context.cancel)
     finally:
-        site.clusters.kill_pods(fault.target.cluster, placement)
+        context.clusters.kill_pods(fault.target.cluster, placement)
 
 
 def _await_scale_down(
-    kube: Kube, fault: Fault, selector: str, before: Sequence[Object], site: ApplyContext
+    kube: Kube, fault: Fault, selector: str, before: Sequence[Object], context: ApplyContext
 ) -> tuple[Object, ...]:
     """Return the remaining pods once the controller has begun deleting them, and so replaces none."""
     active, deadline = _active_uids(before), time.monotonic() + _SCALE_DOWN_S
     while True:
         pods = _pods(kube, fault, selector)
         begun = not active or active - _active_uids(pods)
-        if begun or time.monotonic() > deadline or site.cancel.wait(0.01):
+        if begun or time.monotonic() > deadline or context.cancel.wait(0.01):
             return pods
 
 
-def _replace_marked(kube: Kube, fault: Fault, workload: Object, site: ApplyContext) -> bool:
+def _replace_marked(kube: Kube, fault: Fault, workload: Object, context: ApplyContext) -> bool:
     """Delete pods that an interrupted kill may have left frozen. Returns whether there were any."""
     pods = _pods(kube, fault, pod_selector(workload))
     marked = [_ref(pod) for pod in pods if KILL_ANNOTATION in (pod["metadata"].get("annotations") or {})]
-    return bool(marked and kube.delete(marked, grace_s=1, cancel=site.cancel))
+    return bool(marked and kube.delete(marked, grace_s=1, cancel=context.cancel))
 
 
 def _mark(kube: Kube, pod: ObjectRef) -> None:
@@ -183,32 +191,37 @@ def _ref(pod: Object) -> ObjectRef:
     return ObjectRef("v1", "Pod", meta["namespace"], meta["name"], meta["uid"])
 
 
-def _await_termination(kube: Kube, fault: Fault, selector: str, site: ApplyContext) -> None:
-    told, wait = -1, 0.02
+def _await_termination(kube: Kube, fault: Fault, selector: str, context: ApplyContext) -> None:
+    reported, wait = -1, 0.02
     while left := len(_pods(kube, fault, selector)):
-        if left != told:
-            told = left
-            site.progress(f"{left} pod{'s' if left > 1 else ''} still ending")
-        if site.cancel.wait(wait):
+        if left != reported:
+            reported = left
+            context.progress(f"{left} pod{'s' if left > 1 else ''} still terminating")
+        if context.cancel.wait(wait):
             raise (
-                _fault_error(fault, f"{left} of its pods had not ended")
-                if _is_late(site)
-                else Interrupted("FG0406", f"{fault} was stopped", signal_number=2)
+                _fault_error(fault, f"{left} of its pods did not terminate")
+                if _is_late(context)
+                else Interrupted("FG0406", f"{fault} was interrupted", signal_number=2)
             )
         wait = min(wait * 1.5, 0.5)
 
 
-def _is_late(site: ApplyContext) -> bool:
-    """Whether a time limit, not a person, ended it."""
-    return bool(getattr(site.cancel, "is_late", False))
+def _is_late(context: ApplyContext) -> bool:
+    """Whether the cancellation came from a timeout rather than the user."""
+    return bool(getattr(context.cancel, "is_late", False))
 
 
-def _await_available(kube: Kube, fault: Fault, site: ApplyContext) -> None:
-    target, told, begun = fault.target, "", time.monotonic()
-    looks = kube.watch(
-        API_VERSION, target.kind, target.namespace or "", target.name, cancel=site.cancel, timeout_s=READY_S
+def _await_available(kube: Kube, fault: Fault, context: ApplyContext) -> None:
+    target, reported, begun = fault.target, "", time.monotonic()
+    updates = kube.watch(
+        API_VERSION,
+        target.kind,
+        target.namespace or "",
+        target.name,
+        cancel=context.cancel,
+        timeout_s=READY_S,
     )
-    for workload in looks:
+    for workload in updates:
         if workload is None:
             return
         verdict = evaluate_condition(_AVAILABLE, [workload])
@@ -216,18 +229,18 @@ def _await_available(kube: Kube, fault: Fault, site: ApplyContext) -> None:
             return
         if verdict.state is WaitState.FAILED:
             raise _fault_error(fault, verdict.reason)
-        if verdict.reason != told:
-            told = verdict.reason
-            site.progress(told)
-    if site.cancel.is_set() and not _is_late(site):
-        raise Interrupted("FG0406", f"ending {fault} was stopped", signal_number=2)
-    raise _fault_error(fault, f"not available after {time.monotonic() - begun:.0f} s: {told}")
+        if verdict.reason != reported:
+            reported = verdict.reason
+            context.progress(reported)
+    if context.cancel.is_set() and not _is_late(context):
+        raise Interrupted("FG0406", f"undoing {fault} was interrupted", signal_number=2)
+    raise _fault_error(fault, f"not available after {time.monotonic() - begun:.0f} s: {reported}")
 
 
 def _fault_error(fault: Fault, why: str) -> Unhealthy:
     return Unhealthy(
         "FG0782",
-        f"{fault.name} is not as it should be",
+        f"{fault.name} did not reach the expected state",
         why=why,
         hint="see its pods with: praxis-forge cluster kubectl "
         f"{fault.target.cluster} -- -n {fault.target.namespace} get pods",

@@ -1,8 +1,7 @@
-"""Images by reference: made present before a service, a node or a load needs them, never owned or removed.
+"""Container images: pulled or built before they are needed, and never removed.
 
-An image with a `build` is built again when what its build sees has changed: every file of the context that
-.dockerignore does not name, the Containerfile and the arguments. The embedded runtime has no images: there
-one is a name for a process (see service.py).
+An image is rebuilt when its Containerfile, arguments or context files (after .dockerignore) change. The
+embedded runtime maps images to commands instead (see service.py).
 """
 
 from __future__ import annotations
@@ -10,27 +9,25 @@ from __future__ import annotations
 import hashlib
 import posixpath
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from forge.errors import UsageError
 from forge.plan.fingerprint import LENGTH, fingerprint
 from forge.plan.ignore import DockerIgnore
+from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import BuildRecipe, ImageResource, PullPolicy, Secret
 from forge.plan.values import Change, Desired, Key, Observed
 from forge.spec.images import Build, Image
 from forge.spec.model import Environment
 
-if TYPE_CHECKING:
-    from forge.plan.interfaces.files import Files
-
 KIND: Final = "image"
 _MOST_FILES = 20_000
-"""Of one context. More is a folder of dependencies that belongs into .dockerignore."""
+"""Maximum files in a build context. More usually means dependencies missing from .dockerignore."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Raises UsageError FG0721 for a context of too many files."""
+    """Return the required images. Raises UsageError FG0721 if a build context has too many files."""
     if context.runtime == "embedded":
         return ()
     declared = {image.name: image for image in spec.spec.images}
@@ -69,7 +66,7 @@ def _path(path: str, context: PlanContext) -> str:
 
 
 def _digest(reference: str, build: Build, files: Files) -> str:
-    """Of the names and contents of all that the build sees."""
+    """Hash the names and contents of the build's files."""
     ignored = _ignored(build, files)
     found = hashlib.sha256()
     for count, path in enumerate(_walk(build.context, "", files, ignored)):
@@ -83,8 +80,7 @@ def _digest(reference: str, build: Build, files: Files) -> str:
 
 
 def _content(path: str, files: Files) -> str:
-    """Of one file. A link is known by where it points: the build takes it as it is, be it out of the root
-    or to nothing."""
+    """Hash a file. A symlink counts by its target path, since builds copy links without following them."""
     place = files.config_dir / path
     return f"link {place.readlink()}" if place.is_symlink() else files.digest(path)
 
@@ -98,7 +94,7 @@ def _ignored(build: Build, files: Files) -> DockerIgnore:
 
 
 def _walk(root: str, inner: str, files: Files, ignored: DockerIgnore) -> Iterator[str]:
-    """Files of the context in order, by their path in it."""
+    """Yield the context's files in sorted order, as relative paths."""
     for name in files.folder(posixpath.join(root, inner)) or ():
         path = posixpath.join(inner, name)
         if ignored.excludes_tree(path):
@@ -110,28 +106,28 @@ def _walk(root: str, inner: str, files: Files, ignored: DockerIgnore) -> Iterato
 
 
 def _is_folder(path: str, files: Files) -> bool:
-    """A link is none: the build takes it as it is."""
+    """Whether the path is a real directory. Builds do not follow symlinks."""
     return not (files.config_dir / path).is_symlink() and files.folder(path) is not None
 
 
 def _too_many(reference: str, build: Build) -> UsageError:
     return UsageError(
         "FG0721",
-        f"the build of image {reference!r} has too large a context",
+        f"the build context of image {reference!r} is too large",
         why=f"{build.context} holds more than {_MOST_FILES} files, all of which are sent to the engine",
-        hint="name what the build does not need in its .dockerignore",
+        hint="exclude unneeded files in its .dockerignore",
         changed=False,
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, ImageResource):
-        raise TypeError(f"{desired.key} is no image")
+        raise TypeError(f"{desired.key} is not an image")
     if resource.build is not None:
-        return site.images.build(resource, site.owner, site.progress, site.cancel)
-    return site.host.ensure_image(desired.key, resource, site.progress, site.cancel)
+        return context.images.build(resource, context.owner, context.progress, context.cancel)
+    return context.host.ensure_image(desired.key, resource, context.progress, context.cancel)
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    """Nothing: an image may be anybody's."""
+def remove(observed: Observed, context: ApplyContext) -> None:
+    """Keep the image, since others may use it."""

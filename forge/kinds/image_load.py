@@ -1,7 +1,7 @@
-"""Images on the nodes of KIND clusters, where pods find them without asking a registry.
+"""Load images onto KIND nodes so that pods need no registry.
 
-They are looked at on the nodes themselves: what is there under the reference, and is the image that the
-engine has, stays. An embedded cluster has no images, but processes that stand for them.
+An image is skipped if the nodes already have the engine's version of it. Embedded clusters run commands
+instead of images and need no loading.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ KIND: Final = "load"
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Raises UsageError FG0719 for an image that is to go into clusters of somebody else's by name."""
+    """Return one load per image and cluster. Raises UsageError FG0719 if `load` names an existing cluster."""
     if context.runtime == "embedded":
         return ()
     _refuse_existing(spec)
@@ -35,12 +35,12 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 def _refuse_existing(spec: Environment) -> None:
     existing = {c.name for c in spec.spec.clusters if c.driver == "existing"}
-    wrong = [f"image {i.name!r} into {c!r}" for i in spec.spec.images for c in i.load if c in existing]
-    if wrong:
+    problems = [f"image {i.name!r} into {c!r}" for i in spec.spec.images for c in i.load if c in existing]
+    if problems:
         raise UsageError(
             "FG0719",
-            "an image cannot be loaded into a cluster that Forge did not make",
-            why="; ".join(wrong),
+            "cannot load an image into a cluster that Forge did not create",
+            why="; ".join(problems),
             hint="push it to a registry that this cluster pulls from, and take the cluster out of `load`",
             changed=False,
         )
@@ -59,13 +59,13 @@ def _desired(resource: LoadResource) -> Desired:
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, LoadResource):
-        raise TypeError(f"{desired.key} is no image on nodes")
+        raise TypeError(f"{desired.key} is not an image load")
     cluster = ClusterResource(resource.cluster, resource.full_name, Driver.KIND)
-    return site.images.load(resource.reference, (cluster,), site.progress, site.cancel)
+    return context.images.load(resource.reference, (cluster,), context.progress, context.cancel)
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    """Nothing: an image on a node may be in use, and goes with the cluster."""
+def remove(observed: Observed, context: ApplyContext) -> None:
+    """Keep the image: pods may still use it, and it disappears with the cluster."""

@@ -1,8 +1,8 @@
-"""Load balancers: what gives Services of type LoadBalancer their addresses, one a cluster.
+"""The per-cluster load balancer that assigns addresses to LoadBalancer Services.
 
-A KIND cluster gets MetalLB, by a manifest that is pinned; an embedded cluster does the work itself and only
-takes the same objects. Where the file says nothing of a load balancer, a KIND cluster is left to its stacks
-(a `url` step and `metallb-auto-pool`), and an embedded one has its pool anyway.
+KIND clusters get MetalLB from a pinned manifest; embedded clusters implement the same objects natively.
+Without `network.loadBalancer`, a KIND cluster relies on its stacks (`url` and `metallb-auto-pool` steps),
+while an embedded one still gets its pool.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ METALLB: Final = PinnedFile(
     url="https://raw.githubusercontent.com/metallb/metallb/v0.14.9/config/manifests/metallb-native.yaml",
     sha256="951065e85692aa106f1bb5d5a487d9306154923a794ab1d82122881cbaf588e4",
 )
-"""What is installed where the file asks for MetalLB and names no manifest."""
+"""The default MetalLB manifest."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
@@ -30,7 +30,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> BalancerResource | None:
-    """None where nothing is to be done: without a pool, or where the stacks do it."""
+    """Return the cluster's load balancer, or None if it has no pool or its stacks install one."""
     pool = context.allocation.pools.get(cluster.name)
     balancer = spec.spec.network.load_balancer if spec.spec.network is not None else None
     if pool is None or cluster.driver == "existing" or (balancer is not None and balancer.type == "none"):
@@ -62,15 +62,15 @@ def _desired(resource: BalancerResource) -> Desired:
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> ApplyResult:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> ApplyResult:
     resource = desired.resource
     if not isinstance(resource, BalancerResource):
-        raise TypeError(f"{desired.key} is no load balancer")
-    kube = site.kube(resource.cluster)
-    objects = site.balancers.install(resource, site.owner, kube, site.progress, site.cancel)
+        raise TypeError(f"{desired.key} is not a load balancer")
+    kube = context.kube(resource.cluster)
+    objects = context.balancers.install(resource, context.owner, kube, context.progress, context.cancel)
     return ApplyResult(kube.identity(), objects=objects)
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    """Its pool and announcement. What was installed stays: Services may still have their addresses."""
-    site.kube(observed.key.name).delete(site.previous, owner=site.owner, cancel=site.cancel)
+def remove(observed: Observed, context: ApplyContext) -> None:
+    """Delete the pool and advertisement. MetalLB stays, since Services may still hold addresses."""
+    context.kube(observed.key.name).delete(context.previous, owner=context.owner, cancel=context.cancel)

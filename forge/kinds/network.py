@@ -1,4 +1,4 @@
-"""The lab network: one a lab, owned, with the subnet that Forge chose or the file fixed."""
+"""The lab network, with an allocated or configured subnet."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     return (Desired(LAB, name, fingerprint(resource), resource),)
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, NetworkResource):
-        raise TypeError(f"{desired.key} is no network")
+        raise TypeError(f"{desired.key} is not a network")
     if change.verb is Verb.REPLACE and observed is not None:
-        site.host.remove_network(observed)
-    return site.host.create_network(desired.key, resource, site.owner, desired.fingerprint)
+        context.host.remove_network(observed)
+    return context.host.create_network(desired.key, resource, context.owner, desired.fingerprint)
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    site.host.remove_network(observed)
+def remove(observed: Observed, context: ApplyContext) -> None:
+    context.host.remove_network(observed)

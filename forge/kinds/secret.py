@@ -1,6 +1,6 @@
-"""Generated secrets: random bytes in .forge/secrets/<name>/value, made once.
+"""Generated secrets: random bytes written once to .forge/secrets/<name>/value.
 
-A value that a user put there is used as it is. To have a new one made, remove the file and run `up`.
+A value that the user puts there is kept. To rotate a secret, delete the file and run `up`.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ def _desired(resource: SecretResource) -> Desired:
     return Desired(key, resource.path, fingerprint(resource), resource, in_place=True)
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, SecretResource):
-        raise TypeError(f"{desired.key} is no secret")
-    return site.material.make_secret(resource, desired.fingerprint)
+        raise TypeError(f"{desired.key} is not a secret")
+    return context.material.make_secret(resource, desired.fingerprint)
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    site.material.remove(observed.key)
+def remove(observed: Observed, context: ApplyContext) -> None:
+    context.material.remove(observed.key)

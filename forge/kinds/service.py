@@ -39,13 +39,13 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
-    """The service as it is now that all it reads is known. Raises TemplateFailed where it is not."""
+    """Render the service once its template values exist. Raises TemplateFailed if one is missing."""
     service = next(s for s in spec.spec.services if s.name == key.name)
     return _desired(render_service(service, spec, context.facts), spec, context)
 
 
 def _desired_or_pending(service: Service, spec: Environment, context: PlanContext) -> Desired:
-    """Settled, or with no fingerprint where something it reads is made only by this run."""
+    """Render the service, leaving the fingerprint empty if it reads a value that this run will produce."""
     try:
         return _desired(render_service(service, spec, context.facts), spec, context)
     except TemplateFailed:
@@ -99,7 +99,7 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
         args=service.args,
         env={key: Secret(value) for key, value in service.env.items()},
         mounts=tuple(_mount(volume, context) for volume in service.volumes),
-        ports=tuple(PortBinding(p.bind_address or "0.0.0.0", p.host, p.container) for p in service.ports),  # noqa: S104 - what the file's silence means
+        ports=tuple(PortBinding(p.bind_address or "0.0.0.0", p.host, p.container) for p in service.ports),  # noqa: S104 - the documented default
         network=mode,
         network_name=f"{name}-net" if mode is NetworkMode.ENVIRONMENT else None,
         address=context.allocation.addresses.get(service.name),
@@ -110,7 +110,7 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
 
 
 def _mount(volume: Volume, context: PlanContext) -> Mount:
-    """`.forge/...` is the state directory wherever that is; all else is below the root."""
+    """Resolve a volume's source against the root, mapping `.forge/` to the state directory."""
     path = PurePosixPath(volume.source)
     inside = path.parts[:1] == (".forge",)
     source = (
@@ -133,35 +133,39 @@ def _health(check: HealthCheckSpec) -> HealthCheck:
 
 
 def _refuse_unmapped(spec: Environment) -> None:
-    """Raises UsageError FG0501, naming every service that has no process to run as."""
+    """Raise UsageError FG0501, listing every service that has no command for the embedded runtime."""
     processes = {image.name: image.process for image in spec.spec.images if image.process is not None}
     idle = [s for s in spec.spec.services if s.auto_start and not (processes.get(s.image) or s.args)]
     unmapped = [s for s in spec.spec.services if s.auto_start and s.image not in processes]
     if not (idle or unmapped):
         return
     lines = [f"image {s.image!r} of service {s.name!r} has no process" for s in unmapped]
-    lines += [f"service {s.name!r} has no args, nor has its image" for s in idle if s not in unmapped]
+    lines += [
+        f"service {s.name!r} has no args, and its image's process is empty" for s in idle if s not in unmapped
+    ]
     example = f'{{name: "{(unmapped or idle)[0].image}", process: [program, argument]}}'
     raise UsageError(
         "FG0501",
         "not every service can run on the embedded runtime",
         why="\n".join(lines),
-        hint=f"say under spec.images what runs in an image's place, {example}, or use --runtime docker",
+        hint=f"map the image to a command under spec.images, {example}, or use --runtime docker",
         changed=False,
     )
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> str:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     resource = desired.resource
     if not isinstance(resource, ServiceResource):
-        raise TypeError(f"{desired.key} is no service")
+        raise TypeError(f"{desired.key} is not a service")
     if change.verb is Verb.START and observed is not None:
-        site.host.start_service(observed, resource)
+        context.host.start_service(observed, resource)
         return observed.id
     if change.verb is Verb.REPLACE and observed is not None:
-        site.host.remove_service(observed)
-    return site.host.create_service(desired.key, resource, site.owner, desired.fingerprint, site.cancel)
+        context.host.remove_service(observed)
+    return context.host.create_service(
+        desired.key, resource, context.owner, desired.fingerprint, context.cancel
+    )
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    site.host.remove_service(observed)
+def remove(observed: Observed, context: ApplyContext) -> None:
+    context.host.remove_service(observed)

@@ -1,1 +1,1 @@
-"""Forge's judgement: values, allocation, the difference and its order, the ports. No I/O here."""
+"""Planning: resource values, address allocation, diffing and ordering. This package does no I/O."""

@@ -1,16 +1,16 @@
-"""One allocator for a lab: its subnet, its services' addresses, its clusters' blocks and pools.
+"""Allocate a lab's subnet, service addresses, cluster blocks and load-balancer pools.
 
-What was given once is kept as long as its owner is in the file, whatever is inserted before it;
-what is new takes the first place that is free. A container engine's subnet is cut into quarters:
+An allocation is stable while its owner remains in forge.yaml; new owners take the first free range. A
+container engine's subnet is split into quarters:
 
-    first      gateway, and what the engine hands out itself (nodes of clusters)
-    second     services, fixed
-    the rest   pools of load-balancer addresses, one a cluster
+    first      the gateway and addresses that the engine assigns (cluster nodes)
+    second     static service addresses
+    the rest   one load-balancer pool per cluster
 
-The embedded runtime gets a block of loopback addresses, 127.x.0.0/16, cut into sixteen /20:
+The embedded runtime uses a loopback range, 127.x.0.0/16, split into sixteen /20 blocks:
 
-    first      services, from 127.x.1.1 on
-    the rest   one a cluster, see `places`
+    first      services, starting at 127.x.1.1
+    the rest   one per cluster, see `block_layout`
 """
 
 from __future__ import annotations
@@ -24,24 +24,27 @@ from forge.errors import OperationFailed, UsageError
 from forge.plan.values import Allocation
 
 ENGINE_PREFIX = 22
-"""1,022 addresses: 250 nodes, 250 services, 25 pools of 20. A docker default network is 65,534 and
-there are only about thirty of those."""
+"""A /22 holds 250 nodes, 250 services and 25 pools of 20. Docker's default networks are /16s, and only
+about thirty of those exist.
+"""
 
 _ENGINE_RANGE = IPv4Network("10.64.0.0/10")
 _LOOPBACK_BLOCKS = range(16, 255)
-"""Second octets of loopback blocks. Below 16 live 127.0.x.x and what systems use (127.0.1.1)."""
+"""Second octets of loopback ranges. Those below 16 are left to the system (127.0.0.1, 127.0.1.1)."""
 
 
 _BLOCK = 4096
-"""Addresses of one cluster's block: a /20. Half of it are pods, far more than one machine runs."""
+"""Addresses in a cluster's /20 block. Half are for pods, far more than one machine runs."""
 
 
 @dataclass(frozen=True, slots=True)
 class AllocationRequest:
-    """environment: its name, which seeds the search. subnet: as the file fixes it, or None.
-    network: whether there is a lab network at all. services: those that get an address. clusters:
-    those that get a pool; embedded: those that get a block too. pool_size: addresses in each pool,
-    0 for none."""
+    """The addresses that a lab needs.
+
+    environment: seeds the subnet search. network: whether the lab has a network. subnet:
+    spec.network.subnet, if set. services: each gets an address. clusters: each gets a pool of `pool_size`
+    addresses (0 for none). embedded: clusters that also get a loopback block.
+    """
 
     environment: str
     runtime: str
@@ -53,38 +56,37 @@ class AllocationRequest:
     pool_size: int = 0
 
 
-def is_allocated(wanted: AllocationRequest, recorded: Allocation) -> bool:
-    """Whether *recorded* already holds all that is wanted, so that nobody need look for room."""
-    if not wanted.network:
+def is_allocated(request: AllocationRequest, recorded: Allocation) -> bool:
+    """Whether the recorded allocation already satisfies the request."""
+    if not request.network:
         return True
-    fixed = recorded.subnet is not None and wanted.subnet in (None, recorded.subnet)
-    pooled = set(wanted.clusters) if wanted.pool_size else set()
+    fixed = recorded.subnet is not None and request.subnet in (None, recorded.subnet)
+    pooled = set(request.clusters) if request.pool_size else set()
     return (
         fixed
-        and set(wanted.services) <= set(recorded.addresses)
-        and set(wanted.embedded) <= set(recorded.blocks)
-        and all(_size(recorded.pools.get(name)) == wanted.pool_size for name in pooled)
+        and set(request.services) <= set(recorded.addresses)
+        and set(request.embedded) <= set(recorded.blocks)
+        and all(_size(recorded.pools.get(name)) == request.pool_size for name in pooled)
     )
 
 
-def allocate(wanted: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]) -> Allocation:
-    """The lab's addresses: recorded ones kept, new ones chosen. taken: CIDR -> who has it, without
-    this environment's own.
+def allocate(request: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]) -> Allocation:
+    """Keep the recorded addresses and allocate the missing ones.
 
-    Raises UsageError when the file's own subnet is too small, OperationFailed when it is taken or
-    no room is left; nothing was changed.
+    `taken` maps each CIDR in use outside this environment to its user. Raises UsageError if the configured
+    subnet is too small, OperationFailed if it is in use or no subnet is free.
     """
-    if not wanted.network:
+    if not request.network:
         return Allocation()
-    subnet = _subnet(wanted, recorded, taken)
+    subnet = _subnet(request, recorded, taken)
     kept = recorded if recorded.subnet == str(subnet) else Allocation()
-    addresses = _addresses(wanted, subnet, kept.addresses)
-    blocks = _blocks(wanted, subnet, kept.blocks)
-    return Allocation(str(subnet), addresses, _pools(wanted, subnet, kept.pools, blocks), blocks)
+    addresses = _addresses(request, subnet, kept.addresses)
+    blocks = _blocks(request, subnet, kept.blocks)
+    return Allocation(str(subnet), addresses, _pools(request, subnet, kept.pools, blocks), blocks)
 
 
 def dynamic_range(subnet: str) -> str:
-    """The part of an engine's subnet from which it may hand out addresses itself."""
+    """Return the part of the subnet from which the container engine assigns addresses."""
     return str(next(IPv4Network(subnet).subnets(prefixlen_diff=2)))
 
 
@@ -99,8 +101,10 @@ def service_range(runtime: str, subnet: str) -> Iterator[IPv4Address]:
 
 @dataclass(frozen=True, slots=True)
 class BlockLayout:
-    """How an embedded cluster's /20 is used. api, node: addresses. services, pods: CIDRs. Between
-    services and pods lies its pool of load-balancer addresses."""
+    """Layout of an embedded cluster's /20: two addresses, then the Service and pod CIDRs.
+
+    The load-balancer pool lies between the two CIDRs.
+    """
 
     api: str
     node: str
@@ -109,7 +113,7 @@ class BlockLayout:
 
 
 def block_layout(block: str) -> BlockLayout:
-    """512 addresses for the cluster itself, 512 for Services, 1,024 for the pool, 2,048 for pods."""
+    """Split a block: 512 addresses for the cluster, 512 for Services, 1,024 for the pool, 2,048 for pods."""
     network = IPv4Network(block)
     return BlockLayout(
         api=str(network[1]),
@@ -119,17 +123,17 @@ def block_layout(block: str) -> BlockLayout:
     )
 
 
-def _subnet(wanted: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]) -> IPv4Network:
-    if wanted.subnet is not None:
-        return _configured_subnet(wanted, recorded, taken)
+def _subnet(request: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]) -> IPv4Network:
+    if request.subnet is not None:
+        return _configured_subnet(request, recorded, taken)
     if recorded.subnet is not None:
         return IPv4Network(recorded.subnet)
-    for candidate in _candidates(wanted):
+    for candidate in _candidates(request):
         if _overlap(candidate, taken) is None:
             return candidate
     raise OperationFailed(
         "FG0601",
-        f"no room for the network of environment {wanted.environment!r}",
+        f"no free subnet for environment {request.environment!r}",
         why=f"every candidate overlaps one of {len(taken)} subnets in use",
         hint="take down environments you no longer need, or set spec.network.subnet",
         changed=False,
@@ -137,15 +141,15 @@ def _subnet(wanted: AllocationRequest, recorded: Allocation, taken: Mapping[str,
 
 
 def _configured_subnet(
-    wanted: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]
+    request: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]
 ) -> IPv4Network:
-    subnet = IPv4Network(str(wanted.subnet))
-    room = sum(1 for _ in service_range(wanted.runtime, str(subnet)))
-    if room < len(wanted.services):
+    subnet = IPv4Network(str(request.subnet))
+    room = sum(1 for _ in service_range(request.runtime, str(subnet)))
+    if room < len(request.services):
         raise UsageError(
             "FG0602",
             f"spec.network.subnet {subnet} is too small",
-            why=f"it has room for {room} services, and {len(wanted.services)} need an address",
+            why=f"it has room for {room} services, and {len(request.services)} need an address",
             hint="use a larger subnet, such as a /22",
             changed=False,
         )
@@ -155,41 +159,43 @@ def _configured_subnet(
             "FG0601",
             f"spec.network.subnet {subnet} is taken",
             why=holder,
-            hint="choose another one, or leave it out and Forge finds one",
+            hint="choose another subnet, or omit it to let Forge pick a free one",
             changed=False,
         )
     return subnet
 
 
-def _blocks(wanted: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
-    """A /20 for each embedded cluster, never the first one, which the services have."""
-    if not wanted.embedded:
+def _blocks(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
+    """Assign a /20 to each embedded cluster. The first one is reserved for services."""
+    if not request.embedded:
         return {}
-    blocks = {name: kept[name] for name in wanted.embedded if name in kept}
+    blocks = {name: kept[name] for name in request.embedded if name in kept}
     free = (str(b) for b in list(subnet.subnets(new_prefix=20))[1:] if str(b) not in set(blocks.values()))
-    for name in wanted.embedded:
+    for name in request.embedded:
         if name not in blocks:
             block = next(free, None)
             if block is None:
-                raise _subnet_full(f"no block left for cluster {name!r}", f"{subnet} holds 15 clusters")
+                raise _subnet_full(
+                    f"no address block left for cluster {name!r}", f"{subnet} holds 15 clusters"
+                )
             blocks[name] = block
     return blocks
 
 
 def _pools(
-    wanted: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str], blocks: Mapping[str, str]
+    request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str], blocks: Mapping[str, str]
 ) -> Mapping[str, str]:
-    """A range for each cluster. One that was given once stays, if it still has the size asked for."""
-    size = wanted.pool_size
+    """Assign a load-balancer pool to each cluster, keeping recorded pools of the right size."""
+    size = request.pool_size
     if not size:
         return {}
     pools = {
         name: kept[name]
-        for name in wanted.clusters
+        for name in request.clusters
         if _size(kept.get(name)) == size and (name not in blocks or _is_in(kept[name], blocks[name]))
     }
     used = [_range(pool) for pool in pools.values()]
-    for name in wanted.clusters:
+    for name in request.clusters:
         if name not in pools:
             first = _first_free(name, size, subnet, used, blocks)
             used.append((first, first + size - 1))
@@ -204,8 +210,11 @@ def _first_free(
     used: list[tuple[int, int]],
     blocks: Mapping[str, str],
 ) -> int:
-    """Where a pool begins. An embedded cluster's is in its own block, an engine's in the upper half
-    of the subnet, without its last address, which is the broadcast."""
+    """Find the first address of a free pool.
+
+    An embedded cluster's pool lies in its own block. Others use the upper half of the subnet, excluding the
+    broadcast address.
+    """
     if name in blocks:
         begin = int(IPv4Network(blocks[name])[1024])
         end = begin + 1023
@@ -218,7 +227,7 @@ def _first_free(
             return first
     raise _subnet_full(
         f"no room for the load-balancer addresses of cluster {name!r}",
-        f"its {size} addresses do not fit beside the {len(used)} pools in {subnet}",
+        f"{subnet} already holds {len(used)} pools and cannot fit {size} more addresses",
     )
 
 
@@ -250,22 +259,22 @@ def _subnet_full(what: str, why: str) -> UsageError:
     )
 
 
-def _candidates(wanted: AllocationRequest) -> Iterator[IPv4Network]:
-    """All candidates, beginning at a place that the name decides: the same name finds the same
-    subnet again on another day, and two labs seldom ask for the same one."""
-    if wanted.runtime == "embedded":
+def _candidates(request: AllocationRequest) -> Iterator[IPv4Network]:
+    """Yield candidate subnets, starting at a hash of the lab's name so the choice is stable and rarely
+    collides.
+    """
+    if request.runtime == "embedded":
         blocks: Iterable[IPv4Network] = [IPv4Network(f"127.{x}.0.0/16") for x in _LOOPBACK_BLOCKS]
     else:
         blocks = _ENGINE_RANGE.subnets(new_prefix=ENGINE_PREFIX)
     every = list(blocks)
-    start = int.from_bytes(hashlib.sha256(wanted.environment.encode()).digest()[:4], "big") % len(every)
+    start = int.from_bytes(hashlib.sha256(request.environment.encode()).digest()[:4], "big") % len(every)
     yield from every[start:]
     yield from every[:start]
 
 
 def _overlap(candidate: IPv4Network, taken: Mapping[str, str]) -> str | None:
-    """Who has a part of it. A default route, or the two half worlds by which a VPN outranks one
-    (0.0.0.0/1, 128.0.0.0/1), takes nothing."""
+    """Describe the subnet that overlaps the candidate, ignoring default routes and a VPN's /1 routes."""
     for cidr, who in taken.items():
         other = ip_network(cidr, strict=False)
         if isinstance(other, IPv4Network) and other.prefixlen > 1 and other.overlaps(candidate):
@@ -273,11 +282,11 @@ def _overlap(candidate: IPv4Network, taken: Mapping[str, str]) -> str | None:
     return None
 
 
-def _addresses(wanted: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
-    addresses = {name: kept[name] for name in wanted.services if name in kept}
+def _addresses(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
+    addresses = {name: kept[name] for name in request.services if name in kept}
     used = set(addresses.values())
-    free = (str(a) for a in service_range(wanted.runtime, str(subnet)) if str(a) not in used)
-    for name in wanted.services:
+    free = (str(a) for a in service_range(request.runtime, str(subnet)) if str(a) not in used)
+    for name in request.services:
         if name not in addresses:
             address = next(free, None)
             if address is None:

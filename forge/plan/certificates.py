@@ -1,8 +1,4 @@
-"""The laws of what Forge makes and keeps secret: when a certificate is renewed, what one can say.
-
-made_at                      2/3                    not_after
-   |--------- good -----------|------ renewed -------|
-"""
+"""Rules for renewing certificates and validating their names and destinations."""
 
 from __future__ import annotations
 
@@ -12,27 +8,26 @@ from typing import Final
 from forge.plan.resources import AuthorityResource, LeafResource
 
 RENEW_BEFORE_FRACTION: Final = 1 / 3
-"""Share of its life that is left when a certificate is renewed: enough of it that a lab which is used
-once in a while never meets one that has ended."""
+"""Remaining share of its lifetime at which a certificate is renewed, early enough for a rarely used lab."""
 
 MAX_NAME: Final = 64
-"""Characters of a common name or an organization: RFC 5280, appendix A.1, ub-common-name."""
+"""Maximum length of a common name or organization (RFC 5280, appendix A.1)."""
 
 _DAY: Final = 86400.0
 
 
 def renewal_reason(made_at: float, not_after: float, now: float) -> str:
-    """Why a certificate must be renewed now, in words; empty while it is good. Unix seconds.
+    """Return why a certificate needs renewal, or an empty string. Times are Unix seconds.
 
-    One made in the future (the clock was set back) is not valid yet, and renewed too.
+    A certificate issued in the future, because the clock was set back, is not yet valid and is renewed too.
     """
     if now < made_at - _DAY:
-        return "it was made in the future, as this machine's clock has it"
+        return "its issue date is in the future"
     left = not_after - now
     if left <= 0:
-        return "it has ended"
+        return "it has expired"
     if left < (not_after - made_at) * RENEW_BEFORE_FRACTION:
-        return f"it ends in {_rough_duration(left)}"
+        return f"it expires in {_rough_duration(left)}"
     return ""
 
 
@@ -44,7 +39,7 @@ def _rough_duration(seconds: float) -> str:
 
 
 def destination_conflicts(places: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """What two things would both be written to, a sentence each. places: who, and where."""
+    """Yield a message for each destination with two writers, given (writer, destination) pairs."""
     first: dict[str, str] = {}
     for who, where in places:
         other = first.setdefault(where, who)
@@ -53,10 +48,10 @@ def destination_conflicts(places: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 
 def invalid_names(wanted: AuthorityResource | LeafResource) -> Iterator[str]:
-    """What of it a certificate cannot carry, a sentence each."""
+    """Yield a message for each name that X.509 does not allow."""
     for what, text in (("commonName", wanted.common_name), ("organization", wanted.organization)):
         if text is not None and len(text) > MAX_NAME:
-            yield f"{what} {text!r} has {len(text)} characters, and a certificate takes {MAX_NAME}"
+            yield f"{what} {text!r} has {len(text)} characters; the limit is {MAX_NAME}"
     for kind in ("dns", "uri"):
         for name in getattr(wanted, kind, ()):
             if not name.isascii() or not name.isprintable() or " " in name:

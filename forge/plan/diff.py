@@ -1,10 +1,7 @@
-"""Compare what is wanted with what is there and what is remembered; say what to change, and why.
+"""Compare desired, observed and recorded state, and decide what to change and why.
 
-The whole of Forge's judgement on one run is `diff`. It touches nothing: hosts looked at the
-machine before it, apply acts after it.
-
-What is there is read from the machine. The record only adds what a label cannot hold: that a run
-was cut off while making a thing, that its gate was passed, that a user stopped it.
+The observed state is authoritative. The state file adds only what labels cannot hold: an interrupted
+operation, a passed health gate, or a stop that the user requested.
 """
 
 from __future__ import annotations
@@ -37,16 +34,16 @@ def diff(
     recorded: Mapping[Key, Recorded],
     triggers: Sequence[RestartTrigger] = (),
 ) -> tuple[Change, ...]:
-    """One change a key, KEEP included, that takes the machine from *observed* to *desired*.
+    """Return one change per resource, KEEP included, that turns *observed* into *desired*.
 
-    Nothing without this environment's id is ever changed or removed. Raises NotOurs, naming all
-    of them, when names that are wanted are taken by somebody else.
+    Only resources labelled with this environment's id are changed or removed. Raises NotOurs, listing every
+    conflict, if a desired name belongs to another owner.
     """
     wanted = {d.key: d for d in desired}
     _refuse_foreign(owner, wanted, observed)
     changes = {key: _change(d, observed.get(key), recorded.get(key)) for key, d in wanted.items()}
-    for key, thing in observed.items():
-        if thing.owner == owner and key not in wanted:
+    for key, live in observed.items():
+        if live.owner == owner and key not in wanted:
             changes[key] = Change(Verb.REMOVE, key, "no longer in forge.yaml")
     changes = _skip_deleted_clusters(changes, observed)
     _propagate_replacements(wanted, observed, changes)
@@ -60,16 +57,15 @@ def diff(
 
 
 def removal(owner: Owner, observed: Mapping[Key, Observed]) -> tuple[Change, ...]:
-    """What `down` does: everything of this environment goes, and only that."""
-    mine = [key for key, thing in observed.items() if thing.owner == owner]
+    """Return the changes for `down`: remove exactly the resources that this environment owns."""
+    mine = [key for key, live in observed.items() if live.owner == owner]
     changes = {key: Change(Verb.REMOVE, key, "down") for key in sorted(mine, key=_sort_key)}
     return tuple(_skip_deleted_clusters(changes, observed).values())
 
 
 def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Observed]) -> dict[Key, Change]:
-    """Nothing is taken out of a cluster that goes itself. One that was there before stays, so what
-    Forge put into it is taken out."""
-    going = {
+    """Drop removals inside clusters that are being deleted. An `existing` cluster still needs its cleanup."""
+    deleted = {
         key.name
         for key, change in changes.items()
         if key.kind == "cluster"
@@ -79,7 +75,7 @@ def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Ob
     return {
         key: change
         for key, change in changes.items()
-        if not (change.verb is Verb.REMOVE and key.cluster in going)
+        if not (change.verb is Verb.REMOVE and key.cluster in deleted)
     }
 
 
@@ -90,37 +86,37 @@ def _sort_key(key: Key) -> tuple[int, Key]:
 
 def _refuse_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> None:
     foreign = [
-        (key, thing)
-        for key, thing in observed.items()
-        if key in wanted and not _is_managed(owner, wanted[key], thing)
+        (key, live)
+        for key, live in observed.items()
+        if key in wanted and not _is_managed(owner, wanted[key], live)
     ]
     if not foreign:
         return
-    key, thing = foreign[0]
+    key, live = foreign[0]
     rest = [f"{k}: {_describe_owner(t, owner)}" for k, t in foreign[1:]]
     raise NotOurs(
         "FG0417",
         f"cannot manage {key}",
-        why=f"{wanted[key].name!r} exists and {_describe_owner(thing, owner)}",
+        why=f"{wanted[key].name!r} exists and {_describe_owner(live, owner)}",
         hint="rename it in forge.yaml, or remove the existing one yourself",
         changed=False,
         detail=tuple(rest),
     )
 
 
-def _is_managed(owner: Owner, desired: Desired, thing: Observed) -> bool:
-    return not desired.owned or thing.owner == owner
+def _is_managed(owner: Owner, desired: Desired, live: Observed) -> bool:
+    return not desired.owned or live.owner == owner
 
 
-def _describe_owner(thing: Observed, owner: Owner) -> str:
-    if thing.owner is None:
+def _describe_owner(live: Observed, owner: Owner) -> str:
+    if live.owner is None:
         return "belongs to no environment"
-    if thing.owner.environment == owner.environment:
+    if live.owner.environment == owner.environment:
         return (
             f"belongs to another environment called {owner.environment!r} "
-            f"(id {thing.owner.environment_id}; this one is {owner.environment_id})"
+            f"(id {live.owner.environment_id}; this one is {owner.environment_id})"
         )
-    return f"belongs to environment {thing.owner.environment!r}"
+    return f"belongs to environment {live.owner.environment!r}"
 
 
 def _change(desired: Desired, found: Observed | None, recorded: Recorded | None) -> Change:
@@ -130,27 +126,27 @@ def _change(desired: Desired, found: Observed | None, recorded: Recorded | None)
     if not desired.owned:
         return _unowned(desired, recorded)
     if desired.in_place and found.phase is Phase.BROKEN:
-        return Change(Verb.UPDATE, key, found.detail or "it was only half made")
+        return Change(Verb.UPDATE, key, found.detail or "its creation did not finish")
     if not desired.fingerprint:
-        return Change(Verb.UPDATE, key, "made of what is known only later")
+        return Change(Verb.UPDATE, key, "depends on values known only during `up`")
     if found.fingerprint != desired.fingerprint:
         return Change(_fix_verb(desired), key, "configuration differs")
     if recorded is not None and recorded.phase is RecordPhase.REMOVING:
         return Change(_fix_verb(desired), key, "its removal was interrupted")
     if found.phase is Phase.BROKEN:
-        return Change(Verb.REPLACE, key, found.detail or "it was only half made")
+        return Change(Verb.REPLACE, key, found.detail or "its creation did not finish")
     return _running(desired, found, recorded)
 
 
 def _unowned(desired: Desired, recorded: Recorded | None) -> Change:
-    """An image: it is there. One that is built here is there as long as what it is built of is the same."""
+    """Plan an image that is already present: keep it unless its build inputs changed."""
     key = desired.key
     if not desired.in_place:
         return Change(Verb.KEEP, key, "present")
     if recorded is None or recorded.phase is not RecordPhase.CREATED:
-        return Change(Verb.UPDATE, key, "it was not built here yet")
+        return Change(Verb.UPDATE, key, "not built by this lab yet")
     if recorded.fingerprint != desired.fingerprint:
-        return Change(Verb.UPDATE, key, "what it is built of has changed")
+        return Change(Verb.UPDATE, key, "its build inputs changed")
     return Change(Verb.KEEP, key, "present")
 
 
@@ -162,7 +158,7 @@ def _missing(desired: Desired, recorded: Recorded | None) -> Change:
     if not desired.start:
         return Change(Verb.KEEP, desired.key, "does not start by itself (autoStart: false)")
     if recorded is not None and recorded.phase is RecordPhase.CREATED and desired.owned:
-        return Change(Verb.CREATE, desired.key, "not found, though it was made before")
+        return Change(Verb.CREATE, desired.key, "not found, though it was created earlier")
     return Change(Verb.CREATE, desired.key, "not found")
 
 
@@ -192,19 +188,18 @@ def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Ch
 def _propagate_replacements(
     wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed], changes: dict[Key, Change]
 ) -> None:
-    """A network that is replaced takes what is attached to it along, a cluster what stands in it."""
+    """Recreate the resources attached to a replaced network or contained in a replaced cluster."""
     for key, desired in wanted.items():
         for base in desired.replaces_with:
             forced = base in changes and changes[base].verb in (Verb.REPLACE, Verb.CREATE)
             if forced and key in observed and changes[key].verb not in (Verb.REPLACE, Verb.CREATE):
-                word = "is replaced" if changes[base].verb is Verb.REPLACE else "is made anew"
+                word = "is replaced" if changes[base].verb is Verb.REPLACE else "is recreated"
                 verb = Verb.CREATE if key.cluster is not None else Verb.REPLACE
                 changes[key] = Change(verb, key, f"{base} {word}")
 
 
 def _propagate_updates(wanted: Mapping[Key, Desired], changes: dict[Key, Change]) -> None:
-    """What is made of a thing that is made now is looked at again, and so what is made of that. A gate
-    alone changes nothing."""
+    """Mark resources for update, transitively, when one that they follow changes. A WAIT is not a change."""
     waiting = True
     while waiting:
         waiting = False
@@ -213,7 +208,7 @@ def _propagate_updates(wanted: Mapping[Key, Desired], changes: dict[Key, Change]
                 continue
             base = next((b for b in desired.follows if _is_changing(changes.get(b))), None)
             if base is not None:
-                changes[key] = Change(Verb.UPDATE, key, f"{base} comes before it")
+                changes[key] = Change(Verb.UPDATE, key, f"depends on {base}")
                 waiting = True
 
 

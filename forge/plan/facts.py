@@ -1,4 +1,4 @@
-"""What is known of a lab beside its file: values that only its making brings about."""
+"""Template values that exist only once parts of the lab have been created."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class RuntimeFacts:
-    """What templates may say beside their own cluster and stack, as far as it is known now.
+    """The runtime values currently available to templates.
 
-    captures: cluster -> key -> value. pools: cluster -> its load-balancer addresses, `first-last`.
-    fingerprints: leaf -> hex SHA-256 of its certificate; previous: those before the last renewal.
-    addresses: service -> its address on the lab network. secrets: name -> hex SHA-256 of its value.
+    captures: cluster -> key -> value. pools: cluster -> load-balancer range as `first-last`. fingerprints,
+    previous: leaf -> hex SHA-256 of its current and previous certificate. addresses: service -> lab network
+    address. secrets: name -> hex SHA-256 of the value.
     """
 
     captures: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

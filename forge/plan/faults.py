@@ -1,12 +1,13 @@
-"""Faults: what is held down on purpose, until somebody restores it or `up` does.
+"""Injected faults: targets that stay down until `fault restore` or `up`.
 
-    fault stop NAME   ends it as an operator would;   fault kill NAME   SIGKILL, as a crash
-    NAME              web, service/web                          a service
-                      east, cluster/east                        a whole cluster
-                      east/deployment/sim, east/shop/deploy/sim a workload, by default in any namespace
+`fault stop` shuts a target down gracefully and `fault kill` sends SIGKILL. Targets are written as:
 
-A fault is in the state before anything is done, with all that ending it takes; so one that was cut
-off half way is restored like any other, and restoring what was never stopped changes nothing.
+    web, service/web                            a service
+    east, cluster/east                          a whole cluster
+    east/deployment/sim, east/shop/deploy/sim   a workload, by default in any namespace
+
+A fault is recorded, with the data needed to undo it, before it is injected. An interrupted fault is
+therefore restored like any other, and restoring a target that never stopped changes nothing.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from typing import Final
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
 KIND: Final = "fault"
-"""Of the key of a workload's fault in a plan: ending it is a step of its own."""
+"""Key kind of the plan step that restores a faulted workload."""
 
 
 class FaultMode(StrEnum):
@@ -28,7 +29,7 @@ class FaultMode(StrEnum):
 
 
 class TargetType(StrEnum):
-    """What of a lab a name means. EITHER: a service or a cluster, whichever has that name."""
+    """The type of a fault's target. EITHER matches a service or a cluster by name."""
 
     SERVICE = "service"
     CLUSTER = "cluster"
@@ -41,13 +42,13 @@ KINDS: Final = {
     "StatefulSet": ("statefulset", "statefulsets", "sts"),
     "ReplicaSet": ("replicaset", "replicasets", "rs"),
 }
-"""Kinds that have a scale, all in apps/v1, with the words people type."""
+"""Scalable apps/v1 kinds and their command-line aliases."""
 API_VERSION: Final = "apps/v1"
 
 
 @dataclass(frozen=True, slots=True)
 class FaultTarget:
-    """What is meant. cluster, kind, namespace: of a workload; namespace None: any that has it."""
+    """A service, cluster or workload. Only workloads set cluster, kind and namespace (None matches any)."""
 
     type: TargetType
     name: str
@@ -56,7 +57,7 @@ class FaultTarget:
     namespace: str | None = None
 
     def __str__(self) -> str:
-        """As `parse` reads it, and the state keeps it."""
+        """Format the target as `parse` reads it and the state file stores it."""
         if self.type is TargetType.WORKLOAD:
             where = () if self.namespace is None else (self.namespace,)
             return "/".join((self.cluster, *where, self.kind.lower(), self.name))
@@ -64,10 +65,10 @@ class FaultTarget:
 
 
 def parse(text: str) -> FaultTarget:
-    """What a name means. Raises ValueError saying what is wrong with it."""
+    """Parse a fault target. Raises ValueError with the reason if it is malformed."""
     match text.split("/"):
         case parts if not all(parts):
-            raise ValueError("a part of it is empty")
+            raise ValueError("the target has an empty segment")
         case [name]:
             return FaultTarget(TargetType.EITHER, name)
         case ["service" | "cluster" as part, name]:
@@ -84,15 +85,16 @@ def _kind(word: str) -> str:
     for kind, words in KINDS.items():
         if word.lower() in words:
             return kind
-    raise ValueError(
-        f"{word!r} is no kind that can be scaled; it is one of {', '.join(map(str.lower, KINDS))}"
-    )
+    raise ValueError(f"{word!r} is not a scalable kind; use one of {', '.join(map(str.lower, KINDS))}")
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One thing that is held down. name: a Target as text, a workload's with its namespace. at: Unix
-    seconds. Of a workload, replicas: how many it had; uid, generation: the object before it was scaled."""
+    """An active fault.
+
+    name: the target as text, including a workload's namespace. at: Unix seconds. replicas, uid, generation:
+    a workload's values before it was scaled down.
+    """
 
     name: str
     mode: FaultMode
@@ -110,7 +112,7 @@ class Fault:
 
     @property
     def key(self) -> Key:
-        """What a plan does to end it: the service or the cluster is started; a workload is scaled."""
+        """Key of the plan step that restores the target."""
         target = self.target
         return (
             Key(KIND, self.name) if target.type is TargetType.WORKLOAD else Key(str(target.type), target.name)
@@ -118,13 +120,12 @@ class Fault:
 
     @property
     def cause(self) -> str:
-        """Why `up` does something about it."""
-        return f"{self} is ended"
+        """The cause that the plan shows for restoring the target."""
+        return f"undoes {self}"
 
 
 def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
-    """With one more. What was held down already keeps what ending it takes: a workload that is
-    stopped twice had as many replicas as before the first time."""
+    """Add a fault. A workload that is faulted twice keeps its original replica count."""
     kept = {fault.name: fault for fault in faults}
     old = kept.get(new.name)
     if old is not None and old.uid == new.uid:
@@ -137,7 +138,7 @@ def without_fault(faults: Iterable[Fault], name: str) -> tuple[Fault, ...]:
 
 
 def matching_faults(faults: Iterable[Fault], wanted: FaultTarget) -> tuple[Fault, ...]:
-    """Those that a typed name means: one without a namespace means any, one without a part both."""
+    """Return the faults that match a target, whose type or namespace may be unspecified."""
     return tuple(fault for fault in faults if _matches(fault.target, wanted))
 
 
@@ -151,13 +152,16 @@ def _matches(held: FaultTarget, wanted: FaultTarget) -> bool:
 
 
 def faulted_uids(faults: Iterable[Fault]) -> frozenset[str]:
-    """The uids of the workloads that are held down."""
+    """Return the UIDs of workloads with an active fault."""
     return frozenset(fault.uid for fault in faults if fault.uid)
 
 
 def with_faults_restored(faults: Iterable[Fault], desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
-    """What is wanted once all of them are ended: what is held down is started whatever its autoStart
-    says, and a workload has its replicas before any step looks at its cluster."""
+    """Extend the desired state so that `up` restores every fault.
+
+    Faulted services start regardless of autoStart, and workloads are scaled up before any step runs in
+    their cluster.
+    """
     wanted = dict(desired)
     for fault in faults:
         cluster = Key("cluster", fault.target.cluster)
@@ -172,7 +176,7 @@ def with_faults_restored(faults: Iterable[Fault], desired: Mapping[Key, Desired]
 
 
 def with_fault_causes(faults: Iterable[Fault], changes: Iterable[Change]) -> tuple[Change, ...]:
-    """The changes, with the fault as the cause of those that end one."""
+    """Name the fault as the cause of each change that restores one."""
     ended = {fault.key: fault for fault in faults}
     return tuple(
         Change(Verb.START, change.key, ended[change.key].cause)

@@ -1,9 +1,8 @@
-"""The fingerprint that decides same or different: a hash of the fields Forge itself sets.
+"""Hash the fields that Forge sets on a resource, to detect configuration changes.
 
-A label carries it on the machine; nothing live is ever compared field by field, since engines and
-images add fields of their own and a false difference destroys what runs. Left out on purpose:
-how a resource is fetched, gated or ordered (pull policy, health check, needs), which changes
-nothing in what was made.
+The hash is stored in a label. Live resources are never compared field by field: engines and images add
+fields, and a false difference would replace a running resource. Pull policy, health checks and dependencies
+are excluded because they do not affect what is created.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ LENGTH = 32
 
 
 def fingerprint(resource: Resource | LabResource) -> str:
-    """Equal for resources that would be made alike; differs otherwise."""
+    """Hash a resource. Class and field names are included, so renaming one replaces running resources."""
     text = json.dumps(_plain(resource), sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return hashlib.sha256(text.encode()).hexdigest()[:LENGTH]
 

@@ -1,11 +1,9 @@
-"""When a service counts as ready, or as lost: the law of the gates, without a clock.
+"""Decide from one sample whether a starting service is ready, failed or still pending.
 
-    with a health check     healthy at the first probe that passes; lost after `retries` failures
-                            in a row that began after the start period
-    without one             ready once it has run for `SETTLE_S`, or has exited with 0
-    that has ended          done with exit code 0, lost with any other
-
-Whoever runs the probes asks `judge` after each look and does what it says.
+with a health check   ready at the first passing probe; failed after `retries` consecutive
+                      failures past the start period
+without one           ready after running for `SETTLE_S`
+exited                ready with exit code 0, failed with any other
 """
 
 from __future__ import annotations
@@ -17,11 +15,12 @@ from forge.plan.resources import HealthCheck
 from forge.plan.values import Condition, Observed, Phase
 
 SETTLE_S = 0.4
-"""How long a service without a health check must run before it counts as started: a program that
-cannot start exits within tens of milliseconds (an interpreter with a wrong argument: 50 ms)."""
+"""Uptime after which a service without a health check counts as started. A program that cannot start exits
+within tens of milliseconds (50 ms for an interpreter with a bad argument).
+"""
 
 MAX_RESTARTS = 3
-"""A service that its policy had to restart so often while `up` waited is not coming up."""
+"""Number of restarts during `up` after which a service counts as failed."""
 
 
 class GateState(StrEnum):
@@ -32,7 +31,7 @@ class GateState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class GateResult:
-    """failures: probes failed in a row so far, to hand to the next look. detail: one line."""
+    """A health gate's state. Pass `failures`, the consecutive failed probes, to the next evaluation."""
 
     state: GateState
     detail: str = ""
@@ -41,8 +40,10 @@ class GateResult:
 
 @dataclass(frozen=True, slots=True)
 class ServiceSample:
-    """What one look at a service found. age_s: since its start or since the wait began, whichever
-    is later. probe_ok: None where no probe ran."""
+    """One observation of a service.
+
+    age_s: time since it started or the wait began, whichever is later. probe_ok: None if no probe ran.
+    """
 
     observed: Observed | None
     age_s: float
@@ -52,47 +53,47 @@ class ServiceSample:
 
 
 def evaluate_gate(
-    condition: Condition, check: HealthCheck | None, look: ServiceSample, failures: int = 0
+    condition: Condition, check: HealthCheck | None, sample: ServiceSample, failures: int = 0
 ) -> GateResult:
-    """How a service stands against *condition* after one look. failures: of the look before."""
-    if look.observed is None:
-        return GateResult(GateState.FAILED, "it is gone")
-    match look.observed.phase:
+    """Evaluate a service sample against *condition*. `failures` comes from the previous result."""
+    if sample.observed is None:
+        return GateResult(GateState.FAILED, "the service no longer exists")
+    match sample.observed.phase:
         case Phase.COMPLETED:
             return GateResult(GateState.READY, "completed")
         case Phase.FAILED:
-            return GateResult(GateState.FAILED, f"exited with {look.observed.exit_code}")
+            return GateResult(GateState.FAILED, f"exited with {sample.observed.exit_code}")
         case Phase.STOPPED:
             return GateResult(GateState.FAILED, "it was stopped")
         case Phase.BROKEN:
-            return GateResult(GateState.FAILED, look.observed.detail or "it never started")
+            return GateResult(GateState.FAILED, sample.observed.detail or "it never started")
         case _:
             pass
-    if look.restarts >= MAX_RESTARTS:
-        code = look.observed.exit_code
+    if sample.restarts >= MAX_RESTARTS:
+        code = sample.observed.exit_code
         return GateResult(
-            GateState.FAILED, f"keeps exiting (last with {code}), restarted {look.restarts} times"
+            GateState.FAILED, f"keeps exiting (last with {code}), restarted {sample.restarts} times"
         )
     if condition is Condition.COMPLETED:
         return GateResult(GateState.WAITING, "running")
     if condition is Condition.STARTED or check is None:
-        return _evaluate_uptime(look)
-    return _evaluate_probe(check, look, failures)
+        return _evaluate_uptime(sample)
+    return _evaluate_probe(check, sample, failures)
 
 
-def _evaluate_uptime(look: ServiceSample) -> GateResult:
-    up = look.observed is not None and look.observed.phase is Phase.RUNNING and look.age_s >= SETTLE_S
+def _evaluate_uptime(sample: ServiceSample) -> GateResult:
+    up = sample.observed is not None and sample.observed.phase is Phase.RUNNING and sample.age_s >= SETTLE_S
     return GateResult(GateState.READY, "running") if up else GateResult(GateState.WAITING, "starting")
 
 
-def _evaluate_probe(check: HealthCheck, look: ServiceSample, failures: int) -> GateResult:
-    if look.probe_ok is None:
+def _evaluate_probe(check: HealthCheck, sample: ServiceSample, failures: int) -> GateResult:
+    if sample.probe_ok is None:
         return GateResult(GateState.WAITING, "starting", failures)
-    if look.probe_ok:
+    if sample.probe_ok:
         return GateResult(GateState.READY, "healthy")
-    count = failures + 1 if look.age_s >= check.start_period_s else 0
-    waiting = GateResult(GateState.WAITING, look.probe_detail, count)
+    count = failures + 1 if sample.age_s >= check.start_period_s else 0
+    waiting = GateResult(GateState.WAITING, sample.probe_detail, count)
     if count < check.retries:
         return waiting
     times = "once" if count == 1 else f"{count} times in a row"
-    return replace(waiting, state=GateState.FAILED, detail=f"failed {times}: {look.probe_detail}")
+    return replace(waiting, state=GateState.FAILED, detail=f"failed {times}: {sample.probe_detail}")

@@ -1,7 +1,7 @@
-"""Putting Forge's clusters into a user's kubeconfig, and taking them out again. Pure.
+"""Merge Forge's clusters into a user's kubeconfig and remove them again.
 
-What Forge puts there carries an extension with its environment's id, which kubectl keeps; nothing
-without it is ever changed. A document is what a kubeconfig file holds.
+Forge tags its entries with an extension that holds the environment id, which kubectl preserves. Untagged
+entries are never changed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _LISTS: Final = (("clusters", "cluster"), ("users", "user"), ("contexts", "conte
 def conflicting_entries(
     document: KubeconfigDocument, new: KubeconfigDocument, owner: Owner
 ) -> tuple[str, ...]:
-    """Entries of new whose name is taken by something that is not the owner's: `context kind-east`."""
+    """List entries of `new` whose names belong to another owner, such as `context kind-east`."""
     found = []
     for many, one in _LISTS:
         for entry in _entries(new, many):
@@ -30,8 +30,10 @@ def conflicting_entries(
 
 
 def merge_entries(document: KubeconfigDocument, new: KubeconfigDocument, owner: Owner) -> KubeconfigDocument:
-    """With new's entries, in the place of those of the same name and of all others of the owner's. The
-    current context stays; where there is none, or it is gone, it is new's first."""
+    """Replace the owner's entries, and any with the same names, by those of `new`.
+
+    The current context is kept if it still exists; otherwise it becomes the first one in `new`.
+    """
     result = remove_entries(document, owner)
     for many, one in _LISTS:
         entries = [_with_owner(entry, one, owner) for entry in _entries(new, many)]
@@ -45,7 +47,7 @@ def merge_entries(document: KubeconfigDocument, new: KubeconfigDocument, owner: 
 
 
 def remove_entries(document: KubeconfigDocument, owner: Owner) -> KubeconfigDocument:
-    """Without the owner's entries. A current context that went with them is empty."""
+    """Remove the owner's entries, clearing the current context if it was one of them."""
     result = dict(document)
     for many, one in _LISTS:
         result[many] = [e for e in _entries(document, many) if not _is_ours(e, one, owner)]
@@ -56,12 +58,12 @@ def remove_entries(document: KubeconfigDocument, owner: Owner) -> KubeconfigDocu
 
 
 def is_empty(document: KubeconfigDocument) -> bool:
-    """Whether it names nothing at all."""
+    """Whether the kubeconfig has no clusters, users or contexts."""
     return not any(_entries(document, many) for many, _ in _LISTS)
 
 
 def combine_kubeconfigs(documents: Sequence[KubeconfigDocument]) -> KubeconfigDocument:
-    """One document of several that have no names in common."""
+    """Concatenate kubeconfigs that share no entry names."""
     result: KubeconfigDocument = {"apiVersion": "v1", "kind": "Config"}
     for many, _ in _LISTS:
         result[many] = [entry for document in documents for entry in _entries(document, many)]

@@ -1,7 +1,7 @@
-"""MetalLB's kinds for a cluster that does its work itself: definitions that take its pool and announcement.
+"""Minimal MetalLB CRDs for embedded clusters.
 
-An embedded cluster reads IPAddressPool and L2Advertisement objects once such kinds are there; MetalLB's own
-manifest, with its schema and webhook, is for clusters that run it.
+An embedded cluster implements IPAddressPool and L2Advertisement itself, so it needs neither MetalLB's
+schemas nor its webhook.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ KINDS = ("IPAddressPool", "L2Advertisement")
 
 
 def definitions() -> tuple[Object, ...]:
-    """The namespace and the kinds."""
+    """Return MetalLB's namespace and CRDs."""
     namespace: Object = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
     return (namespace, *map(_definition, KINDS))
 

@@ -9,15 +9,16 @@ FIELD_MANAGER = "praxis-forge"
 """The field manager of every write to a Kubernetes API."""
 
 Object: TypeAlias = dict[str, Any]
-"""One Kubernetes object, as its API gives and takes it."""
+"""A Kubernetes object as decoded JSON."""
 
 
 @dataclass(frozen=True, slots=True)
 class ObjectRef:
-    """One object in a cluster. namespace: empty for a cluster-scoped one. uid, generation: as they
-    were after Forge's last write; generation 0 where the kind has none. fields: a hash of which fields
-    Forge's applies hold, empty where the server does not say. Whoever changes the value of such a field
-    takes it from Forge, and so changes the hash; what others write beside them does not.
+    """A reference to a Kubernetes object as of Forge's last write.
+
+    namespace: empty if cluster-scoped. generation: 0 if the kind has none. fields: hash of the field set
+    that Forge manages, empty if the server does not report it. Another writer that changes a managed field
+    takes it over and so changes the hash; writes to other fields do not.
     """
 
     api_version: str
@@ -30,18 +31,18 @@ class ObjectRef:
 
     @property
     def identity(self) -> tuple[str, str, str, str]:
-        """Without the version: the same object may be applied by another one of its versions."""
+        """Group, kind, namespace and name, which identify the object across API versions."""
         return self.api_version.rpartition("/")[0], self.kind, self.namespace, self.name
 
     def is_unchanged(self, now: ObjectRef) -> bool:
-        """Whether the object, as it is now, is still as Forge left it."""
+        """Whether the live object has not drifted since Forge wrote it."""
         same = now.fields == self.fields if self.fields else now.generation == self.generation
         return now.uid == self.uid and same
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class HelmRelease:
-    """What helm installed under a name. namespace: empty where the step says none."""
+    """A Helm release. `namespace` is empty if the step sets none."""
 
     namespace: str
     name: str

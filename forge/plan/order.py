@@ -1,8 +1,7 @@
-"""From changes to steps: what must hold before each, and an order in which all can run.
+"""Order changes by their dependencies.
 
-Making follows needs (a network before its services, a dependency before its dependents); removing
-runs against them. A replacement is one step: its removal half waits for what uses it, where that
-is replaced or removed as well.
+Dependencies are created before their dependents and removed after them. A replacement is one step, which
+also waits for the removal of resources that use the old one.
 """
 
 from __future__ import annotations
@@ -14,14 +13,14 @@ from forge.plan.values import Change, Desired, Key, Need, Step, Verb
 _APPLY_VERBS = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE, Verb.WAIT)
 
 _REMOVED_LAST = ("step", "certificate-secret")
-"""What goes out of a cluster only after the others of its kind were made."""
+"""Kinds that are removed only after the rest of their cluster has been applied."""
 
 
 def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Step, ...]:
-    """Steps in an order in which they could run one by one; KEEPs are left out.
+    """Return the changes as topologically sorted steps, omitting KEEPs.
 
-    A need of something that is kept needs no waiting and is dropped: it holds already. A kept
-    stack step passes on its own needs, so the steps around it stay in order.
+    A dependency on a kept resource is already met and is dropped. A kept stack step passes on its own
+    dependencies, so the steps around it stay in order.
     """
     active = {c.key: c for c in changes if c.verb is not Verb.KEEP}
     steps = {key: Step(change, _after(change, active, desired)) for key, change in active.items()}
@@ -29,8 +28,11 @@ def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[St
 
 
 def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tuple[Step, ...]:
-    """Removals, users first. made_at: key -> when it was made; inside a cluster what was made last
-    goes first, for there is no file any more that would say what uses what."""
+    """Order removals so that dependents go first.
+
+    Resources inside a cluster go in reverse creation order (`made_at`), because forge.yaml may no longer
+    describe their dependencies.
+    """
     active = {c.key: c for c in changes}
 
     def users(key: Key) -> Iterable[Key]:
@@ -73,15 +75,17 @@ def _active_needs(key: Key, active: Mapping[Key, Change], desired: Mapping[Key, 
 
 
 def _takes_over(gone: Key, key: Key, change: Change) -> bool:
-    """Whether something may make what another thing, that goes, has made: steps are known by their place in
-    the stack, so one that is put in moves all after it, and a certificate's Secret may leave a namespace
-    that others come into. What is left then is what nobody made again."""
+    """Whether the change may adopt objects of the removed resource, and so must run first.
+
+    Steps are keyed by position, so inserting one shifts objects to later keys. Other resources may also
+    start using the namespace of a removed certificate Secret.
+    """
     makers = ("step",) if gone.kind == "step" else _REMOVED_LAST
     return key.kind in makers and key.cluster == gone.cluster and _is_applied(change)
 
 
 def _is_used_by(key: Key, user: Key) -> bool:
-    """Whether user must be gone before key may go, as far as the keys alone tell."""
+    """Whether `user` must be removed before `key`, judging by their keys alone."""
     match key.kind:
         case "network":
             return user.kind in ("service", "cluster")
@@ -96,8 +100,10 @@ def _is_applied(change: Change | None) -> bool:
 
 
 def _topological(steps: Mapping[Key, Step]) -> list[Key]:
-    """Kahn's order, ties by the mapping's own order. The configuration's checks refuse cycles of
-    needs; one that got here anyway is a programming error and raises ValueError."""
+    """Sort with Kahn's algorithm, keeping input order for ties.
+
+    Validation rejects cycles, so one found here is a bug and raises ValueError.
+    """
     waiting = {key: {need.key for need in step.after if need.key in steps} for key, step in steps.items()}
     done: list[Key] = []
     while waiting:

@@ -1,7 +1,7 @@
-"""What each kind of resource needs to be made: settled values, nothing left to choose.
+"""Resolved resource definitions, with absolute paths, allocated addresses and derived names.
 
-Paths are absolute, addresses chosen, names derived. A value that may hold a secret is a Secret,
-which shows nothing of itself; only a host's last step before the engine calls `reveal`.
+Class and field names are hashed into stored fingerprints and must not change. Sensitive values are wrapped
+in `Secret`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Secret:
-    """A string that must not be seen: str, repr and formatting give `***`, equality works."""
+    """A sensitive string that prints as `***` but still compares by value."""
 
     __slots__ = ("_value",)
 
@@ -24,7 +24,7 @@ class Secret:
         self._value = value
 
     def reveal(self) -> str:
-        """The string itself, for the engine's door alone."""
+        """Return the plain value. Call this only to hash it or pass it to the runtime."""
         return self._value
 
     def __repr__(self) -> str:
@@ -41,8 +41,11 @@ class Secret:
 
 @dataclass(frozen=True, slots=True)
 class NetworkResource:
-    """name: on the engine. subnet: CIDR; on the embedded runtime a block of loopback addresses.
-    dynamic: the part of it from which the engine may hand out addresses itself; None: all of it."""
+    """The lab network.
+
+    subnet: CIDR, a loopback range on embedded. dynamic: the range from which the engine assigns addresses;
+    None for the whole subnet.
+    """
 
     name: str
     subnet: str
@@ -50,7 +53,7 @@ class NetworkResource:
 
 
 class PullPolicy(StrEnum):
-    """When an image is fetched. NEVER: it is made here, and must be present."""
+    """When to pull an image. With NEVER it must already be present."""
 
     MISSING = "missing"
     NEVER = "never"
@@ -58,8 +61,11 @@ class PullPolicy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class BuildRecipe:
-    """How an image is built. context, file: absolute paths; file None: Containerfile or Dockerfile of
-    the context. digest: of all that the build sees, so that a changed file is a difference."""
+    """Inputs of an image build.
+
+    context, file: absolute paths; `file` defaults to the context's Containerfile or Dockerfile. digest:
+    hash of the build's files.
+    """
 
     context: str
     file: str | None = None
@@ -69,11 +75,10 @@ class BuildRecipe:
 
 @dataclass(frozen=True, slots=True)
 class ImageResource:
-    """An image by reference.
+    """A container image.
 
-    reference: as services name it. pull: when to fetch it. process: argv that stands for it on
-    the embedded runtime; () runs the service's args as they are; None means there is no mapping.
-    build: how it is made; None: it is pulled, or there.
+    process: the argv that replaces it on the embedded runtime; () runs the service's args directly, and
+    None means unmapped. build: None if it is pulled or already present.
     """
 
     reference: str
@@ -99,7 +104,7 @@ class RestartPolicy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class PortBinding:
-    """bind: an IP address of the host (IPv4 or IPv6), 0.0.0.0 where the file names none. TCP."""
+    """A published TCP port. `bind` is an IPv4 or IPv6 host address, 0.0.0.0 by default."""
 
     bind: str
     host: int
@@ -108,8 +113,7 @@ class PortBinding:
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """source: absolute path on this machine; made, as a directory, when create is True and it is
-    missing. target: absolute path the program sees."""
+    """A bind mount between absolute paths. With `create`, a missing source is created as a directory."""
 
     source: str
     target: str
@@ -125,9 +129,11 @@ class ProbeType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class HealthCheck:
-    """port: inside the service (tcp, http). path: for http, which wants a status of 200 to 399.
-    command: for exec, which wants exit code 0. A service is unhealthy after `retries` failures in
-    a row, counted once start_period_s has passed since its start."""
+    """A service's health check.
+
+    `port` is the container port. HTTP passes on status 200 to 399, exec on exit code 0. The service is
+    unhealthy after `retries` consecutive failures past `start_period_s`.
+    """
 
     type: ProbeType
     port: int = 0
@@ -143,11 +149,9 @@ class HealthCheck:
 class ServiceResource:
     """A standalone service.
 
-    name: as in forge.yaml. container: its name on the engine. image: its reference. process: the
-    argv that stands for the image on the embedded runtime (see ImageResource.process).
-    network_name: None unless network is ENVIRONMENT. address: its own on the lab network, None on
-    the host's or the default network of an engine; always set on the embedded runtime.
-    inherit_host_group: the service's process also gets the group of the state directory.
+    container: its name on the engine. process: see `ImageResource`. network_name: set only for ENVIRONMENT.
+    address: its lab network address, if attached; always set on embedded. inherit_host_group: add the state
+    directory's group to the process.
     """
 
     name: str
@@ -171,7 +175,7 @@ Resource = NetworkResource | ImageResource | ServiceResource
 
 
 class Driver(StrEnum):
-    """Who makes a cluster. EXISTING: nobody; it is there, and stays."""
+    """How a cluster is provisioned. Forge neither creates nor deletes an EXISTING one."""
 
     KIND = "kind"
     EMBEDDED = "embedded"
@@ -180,13 +184,12 @@ class Driver(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ClusterResource:
-    """One Kubernetes cluster.
+    """A Kubernetes cluster.
 
-    name: as in forge.yaml. full_name: what kind, or the embedded daemon, calls it. context: of the
-    user's kubeconfig, for EXISTING. network: the engine's network its nodes join, None: the engine's
-    default one. block: CIDR of loopback addresses that is the cluster's own, for EMBEDDED. pool: its
-    load-balancer addresses as `first-last`, None where it has none. images: reference -> argv that
-    stands for it, for EMBEDDED; changing it changes nothing in the cluster, which reads it anew.
+    name: as in forge.yaml. full_name: its name in kind or the embedded daemon. context: the user's
+    kubeconfig context (EXISTING). network: the engine network of its nodes, None for the default. block:
+    its loopback CIDR (EMBEDDED). pool: load-balancer range as `first-last`. images: image reference -> argv
+    (EMBEDDED), reloaded without recreating the cluster.
     """
 
     name: str
@@ -205,7 +208,7 @@ class ClusterResource:
 
 @dataclass(frozen=True, slots=True)
 class PinnedFile:
-    """A manifest by address or absolute path. sha256: of its bytes, always set with url."""
+    """A manifest at a URL or absolute path. A URL always has a `sha256`."""
 
     url: str | None = None
     path: str | None = None
@@ -214,8 +217,7 @@ class PinnedFile:
 
 @dataclass(frozen=True, slots=True)
 class BalancerResource:
-    """How the Services of one cluster get addresses. pool: `first-last`. manifest: what installs
-    MetalLB, None where nothing need be installed (the embedded cluster does it itself)."""
+    """A cluster's load balancer. pool: `first-last`. manifest: installs MetalLB; None on embedded."""
 
     cluster: str
     pool: str
@@ -270,7 +272,7 @@ class LeafSecretResource:
 
 @dataclass(frozen=True, slots=True)
 class SecretResource:
-    """A generated secret. encoding: `raw`, `hex` or `base64` of `bytes` random bytes."""
+    """A generated secret of `bytes` random bytes, encoded as `raw`, `hex` or `base64`."""
 
     name: str
     bytes: int
@@ -280,13 +282,12 @@ class SecretResource:
 
 @dataclass(frozen=True, slots=True)
 class StepResource:
-    """One step of a stack in one cluster, its templates unrendered.
+    """A stack step in one cluster. Its templates stay unrendered until the values they read exist.
 
-    cluster, stack: names in forge.yaml. index: place in the stack, from 1. step: as the file has it.
-    reads: captures it needs, as (cluster, key). writes: the captures it makes in its own cluster.
-    scope: what its templates lead to, complete once it is settled. root: spec.root. contexts: cluster ->
-    the name of its context in what commands see; its own first. embedded: whether its cluster is.
-    others: the other steps of the cluster, each complete; asked for when objects are dropped.
+    index: position in the stack, from 1. reads: captures it needs, as (cluster, key). writes: capture keys
+    it sets. scope: template variables. root: spec.root. contexts: cluster -> kubeconfig context for
+    commands, its own first. embedded: whether its cluster is. others: returns the cluster's other steps,
+    for pruning.
     """
 
     cluster: str

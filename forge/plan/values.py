@@ -1,9 +1,7 @@
-"""The values Forge's judgement works on: what is wanted, what is there, what is to be done.
+"""Immutable, comparable values for desired, observed and recorded state, and for plans.
 
-    desire(spec) -> Desired      observe(host) -> Observed      state file -> Recorded
-    diff(desired, observed, recorded) -> Change                 order(changes) -> Step
-
-All are frozen and comparable, so a plan is a value that tests compare whole.
+desire(spec) -> Desired      observe(host) -> Observed      state file -> Recorded
+diff(desired, observed, recorded) -> Change                 order(changes) -> Step
 """
 
 from __future__ import annotations
@@ -16,15 +14,15 @@ from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.resources import LabResource, Resource
 
 INSIDE = frozenset({"balancer", "load", "certificate-secret", "step"})
-"""Kinds of what stands inside a cluster, and goes with it."""
+"""Kinds of resources that live inside a cluster and disappear with it."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Key:
-    """kind: as forge/catalog.py lists them. name: as written in forge.yaml, unique within the kind.
+    """A resource's identity: a kind from forge/catalog.py and a name unique within that kind.
 
-    What stands inside a cluster has that cluster's name first: `step/east/base/01-manifest`,
-    `load/east/app:dev`, `balancer/east`, `certificate-secret/east/leaf/namespace/name`.
+    In-cluster resources start with the cluster's name: `step/east/base/01-manifest`, `load/east/app:dev`,
+    `balancer/east`, `certificate-secret/east/leaf/namespace/name`.
     """
 
     kind: str
@@ -35,12 +33,12 @@ class Key:
 
     @property
     def cluster(self) -> str | None:
-        """The cluster it stands inside of; None for what stands on this machine."""
+        """The containing cluster, or None for a host-level resource."""
         return self.name.partition("/")[0] if self.kind in INSIDE else None
 
     @classmethod
     def parse(cls, text: str) -> Key:
-        """The key that str() wrote. Raises ValueError on anything else."""
+        """Parse `kind/name`. Raises ValueError for anything else."""
         kind, slash, name = text.partition("/")
         if not (kind and slash and name):
             raise ValueError(f"not a resource key: {text!r}")
@@ -49,7 +47,7 @@ class Key:
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """Who a resource belongs to: the environment's name and the id its state directory made once."""
+    """The environment that owns a resource: its name and the id generated for its state directory."""
 
     environment: str
     environment_id: str
@@ -57,9 +55,11 @@ class Owner:
 
 @dataclass(frozen=True, slots=True)
 class Allocation:
-    """subnet: CIDR of the lab network, None where there is none. addresses: service -> address.
-    pools: cluster -> its load-balancer addresses as `first-last`. blocks: cluster -> CIDR of loopback
-    addresses that are its own, on the embedded runtime."""
+    """A lab's allocated addresses.
+
+    subnet: CIDR of the lab network, if any. addresses: service -> address. pools: cluster -> load-balancer
+    range as `first-last`. blocks: embedded cluster -> loopback CIDR.
+    """
 
     subnet: str | None = None
     addresses: Mapping[str, str] = field(default_factory=dict)
@@ -68,7 +68,7 @@ class Allocation:
 
 
 class Condition(StrEnum):
-    """What a dependent waits for in another resource."""
+    """The state that a dependency must reach before its dependent starts."""
 
     STARTED = "started"
     HEALTHY = "healthy"
@@ -77,7 +77,7 @@ class Condition(StrEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Need:
-    """key must have reached condition first. Networks and images know only `started` (they exist)."""
+    """A dependency on `key` reaching `condition`. For networks and images, `started` means present."""
 
     key: Key
     condition: Condition = Condition.STARTED
@@ -85,21 +85,19 @@ class Need:
 
 @dataclass(frozen=True, slots=True)
 class Desired:
-    """One wanted resource.
+    """The desired state of one resource.
 
-    fingerprint: of the fields Forge itself sets; a label carries it, and nothing else is compared.
-    Empty while a value it is made of (a capture, a certificate's hash) is not there yet.
-    resource: everything `apply` needs; names, addresses and argv are settled here. None when it was
-    read from the cache of a plan, which keeps no values, or where the fingerprint is empty: good for
-    a diff, not for applying. needs: what must be there before it. start: False for a service with
-    `autoStart: false`, which is left as it is. gated: True where `up` waits until it is healthy or
-    done. name: on the engine (network, container; an image's reference; the file a step writes).
-    replaces_with: keys whose replacement forces this one's too (a service and its network).
-    owned: False for an image, which is only made present: it carries no label and is never replaced
-    nor removed. in_place: a difference is mended where it stands (UPDATE) and nothing is taken away
-    for it. follows: keys whose making may change what this one is made of, or what it looks at:
-    where one of them is made, this one is looked at again. watched: absolute paths whose change replaces
-    a service.
+    name: its network or container name, image reference, or the file that a step writes.
+    fingerprint: hash of the fields Forge sets; empty while an input such as a capture is unknown.
+    resource: the definition that `apply` needs; may be None while the fingerprint is empty.
+    needs: its dependencies.
+    start: False for a service with `autoStart: false`, which is left alone.
+    gated: `up` waits until it is healthy or has completed.
+    replaces_with: resources whose replacement also replaces this one.
+    owned: False for images, which are unlabelled and never replaced or removed.
+    in_place: changes are applied by UPDATE rather than REPLACE.
+    follows: resources whose change causes this one to be re-evaluated.
+    watched: absolute paths whose change replaces a service.
     """
 
     key: Key
@@ -117,26 +115,25 @@ class Desired:
 
 
 class Phase(StrEnum):
-    """What a resource is doing, as the machine says."""
+    """A resource's observed lifecycle phase."""
 
-    PRESENT = "present"  # a network or an image: there is nothing more to say of it
+    PRESENT = "present"  # exists and has no lifecycle, like a network or an image
     RUNNING = "running"
     STARTING = "starting"  # between two attempts of its restart policy
     COMPLETED = "completed"  # exited with 0 and is not to be restarted
     FAILED = "failed"  # exited otherwise and is not to be restarted
     STOPPED = "stopped"  # stopped on request
-    BROKEN = "broken"  # half made: exists, but never started or lost what it needs
+    BROKEN = "broken"  # exists, but never started or lost something it needs
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """One resource as the machine shows it.
+    """The live state of one resource.
 
-    owner: None when it carries no ownership label. fingerprint: the label's, None without one.
-    id: the engine's own id. pid: None where nothing runs. started_at: Unix seconds. exit_code:
-    of the last run. address: on the lab network. detail: one line for people. kept: it is somebody
-    else's (an existing cluster), and removing it removes Forge's traces only. image_id: the image
-    that a container was created from.
+    owner, fingerprint: from its labels, if any. id: the engine's id. started_at: Unix seconds. exit_code:
+    of the last run. address: on the lab network. detail: a one-line explanation. kept: an `existing`
+    cluster, from which only Forge's additions are removed. image_id: the image that a container was created
+    from.
     """
 
     key: Key
@@ -155,7 +152,7 @@ class Observed:
 
 
 class RecordPhase(StrEnum):
-    """How far the state file knows a resource to have come. Written before and after each action."""
+    """A resource's progress in the state file, written before and after each action."""
 
     CREATING = "creating"
     CREATED = "created"
@@ -164,13 +161,13 @@ class RecordPhase(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """One resource as the state file remembers it.
+    """A resource's entry in the state file.
 
-    name: on the engine. at: Unix seconds of the last write. ready: its gate was passed since it
-    was last started. stopped: a user stopped it by `service stop`. For what stands inside a cluster,
-    id is that cluster's id; captures: values it remembered, by key; objects: what it made there, or was
-    about to make (those without a uid); releases: the same of helm's.
-    expires_at: Unix seconds when it must be made anew; None where it stays good.
+    name: on the engine. at: Unix seconds of the last write. ready: it passed its health gate since it last
+    started. stopped: by `service stop`. expires_at: Unix seconds when it must be renewed, if ever.
+
+    For in-cluster resources, `id` is the cluster's id, and `objects` and `releases` list what it created or
+    was about to create (objects without a UID).
     """
 
     key: Key
@@ -188,7 +185,7 @@ class Recorded:
 
 
 class Verb(StrEnum):
-    """What a change does. The values are the words of the plan and of its JSON."""
+    """The action of a change. The values appear in plan output and its JSON."""
 
     CREATE = "create"
     START = "start"
@@ -201,8 +198,11 @@ class Verb(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """verb on key, because of cause. An UPDATE mends in place what turns out to differ, and may find
-    nothing to do. A WAIT only waits for the gate; a KEEP does nothing at all."""
+    """An action on a resource, with its cause.
+
+    UPDATE reconciles in place and may find nothing to do. WAIT only awaits the health gate; KEEP does
+    nothing.
+    """
 
     verb: Verb
     key: Key
@@ -211,10 +211,9 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One change in its order.
+    """A change and the dependencies that it waits for.
 
-    after: keys and conditions that must hold first. For a REMOVE, the keys whose removal must
-    have ended (each with STARTED, which has no meaning there).
+    For a REMOVE, `after` lists the steps that must finish first, and their conditions are ignored.
     """
 
     change: Change
@@ -223,7 +222,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a run will do. steps: in an order in which they could run one by one."""
+    """The steps of a run in dependency order, and the resources that stay unchanged."""
 
     environment: str
     runtime: str

@@ -1,4 +1,4 @@
-"""What Forge makes and keeps secret: certificates and generated secrets. Shape only."""
+"""Schema of certificates, generated secrets and inputs."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ class Authority(SpecModel):
     """A certificate authority of this lab. Its certificate is .forge/runtime/certs/<name>/ca.crt."""
 
     name: Label = Field(description="Name, unique among authorities and leaves.")
-    common_name: NonBlank | None = Field(default=None, description="Subject CN; left out: the name.")
+    common_name: NonBlank | None = Field(default=None, description="Subject CN. Defaults to the name.")
     organization: NonBlank | None = Field(default=None, description="Subject O.")
-    lifetime: Duration = Field(default="3650d", description="How long it is valid, as 90d or 24h.")
+    lifetime: Duration = Field(default="3650d", description="Validity period, such as 90d or 24h.")
 
 
 class AlternativeNames(SpecModel):
-    """What a certificate vouches for."""
+    """A certificate's subject alternative names."""
 
     dns: tuple[Annotated[NonBlank, Field(max_length=253)], ...] = Field(default=(), description="DNS names.")
     ip: tuple[Address, ...] = Field(default=(), description="IP addresses.")
@@ -40,9 +40,9 @@ class AlternativeNames(SpecModel):
 class SecretTarget(SpecModel):
     """A Secret of type kubernetes.io/tls that also gets ca.crt."""
 
-    cluster: Label = Field(description="The cluster it is written to.")
+    cluster: Label = Field(description="Cluster in which to create the Secret.")
     name: ObjectName = Field(description="Name of the Secret.")
-    namespace: Label = Field(default="default", description="Its namespace, made when it is missing.")
+    namespace: Label = Field(default="default", description="Namespace, created if missing.")
 
 
 class Leaf(SpecModel):
@@ -50,17 +50,17 @@ class Leaf(SpecModel):
 
     name: Label = Field(description="Name, unique among authorities and leaves.")
     authority: Label = Field(description="The authority that signs it.")
-    common_name: NonBlank | None = Field(default=None, description="Subject CN; left out: the name.")
+    common_name: NonBlank | None = Field(default=None, description="Subject CN. Defaults to the name.")
     organization: NonBlank | None = Field(default=None, description="Subject O.")
     sans: AlternativeNames = Field(default_factory=AlternativeNames, description="Subject alternative names.")
     usages: tuple[Literal["server", "client"], ...] = Field(
-        default=("server", "client"), min_length=1, description="What its key may be used for."
+        default=("server", "client"), min_length=1, description="Extended key usages."
     )
-    lifetime: Duration = Field(default="365d", description="How long it is valid; renewed before it ends.")
+    lifetime: Duration = Field(default="365d", description="Validity period; renewed before expiry.")
     directory: RelativePath | None = Field(
-        default=None, description="Folder it is written to; left out: .forge/runtime/certs/<name>."
+        default=None, description="Output directory. Defaults to .forge/runtime/certs/<name>."
     )
-    secrets: tuple[SecretTarget, ...] = Field(default=(), description="Secrets that carry it too.")
+    secrets: tuple[SecretTarget, ...] = Field(default=(), description="Secrets to copy it into.")
 
 
 class Certificates(SpecModel):
@@ -68,18 +68,18 @@ class Certificates(SpecModel):
 
     enabled: Flag = Field(default=False, description="Accepted from older files; has no effect.")
     authorities: tuple[Authority, ...] = Field(default=(), description="Certificate authorities.")
-    leaves: tuple[Leaf, ...] = Field(default=(), description="Certificates they sign.")
+    leaves: tuple[Leaf, ...] = Field(default=(), description="Leaf certificates.")
 
 
 class GeneratedSecret(SpecModel):
-    """Random bytes made once and kept in .forge/secrets/<name>/value, readable by the owner alone."""
+    """Random bytes generated once and stored in .forge/secrets/<name>/value, readable only by the owner."""
 
     name: Label = Field(description="Name, unique in the file.")
     bytes: Annotated[Integer, Field(ge=1, le=4096)] = Field(
-        default=32, description="How many bytes, 1 to 4096."
+        default=32, description="Number of random bytes, 1 to 4096."
     )
     encoding: Literal["raw", "hex", "base64"] = Field(
-        default="hex", description="How they are written: raw bytes, hex digits or base64."
+        default="hex", description="Encoding of the stored value: raw, hex or base64."
     )
 
 
@@ -90,6 +90,8 @@ class Input(SpecModel):
         description="Name of the variable."
     )
     default: Text | None = Field(
-        default=None, repr=False, description="Its value where it is not set; left out: it must be set."
+        default=None,
+        repr=False,
+        description="Value if the variable is unset. Without it the variable is required.",
     )
-    description: Text | None = Field(default=None, description="What it is for.")
+    description: Text | None = Field(default=None, description="Purpose of the variable.")

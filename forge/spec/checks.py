@@ -1,8 +1,7 @@
-"""All rules that look at more than one value, in one visible place.
+"""The registry of validation rules that span several fields.
 
-Rules look at everything and touch nothing; they say where by the model's path, and Source knows the
-place. FILE_RULES ask what stands beside the file, USE_RULES work on every template as it would be
-rendered.
+Rules report problems by model path, which `Source` maps to a location. FILE_RULES also inspect referenced
+files, and USE_RULES inspect each template in its scope.
 """
 
 from __future__ import annotations
@@ -70,7 +69,7 @@ USE_RULES: tuple[Callable[[Environment, Source, TemplateAnalysis], Iterable[Prob
 
 
 def check(environment: Environment, source: Source, files: Files) -> Iterator[Problem]:
-    """What all rules have to say about an environment whose shape is sound."""
+    """Run every rule on an environment that passed schema validation."""
     for rule in RULES:
         yield from rule(environment, source)
     for file_rule in FILE_RULES:

@@ -1,10 +1,9 @@
-"""The template language: text with {{ paths }}, and how a path finds its value.
+"""Parse {{ }} templates and look up their paths.
 
-    {{ cluster.properties.region }}    words joined by dots, from one of ROOTS
-    {{ "{{" }}                         text in double quotes stands for itself: the way to write braces
+    {{ cluster.properties.region }}    a dotted path that starts with one of ROOTS
+    {{ "{{" }}                         a quoted literal, used to escape braces
 
-There are no filters, conditions or loops. forge/stack/template.py renders with it; the rules of
-this package resolve as much as is known before anything runs.
+There are no filters, conditions or loops. Both validation and forge/stack/template.py use this module.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ ROOTS: Mapping[str, str] = {
     "services": "services.NAME.address",
     "secrets": "secrets.NAME.sha256",
 }
-"""What a path may begin with -> its full form."""
+"""The top-level template variables and their usage hints."""
 
 _WORD = re.compile(r"[A-Za-z0-9_-]+")
 
 
 class Unknown(Enum):
-    """LATER: a value that exists once things run. ANY: a mapping of which nothing is known yet."""
+    """Placeholders during validation. LATER: a runtime value. ANY: a mapping with unknown keys."""
 
     LATER = "later"
     ANY = "any"
@@ -39,7 +38,7 @@ class Unknown(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """words: the path; () for quoted text, which is in literal. start, end: offsets of the braces."""
+    """One {{ }} expression: a path in `words`, or else a `literal`. start, end: offsets of its braces."""
 
     words: tuple[str, ...]
     literal: str
@@ -51,7 +50,7 @@ class Expression:
 
 
 class TemplateSyntaxError(ValueError):
-    """offset: where in the text. The reason quotes nothing of the text but the path."""
+    """A template is malformed at `offset`. The message never quotes the surrounding text."""
 
     def __init__(self, reason: str, offset: int) -> None:
         super().__init__(reason)
@@ -59,7 +58,7 @@ class TemplateSyntaxError(ValueError):
 
 
 class UndefinedPath(LookupError):
-    """The path leads nowhere. depth: how many of its words were found. known: what is there."""
+    """A template path does not exist. depth: segments resolved. known: the keys available there."""
 
     def __init__(self, reason: str, depth: int, known: tuple[str, ...] = ()) -> None:
         super().__init__(reason)
@@ -68,12 +67,11 @@ class UndefinedPath(LookupError):
 
 
 def has_template(text: str) -> bool:
-    """Whether the text holds what would be read as a template."""
     return "{{" in text
 
 
 def parse(text: str) -> Iterator[str | Expression]:
-    """The text in pieces. Raises TemplateBroken when it comes to one that cannot be read."""
+    """Split a string into literal text and expressions. Raises TemplateSyntaxError."""
     done = 0
     while (start := text.find("{{", done)) >= 0:
         if start > done:
@@ -97,20 +95,18 @@ def _expression(text: str, start: int) -> Expression:
     if not inner:
         raise TemplateSyntaxError("a template is empty", start)
     if not all(_WORD.fullmatch(word) for word in words):
-        raise TemplateSyntaxError(
-            'a template wants words joined by dots, or text in double quotes ("{{")', start
-        )
+        raise TemplateSyntaxError('expected a dotted path or a double-quoted literal such as "{{"', start)
     return Expression(words, "", start, end + 2)
 
 
-@lru_cache(maxsize=256)  # the same template is looked at once for each cluster
+@lru_cache(maxsize=256)  # each template is checked once per cluster
 def expressions(text: str) -> tuple[Expression, ...]:
-    """Only the paths of a text. Raises TemplateBroken."""
+    """Return the path expressions in a string. Raises TemplateSyntaxError."""
     return tuple(piece for piece in parse(text) if isinstance(piece, Expression) and piece.words)
 
 
 def look_up(words: tuple[str, ...], scope: Mapping[str, object]) -> object:
-    """The value a path leads to in *scope*: LATER where it is not known yet. Raises Absent."""
+    """Resolve a path in *scope*, returning LATER for a runtime value. Raises UndefinedPath."""
     value: object = scope
     for depth, word in enumerate(words):
         if value is Unknown.ANY:
@@ -126,7 +122,7 @@ def look_up(words: tuple[str, ...], scope: Mapping[str, object]) -> object:
 
 
 def as_text(value: object) -> str:
-    """A value as it stands in a rendered text. Raises ValueError for what is none: lists, null."""
+    """Format a value for substitution. Raises ValueError for lists, mappings and null."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
@@ -134,14 +130,14 @@ def as_text(value: object) -> str:
     if isinstance(value, (int, float)):
         return str(value)
     what = "empty" if value is None else "a mapping" if isinstance(value, Mapping) else "a list"
-    raise ValueError(f"is {what}, and only text, numbers and true or false can stand in a text")
+    raise ValueError(f"is {what}; only strings, numbers and booleans can be substituted")
 
 
 def evaluate_when(when: str, rendered: Callable[[str], str | None]) -> bool | None:
-    """Whether a `when` holds: `a == b`, `a != b`, or one text that is `true`. None: not known yet.
+    """Evaluate `a == b`, `a != b` or a single value that must be `true`.
 
-    Sides are compared as texts without the spaces round them, and each is rendered by itself, so
-    that a value with `==` in it changes nothing. rendered: gives None for what is not known yet.
+    Each side is rendered separately and stripped, so a value containing `==` cannot alter the comparison.
+    Returns None if `rendered` does, meaning that a value is not known yet.
     """
     for sign in ("==", "!="):
         left, found, right = when.partition(sign)

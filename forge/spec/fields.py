@@ -1,8 +1,7 @@
-"""What all models of the file share: strictness, names in camelCase, and the small types.
+"""The base model and validated field types of forge.yaml.
 
-A small type checks one value by itself and says in its JSON schema what it wants. Rules that look
-at two values are in forge/spec/rules. A check fails with the code of its explanation page, and
-never quotes a value that may be secret.
+Each type checks one value and describes its constraint in the JSON Schema. Errors carry an `explain` code
+and never quote a value that may be secret.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from pydantic_core import PydanticCustomError
 
 
 class SpecModel(BaseModel):
-    """Immutable, and closed to unknown keys. Only camelCase keys are read."""
+    """A frozen model with camelCase keys that rejects unknown ones."""
 
     model_config = ConfigDict(
         frozen=True,
@@ -32,8 +31,8 @@ class SpecModel(BaseModel):
 _DNS_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 
 
-def field_error(code: LiteralString, message: str, help: str = "") -> PydanticCustomError:  # noqa: A002 - the word of the Problem
-    """The error a check raises: a code, one line, one action."""
+def field_error(code: LiteralString, message: str, help: str = "") -> PydanticCustomError:  # noqa: A002 - matches Problem.help
+    """Build a validation error with a code, a message and a hint."""
     return PydanticCustomError(code, "{text}", {"text": message, "help": help})
 
 
@@ -42,22 +41,24 @@ def _label(value: str) -> str:
         raise field_error("FG0110", "a name must not be empty")
     if len(value) > 63:
         raise field_error(
-            "FG0110", f'"{value[:70]}" is {len(value)} characters long, and a name has at most 63'
+            "FG0110", f'"{value[:70]}" is {len(value)} characters long; names are limited to 63'
         )
     if not re.fullmatch(r"[a-z0-9-]+", value):
         better = re.sub(r"[^a-z0-9-]+", "-", value.lower()).strip("-")
-        help_ = f'"{better}" would do' if better else ""
-        raise field_error("FG0110", f'"{value}" is not a name: only a-z, 0-9 and hyphens are allowed', help_)
+        help_ = f'try "{better}"' if better else ""
+        raise field_error(
+            "FG0110", f'"{value}" is not a valid name: only a-z, 0-9 and hyphens are allowed', help_
+        )
     if value[0] == "-" or value[-1] == "-":
         raise field_error("FG0110", f'"{value}" must not begin or end with a hyphen')
     return value
 
 
 def _object_name(value: str) -> str:
-    """Kubernetes calls it a DNS subdomain (RFC 1123): labels joined by dots."""
+    """Validate a Kubernetes object name (an RFC 1123 DNS subdomain)."""
     if len(value) > 253 or not re.fullmatch(rf"{_DNS_LABEL}(?:\.{_DNS_LABEL})*", value):
         raise field_error(
-            "FG0110", f'"{value[:64]}" is not a name: only a-z, 0-9, hyphens and dots are allowed'
+            "FG0110", f'"{value[:64]}" is not a valid name: only a-z, 0-9, hyphens and dots are allowed'
         )
     return value
 
@@ -65,18 +66,18 @@ def _object_name(value: str) -> str:
 def _data_key(value: str) -> str:
     if not re.fullmatch(r"[-._a-zA-Z0-9]{1,253}", value) or value in (".", ".."):
         raise field_error(
-            "FG0104", "not a key of a ConfigMap or Secret", "use letters, digits, dots, _ and hyphens"
+            "FG0104", "invalid ConfigMap or Secret key", "use letters, digits, dots, _ and hyphens"
         )
     return value
 
 
 def _secret_name(value: str) -> str:
-    """As _label, for where a secret may be written by mistake: the value is not quoted."""
+    """Validate a secret's name without quoting it, in case the user wrote the secret itself."""
     try:
         return _label(value)
     except PydanticCustomError:
         raise field_error(
-            "FG0110", "this is no name", "name a secret of spec.secrets; no value belongs here"
+            "FG0110", "invalid secret name", "use a name from spec.secrets, not the secret's value"
         ) from None
 
 
@@ -89,21 +90,19 @@ def _non_blank(value: str) -> str:
 def _image(value: str) -> str:
     _non_blank(value)
     if len(value) > 512:
-        raise field_error(
-            "FG0104", f"is {len(value)} characters long, and an image reference has at most 512"
-        )
+        raise field_error("FG0104", f"is {len(value)} characters long; image references are limited to 512")
     if re.search(r"\s", value):
-        raise field_error("FG0104", "an image reference has no spaces")
+        raise field_error("FG0104", "an image reference must not contain spaces")
     return value
 
 
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _DURATION = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,3})?)(ms|s|m|h|d)")
-_LONGEST_S = 100 * 365 * 86400.0  # a century: longer is a slip, and keeps sums inside floats
+_LONGEST_S = 100 * 365 * 86400.0  # anything longer is a typo; the limit also keeps float sums accurate
 
 
 def seconds(duration: str) -> float:
-    """A duration of the file in seconds. Raises ValueError when it is none."""
+    """Convert a duration such as `5m` to seconds. Raises ValueError if it is malformed."""
     found = _DURATION.fullmatch(duration)
     if not found:
         raise ValueError("not a duration")
@@ -115,13 +114,13 @@ def _duration_or_zero(value: str) -> str:
     if not found:
         raise field_error("FG0111", "not a duration", "write a number and a unit: 500ms, 2s, 5m, 1h or 90d")
     if seconds(value) > _LONGEST_S:
-        raise field_error("FG0111", "longer than a hundred years")
+        raise field_error("FG0111", "must be at most 100 years")
     return value
 
 
 def _duration(value: str) -> str:
     if seconds(_duration_or_zero(value)) == 0:
-        raise field_error("FG0111", "must be longer than nothing")
+        raise field_error("FG0111", "must be greater than zero")
     return value
 
 
@@ -131,21 +130,21 @@ def _path(value: str) -> str:
     if value.startswith("/"):
         raise field_error(
             "FG0112",
-            "must be relative to the folder of the configuration file",
-            "move the file below that folder, or name a wider folder in spec.root",
+            "must be relative to the configuration file",
+            "use a relative path; set spec.root to allow parent directories",
         )
     return value
 
 
 def _absolute(value: str) -> str:
     if not value.startswith("/"):
-        raise field_error("FG0112", "must be an absolute path, since it is one inside the service")
+        raise field_error("FG0112", "must be an absolute path inside the service")
     return value
 
 
 def _variable(value: str) -> str:
     if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]{0,255}", value):
-        raise field_error("FG0113", "not the name of an environment variable", "use letters, digits and _")
+        raise field_error("FG0113", "invalid environment variable name", "use letters, digits and _")
     return value
 
 
@@ -164,7 +163,7 @@ def _subnet(value: str) -> str:
     except ValueError:
         raise field_error("FG0114", f'"{value[:64]}" is not an IPv4 subnet', help_) from None
     if "/" not in value or network.prefixlen > 28:
-        raise field_error("FG0114", f'"{value}" has room for no lab: at least a /28 is needed', help_)
+        raise field_error("FG0114", f'"{value}" is too small: at least a /28 is needed', help_)
     return value
 
 
@@ -181,7 +180,7 @@ def _any_zone(value: str) -> str:
 
 
 def _upstream(value: str) -> str:
-    """A server as CoreDNS names it. The check also keeps anything else out of its configuration."""
+    """Validate a CoreDNS upstream. This also prevents injection into the Corefile."""
     bracketed = re.fullmatch(r"\[([0-9A-Fa-f:.]+)\](?::([0-9]{1,5}))?", value)
     named = re.fullmatch(r"([^:\s]+)(?::([0-9]{1,5}))?", value)
     found = bracketed or named
@@ -204,14 +203,14 @@ def _is_host(text: str) -> bool:
 
 def _https(value: str) -> str:
     if not value.startswith("https://") or value == "https://":
-        raise field_error("FG0104", "must be an https:// address")
+        raise field_error("FG0104", "must be an https:// URL")
     return value
 
 
 def _sha256(value: str) -> str:
     if re.fullmatch(r"\{\{[^{}]*\}\}", value.strip()) or re.fullmatch(r"[0-9a-fA-F]{64}", value):
         return value
-    raise field_error("FG0104", "not a SHA-256: 64 hex digits, or one {{ template }} that gives them")
+    raise field_error("FG0104", "invalid SHA-256: expected 64 hex digits or a single {{ template }}")
 
 
 _LABEL_PATTERN = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
@@ -219,7 +218,7 @@ _DURATION_PATTERN = r"^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)$"
 
 
 def _schema(**words: object) -> object:
-    return Field(json_schema_extra=words)  # type: ignore[arg-type]  # JSON, as pydantic wants it
+    return Field(json_schema_extra=words)  # type: ignore[arg-type]  # the values are JSON
 
 
 Text = Annotated[str, Strict()]

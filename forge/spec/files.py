@@ -1,4 +1,4 @@
-"""What checks may ask about files beside forge.yaml, and the reader that answers from the disk."""
+"""Read-only access to the files that forge.yaml references, for validation."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MAX_TEMPLATE_BYTES = 1024 * 1024
 
 
 class Found(StrEnum):
-    """FILE and DIRECTORY follow symlinks. OUTSIDE: it leads out of spec.root."""
+    """The type of a path, following symlinks. OUTSIDE: it escapes spec.root."""
 
     FILE = "file"
     DIRECTORY = "directory"
@@ -22,29 +22,29 @@ class Found(StrEnum):
 
 
 class Files(Protocol):
-    """Files by their path in forge.yaml, relative to its folder. root: spec.root."""
+    """Look up files by paths relative to forge.yaml. `root` is spec.root."""
 
     def find(self, path: str, root: str) -> Found: ...
 
     def read(self, path: str, root: str) -> str | None:
-        """The text of a file; None when it is not there, not UTF-8, too large or outside root."""
+        """Return the file's text, or None if it is missing, not UTF-8, too large or outside the root."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class NoFiles:
-    """Sees everything as present and reads nothing: for text that came without a folder."""
+    """Treat every file as present but unreadable, for configuration that was not loaded from disk."""
 
-    def find(self, path: str, root: str) -> Found:  # noqa: ARG002 - the port's shape
+    def find(self, path: str, root: str) -> Found:  # noqa: ARG002 - required by the protocol
         return Found.FILE
 
-    def read(self, path: str, root: str) -> str | None:  # noqa: ARG002 - the port's shape
+    def read(self, path: str, root: str) -> str | None:  # noqa: ARG002 - required by the protocol
         return None
 
 
 @dataclass(frozen=True, slots=True)
 class FolderFiles:
-    """The files round one forge.yaml. folder: where it stands."""
+    """Files on disk, relative to the directory of forge.yaml."""
 
     folder: Path
 
@@ -71,15 +71,15 @@ class FolderFiles:
     def _inside(self, path: str, root: str) -> Path | None:
         """The path with symlinks resolved; None where it leaves the root or cannot be resolved."""
         try:
-            fence = (self.folder / root).resolve()
+            boundary = (self.folder / root).resolve()
             target = (self.folder / path).resolve()
         except (OSError, ValueError, RuntimeError):
             return None
-        return target if target.is_relative_to(fence) else None
+        return target if target.is_relative_to(boundary) else None
 
 
 def escapes_root(path: str, root: str) -> bool:
-    """Whether a relative path climbs above root, by its words alone. root: `.`, `..`, `../..`."""
+    """Whether a relative path lexically escapes the root (`.`, `..`, `../..`)."""
     return _parent_levels(path) > _parent_levels(root)
 
 

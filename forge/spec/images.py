@@ -1,4 +1,4 @@
-"""Images by reference: how they are built, and what stands for them without an engine. Shape only."""
+"""Schema of spec.images."""
 
 from __future__ import annotations
 
@@ -17,26 +17,26 @@ def _one_or_more(value: Any) -> Any:
 class Build(SpecModel):
     """How an image is built from a folder."""
 
-    context: RelativePath = Field(description="Folder that is sent to the build.")
+    context: RelativePath = Field(description="Build context directory.")
     file: RelativePath | None = Field(
-        default=None, description="Containerfile; left out: Containerfile or Dockerfile of the context."
+        default=None, description="Build file. Defaults to the context's Containerfile or Dockerfile."
     )
     args: Mapping[Variable, Text] = Field(default_factory=dict, repr=False, description="Build arguments.")
 
 
 class Image(SpecModel):
-    """An image by its reference: where it comes from, and what stands for it without an engine."""
+    """How an image is obtained, and the command that replaces it on the embedded runtime."""
 
-    name: ImageName = Field(description="Reference, as services and pods name it.")
+    name: ImageName = Field(description="Image reference, as used by services and pods.")
     build: Build | None = Field(
-        default=None, description="How it is built; left out: it is pulled or present."
+        default=None, description="Build settings. Omit them for a pulled or local image."
     )
     pull: Literal["missing", "never"] = Field(
         default="missing", description="missing: pulled when it is not present. never: it must be present."
     )
     process: tuple[Text, ...] | None = Field(
         default=None,
-        description="argv that stands for it on the embedded runtime; [] runs the service's own arguments.",
+        description="Command that replaces the image on the embedded runtime; [] runs the service's args.",
     )
     load: Annotated[
         tuple[Label, ...],

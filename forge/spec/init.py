@@ -1,4 +1,4 @@
-"""The file a new lab begins with: two small services that run on any runtime, and what to try next."""
+"""The starter forge.yaml that `config init` writes: two services that run on any runtime."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from forge.spec.parser.scalars import resolve
 _STARTER = """\
 # A lab for praxis-forge: two small web servers, one waiting for the other.
 #
-#   praxis-forge plan       what would be done
-#   praxis-forge up         do it; run it again and nothing happens
-#   praxis-forge status     what is there
-#   praxis-forge down       take it all away
+#   praxis-forge plan       preview the changes
+#   praxis-forge up         create or update the lab
+#   praxis-forge status     show its state
+#   praxis-forge down       remove it
 #
 # For completion and checks in an editor: praxis-forge config schema > forge.schema.json,
 # then make this the first line:  # yaml-language-server: $schema=forge.schema.json
@@ -26,11 +26,11 @@ metadata:
 spec:
   runtime:
     # docker, podman, or embedded: supervised processes on a machine without a container engine.
-    # auto takes the first that works, and says which.
+    # auto uses the first one that works.
     provider: auto
 
   images:
-    # On embedded a process stands for the image; [] runs the arguments of the service as they are.
+    # On embedded, this command replaces the image; [] runs the service's args directly.
     - name: python:3.12-slim
       process: []
 
@@ -75,11 +75,11 @@ spec:
 
 
 def starter(name: str = "lab") -> str:
-    """The text of a forge.yaml that is valid as it stands. name: see name_from."""
+    """Return a valid starter forge.yaml for a name produced by `name_from`."""
     written = name if isinstance(resolve(name), str) else f'"{name}"'  # a folder called 2026, or null
     return _STARTER.replace("name: @NAME@", f"name: {written}").replace("@NAME@", name)
 
 
 def name_from(folder: str) -> str:
-    """A valid environment name from a folder's, short enough for the names derived from it."""
+    """Derive a valid environment name from a directory name, leaving room for suffixes."""
     return re.sub(r"[^a-z0-9]+", "-", folder.lower()).strip("-")[:40].strip("-") or "lab"

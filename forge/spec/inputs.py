@@ -1,7 +1,7 @@
-"""`${env:NAME}`: values of the caller's environment, only where spec.inputs declares the variable.
+"""Substitute `${env:NAME}` for the variables declared in spec.inputs.
 
-Filled in on the nodes, before anything is validated: a whole plain scalar may so become a number.
-`$${env:NAME}` is that text itself. What was written stays beside the value, for showing the file.
+Substitution precedes validation, so an unquoted scalar may become a number. `$${env:NAME}` escapes it.
+Nodes keep their original text for `config show`.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ _DECLARED: Path = ("spec", "inputs")
 
 @dataclass(frozen=True, slots=True)
 class _Input:
-    """value: None where it is neither set nor has a default."""
+    """A declared input. `value` is None if it is unset and has no default."""
 
     name: str
     value: str | None
 
 
 def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str, str], list[SchemaViolation]]:
-    """The inputs that were used, name -> value, and what is wrong with their use.
+    """Substitute inputs in place. Returns the values used, by name, and any errors.
 
-    Changes the nodes. A variable that is not declared or has no value stays as it is written.
+    References to undeclared or unset variables are left unchanged.
     """
     declared = {i.name: i for i in _declared(root, environ)}
     used: dict[str, str] = {}
@@ -58,7 +58,7 @@ def _declared(root: Node, environ: Mapping[str, str]) -> Iterator[_Input]:
 
 
 def _texts(root: Node) -> Iterator[tuple[Path, ScalarNode]]:
-    """Every text with `${env:` in it outside spec.inputs, each node once."""
+    """Yield each scalar outside spec.inputs that contains `${env:`, once."""
     seen: set[int] = set()
     left: list[tuple[Path, Node]] = [((), root)]
     while left:

@@ -1,9 +1,6 @@
-"""forge.yaml from its bytes to values, or everything that is wrong with it.
+"""Load forge.yaml: decode, parse, substitute inputs, validate the schema and run the rules.
 
-    bytes > text (text.py) > nodes (compose.py) > Environment (validate.py) > rules (checks.py)
-
-The only reader of the file; `FolderFiles` is the only reader of what stands beside it. Nothing is
-changed, and no error holds a value of the file that may be secret.
+Loading has no side effects, and its errors never contain values that may be secret.
 """
 
 from __future__ import annotations
@@ -30,9 +27,11 @@ from forge.spec.validate import validate
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """file: as it was named. digest: SHA-256 of its bytes, hex. warnings: by place. source: for
-    pointing into the file later. inputs: variables the file used -> values; the digest knows nothing
-    of them."""
+    """A validated configuration.
+
+    file: its name as given. digest: hex SHA-256 of its bytes, before input substitution. warnings: in
+    source order. source: maps model paths to locations. inputs: the variables used and their values.
+    """
 
     environment: Environment
     file: str
@@ -43,10 +42,10 @@ class Loaded:
 
 
 def load(path: Path, *, environ: Mapping[str, str] | None = None, files: Files | None = None) -> Loaded:
-    """The environment in the file at *path*. environ: what inputs are taken from; None has none set.
-    files: what stands beside it; None reads the disk.
+    """Load and validate the file at *path*.
 
-    Raises ConfigErrors with every problem of the file, also when it cannot be read at all.
+    `environ` supplies inputs (none by default). `files` supplies referenced files (the disk by default).
+    Raises ConfigErrors with every problem, including an unreadable file.
     """
     data = _read(path)
     return load_bytes(data, str(path), environ, files or FolderFiles(path.resolve().parent))
@@ -58,7 +57,7 @@ def load_text(
     environ: Mapping[str, str] | None = None,
     files: Files | None = None,
 ) -> Loaded:
-    """As load_bytes, of text."""
+    """Load a configuration from a string. See `load_bytes`."""
     return load_bytes(text.encode("utf-8", "surrogatepass"), file, environ, files)
 
 
@@ -68,7 +67,7 @@ def load_bytes(
     environ: Mapping[str, str] | None = None,
     files: Files | None = None,
 ) -> Loaded:
-    """The environment in *data*. file: its name in messages. files: None sees nothing beside it."""
+    """Load a configuration, called `file` in messages. Without `files`, referenced files are not checked."""
     text = decode(data, file)
     composed = compose(text)
     if composed.root is None:
@@ -80,8 +79,8 @@ def load_bytes(
     inputs, unfilled = substitute_inputs(composed.root, environ or {})
     validated = validate(file, text, composed.root)
     faults = [_yaml_problem(fault, validated.source) for fault in composed.faults]
-    told = {found.path for found in unfilled}
-    findings = [*unfilled, *(found for found in validated.findings if found.path not in told)]
+    reported = {found.path for found in unfilled}
+    findings = [*unfilled, *(found for found in validated.findings if found.path not in reported)]
     problems = [*faults, *(found.at(validated.source) for found in findings)]
     if validated.environment is not None:
         problems += check(validated.environment, validated.source, files or NoFiles())
@@ -98,11 +97,11 @@ def _read(path: Path) -> bytes:
     except OSError as error:
         why = error.strerror or type(error).__name__
         other = path.with_suffix(".yml")
-        there = f"{other.name} is there: rename it, or name it with --config"
+        there = f"found {other.name}: rename it, or pass it with --config"
         help_ = (
             there
             if other.exists()
-            else "name the file with --config, or make one with `praxis-forge config init`"
+            else "pass the file with --config, or create one with `praxis-forge config init`"
         )
         problem = Problem("FG0100", Severity.ERROR, f"cannot be read: {why}", Place(str(path)), help=help_)
     raise ConfigErrors(str(path), (problem,))

@@ -1,10 +1,7 @@
-"""forge.yaml as values: the whole file in frozen models. Shape only; rules are in forge/spec/rules.
+"""The top-level schema of forge.yaml, as frozen pydantic models.
 
-Environment > EnvironmentSpec > Runtime, Network, Cluster here,
-                                Service                       in services.py
-                                    Image                         in images.py
-                                Stack and the steps           in steps.py
-                                Certificates, GeneratedSecret in certificates.py
+Services, images, steps and certificates have their own modules. Checks across fields are in
+forge/spec/rules.
 """
 
 from __future__ import annotations
@@ -39,24 +36,24 @@ DEFAULT_ZONE = "forge.test"
 
 
 class Metadata(SpecModel):
-    """What the environment is called."""
+    """The environment's identity."""
 
-    name: Label = Field(description="Name of the environment; every name Forge makes begins with it.")
+    name: Label = Field(description="Name of the environment, used as the prefix of resource names.")
 
 
 class Runtime(SpecModel):
-    """What the lab runs on."""
+    """Runtime selection and cluster naming."""
 
     provider: Literal["auto", "docker", "podman", "embedded"] = Field(
-        default="auto", description="auto takes docker if it can run the lab, else embedded, and says why."
+        default="auto", description="auto uses docker if it can run the lab, otherwise embedded."
     )
-    cluster_prefix: Label = Field(default="forge", description="What names of KIND clusters begin with.")
+    cluster_prefix: Label = Field(default="forge", description="Prefix of KIND cluster names.")
 
 
 class PinnedManifest(SpecModel):
-    """A manifest by address or path, with its checksum."""
+    """A manifest at a URL or path, with its checksum."""
 
-    url: HttpsUrl | None = Field(default=None, description="https:// address.")
+    url: HttpsUrl | None = Field(default=None, description="HTTPS URL.")
     path: RelativePath | None = Field(default=None, description="Path relative to this file.")
     sha256: Sha256 | None = Field(default=None, description="SHA-256 of its bytes; required with url.")
 
@@ -65,7 +62,7 @@ class PinnedManifest(SpecModel):
         if (self.url is None) == (self.path is None):
             raise field_error("FG0105", "needs either url or path")
         if self.url is not None and self.sha256 is None:
-            raise field_error("FG0105", "a url needs the sha256 of what it gives")
+            raise field_error("FG0105", "sha256 is required with url")
         return self
 
 
@@ -73,7 +70,7 @@ class LoadBalancer(SpecModel):
     """How Services of type LoadBalancer get their addresses."""
 
     type: Literal["metallb", "none"] = Field(default="metallb", description="metallb, or none.")
-    manifest: PinnedManifest | None = Field(default=None, description="The manifest that installs it.")
+    manifest: PinnedManifest | None = Field(default=None, description="MetalLB manifest to install.")
     pool_size: Annotated[Integer, Field(ge=1, le=1024)] = Field(
         default=20, description="Addresses for each cluster, 1 to 1024."
     )
@@ -82,11 +79,11 @@ class LoadBalancer(SpecModel):
 class Network(SpecModel):
     """The lab's own network."""
 
-    cross_cluster: Flag = Field(default=False, description="Whether clusters share it.")
+    cross_cluster: Flag = Field(default=False, description="Whether clusters share the lab network.")
     dns_zone: Zone | None = Field(
-        default=None, description=f"DNS zone for templates; left out: {DEFAULT_ZONE}."
+        default=None, description=f"DNS zone for templates. Defaults to {DEFAULT_ZONE}."
     )
-    subnet: Subnet | None = Field(default=None, description="IPv4 subnet; left out: Forge takes a free one.")
+    subnet: Subnet | None = Field(default=None, description="IPv4 subnet. Defaults to a free one.")
     load_balancer: LoadBalancer | None = Field(default=None, description="Load balancer of the clusters.")
 
 
@@ -94,7 +91,7 @@ class Nodes(SpecModel):
     """How many nodes a cluster has."""
 
     control_planes: Annotated[Integer, Field(ge=1, le=99)] = Field(
-        default=1, description="Control planes, from 1."
+        default=1, description="Number of control-plane nodes, at least 1."
     )
     workers: Annotated[Integer, Field(ge=0, le=999)] = Field(default=0, description="Workers.")
 
@@ -103,38 +100,40 @@ class Cluster(SpecModel):
     """One Kubernetes cluster."""
 
     name: Label = Field(description="Name, unique in the file.")
-    nodes: Nodes = Field(default_factory=Nodes, description="Its nodes.")
+    nodes: Nodes = Field(default_factory=Nodes, description="Node counts.")
     stacks: tuple[Text, ...] = Field(default=(), description="Stacks that are applied to it, in order.")
     properties: Mapping[Text, Any] = Field(
         default_factory=dict, repr=False, description="Values for templates: {{ cluster.properties.KEY }}."
     )
     driver: Literal["kind", "embedded", "existing"] | None = Field(
         default=None,
-        description="Who makes it; left out: what the runtime has. existing: nobody, it is there.",
+        description=(
+            "How the cluster is provisioned. Defaults to the runtime's driver; existing uses `context`."
+        ),
     )
     context: NonBlank | None = Field(default=None, description="kubeconfig context; for driver existing.")
     node_image: ImageName | None = Field(default=None, description="Node image; for driver kind.")
     kind_config: Mapping[Text, Any] | None = Field(
-        default=None, description="Further keys of the KIND configuration; for driver kind."
+        default=None, description="Additional KIND configuration; for driver kind."
     )
 
 
 class EnvironmentSpec(SpecModel):
-    """Everything the environment consists of."""
+    """The environment's resources and settings."""
 
-    runtime: Runtime = Field(description="What the lab runs on; may be {}.")
+    runtime: Runtime = Field(description="Runtime settings; may be {}.")
     network: Network | None = Field(default=None, description="The lab's own network.")
     clusters: tuple[Cluster, ...] = Field(default=(), description="Kubernetes clusters.")
-    services: tuple[Service, ...] = Field(default=(), description="Programs that run beside the clusters.")
-    images: tuple[Image, ...] = Field(default=(), description="How images are made and mapped.")
-    certificates: Certificates | None = Field(default=None, description="Certificates Forge makes.")
-    secrets: tuple[GeneratedSecret, ...] = Field(default=(), description="Secrets Forge makes.")
+    services: tuple[Service, ...] = Field(default=(), description="Services outside the clusters.")
+    images: tuple[Image, ...] = Field(default=(), description="Image builds, loads and embedded commands.")
+    certificates: Certificates | None = Field(default=None, description="Certificates to issue.")
+    secrets: tuple[GeneratedSecret, ...] = Field(default=(), description="Secrets to generate.")
     inputs: tuple[Input, ...] = Field(default=(), description="Variables ${env:NAME} may use.")
     stacks: Mapping[Label, Stack] = Field(default_factory=dict, description="Stacks by name.")
     root: Text = Field(
         default=".",
         pattern=r"^(\./?|(\.\./)*\.\./?)$",
-        description="Folder all paths must stay in: this file's own (.), or one above it (.., ../..).",
+        description="Directory that all paths must stay inside: this file's (.) or a parent (.., ../..).",
     )
 
 
@@ -143,5 +142,5 @@ class Environment(SpecModel):
 
     api_version: Literal["forge.praxis.dev/v1alpha1"] = Field(description="Version of this format.")
     kind: Literal["Environment"] = Field(description="Always Environment.")
-    metadata: Metadata = Field(description="What the environment is called.")
-    spec: EnvironmentSpec = Field(description="What it consists of.")
+    metadata: Metadata = Field(description="The environment's name.")
+    spec: EnvironmentSpec = Field(description="The environment's resources and settings.")

@@ -1,7 +1,6 @@
-"""What is wrong with a configuration file: each problem with its code, its place and a way out.
+"""Configuration problems, each with a code, a location and a hint.
 
-A Problem never holds a value that may be secret: its message names keys, and its excerpt is
-masked when it is made, so that whoever prints it has nothing left to hide.
+A Problem is always safe to print: its message names only keys, and its excerpt is already masked.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from forge.errors import Place, UsageError
 
 
 class Severity(StrEnum):
-    """ERROR: the file cannot be used. WARNING: it can, and probably not as meant."""
+    """ERROR: the file is unusable. WARNING: it is usable but probably wrong."""
 
     ERROR = "error"
     WARNING = "warning"
@@ -22,7 +21,7 @@ class Severity(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Excerpt:
-    """One line of the source, masked. column: of the caret, from 1. length: of what it marks."""
+    """A masked source line, with the caret's column (from 1) and length."""
 
     text: str
     column: int
@@ -31,8 +30,11 @@ class Excerpt:
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """code: `FG01xx`, explained by a page of its own. message: one line, no full stop.
-    path: dotted, as in `spec.services[0].ports[1].host`. help: one action to take."""
+    """One error or warning in the configuration.
+
+    code: `FG01xx`, documented by `explain`. message: one line without a full stop. path: such as
+    `spec.services[0].ports[1].host`. help: the suggested fix.
+    """
 
     code: str
     severity: Severity
@@ -48,10 +50,7 @@ class Problem:
 
 
 class ConfigErrors(UsageError):
-    """A configuration file that cannot be used. problems: all of them, by place, warnings too.
-
-    Nothing was changed: files are read before anything is done.
-    """
+    """The configuration is invalid; nothing was changed. `problems` includes warnings, in source order."""
 
     def __init__(self, file: str, problems: Iterable[Problem]) -> None:
         self.file = file
@@ -70,6 +69,6 @@ class ConfigErrors(UsageError):
 
 
 def by_place(problems: Iterable[Problem]) -> tuple[Problem, ...]:
-    """The problems in the order a reader of the file meets them, each once."""
+    """Deduplicate problems and sort them by source location."""
     unique = dict.fromkeys(problems)
     return tuple(sorted(unique, key=lambda p: (p.place, p.code, p.path, p.message)))

@@ -1,7 +1,6 @@
-"""The JSON Schema of forge.yaml, for editors: names, descriptions, choices, patterns, bounds.
+"""Generate the JSON Schema of forge.yaml from the models. It omits checks across fields.
 
-It is made from the models, so it cannot say other than they do; rules between values are not in it.
-An editor uses it through a first line `# yaml-language-server: $schema=<file>`.
+Editors pick it up from a first line `# yaml-language-server: $schema=<file>`.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ def schema() -> dict[str, Any]:
     made = Environment.model_json_schema(by_alias=True, mode="validation")
     for shape in (made, *made.get("$defs", {}).values()):
         for part in shape.get("properties", {}).values():
-            part.pop("title", None)  # `Auto Start` beside autoStart tells nobody anything
+            part.pop("title", None)  # generated titles only repeat the key
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "$id": f"https://{API_VERSION}/environment.schema.json",

@@ -1,7 +1,7 @@
-"""What pydantic found, in the words of whoever wrote the file.
+"""Translate pydantic errors into messages about forge.yaml.
 
-Messages name types, never values: a value may be a secret. The exception is a word from a closed
-set that was nearly right, since it is shown beside the one that was meant.
+Messages name types but never values, which may be secret. The one exception is a near miss of an enum
+value, shown with its correction.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from forge.spec.source import Source
 from forge.spec.suggestions import description_at, did_you_mean, keys_at, nearest, step_types
 
 UNSUPPORTED_KEYS = {"profiles": "profiles are not supported yet"}
-"""Keys that are planned: refused with this instead of `unknown key`."""
+"""Reserved keys, with the message to show instead of `unknown key`."""
 
 _COMPOSE_KEYS = {"command": "args", "environment": "env"}
-"""What Compose calls it -> what it is called here."""
+"""Docker Compose keys and their Forge equivalents."""
 
 _EXPECTED_TYPES = {
-    "string_type": "text",
-    "int_type": "a whole number",
-    "bool_type": "true or false",
+    "string_type": "a string",
+    "int_type": "an integer",
+    "bool_type": "a boolean",
     "tuple_type": "a list",
     "mapping_type": "a mapping",
     "dict_type": "a mapping",
@@ -36,11 +36,11 @@ _EXPECTED_TYPES = {
 
 @dataclass(frozen=True, slots=True)
 class SchemaViolation:
-    """One error of the shape. path: in the file. on_key: about the key itself.
+    """A schema error at a path in the file.
 
-    unknown: a key nobody knows. missing: something is not there. hides: paths below which
-    anything may stand, so excerpts do not show it. echo: it only follows from another finding, as when
-    a list is too short because its items do not fit.
+    on_key: it concerns the key itself. unknown, missing: the key is unknown or missing. hides: paths to
+    mask in excerpts. echo: it only results from another error, such as a list that is too short because its
+    items are invalid.
     """
 
     code: str
@@ -58,7 +58,7 @@ class SchemaViolation:
 
 
 def translate_error(error: ErrorDetails, source: Source) -> SchemaViolation:
-    """One of pydantic's errors as a finding. source: translates its path to the file's."""
+    """Convert a pydantic error to a violation at the matching path in the file."""
     path, on_key = _path(error["loc"])
     path, root = source.original(path), source.root
     kind, context = error["type"], error.get("ctx") or {}
@@ -86,7 +86,7 @@ def translate_error(error: ErrorDetails, source: Source) -> SchemaViolation:
 
 
 def _path(loc: tuple[int | str, ...]) -> tuple[Path, bool]:
-    """The path without what pydantic adds: the tag of a step's type, and `[key]` for a key."""
+    """Strip pydantic's step-type tags and `[key]` marker from a location. Also return whether it is a key."""
     path: list[str | int] = []
     tag_read = False
     for step in loc:
@@ -109,7 +109,7 @@ def _unknown_key(path: Path, root: Node) -> SchemaViolation:
         )
     known = keys_at(path[:-1], _type_at(root, path[:-1]))
     same = _COMPOSE_KEYS.get(key)
-    help_ = f'here it is called "{same}"' if same in known else did_you_mean(key, known)
+    help_ = f'Forge calls this "{same}"' if same in known else did_you_mean(key, known)
     return SchemaViolation(
         "FG0103", f'unknown key "{display_key(key)}"', path, help_, on_key=True, unknown=True, hides=(path,)
     )
@@ -123,18 +123,18 @@ def _missing(path: Path) -> SchemaViolation:
 
 
 def _sibling_keys(path: Path, root: Node) -> tuple[Path, ...]:
-    """The other keys of a step whose type is not known: so neither is what they hold."""
+    """Return the other keys of a step of unknown type, whose values may be secret."""
     node = at(root, path)
     keys = node.entries if isinstance(node, MapNode) else {}
     return tuple((*path, key) for key in keys if key != "type")
 
 
 def _not_one_of(what: str, value: object, options: list[str], path: Path) -> SchemaViolation:
-    """what: what the options are called; empty where they are listed instead."""
+    """Report an invalid enum value. `what` names the set; if it is empty, the options are listed."""
     if len(options) == 1:
         return SchemaViolation("FG0104", f'must be "{options[0]}"', path, f'write "{options[0]}"')
     near = nearest(value, options) if isinstance(value, str) else ""
-    said = f'"{value}" is not' if near else "this is not" if isinstance(value, str) else "must be text,"
+    said = f'"{value}" is not' if near else "this is not" if isinstance(value, str) else "must be a string,"
     listed = f"one of {', '.join(options)}"
     help_ = f'did you mean "{near}"?' if near else listed if what else ""
     return SchemaViolation("FG0104", f"{said} {what or listed}", path, help_)
@@ -142,26 +142,29 @@ def _not_one_of(what: str, value: object, options: list[str], path: Path) -> Sch
 
 def _wrong_type(wanted: str, path: Path, root: Node) -> SchemaViolation:
     node = at(root, path)
-    if node is None:  # the short form of an element, where the path leads inside it
+    if node is None:  # the path points inside an element written in short form
         node = at(root, path[:-1])
     has, help_ = kind_of(node) if node else "nothing", ""
     if has == "nothing":
         help_ = "write a value, or remove the key"
-    elif wanted == "text" and has in ("a number", "true or false"):
+    elif wanted == "a string" and has in ("a number", "a boolean"):
         help_ = "put the value in quotes"
-    elif wanted in ("a whole number", "true or false") and has == "text":
+    elif wanted in ("an integer", "a boolean") and has == "a string":
+        example = "true or false" if wanted == "a boolean" else wanted
         quoted = isinstance(node, ScalarNode) and not node.plain
-        help_ = "write it without quotes" if quoted else f"write {wanted}"
+        help_ = "write it without quotes" if quoted else f"write {example}"
     elif wanted == "a list":
         help_ = "write one or more items, each after a dash, or in [ ]"
     elif wanted == "a mapping":
         keys = keys_at(path)
         help_ = (
-            f"write it by its keys: {', '.join(keys)}" if keys else "write lines of `name: value`, no dashes"
+            f"write a mapping with these keys: {', '.join(keys)}"
+            if keys
+            else "write lines of `name: value`, no dashes"
         )
     return SchemaViolation(
         "FG0104",
-        f"wants {wanted}, has {has}",
+        f"expected {wanted}, got {has}",
         path,
         help_,
         hides=(path,) if wanted in ("a list", "a mapping") else (),
@@ -172,17 +175,17 @@ def _out_of_bounds(kind: str, context: dict[str, Any], path: Path, root: Node) -
     message = {
         "greater_than_equal": "must be at least {ge}",
         "less_than_equal": "must be at most {le}",
-        "too_short": "must have at least {min_length}",
-        "too_long": "must have at most {max_length}",
+        "too_short": "must have at least {min_length} item(s)",
+        "too_long": "must have at most {max_length} items",
         "string_too_long": "must have at most {max_length} characters",
-    }.get(kind, "does not have the form this key wants")
+    }.get(kind, "has an invalid format")
     help_, node = description_at(path), at(root, path)
     echo = kind == "too_short" and isinstance(node, ListNode) and bool(node.items)
     return SchemaViolation("FG0104", message.format(**context), path, help_, echo=echo)
 
 
 def _options(expected: str) -> list[str]:
-    """pydantic gives them as `'a', 'b' or 'c'`."""
+    """Parse pydantic's list of options, `'a', 'b' or 'c'`."""
     return [part for part in expected.split("'")[1::2] if part]
 
 

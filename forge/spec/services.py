@@ -1,4 +1,4 @@
-"""Standalone services, as forge.yaml writes them. Shape only."""
+"""Schema of spec.services."""
 
 from __future__ import annotations
 
@@ -38,8 +38,9 @@ class Dependency(SpecModel):
     condition: Condition | None = Field(
         default=None,
         description=(
-            "What to wait for: started, healthy (its health check passes) or completed (it exited with 0). "
-            "Left out: healthy where the service has a health check and healthGate, else started."
+            "State to wait for: started, healthy (its health check passes) or completed (it exited with"
+            " 0). Defaults to healthy if the service has a health check and healthGate, otherwise "
+            "started."
         ),
     )
 
@@ -65,7 +66,7 @@ class PortMapping(SpecModel):
     """A port of the service, published on this machine."""
 
     bind_address: Address | None = Field(
-        default=None, description="Host address to listen on. Left out: every address (0.0.0.0)."
+        default=None, description="Host address to listen on. Defaults to all (0.0.0.0)."
     )
     host: Port = Field(description="Port on this machine, 1 to 65535.")
     container: Port = Field(description="Port the service listens on, 1 to 65535.")
@@ -73,13 +74,13 @@ class PortMapping(SpecModel):
 
 
 class Volume(SpecModel):
-    """A file or folder of this machine that the service sees."""
+    """A host file or directory mounted into the service."""
 
     source: RelativePath = Field(
-        description="Path relative to the folder of this file; what begins with .forge/ is Forge's own."
+        description="Path relative to this file; .forge/ refers to the state directory."
     )
     target: AbsolutePath = Field(description="Absolute path inside the service.")
-    read_only: Flag = Field(default=False, description="Whether the service is kept from writing there.")
+    read_only: Flag = Field(default=False, description="Whether the mount is read-only.")
     restart_on_change: Flag = Field(
         default=False,
         description="Whether `up` replaces the service when these files changed after it started.",
@@ -87,13 +88,13 @@ class Volume(SpecModel):
 
 
 class HealthCheck(SpecModel):
-    """How Forge finds out whether a service works. All times are durations such as 500ms or 2s."""
+    """A service's health check. Times are durations such as 500ms or 2s."""
 
     type: Literal["tcp", "http", "exec"] = Field(
-        description="tcp: a connection opens. http: GET answers 200 to 399. exec: a command exits with 0."
+        description="tcp: a connection opens. http: GET returns 200 to 399. exec: a command exits with 0."
     )
     port: Port | None = Field(default=None, description="Port inside the service; for tcp and http.")
-    path: Text = Field(default="/", pattern="^/", description="Path to GET, from its first / on; for http.")
+    path: Text = Field(default="/", pattern="^/", description="Request path, starting with /; for http.")
     command: tuple[NonBlank, ...] = Field(default=(), description="Command and arguments; for exec.")
     interval: Duration = Field(default="1s", description="Time between two checks.")
     timeout: Duration = Field(default="1s", description="Time one check may take.")
@@ -126,31 +127,31 @@ class HealthCheck(SpecModel):
 
 
 class Service(SpecModel):
-    """One program of the lab that runs beside the clusters: a container, or a process."""
+    """A container or process that runs outside the clusters."""
 
     name: Label = Field(description="Name, unique in the file. Its container is <environment>-<name>.")
-    image: ImageName = Field(description="Image reference; spec.images may say how it is made or mapped.")
+    image: ImageName = Field(description="Image reference; spec.images can build it or map it to a command.")
     auto_start: Flag = Field(default=True, description="Whether `up` starts it.")
     network: Literal["environment", "host", "none"] = Field(
         default="none",
         description="environment: the lab's own network. host: this machine's. none: the engine's default.",
     )
-    depends_on: tuple[Dependency, ...] = Field(default=(), description="Services that must come first.")
+    depends_on: tuple[Dependency, ...] = Field(default=(), description="Services to start first.")
     ports: tuple[PortMapping, ...] = Field(default=(), description="Ports published on this machine.")
-    volumes: tuple[Volume, ...] = Field(default=(), description="Files and folders it sees.")
+    volumes: tuple[Volume, ...] = Field(default=(), description="Files and directories to mount.")
     env: Mapping[Variable, Text] = Field(
-        default_factory=dict, repr=False, description="Environment variables; templates are legal in values."
+        default_factory=dict, repr=False, description="Environment variables; values may use templates."
     )
     args: Annotated[tuple[Annotated[Text, Field(max_length=4096)], ...], Field(max_length=128)] = Field(
-        default=(), repr=False, description="Arguments; templates are legal."
+        default=(), repr=False, description="Arguments; may use templates."
     )
     restart: Literal["no", "on-failure", "always", "unless-stopped"] = Field(
-        default="no", description="When the engine starts it again by itself."
+        default="no", description="Restart policy."
     )
     inherit_host_group: Flag = Field(
-        default=False, description="Whether it also runs with the group of the state folder."
+        default=False, description="Whether to add the state directory's group to the process."
     )
-    health_check: HealthCheck | None = Field(default=None, description="How Forge checks that it works.")
+    health_check: HealthCheck | None = Field(default=None, description="Health check of the service.")
     health_gate: Flag = Field(
         default=True, description="Whether dependents, and `up` itself, wait until it is healthy."
     )
@@ -162,7 +163,7 @@ class Service(SpecModel):
     )
 
     def condition_for(self, dependency: Dependency, target: Service) -> Condition:
-        """What this service waits for in *target*, with the default filled in."""
+        """Return the dependency's condition, or the default one for *target*."""
         if dependency.condition:
             return dependency.condition
         return "healthy" if target.health_check and target.health_gate else "started"

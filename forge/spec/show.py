@@ -1,7 +1,4 @@
-"""The configuration as Forge understood it, for people: as it was written, or with nothing left open.
-
-Values that may be secret are masked unless they are asked for (forge/spec/redaction/values.py).
-"""
+"""Render the configuration for `config show`, masking possible secrets by default."""
 
 from __future__ import annotations
 
@@ -19,8 +16,7 @@ from forge.spec.rules.mounts import CERTIFICATE_FOLDER
 
 
 def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str:
-    """The configuration as YAML that loads again. resolved: defaults filled in, and the names Forge
-    derives as comments below. reveal: secret values too."""
+    """Return loadable YAML. `resolved` adds defaults and derived names; `reveal` unmasks secrets."""
     text = yaml_text(config(loaded, resolved=resolved, reveal=reveal))
     if resolved:
         names = yaml_text(derived_names(loaded.environment)).splitlines()
@@ -29,7 +25,7 @@ def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str
 
 
 def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> dict[str, Any]:
-    """As show, as plain values."""
+    """Return the same configuration as `show`, as a dict."""
     if resolved:
         whole = _with_inputs(_with_defaults(loaded.environment), {} if reveal else loaded.inputs)
     else:
@@ -39,7 +35,7 @@ def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> d
 
 
 def derived_names(environment: Environment) -> dict[str, Any]:
-    """What things are called on the engine: the network, containers by service, clusters by name."""
+    """Return the engine-level names of the network, containers and clusters."""
     name, spec = environment.metadata.name, environment.spec
     prefix = spec.runtime.cluster_prefix
     clusters = {
@@ -56,12 +52,12 @@ def derived_names(environment: Environment) -> dict[str, Any]:
 
 
 def yaml_text(data: object) -> str:
-    """Block-style YAML in the order of *data*; texts come back as the same texts under YAML 1.2."""
+    """Dump block-style YAML, keeping key order and quoting strings that YAML 1.2 would retype."""
     return yaml.dump(data, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100)
 
 
 def _with_defaults(environment: Environment) -> dict[str, Any]:
-    """Every default written out. What is only known later (a subnet) stays away."""
+    """Dump the configuration with all defaults, except runtime values such as the subnet."""
     whole: dict[str, Any] = environment.model_dump(by_alias=True, mode="json", exclude_none=True)
     spec = whole["spec"]
     if "network" in spec:
@@ -71,7 +67,7 @@ def _with_defaults(environment: Environment) -> dict[str, Any]:
         for dependency, entry in zip(service.depends_on, shown["dependsOn"], strict=True):
             entry["condition"] = service.condition_for(dependency, services[dependency.name])
         for port in shown["ports"]:
-            port.setdefault("bindAddress", "0.0.0.0")  # noqa: S104 - what the file's silence means
+            port.setdefault("bindAddress", "0.0.0.0")  # noqa: S104 - the documented default
     for authority in spec.get("certificates", {}).get("authorities", ()):
         authority.setdefault("commonName", authority["name"])
     for leaf in spec.get("certificates", {}).get("leaves", ()):
@@ -81,9 +77,9 @@ def _with_defaults(environment: Environment) -> dict[str, Any]:
 
 
 def _with_inputs(value: object, inputs: Mapping[str, str]) -> object:
-    """Values of inputs as `${env:NAME}` again, and what only looks like one escaped.
+    """Replace input values with their `${env:NAME}` references, and escape literal ones.
 
-    Values of under six characters stay: they would be found everywhere.
+    Values shorter than six characters are kept, because they would match unrelated text.
     """
     if isinstance(value, Mapping):
         return {key: _with_inputs(inner, inputs) for key, inner in value.items()}
@@ -98,13 +94,13 @@ def _with_inputs(value: object, inputs: Mapping[str, str]) -> object:
 
 
 class _Dumper(yaml.SafeDumper):
-    """SafeDumper quotes for YAML 1.1; this one also quotes what only YAML 1.2 would read otherwise."""
+    """A SafeDumper that quotes strings which either YAML 1.1 or 1.2 would read as another type."""
 
-    def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002 - the base's shape; values are written out
+    def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002 - overrides the base method
         return True
 
-    def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:  # noqa: ARG002 - the base's shape
-        super().increase_indent(flow, False)  # noqa: FBT003 - indented lists, as people write them
+    def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:  # noqa: ARG002 - overrides the base method
+        super().increase_indent(flow, False)  # noqa: FBT003 - indent list items
 
 
 def _text(dumper: yaml.SafeDumper, value: str) -> yaml.ScalarNode:

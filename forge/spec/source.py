@@ -1,7 +1,7 @@
-"""The file as it was read, for whoever has to point into it: paths to places, problems with excerpts.
+"""Map model paths to source locations and build problems with excerpts.
 
-Paths are those of the model: keys in camelCase and indices. Where a broken element was left out so
-that the rest could be checked, indices are translated back to those of the file.
+A path consists of camelCase keys and list indices. Indices are adjusted for invalid elements that
+validation removed.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from forge.spec.redaction.excerpts import ExcerptMasker
 
 @dataclass(slots=True)
 class Source:
-    """text and root: the file. hides: paths below which nothing is shown in excerpts.
+    """A parsed configuration file.
 
-    removed: list -> indices that were left out of the model, in order. damaged: every path that was
-    left out, unknown keys aside.
+    hides: paths masked in excerpts. removed: list path -> sorted indices dropped from the model. damaged:
+    all dropped paths except unknown keys.
     """
 
     file: str
@@ -30,7 +30,7 @@ class Source:
     hides: frozenset[Path] = frozenset()
     removed: Mapping[Path, tuple[int, ...]] = field(default_factory=dict)
     damaged: frozenset[Path] = frozenset()
-    _painter: ExcerptMasker | None = field(default=None, repr=False)
+    _masker: ExcerptMasker | None = field(default=None, repr=False)
 
     def problem(
         self,
@@ -38,11 +38,11 @@ class Source:
         message: str,
         path: Path,
         *,
-        help: str = "",  # noqa: A002 - the word of the Problem
+        help: str = "",  # noqa: A002 - matches Problem.help
         on_key: bool = False,
         severity: Severity = Severity.ERROR,
     ) -> Problem:
-        """A problem at *path*: under its value, or with on_key under its key."""
+        """Build a problem that points at the value of a model path, or with `on_key` at its key."""
         found = self.original(path)
         return self.raw_problem(code, message, found, help=help, on_key=on_key, severity=severity)
 
@@ -52,11 +52,11 @@ class Source:
         message: str,
         path: Path,
         *,
-        help: str = "",  # noqa: A002 - the word of the Problem
+        help: str = "",  # noqa: A002 - matches Problem.help
         on_key: bool = False,
         severity: Severity = Severity.ERROR,
     ) -> Problem:
-        """As problem, for a path whose indices are those of the file."""
+        """Build a problem for a path whose indices refer to the file rather than the model."""
         span = self.span(path, on_key=on_key)
         return self.problem_at(code, message, span, dotted(path), help=help, severity=severity)
 
@@ -67,20 +67,20 @@ class Source:
         span: Span,
         path: str = "",
         *,
-        help: str = "",  # noqa: A002 - the word of the Problem
+        help: str = "",  # noqa: A002 - matches Problem.help
         severity: Severity = Severity.ERROR,
     ) -> Problem:
-        """A problem at a place of the text."""
-        if self._painter is None:
-            self._painter = ExcerptMasker(lines_of(self.text), self.root, self.hides)
+        """Build a problem that points at a source span."""
+        if self._masker is None:
+            self._masker = ExcerptMasker(lines_of(self.text), self.root, self.hides)
         place = Place(self.file, span.line, span.column)
-        return Problem(code, severity, message, place, path, help, self._painter.excerpt(span))
+        return Problem(code, severity, message, place, path, help, self._masker.excerpt(span))
 
     def warning(self, code: str, message: str, path: Path, *, help: str = "") -> Problem:  # noqa: A002 - as above
         return self.problem(code, message, path, help=help, severity=Severity.WARNING)
 
     def span(self, path: Path, *, on_key: bool = False) -> Span:
-        """Where a path stands, or the nearest thing above it that exists. Indices are the file's."""
+        """Return the span of a file path, or of its nearest existing ancestor."""
         node, above = self.root, self.root
         for depth, step in enumerate(path):
             inner = child(node, step)
@@ -92,12 +92,12 @@ class Source:
         return _opening(node, above, path)
 
     def place(self, path: Path) -> Place:
-        """Where a model's path stands in the file."""
+        """Return the source location of a model path."""
         span = self.span(self.original(path))
         return Place(self.file, span.line, span.column)
 
     def original(self, path: Path) -> Path:
-        """The path in the file for a path in the model."""
+        """Translate a model path's indices to those of the file."""
         done: Path = ()
         for step in path:
             index = step
@@ -117,13 +117,13 @@ class Source:
         return frozenset(n.value for n in found if isinstance(n, ScalarNode) and isinstance(n.value, str))
 
     def is_damaged(self, *paths: Path) -> bool:
-        """Whether anything at or below one of these paths (of the model) was left out."""
+        """Whether validation dropped anything at or below one of these model paths."""
         whole = [self.original(path) for path in paths]
         return any(gone[: len(path)] == path for gone in self.damaged for path in whole)
 
 
 def _opening(node: Node, above: Node, path: Path) -> Span:
-    """What to mark for a node: a scalar whole; of a list or mapping its key, or its first line."""
+    """Choose the span to underline: a whole scalar, or a collection's key or first line."""
     if isinstance(node, ScalarNode) and node.span.column != node.span.end_column:  # an empty one has no width
         return node.span
     if isinstance(above, MapNode) and path and str(path[-1]) in above.keys:

@@ -1,4 +1,4 @@
-"""The steps of a stack, one model a type. Shape only; TEMPLATED names the fields that are rendered."""
+"""Schema of stack steps, with one model per step type."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ from forge.spec.fields import (
 
 
 class BaseStep(SpecModel):
-    """What any step may say. TEMPLATED: attributes whose text (at any depth) may hold {{ }}."""
+    """Fields common to all steps. TEMPLATED lists the attributes that may contain {{ }} templates."""
 
     TEMPLATED: ClassVar[tuple[str, ...]] = ()
 
     retries: Annotated[Integer, Field(ge=0, le=100)] = Field(
-        default=0, description="How often a failed step is tried again, 0 to 100."
+        default=0, description="Number of retries after a failure, 0 to 100."
     )
-    timeout: Duration | None = Field(default=None, description="How long the step may take in all.")
+    timeout: Duration | None = Field(default=None, description="Total time limit of the step.")
     when: NonBlank | None = Field(
         default=None,
-        description="Skipped unless this holds: `a == b`, `a != b`, or one template that gives true.",
+        description="Run only if this is true: `a == b`, `a != b`, or a single template.",
     )
 
 
@@ -48,12 +48,12 @@ class UrlStep(BaseStep):
 
     TEMPLATED = ("url", "sha256")
     type: Literal["url"] = Field(description="Download, check and apply a manifest.")
-    url: HttpsUrl = Field(description="https:// address of the manifest.")
+    url: HttpsUrl = Field(description="HTTPS URL of the manifest.")
     sha256: Sha256 = Field(description="SHA-256 of its bytes as 64 hex digits, or one template.")
 
 
 class ManifestStep(BaseStep):
-    """Applies a manifest file, or a folder of them, as it is."""
+    """Applies a manifest file or directory without templating."""
 
     TEMPLATED = ("path",)
     type: Literal["manifest"] = Field(description="Apply a manifest file or folder.")
@@ -76,17 +76,17 @@ class HelmStep(BaseStep):
     release: Label = Field(description="Name of the release.")
     chart: NonBlank = Field(description="Chart: a reference, or a folder.")
     version: NonBlank = Field(description="Version of the chart.")
-    namespace: Label | None = Field(default=None, description="Namespace, made when it is missing.")
+    namespace: Label | None = Field(default=None, description="Namespace, created if missing.")
     values: Mapping[Text, Any] = Field(
-        default_factory=dict, repr=False, description="Values; templates are legal in all texts."
+        default_factory=dict, repr=False, description="Chart values; strings may use templates."
     )
 
 
 class DeploymentStep(BaseStep):
-    """Makes a Deployment of one container."""
+    """Creates a single-container Deployment."""
 
     TEMPLATED = ("image", "args")
-    type: Literal["deployment"] = Field(description="Make a Deployment of one container.")
+    type: Literal["deployment"] = Field(description="Create a single-container Deployment.")
     name: Label = Field(description="Name of the Deployment and of its app label.")
     image: NonBlank = Field(description="Image of the container.")
     namespace: Label | None = Field(default=None, description="Namespace.")
@@ -94,16 +94,16 @@ class DeploymentStep(BaseStep):
 
 
 class ServiceStep(BaseStep):
-    """Makes a Service for the pods of a Deployment step."""
+    """Creates a Service for the pods of a deployment step."""
 
-    type: Literal["service"] = Field(description="Make a Service.")
+    type: Literal["service"] = Field(description="Create a Service.")
     name: Label = Field(description="Name of the Service, and the app label it selects.")
     port: Port = Field(description="Port of the Service and of its pods.")
     namespace: Label | None = Field(default=None, description="Namespace.")
 
 
 class WaitStep(BaseStep):
-    """Waits until a resource is in a condition."""
+    """Waits until a resource meets a condition."""
 
     TEMPLATED = ("resource", "condition")
     type: Literal["wait"] = Field(description="Wait for a resource.")
@@ -116,13 +116,13 @@ class WaitStep(BaseStep):
 
 
 class ExecStep(BaseStep):
-    """Runs a command on this machine. No shell is involved unless it is named."""
+    """Runs a command on the host, without a shell."""
 
     TEMPLATED = ("command", "env")
     type: Literal["exec"] = Field(description="Run a command on this machine.")
     command: tuple[NonBlank, ...] = Field(min_length=1, repr=False, description="Program and arguments.")
     env: Mapping[Variable, Text] = Field(
-        default_factory=dict, repr=False, description="Environment variables for it."
+        default_factory=dict, repr=False, description="Additional environment variables."
     )
 
 
@@ -132,13 +132,13 @@ class ForEachStep(BaseStep):
     TEMPLATED = ("property",)
     type: Literal["for-each"] = Field(description="Repeat steps for each item of a list.")
     property: NonBlank = Field(description="Name of the list in clusters[].properties; at most 256 items.")
-    steps: tuple[Step, ...] = Field(min_length=1, description="The steps; `item` is the item at hand.")
+    steps: tuple[Step, ...] = Field(min_length=1, description="Steps to repeat; `item` is the current item.")
 
 
 class MetallbAutoPoolStep(BaseStep):
-    """Makes MetalLB's address pool from the cluster's share of the lab network."""
+    """Creates MetalLB's address pool from the cluster's share of the lab network."""
 
-    type: Literal["metallb-auto-pool"] = Field(description="Make MetalLB's address pool.")
+    type: Literal["metallb-auto-pool"] = Field(description="Create MetalLB's address pool.")
     name: Label = Field(description="Name of the pool.")
 
 
@@ -146,21 +146,21 @@ class CoreDnsForwardStep(BaseStep):
     """Makes the cluster's DNS forward a zone."""
 
     type: Literal["core-dns-forward"] = Field(description="Forward a DNS zone.")
-    zone: AnyZone = Field(description="The zone; one label is enough.")
+    zone: AnyZone = Field(description="DNS zone; may be a single label.")
     upstreams: tuple[Upstream, ...] = Field(min_length=1, description="Servers, each as host or host:port.")
 
 
 class CaptureStep(BaseStep):
-    """Waits for a value in a resource and remembers it as captures.<cluster>.<key>."""
+    """Waits for a value in a resource and stores it as captures.<cluster>.<key>."""
 
     TEMPLATED = ("resource", "jsonpath", "key")
-    type: Literal["capture"] = Field(description="Remember a value of a resource.")
+    type: Literal["capture"] = Field(description="Capture a value from a resource.")
     resource: NonBlank = Field(description="Resource as kind/name.")
     namespace: Label | None = Field(default=None, description="Namespace.")
-    jsonpath: NonBlank = Field(description="Where in it the value stands, as {.status.x}.")
+    jsonpath: NonBlank = Field(description="JSONPath of the value, such as {.status.x}.")
     key: NonBlank = Field(description="Name of the value, without dots; for-each items may be part of it.")
     timeout: Duration = Field(description="How long to wait for a value that is not empty.")
-    interval: Duration = Field(description="Time between two looks.")
+    interval: Duration = Field(description="Polling interval.")
 
 
 class TemplateManifestStep(BaseStep):
@@ -172,42 +172,42 @@ class TemplateManifestStep(BaseStep):
 
 
 class TemplateFileStep(BaseStep):
-    """Renders a file to another place."""
+    """Renders a template to a file."""
 
     TEMPLATED = ("source", "target")
     type: Literal["template-file"] = Field(description="Render a file.")
     source: RelativePath = Field(description="The template.")
-    target: RelativePath = Field(description="Where the result is written, by rename.")
+    target: RelativePath = Field(description="Output file, replaced atomically.")
 
 
 class ConfigMapStep(BaseStep):
-    """Makes a ConfigMap."""
+    """Creates a ConfigMap."""
 
     TEMPLATED = ("data", "files")
-    type: Literal["configmap"] = Field(description="Make a ConfigMap.")
-    name: ObjectName = Field(description="Its name.")
+    type: Literal["configmap"] = Field(description="Create a ConfigMap.")
+    name: ObjectName = Field(description="Name of the ConfigMap.")
     namespace: Label | None = Field(default=None, description="Namespace.")
     data: Mapping[DataKey, Text] = Field(
-        default_factory=dict, repr=False, description="Entries as text; templates are legal."
+        default_factory=dict, repr=False, description="Literal entries; may use templates."
     )
     files: Mapping[DataKey, RelativePath] = Field(
-        default_factory=dict, description="Entries that are the bytes of a file, key: path."
+        default_factory=dict, description="Entries read from files, as key: path."
     )
 
 
 class SecretStep(BaseStep):
-    """Makes a Secret."""
+    """Creates a Secret."""
 
     TEMPLATED = ("data", "files")
-    type: Literal["secret"] = Field(description="Make a Secret.")
-    name: ObjectName = Field(description="Its name.")
+    type: Literal["secret"] = Field(description="Create a Secret.")
+    name: ObjectName = Field(description="Name of the Secret.")
     namespace: Label | None = Field(default=None, description="Namespace.")
-    secret_type: NonBlank = Field(default="Opaque", description="Its Kubernetes type.")
+    secret_type: NonBlank = Field(default="Opaque", description="Kubernetes Secret type.")
     data: Mapping[DataKey, Text] = Field(
-        default_factory=dict, repr=False, description="Entries as text; templates are legal."
+        default_factory=dict, repr=False, description="Literal entries; may use templates."
     )
     files: Mapping[DataKey, RelativePath] = Field(
-        default_factory=dict, description="Entries that are the bytes of a file, key: path."
+        default_factory=dict, description="Entries read from files, as key: path."
     )
     secrets: Mapping[DataKey, SecretName] = Field(
         default_factory=dict, description="Entries that are generated secrets, key: name in spec.secrets."
@@ -215,14 +215,14 @@ class SecretStep(BaseStep):
 
 
 class KubeconfigStep(BaseStep):
-    """Writes a kubeconfig that acts as a ServiceAccount."""
+    """Writes a kubeconfig that authenticates as a ServiceAccount."""
 
     TEMPLATED = ("target",)
     type: Literal["kubeconfig"] = Field(description="Write a kubeconfig for a ServiceAccount.")
     service_account: Label = Field(description="The ServiceAccount.")
-    namespace: Label = Field(description="Its namespace.")
+    namespace: Label = Field(description="Namespace of the ServiceAccount.")
     target: RelativePath = Field(description="Where the kubeconfig is written.")
-    context: NonBlank | None = Field(default=None, description="Name of its context; left out: the cluster.")
+    context: NonBlank | None = Field(default=None, description="Context name. Defaults to the cluster's.")
     address: Literal["network", "host"] = Field(
         default="network", description="Whether it is used from the lab network or from this machine."
     )
@@ -230,12 +230,12 @@ class KubeconfigStep(BaseStep):
 
 
 class DeleteStep(BaseStep):
-    """Deletes a resource, or what a manifest names. What is gone already is a success."""
+    """Deletes a resource, or those in a manifest. Missing resources are ignored."""
 
     TEMPLATED = ("resource", "path")
     type: Literal["delete"] = Field(description="Delete a resource.")
     resource: NonBlank | None = Field(default=None, description="Resource as kind/name.")
-    path: RelativePath | None = Field(default=None, description="Manifest whose resources go.")
+    path: RelativePath | None = Field(default=None, description="Manifest of the resources to delete.")
     namespace: Label | None = Field(default=None, description="Namespace.")
 
     @model_validator(mode="after")
@@ -246,20 +246,18 @@ class DeleteStep(BaseStep):
 
 
 class HttpWaitStep(BaseStep):
-    """Waits until an address answers."""
+    """Waits until a URL returns the expected response."""
 
     TEMPLATED = ("url", "contains", "ca")
-    type: Literal["http-wait"] = Field(description="Wait for an HTTP answer.")
-    url: Annotated[NonBlank, Field(pattern=r"^https?://.")] = Field(
-        description="http:// or https:// address."
-    )
+    type: Literal["http-wait"] = Field(description="Wait for an HTTP response.")
+    url: Annotated[NonBlank, Field(pattern=r"^https?://.")] = Field(description="HTTP or HTTPS URL.")
     status: Annotated[Integer, Field(ge=100, le=599)] | None = Field(
-        default=None, description="The status it must answer; left out: 200 to 399."
+        default=None, description="Expected status code. Defaults to any from 200 to 399."
     )
-    contains: Text | None = Field(default=None, description="Text the answer must contain.")
-    ca: RelativePath | None = Field(default=None, description="Certificate of the authority to trust.")
+    contains: Text | None = Field(default=None, description="Text that the body must contain.")
+    ca: RelativePath | None = Field(default=None, description="CA certificate to trust.")
     timeout: Duration = Field(description="How long to wait.")
-    interval: Duration = Field(default="1s", description="Time between two tries.")
+    interval: Duration = Field(default="1s", description="Polling interval.")
 
 
 Step = Annotated[
@@ -287,7 +285,7 @@ Step = Annotated[
 
 
 class Stack(SpecModel):
-    """Steps that are applied to a cluster in their order."""
+    """Steps that are applied to a cluster in order."""
 
-    description: Text | None = Field(default=None, description="What the stack brings.")
+    description: Text | None = Field(default=None, description="Purpose of the stack.")
     steps: tuple[Step, ...] = Field(default=(), description="The steps, in order.")

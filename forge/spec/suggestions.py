@@ -1,4 +1,4 @@
-"""What could stand at a place of the file, as the models have it, and which known word was meant."""
+"""Look up valid keys in the schema and suggest corrections for typos."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from forge.spec.parser.nodes import Path
 
 
 def nearest(word: str, options: Collection[str]) -> str:
-    """The option that was probably meant; empty where none is near."""
+    """Return the closest option, or an empty string if none is similar."""
     folded = {option.lower().replace("-", "").replace("_", ""): option for option in options}
     plain_word = word.lower().replace("-", "").replace("_", "")
     found = get_close_matches(plain_word, folded, 1, 0.6)
@@ -21,11 +21,11 @@ def nearest(word: str, options: Collection[str]) -> str:
 
 
 def did_you_mean(word: str, options: Collection[str]) -> str:
-    """The help line for a word that is none of *options*; it lists them while they are few."""
+    """Build a hint that suggests the closest option, or lists up to 25 of them."""
     near = nearest(word, options)
     if near:
         return f'did you mean "{near}"?'
-    return f"known here: {', '.join(sorted(options))}" if 0 < len(options) <= 25 else ""
+    return f"available: {', '.join(sorted(options))}" if 0 < len(options) <= 25 else ""
 
 
 @cache
@@ -34,20 +34,19 @@ def _schema() -> dict[str, Any]:
 
 
 def keys_at(path: Path, type_: str = "") -> list[str]:
-    """The keys known in the mapping at *path*; type_ chooses among the types of a step."""
+    """Return the valid keys of the mapping at *path*. `type_` selects a step type."""
     known = [schema.get("properties", {}) for schema in _schemas(path)]
     of_type = [p for p in known if type_ and p.get("type", {}).get("const") == type_]
     return sorted({key for properties in of_type or known for key in properties})
 
 
 def step_types() -> list[str]:
-    """The types a step may have."""
     steps = _schemas(("spec", "stacks", "any", "steps", 0))
     return [schema["properties"]["type"]["const"] for schema in steps]
 
 
 def description_at(path: Path) -> str:
-    """What the key at *path* is for; empty where it is not known."""
+    """Return the schema description of the key at *path*, or an empty string."""
     for schema in _schemas(path[:-1]):
         if path[-1] in schema.get("properties", {}):
             return str(schema["properties"][path[-1]].get("description", ""))
@@ -56,18 +55,18 @@ def description_at(path: Path) -> str:
 
 def _schemas(path: Path) -> list[dict[str, Any]]:
     """The schemas a value at *path* may have."""
-    at_hand = _alternatives(_schema())
+    candidates = _alternatives(_schema())
     for step in path:
         inner: list[dict[str, Any]] = []
-        for schema in at_hand:
+        for schema in candidates:
             if isinstance(step, int):
                 below = schema.get("items")
             else:
                 below = schema.get("properties", {}).get(step) or _of_any_key(schema)
             if isinstance(below, dict):
                 inner += _alternatives(below)
-        at_hand = inner
-    return at_hand
+        candidates = inner
+    return candidates
 
 
 def _of_any_key(schema: dict[str, Any]) -> Any:

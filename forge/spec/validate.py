@@ -1,7 +1,7 @@
-"""Nodes to an Environment, however much of them is broken.
+"""Validate YAML nodes against the schema, recovering from errors.
 
-What does not fit is reported and left out, and the rest is validated again, so that one slip does
-not hide the other problems of the file: the rules still see every element that is whole.
+Invalid elements are reported and removed, and the rest is validated again. One mistake therefore hides no
+others, and the rules still see every valid element.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from forge.spec.parser.nodes import Node, Path, plain
 from forge.spec.schema_errors import SchemaViolation, translate_error
 from forge.spec.source import Source
 
-_ROUNDS = 12  # each leaves out at least one level, and the models are nine levels deep
-_MAX_FINDINGS = 500  # a file with more is not a forge.yaml; nobody reads on
+_ROUNDS = 12  # each round removes at least one level, and the models are nine levels deep
+_MAX_FINDINGS = 500  # a file with more is unlikely to be a forge.yaml
 
 _PLACEHOLDERS: Mapping[str, object] = {
     "apiVersion": API_VERSION,
@@ -26,14 +26,14 @@ _PLACEHOLDERS: Mapping[str, object] = {
     "metadata": {"name": "environment"},
     "spec": {"runtime": {}},
 }
-"""What broken parts that nothing can do without are replaced by, while the rest is checked."""
+"""Substitutes for invalid required sections, so that the rest can be checked."""
 _PLACEHOLDER_PARENTS: tuple[Path, ...] = ((), ("spec",))
-"""What is kept where a key is missing in it: the key is filled up."""
+"""Mappings whose missing keys get placeholders instead of invalidating the mapping."""
 
 
 @dataclass(frozen=True, slots=True)
 class ValidationResult:
-    """environment: None where too little is left. source: translates its paths to the file's."""
+    """The valid part of the environment (None if too little remains), its violations and its source map."""
 
     environment: Environment | None
     findings: tuple[SchemaViolation, ...]
@@ -41,7 +41,7 @@ class ValidationResult:
 
 
 def validate(file: str, text: str, root: Node) -> ValidationResult:
-    """The environment in *root*, and every finding of its shape."""
+    """Build an Environment from *root*, collecting every schema violation."""
     data = plain(root)
     gone: dict[Path, SchemaViolation] = {}
     findings: dict[tuple[Path, str], SchemaViolation] = {}
@@ -59,7 +59,7 @@ def validate(file: str, text: str, root: Node) -> ValidationResult:
             if not found.echo and not (round_ and _is_follow_on(found, gone)):
                 findings.setdefault((found.path, found.message), found)
             if not (found.missing and found.path in _PLACEHOLDER_PARENTS):
-                gone.setdefault(found.path, found)  # of one that lacks a key, the whole goes
+                gone.setdefault(found.path, found)  # a missing key invalidates its whole mapping
         if len(errors) > _MAX_FINDINGS:
             break
     whole = Source(file, text, root)
@@ -67,7 +67,7 @@ def validate(file: str, text: str, root: Node) -> ValidationResult:
 
 
 def _attempt(data: object) -> tuple[Environment | None, list[ErrorDetails]]:
-    """The errors are taken out of the exception here: it holds the input, which may hold secrets."""
+    """Validate once. The exception is dropped because it holds the input, which may contain secrets."""
     try:
         return Environment.model_validate(data), []
     except ValidationError as error:
@@ -75,7 +75,7 @@ def _attempt(data: object) -> tuple[Environment | None, list[ErrorDetails]]:
 
 
 def _is_follow_on(found: SchemaViolation, gone: Mapping[Path, SchemaViolation]) -> bool:
-    """Whether it only says that something is missing which was left out before."""
+    """Whether the violation only reports an element that an earlier round removed."""
     return found.missing and any(path[: len(found.path)] == found.path for path in gone)
 
 
@@ -116,7 +116,7 @@ def _without(
 def _source(
     read: Source, findings: Collection[SchemaViolation], gone: Mapping[Path, SchemaViolation]
 ) -> Source:
-    """*read*, knowing what must not be shown and what was left out."""
+    """Add the masked and removed paths to the source map."""
     hides = frozenset(path for found in findings for path in found.hides)
     damaged = frozenset(path for path, found in gone.items() if not found.unknown)
     return replace(read, hides=hides, damaged=damaged)

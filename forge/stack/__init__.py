@@ -1,1 +1,1 @@
-"""Steps of a stack as values, the template language, captures. Pure."""
+"""Stack logic without I/O: templates, manifests, fingerprints, dependencies and wait conditions."""

@@ -1,12 +1,12 @@
-"""What a `wait` waits for, and whether an object is there yet, may get there, or never will. Pure.
+"""Parse and evaluate the conditions of `wait` steps.
 
-    exists  deleted                      whether it is there
-    available  ready  complete  X=False  a condition by its type, in any spelling; True unless said
-    jsonpath={.status.phase}=Running     a value; without a value, that there is one
+    exists  deleted                      the object's presence
+    available  ready  complete  X=False  a status condition, case-insensitive, True by default
+    jsonpath={.status.phase}=Running     a value, or any value if none is given
 
-As in kubectl a condition counts only once the controller has seen the object as it is now. A workload
-is available when its rollout is complete (rollout.py); a ReplicaSet, when its replicas are ready. LOST is
-what waiting does not heal: an image that cannot be had, a program that keeps crashing, a failed Job.
+As in kubectl, a condition counts only once the controller has observed the current generation. A workload
+is available when its rollout is complete (rollout.py); a ReplicaSet, when its replicas are ready. FAILED
+means that waiting cannot help: an image pull error, a crash loop or a failed Job.
 """
 
 from __future__ import annotations
@@ -31,14 +31,15 @@ FATAL_REASONS = frozenset(
         "CreateContainerError",
     }
 )
-"""Reasons of a waiting container that stay until somebody mends something."""
+"""Container waiting reasons that do not clear without intervention."""
 MAX_CRASHES = 2
-"""Restarts from which on a crashing container counts as lost: once is often a program that came up
-before what it needs, and Kubernetes waits ten seconds longer each time."""
+"""Restarts after which a crashing container fails the wait. One crash often only means that it started
+before a dependency, and each further restart adds at least ten seconds of backoff.
+"""
 
 
 class InvalidCondition(ValueError):
-    """A condition that cannot be read."""
+    """A wait condition has invalid syntax."""
 
 
 class WaitState(StrEnum):
@@ -49,7 +50,7 @@ class WaitState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WaitResult:
-    """reason: one line on what it waits for, or why it is lost. pod: name of the pod to blame, if one is."""
+    """The state of a wait, a one-line reason, and the name of the failing pod, if any."""
 
     state: WaitState
     reason: str = ""
@@ -58,8 +59,11 @@ class WaitResult:
 
 @dataclass(frozen=True, slots=True)
 class WaitCondition:
-    """What is waited for. type: `exists`, `deleted`, `jsonpath`, or of a condition, in small letters.
-    value: in small letters for a condition; None where any will do. path: of a jsonpath."""
+    """A parsed wait condition.
+
+    type: `exists`, `deleted`, `jsonpath` or a lowercase status condition type. value: the expected value
+    (lowercase for a status condition), or None for any.
+    """
 
     type: str
     value: str | None = None
@@ -67,12 +71,12 @@ class WaitCondition:
 
     @property
     def is_workload(self) -> bool:
-        """Whether pods decide it, and their state can end the wait."""
+        """Whether the condition depends on pods, whose failure can end the wait."""
         return self.type in ("available", "ready", "complete") and self.value == "true"
 
 
 def parse_condition(text: str) -> WaitCondition:
-    """The condition a step names. Raises ConditionBroken."""
+    """Parse a step's `condition`. Raises InvalidCondition."""
     text = text.strip()
     word = text.lower()
     if word in ("exists", "create", "deleted", "delete"):
@@ -82,20 +86,20 @@ def parse_condition(text: str) -> WaitCondition:
     found = re.fullmatch(r"(?:condition=)?([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)(?:=([A-Za-z]+))?", text)
     if found is None:
         raise InvalidCondition(
-            "not a condition: exists, deleted, a type such as available, or jsonpath={...}"
+            "expected exists, deleted, a condition type such as available, or jsonpath={...}"
         )
     return WaitCondition(found[1].lower(), (found[3] or "true").lower())
 
 
 def _jsonpath(text: str) -> WaitCondition:
-    """`{...}=value`, quoted or not, as a shell would have taken the quotes away."""
+    """Parse `{...}=value`, stripping quotes as a shell would."""
     end = text.rfind("}") + 1 if "{" in text else text.rfind("]") + 1
     sign = text.find("=", end)
     path, value = (text, None) if sign < 0 else (text[:sign], text[sign + 1 :])
     try:
         return WaitCondition("jsonpath", None if value is None else _unquote(value), parse(_unquote(path)))
     except InvalidJsonPath as broken:
-        raise InvalidCondition(f"the path cannot be read: {broken}") from None
+        raise InvalidCondition(f"invalid JSONPath: {broken}") from None
 
 
 def _unquote(text: str) -> str:
@@ -106,17 +110,15 @@ def _unquote(text: str) -> str:
 def evaluate_condition(
     condition: WaitCondition, objects: Sequence[Object], pods: Iterable[Object] = ()
 ) -> WaitResult:
-    """How objects stand: the worst of them decides. pods: those of the workload as it is now."""
+    """Return the worst result among the objects. `pods` are those of the workload's current revision."""
     if condition.type == "deleted":
         left = ", ".join(map(_title, objects[:3]))
-        return (
-            WaitResult(WaitState.WAITING, f"{left} is still there") if objects else WaitResult(WaitState.MET)
-        )
+        return WaitResult(WaitState.WAITING, f"{left} still exists") if objects else WaitResult(WaitState.MET)
     if not objects:
-        return WaitResult(WaitState.WAITING, "it is not there yet")
+        return WaitResult(WaitState.WAITING, "it does not exist yet")
     if condition.type == "exists":
         return WaitResult(WaitState.MET)
-    verdicts = [_check_object(condition, thing) for thing in objects]
+    verdicts = [_check_object(condition, obj) for obj in objects]
     for state in (WaitState.FAILED, WaitState.WAITING):
         for verdict in verdicts:
             if verdict.state is state:
@@ -125,7 +127,7 @@ def evaluate_condition(
 
 
 def _with_pod_status(verdict: WaitResult, condition: WaitCondition, pods: Iterable[Object]) -> WaitResult:
-    """A verdict with what the pods say: the first that is lost ends the wait, one that waits explains it."""
+    """Refine a result with pod status: a failed pod ends the wait, and a pending one explains it."""
     if not condition.is_workload or verdict.state is WaitState.MET:
         return verdict
     waiting = ""
@@ -140,29 +142,29 @@ def _with_pod_status(verdict: WaitResult, condition: WaitCondition, pods: Iterab
     return WaitResult(WaitState.WAITING, f"{verdict.reason}; {waiting}" if waiting else verdict.reason)
 
 
-def _check_object(condition: WaitCondition, thing: Object) -> WaitResult:
-    verdict = _check_status(condition, thing)
-    if verdict.state is WaitState.MET and condition.is_workload and (reason := rollout.pending(thing)):
-        return WaitResult(WaitState.WAITING, f"{_title(thing)}: {reason}")
+def _check_object(condition: WaitCondition, obj: Object) -> WaitResult:
+    verdict = _check_status(condition, obj)
+    if verdict.state is WaitState.MET and condition.is_workload and (reason := rollout.pending(obj)):
+        return WaitResult(WaitState.WAITING, f"{_title(obj)}: {reason}")
     return verdict
 
 
-def _check_status(condition: WaitCondition, thing: Object) -> WaitResult:
+def _check_status(condition: WaitCondition, obj: Object) -> WaitResult:
     if condition.path is not None:
-        return _check_value(condition.path, condition.value, thing)
-    lost = _failure_reason(condition, thing)
+        return _check_value(condition.path, condition.value, obj)
+    lost = _failure_reason(condition, obj)
     if lost:
         return WaitResult(WaitState.FAILED, lost)
-    name = _title(thing)
-    status = _mapping(thing.get("status"))
-    generation = _mapping(thing.get("metadata")).get("generation")
+    name = _title(obj)
+    status = _mapping(obj.get("status"))
+    generation = _mapping(obj.get("metadata")).get("generation")
     if _is_behind(status, generation):
-        return WaitResult(WaitState.WAITING, f"{name}: its last change is not taken up yet")
+        return WaitResult(WaitState.WAITING, f"{name}: the controller has not observed its latest generation")
     found = _condition(status, condition.type)
     if found is None:
-        return _check_replicas(condition, thing, status)
+        return _check_replicas(condition, obj, status)
     if _is_behind(found, generation):
-        return WaitResult(WaitState.WAITING, f"{name}: {found['type']} is of an older state")
+        return WaitResult(WaitState.WAITING, f"{name}: {found['type']} refers to an older generation")
     if str(found.get("status", "")).lower() == condition.value:
         return WaitResult(WaitState.MET)
     because = ": ".join(str(found[key]) for key in ("reason", "message") if found.get(key))
@@ -172,21 +174,21 @@ def _check_status(condition: WaitCondition, thing: Object) -> WaitResult:
     )
 
 
-def _check_value(path: JsonPath, value: str | None, thing: Object) -> WaitResult:
-    text = path.text(thing)
+def _check_value(path: JsonPath, value: str | None, obj: Object) -> WaitResult:
+    text = path.text(obj)
     if (text.strip() != "") if value is None else text == value:
         return WaitResult(WaitState.MET)
     shown = f"it is {text[:80]!r}" if text else "it has no such value yet"
     return WaitResult(
-        WaitState.WAITING, f"{_title(thing)}: {shown}" + (f", not {value!r}" if value is not None else "")
+        WaitState.WAITING, f"{_title(obj)}: {shown}" + (f", not {value!r}" if value is not None else "")
     )
 
 
-def _check_replicas(condition: WaitCondition, thing: Object, status: Mapping[str, Any]) -> WaitResult:
-    """Workloads that say how many replicas are ready, and no more."""
-    name = _title(thing)
-    if condition.is_workload and thing.get("kind") in ("StatefulSet", "DaemonSet", "ReplicaSet"):
-        wanted = status.get("desiredNumberScheduled", _mapping(thing.get("spec")).get("replicas", 1))
+def _check_replicas(condition: WaitCondition, obj: Object, status: Mapping[str, Any]) -> WaitResult:
+    """Evaluate workloads that report replica counts but no status condition."""
+    name = _title(obj)
+    if condition.is_workload and obj.get("kind") in ("StatefulSet", "DaemonSet", "ReplicaSet"):
+        wanted = status.get("desiredNumberScheduled", _mapping(obj.get("spec")).get("replicas", 1))
         ready = status.get("numberAvailable", status.get("readyReplicas", 0))
         if isinstance(wanted, int) and isinstance(ready, int) and "observedGeneration" in status:
             done = ready >= wanted
@@ -196,21 +198,19 @@ def _check_replicas(condition: WaitCondition, thing: Object, status: Mapping[str
     return WaitResult(WaitState.WAITING, f"{name}: it has no condition {condition.type} yet")
 
 
-def _failure_reason(condition: WaitCondition, thing: Object) -> str:
-    """Why an object will never be in the condition by itself; empty where it may."""
+def _failure_reason(condition: WaitCondition, obj: Object) -> str:
+    """Return why the object can never meet the condition, or an empty string."""
     if not condition.is_workload:
         return ""
-    status, kind = _mapping(thing.get("status")), thing.get("kind")
-    if kind == "Deployment" and not _is_behind(status, _mapping(thing.get("metadata")).get("generation")):
+    status, kind = _mapping(obj.get("status")), obj.get("kind")
+    if kind == "Deployment" and not _is_behind(status, _mapping(obj.get("metadata")).get("generation")):
         found = _condition(status, "progressing")
         if found is not None and found.get("reason") == "ProgressDeadlineExceeded":
-            return f"{_title(thing)}: ProgressDeadlineExceeded: {found.get('message', '')}".rstrip(": ")
+            return f"{_title(obj)}: ProgressDeadlineExceeded: {found.get('message', '')}".rstrip(": ")
     if kind == "Job" and (found := _condition(status, "failed")) and found.get("status") == "True":
-        return f"{_title(thing)} has failed: {found.get('reason', '')} {found.get('message', '')}".rstrip(
-            ": "
-        )
+        return f"{_title(obj)} has failed: {found.get('reason', '')} {found.get('message', '')}".rstrip(": ")
     if kind == "Pod":
-        return _check_pod(thing).reason if _check_pod(thing).state is WaitState.FAILED else ""
+        return _check_pod(obj).reason if _check_pod(obj).state is WaitState.FAILED else ""
     return ""
 
 
@@ -245,7 +245,7 @@ def _check_pod(pod: Object) -> WaitResult:
         )
     scheduled = _condition(status, "podscheduled")
     if scheduled is not None and scheduled.get("status") == "False":
-        waiting = waiting or f"pod {name} waits for a node: {scheduled.get('message', '')}".rstrip(": ")
+        waiting = waiting or f"pod {name} is not scheduled: {scheduled.get('message', '')}".rstrip(": ")
     return WaitResult(WaitState.WAITING, waiting) if waiting else WaitResult(WaitState.MET)
 
 
@@ -258,8 +258,10 @@ def _last_exit(container: Mapping[str, Any]) -> str:
 def current_pods(
     workload: Object, replica_sets: Iterable[Object], pods: Iterable[Object]
 ) -> tuple[Object, ...]:
-    """The pods a workload's present template made, newest last: those of an older one may well be broken,
-    which is why it was changed. pods: all that its selector finds."""
+    """Filter a workload's pods to its current revision, newest last.
+
+    Older pods are ignored, since their failure may be the reason for the update.
+    """
     kind = workload.get("kind")
     meta = _mapping(workload.get("metadata"))
     if _is_behind(_mapping(workload.get("status")), meta.get("generation")):
@@ -312,10 +314,10 @@ def _condition(status: Mapping[str, Any], type_: str) -> Mapping[str, Any] | Non
     return None
 
 
-def _title(thing: Object) -> str:
-    meta = _mapping(thing.get("metadata"))
+def _title(obj: Object) -> str:
+    meta = _mapping(obj.get("metadata"))
     where = f"{meta['namespace']}/" if meta.get("namespace") else ""
-    return f"{thing.get('kind', 'object')} {where}{meta.get('name', '')}"
+    return f"{obj.get('kind', 'object')} {where}{meta.get('name', '')}"
 
 
 def _mapping(value: object) -> Mapping[str, Any]:

@@ -1,11 +1,4 @@
-"""CoreDNS's configuration with a zone forwarded. Pure.
-
-zone:53 {
-    errors
-    cache 30
-    forward . 10.0.0.2 10.0.0.3:5353
-}
-"""
+"""Add a forwarding server block to a CoreDNS Corefile."""
 
 from __future__ import annotations
 
@@ -14,8 +7,7 @@ from collections.abc import Sequence
 
 
 def with_forward_zone(corefile: str, zone: str, upstreams: Sequence[str]) -> str:
-    """The text with exactly one block for *zone*, at its end if it had none. Everything else stays as it
-    is, to the byte."""
+    """Replace or append the server block for *zone*, leaving all other bytes unchanged."""
     block = f"{zone}:53 {{\n    errors\n    cache 30\n    forward . {' '.join(upstreams)}\n}}\n"
     found = _block(corefile, zone)
     if found is None:
@@ -26,7 +18,7 @@ def with_forward_zone(corefile: str, zone: str, upstreams: Sequence[str]) -> str
 
 
 def _block(corefile: str, zone: str) -> tuple[int, int] | None:
-    """Where the server block of the zone begins and ends; None where there is none."""
+    """Return the start and end offsets of the zone's server block, or None."""
     depth, start = 0, -1
     for line in re.finditer(r"[^\n]*\n?", corefile):
         words = line[0].split("#")[0].split()

@@ -1,12 +1,12 @@
-"""What waits for what in a lab: the edges that list order, captures, files and places make.
+"""Derive dependencies between resources from step order, captures and files.
 
-    in a cluster    cluster > images, certificates as Secrets > stacks, step by step;
-                    the load balancer > the first step that may need it
-    across          a step or service that reads captures.X.k waits for the step that makes it
-    on disk         certificates and secrets before any stack; a service waits for the steps that
-                    write into a folder it mounts, and for the stacks it names under `after`
+    in a cluster     cluster > images and certificate Secrets > stack steps, in order;
+                     load balancer > the first step that may need it
+    across clusters  a step or service that reads captures.X.k waits for the capturing step
+    on disk          certificates and secrets precede all stacks; a service waits for the steps that
+                     write into its mounts and for the stacks listed in `after`
 
-A thing also *follows* what its values come from: when that is made anew, it is looked at again.
+A resource also *follows* the sources of its values: it is re-evaluated when they change.
 """
 
 from __future__ import annotations
@@ -25,8 +25,9 @@ from forge.stack.load_balancer import needs_load_balancer
 from forge.stack.template import Scope, TemplateFailed, render
 
 RERUN_TYPES = frozenset({"wait", "capture", "exec", "http-wait", "helm", "kustomize", "url"})
-"""Steps that do something although their own text is the same: what they look at may have changed.
-helm, kustomize and url take in files that Forge does not read when it plans."""
+"""Step types that may rerun with an unchanged fingerprint, because they depend on live state or, for helm,
+kustomize and url, on remote files.
+"""
 
 _KEY_MATERIAL = frozenset({"authority", "certificate", "secret"})
 _BEFORE_STACKS = frozenset({"load", "certificate-secret"})
@@ -44,16 +45,15 @@ def with_dependencies(
     steps: Sequence[tuple[Key, StepResource]],
     files: Files | None = None,
 ) -> dict[Key, Desired]:
-    """The same, each with all it waits for and follows. steps: every step of every cluster, those of
-    one cluster in the order in which they are applied."""
-    makers = _capture_producers(steps)
+    """Fill in each resource's `needs` and `follows`. `steps` lists every cluster's steps in apply order."""
+    producers = _capture_producers(steps)
     found: dict[Key, _Edges] = {key: _Edges() for key in desired}
     for key in desired:
         if key.cluster is not None:
             _add_cluster_edges(key, desired, found[key])
     for cluster in spec.spec.clusters:
         own = [(key, step) for key, step in steps if step.cluster == cluster.name and key in desired]
-        _add_step_edges(own, desired, makers, found)
+        _add_step_edges(own, desired, producers, found)
         if balancer := desired.get(Key("balancer", cluster.name)):
             readable = None if files is None else files.within(spec.spec.root)
             if first := _first_to_need(balancer, own, readable):
@@ -62,7 +62,7 @@ def with_dependencies(
         edges = found.get(Key("service", service.name))
         if edges is not None:
             _add_service_edges(service, spec, desired, steps, edges)
-            _add_template_edges(texts(service), makers, desired, edges)
+            _add_template_edges(texts(service), producers, desired, edges)
     return {key: _merge_edges(d, found[key]) for key, d in desired.items()}
 
 
@@ -77,7 +77,7 @@ def _merge_edges(desired: Desired, edges: _Edges) -> Desired:
 
 
 def _add_cluster_edges(key: Key, desired: Mapping[Key, Desired], edges: _Edges) -> None:
-    """In a cluster: after it, and looked at again when it was started or made anew."""
+    """Make an in-cluster resource wait for its cluster and follow its restarts and replacements."""
     cluster = Key("cluster", str(key.cluster))
     edges.needs.add(Need(cluster))
     edges.follows.add(cluster)
@@ -87,10 +87,10 @@ def _add_cluster_edges(key: Key, desired: Mapping[Key, Desired], edges: _Edges) 
 def _add_step_edges(
     own: Sequence[tuple[Key, StepResource]],
     desired: Mapping[Key, Desired],
-    makers: Mapping[tuple[str, str], tuple[Key, ...]],
+    producers: Mapping[tuple[str, str], tuple[Key, ...]],
     found: Mapping[Key, _Edges],
 ) -> None:
-    """The steps of one cluster, one after the other."""
+    """Chain one cluster's steps in order and link each to the values it reads."""
     before: list[Key] = []
     for key, step in own:
         edges = found[key]
@@ -103,9 +103,9 @@ def _add_step_edges(
             }
         if step.step.type in RERUN_TYPES:
             edges.follows |= {k for k in before if k.name.split("/")[1] == step.stack}
-        _add_template_edges(texts(step.step.model_dump(by_alias=True)), makers, desired, edges)
+        _add_template_edges(texts(step.step.model_dump(by_alias=True)), producers, desired, edges)
         for capture in step.reads:
-            made = makers.get(capture, ())
+            made = producers.get(capture, ())
             edges.needs |= {Need(k) for k in made if k != key}
             edges.follows |= {k for k in made if k != key}
         if step.step.type in ("template-manifest", "template-file", "for-each"):
@@ -127,15 +127,15 @@ def _first_to_need(
 
 def _add_template_edges(
     found: Iterable[str],
-    makers: Mapping[tuple[str, str], tuple[Key, ...]],
+    producers: Mapping[tuple[str, str], tuple[Key, ...]],
     desired: Mapping[Key, Desired],
     edges: _Edges,
 ) -> None:
-    """What texts read: captures, and hashes of certificates and secrets."""
+    """Add dependencies on the captures, certificates and secrets that the templates read."""
     for words in _paths(found):
         match words:
             case ("captures", cluster, key):
-                keys = makers.get((cluster, key), ())
+                keys = producers.get((cluster, key), ())
             case ("certificates", leaf, _):
                 keys = (Key("certificate", leaf),)
             case ("secrets", name, _):
@@ -147,7 +147,7 @@ def _add_template_edges(
 
 
 def reads_runtime_values(service: Service) -> bool:
-    """Whether the service's texts read a value that only making the lab brings about."""
+    """Whether the service's templates read captures, certificates or secrets."""
     return any(words[0] in ("captures", "certificates", "secrets") for words in _paths(texts(service)))
 
 
@@ -160,7 +160,7 @@ def _paths(found: Iterable[str]) -> Iterator[tuple[str, ...]]:
 
 
 def texts(value: object) -> Iterator[str]:
-    """Every text in a value that may hold a template. Of a service, its args and env."""
+    """Yield the template strings nested in a value, or in a service's args and env."""
     match value:
         case str():
             if "{{" in value:
@@ -205,7 +205,7 @@ def _add_service_edges(
 
 
 def _output_paths(spec: Environment, steps: Sequence[tuple[Key, StepResource]]) -> Iterator[tuple[str, Key]]:
-    """Files and folders that Forge writes, with what writes each."""
+    """Yield each path that Forge writes, with the key of the resource that writes it."""
     certificates = spec.spec.certificates
     for leaf in certificates.leaves if certificates else ():
         yield _normal(leaf.directory or f".forge/runtime/certs/{leaf.name}"), Key("certificate", leaf.name)
@@ -223,7 +223,7 @@ def _output_paths(spec: Environment, steps: Sequence[tuple[Key, StepResource]]) 
 
 
 def _render_static(text: str, cluster: Cluster, stack: str) -> str | None:
-    """The text, if what it says is known before anything runs."""
+    """Render a template, or return None if it needs runtime values."""
     scope: Scope = {
         "cluster": {"name": cluster.name, "properties": cluster.properties},
         "stack": {"name": stack},
@@ -239,5 +239,5 @@ def _normal(path: str) -> str:
 
 
 def _overlaps(path: str, mounted: str) -> bool:
-    """Whether one is the other, or lies in it."""
+    """Whether the paths are equal or one contains the other."""
     return path == mounted or path.startswith(f"{mounted}/") or mounted.startswith(f"{path}/")

@@ -1,7 +1,7 @@
-"""What is in a folder that a step names: manifests in the order of their paths, or everything.
+"""List the files in a directory that a step names.
 
-Folders are walked to the bottom, in the order of the whole path (`crds/a.yaml` before `deployment.yaml`);
-hidden files and those of kustomize are not manifests.
+Listings are recursive and sorted by full path (`crds/a.yaml` before `deployment.yaml`). Hidden files and
+kustomization files do not count as manifests.
 """
 
 from __future__ import annotations
@@ -15,12 +15,11 @@ from forge.stack.manifests import is_manifest
 
 MAX_FILES = 20_000
 MAX_DEPTH = 16
-"""Folders inside folders. A link that leads round ends here."""
+"""Maximum directory nesting, which also stops symlink loops."""
 
 
 def list_manifests(path: str, files: Files) -> tuple[str, ...]:
-    """The manifest files that *path* means: itself, or those in it. Raises OperationFailed FG0734 for a
-    folder without any."""
+    """Return the file itself or a directory's manifests. Raises OperationFailed FG0734 if it has none."""
     if files.folder(path) is None:
         return (path,)
     found = tuple(name for name in list_files(path, files) if is_manifest(name))
@@ -36,8 +35,7 @@ def list_manifests(path: str, files: Files) -> tuple[str, ...]:
 
 
 def list_files(path: str, files: Files) -> tuple[str, ...]:
-    """Every file below a folder, in the order of their paths; the path itself where it is none.
-    Raises OperationFailed FG0732 for a tree that is too large."""
+    """Return the file itself or all files in a directory. Raises OperationFailed FG0732 if too many."""
     found = tuple(sorted(_walk(path, files, 0)))
     if len(found) > MAX_FILES:
         raise _too_large(path, f"it has more than {MAX_FILES:,} files")
@@ -50,12 +48,12 @@ def _walk(path: str, files: Files, depth: int) -> Iterator[str]:
         yield path
         return
     if depth > MAX_DEPTH:
-        raise _too_large(path, f"it has more than {MAX_DEPTH} folders inside each other")
+        raise _too_large(path, f"it is nested more than {MAX_DEPTH} directories deep")
     for name in names:
         yield from _walk(posixpath.join(path, name), files, depth + 1)
 
 
 def _too_large(path: str, why: str) -> OperationFailed:
     return OperationFailed(
-        "FG0732", f"cannot read {path!r}", why=why, hint="name a smaller folder", changed=False
+        "FG0732", f"cannot read {path!r}", why=why, hint="use a smaller directory", changed=False
     )

@@ -1,12 +1,13 @@
-"""A step as what is done for it: itself rendered, or, of a for-each, its steps once for each item. Pure.
+"""Render a step, expanding for-each into its inner steps once per item.
 
-The scope is asked for anew before each: a capture that one of them made is there for the next.
+The scope is fetched again for each inner step, so it sees earlier captures.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from forge.spec.rules.template_uses import MAX_ITEMS
 from forge.spec.steps import ForEachStep, Step
@@ -15,8 +16,7 @@ from forge.stack.template import Scope, TemplateFailed, render, render_step, sho
 
 @dataclass(frozen=True, slots=True)
 class RenderedStep:
-    """One thing to do. step: rendered. scope: what its files are rendered with. name: for people, such
-    as `capture, item 2`."""
+    """A rendered step, the scope for its template files, and a display name such as `capture, item 2`."""
 
     step: Step
     scope: Scope
@@ -24,7 +24,7 @@ class RenderedStep:
 
 
 def expand_step(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Iterator[RenderedStep]:
-    """What is to be done, in order; nothing where `when` does not hold. Raises TemplateFailed."""
+    """Yield rendered steps in order, skipping those whose `when` is false. Raises TemplateFailed."""
     values = scope()
     if not should_run(step.when, values):
         return
@@ -33,9 +33,11 @@ def expand_step(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Ite
         return
     for number, item in enumerate(_items(step, values), 1):
         for inner in step.steps:
-            yield from expand_step(
-                inner, lambda item=item: with_item(scope(), item), f"{suffix}, item {number}"
-            )  # type: ignore[misc]  # a default, so that each keeps its own
+            yield from expand_step(inner, partial(_item_scope, scope, item), f"{suffix}, item {number}")
+
+
+def _item_scope(scope: Callable[[], Scope], item: object) -> Scope:
+    return with_item(scope(), item)
 
 
 def _items(step: ForEachStep, values: Scope) -> list[object]:
@@ -46,8 +48,8 @@ def _items(step: ForEachStep, values: Scope) -> list[object]:
     if not isinstance(items, (list, tuple)):
         raise TemplateFailed(
             "FG0747",
-            f"for-each has nothing to repeat over: the cluster has no list {name!r}",
-            why="it repeats over a list in clusters[].properties",
+            f"for-each: the cluster has no list {name!r}",
+            why="`property` must name a list in clusters[].properties",
             hint="add the list to the cluster's properties; an empty one is fine",
         )
     if len(items) > MAX_ITEMS:

@@ -1,7 +1,7 @@
-"""What a step would do, as one hash: its rendered text with the bytes of every file it reads. Pure.
+"""Fingerprint a step from its rendered fields and every file that it reads.
 
-Left out is what changes nothing in the result: retries, timeouts, intervals. Of a generated secret its
-hash is taken, never the value; the whole is hashed again, so nothing of it can be read back.
+Retries, timeouts and intervals are excluded because they do not affect the result. A generated secret
+contributes only its hash, which is hashed again.
 """
 
 from __future__ import annotations
@@ -35,22 +35,21 @@ _UNHASHED_FIELDS = {"retries", "timeout", "interval", "when"}
 
 
 def fingerprint(resource: StepResource, files: Files) -> str:
-    """Of the step as its scope renders it. Raises ForgeError for what cannot be rendered or read."""
+    """Hash the rendered step. Raises ForgeError if an input cannot be rendered or read."""
     scope = _mask_own_captures(resource)
     try:
-        done: Any = [_content(leaf, files) for leaf in expand_step(resource.step, lambda: scope)]
+        done: Any = [_content(rendered, files) for rendered in expand_step(resource.step, lambda: scope)]
     except TemplateFailed:
         if not resource.writes:
             raise
-        # a value that it makes itself on the way cannot stand where it stands in for itself here
+        # A placeholder for the step's own capture is invalid in this field, so hash the unrendered step.
         done = resource.step.model_dump(mode="json", by_alias=True)
     text = json.dumps([resource.step.type, done], sort_keys=True, separators=(",", ":"), default=str)
     return hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()[:LENGTH]
 
 
 def _mask_own_captures(resource: StepResource) -> Scope:
-    """The scope with stand-ins for the captures that the step makes itself: their values are a result of
-    the step, and no cause to do it again."""
+    """Replace the step's own captures with placeholders: they are outputs and must not trigger a rerun."""
     if not resource.writes:
         return resource.scope
     captures = resource.scope.get("captures")
@@ -62,54 +61,57 @@ def _mask_own_captures(resource: StepResource) -> Scope:
     return {**resource.scope, "captures": all_}
 
 
-def _content(leaf: RenderedStep, files: Files) -> dict[str, Any]:
-    step = leaf.step
+def _content(rendered: RenderedStep, files: Files) -> dict[str, Any]:
+    step = rendered.step
     written = step.model_dump(mode="json", by_alias=True, exclude=_UNHASHED_FIELDS)
-    return {**written, "": dict(_input_hashes(leaf, files))}
+    return {**written, "": dict(_input_hashes(rendered, files))}
 
 
-def _input_hashes(leaf: RenderedStep, files: Files) -> Iterator[tuple[str, str]]:
-    """Beside its own words: name -> hash of what it takes in."""
-    match leaf.step:
+def _input_hashes(rendered: RenderedStep, files: Files) -> Iterator[tuple[str, str]]:
+    """Yield (name, hash) for each file, secret or pool that the step reads."""
+    match rendered.step:
         case ManifestStep():
-            yield from ((name, _hash(files.read(name))) for name in list_manifests(leaf.step.path, files))
+            yield from ((name, _hash(files.read(name))) for name in list_manifests(rendered.step.path, files))
         case KustomizeStep():
-            yield from ((name, _hash(files.read(name))) for name in list_files(leaf.step.path, files))
+            yield from ((name, _hash(files.read(name))) for name in list_files(rendered.step.path, files))
         case TemplateManifestStep():
-            yield leaf.step.path, _hash(render_file(leaf.step.path, leaf.scope, files).encode())
+            yield rendered.step.path, _hash(render_file(rendered.step.path, rendered.scope, files).encode())
         case TemplateFileStep():
-            yield leaf.step.source, _hash(render_file(leaf.step.source, leaf.scope, files).encode())
+            yield (
+                rendered.step.source,
+                _hash(render_file(rendered.step.source, rendered.scope, files).encode()),
+            )
         case ConfigMapStep() | SecretStep():
-            yield from ((path, _hash(files.read(path))) for path in leaf.step.files.values())
-            yield from _secrets(leaf)
-        case DeleteStep() if leaf.step.path is not None:
-            yield from ((name, _hash(files.read(name))) for name in list_manifests(leaf.step.path, files))
-        case HttpWaitStep() if leaf.step.ca is not None:
-            yield leaf.step.ca, _hash(files.read(leaf.step.ca))
+            yield from ((path, _hash(files.read(path))) for path in rendered.step.files.values())
+            yield from _secrets(rendered)
+        case DeleteStep() if rendered.step.path is not None:
+            yield from ((name, _hash(files.read(name))) for name in list_manifests(rendered.step.path, files))
+        case HttpWaitStep() if rendered.step.ca is not None:
+            yield rendered.step.ca, _hash(files.read(rendered.step.ca))
         case HelmStep():
-            yield from _tree(leaf.step.chart, files)
+            yield from _tree(rendered.step.chart, files)
         case ExecStep():
-            for word in leaf.step.command:
+            for word in rendered.step.command:
                 yield from _tree(word, files) if _is_file(word, files) else ()
         case MetallbAutoPoolStep():
-            yield "pool", str(pool(leaf.scope))
+            yield "pool", str(pool(rendered.scope))
         case _:
             return
 
 
-def _secrets(leaf: RenderedStep) -> Iterator[tuple[str, str]]:
-    for name in leaf.step.secrets.values() if isinstance(leaf.step, SecretStep) else ():
-        yield f"secret {name}", render(f"{{{{ secrets.{name}.sha256 }}}}", leaf.scope)
+def _secrets(rendered: RenderedStep) -> Iterator[tuple[str, str]]:
+    for name in rendered.step.secrets.values() if isinstance(rendered.step, SecretStep) else ():
+        yield f"secret {name}", render(f"{{{{ secrets.{name}.sha256 }}}}", rendered.scope)
 
 
 def _tree(path: str, files: Files) -> Iterator[tuple[str, str]]:
-    """A chart that is a folder of ours; nothing for one that is a reference."""
+    """Hash a local file or directory. Yields nothing for a remote reference."""
     if _is_inside(path, files):
         yield from ((name, _hash(files.read(name))) for name in list_files(path, files))
 
 
 def _is_file(path: str, files: Files) -> bool:
-    """Whether a word of a command is a file of ours: its bytes are part of what the command does."""
+    """Whether a command argument names a local file, whose content then counts as an input."""
     return _is_inside(path, files) and files.folder(path) is None
 
 
@@ -120,12 +122,12 @@ def _is_inside(path: str, files: Files) -> bool:
 
 
 def render_file(path: str, scope: Scope, files: Files) -> str:
-    """A template file with its values. Raises TemplateFailed, and OperationFailed for the file."""
+    """Render a template file. Raises TemplateFailed, or OperationFailed if it is unreadable."""
     data = files.read(path)
     try:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError:
-        raise TemplateFailed("FG0130", f"the template {path!r} is no UTF-8 text") from None
+        raise TemplateFailed("FG0130", f"the template {path!r} is not UTF-8 text") from None
     try:
         return render(text, scope, max_bytes=MAX_FILE_BYTES)
     except TemplateFailed as error:

@@ -1,10 +1,9 @@
-"""From a file to the steps of every cluster, each with its key and the captures it reads and writes. Pure.
+"""Flatten each cluster's stacks into keyed steps, with the captures that they read and write.
 
-    step/<cluster>/<stack>/<index>-<type>     index: its place in the stack, from 01
+    step/<cluster>/<stack>/<index>-<type>     index: position in the stack, from 01
 
-A for-each stays one step: what it repeats is known when it runs. A stack that a cluster lists twice is
-applied twice, the second time as `<stack>~2`. What a step reads and writes is what the checks of the file
-find (forge/spec/rules/template_uses.py), so that plan and validation cannot disagree.
+A for-each stays one step and is expanded at run time. A stack listed twice is applied twice, the second
+time as `<stack>~2`. Captures come from the analysis that validation uses, so the two cannot disagree.
 """
 
 from __future__ import annotations
@@ -24,8 +23,7 @@ KIND = "step"
 
 
 def flatten(environment: Environment, files: Files | None = None) -> tuple[tuple[Key, StepResource], ...]:
-    """Every step of every cluster, a cluster after the other, in the order in which they are applied.
-    files: where template files are read; without them only what the file itself says is known."""
+    """Return every cluster's steps in apply order. Without `files`, template files are not analysed."""
     return tuple(
         pair for cluster in environment.spec.clusters for pair in _cluster_steps(cluster, environment, files)
     )
@@ -38,8 +36,8 @@ def _cluster_steps(
     for position, name in enumerate(cluster.stacks):
         times[name] = times.get(name, 0) + 1
         unique = name if times[name] == 1 else f"{name}~{times[name]}"
-        spot = StackInstance(cluster.name, position, name)
-        found = in_stack(environment, _LenientReader(files), spot)
+        instance = StackInstance(cluster.name, position, name)
+        found = in_stack(environment, _LenientReader(files), instance)
         for index, step in enumerate(environment.spec.stacks[name].steps):
             resource = StepResource(
                 cluster.name, name, index + 1, step, _reads(found, index), _writes(found, index)
@@ -48,16 +46,16 @@ def _cluster_steps(
 
 
 def step_key(cluster: str, stack: str, index: int, step: Step) -> Key:
-    """The key of a step. index: from 1."""
+    """Build a step's resource key. `index` starts at 1."""
     return Key(KIND, f"{cluster}/{stack}/{index:02d}-{step.type}")
 
 
 _STEP = 4
-"""Where in a path (spec, stacks, NAME, steps, INDEX, ...) the place of the outermost step stands."""
+"""Position of INDEX in the path (spec, stacks, NAME, steps, INDEX, ...)."""
 
 
 def _reads(found: TemplateAnalysis, index: int) -> tuple[tuple[str, str], ...]:
-    """Captures the step at *index* uses, those that it makes itself before included."""
+    """Return the captures that the step at *index* reads, including its own."""
     names = (name for use in found.uses if use.path[_STEP] == index for name in _captures(use))
     return tuple(dict.fromkeys(names))
 
@@ -77,8 +75,7 @@ def _writes(found: TemplateAnalysis, index: int) -> tuple[str, ...]:
 
 
 class _LenientReader:
-    """Template files as the checks of the file read them. What cannot be read counts as empty here: it
-    stops the step, with its reason, when it is rendered."""
+    """Read template files for analysis, ignoring errors. The step reports them when it renders the file."""
 
     def __init__(self, files: Files | None) -> None:
         self._files = files

@@ -1,7 +1,7 @@
-"""Which objects the steps of a cluster name, so that what one of them drops another may take over. Pure.
+"""List the objects and releases that a cluster's steps declare, so that pruning spares them.
 
-Steps are known by their place, and a step that is put in moves all after it: each then drops the objects
-of the one that moved into its place. Such an object must stay: it is still named, only elsewhere.
+Steps are keyed by position. Inserting one moves objects to later keys, and those objects must not be
+deleted.
 """
 
 from __future__ import annotations
@@ -32,52 +32,52 @@ from forge.stack.fingerprint import render_file
 from forge.stack.manifests import identity, read
 
 Identity = tuple[str, str, str, str]
-"""Group, kind, namespace (empty where none is said), name."""
+"""Group, kind, namespace (empty if unset) and name."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepInventory:
-    """objects, releases: what is named. unknown: types of steps whose objects cannot be known now."""
+    """Declared objects and releases. `unknown` holds the types of steps that cannot be rendered yet."""
 
     objects: frozenset[Identity]
     unknown: frozenset[str]
     releases: frozenset[HelmRelease] = frozenset()
 
     def has(self, ref: ObjectRef) -> bool:
-        """Whether that object is among them; one without a namespace is in `default`, if it is in any."""
+        """Whether the object is declared. A declaration without a namespace also matches `default`."""
         group = ref.api_version.rpartition("/")[0]
         spaces = {ref.namespace, "" if ref.namespace in ("", "default") else ref.namespace}
         return any((group, ref.kind, space, ref.name) in self.objects for space in spaces)
 
 
 ManifestBuilder = Callable[[UrlStep | KustomizeStep], bytes]
-"""The manifest that such a step applies. Raises ForgeError where it cannot be had."""
+"""Returns the manifest of a url or kustomize step, or raises ForgeError."""
 
 
 def build_inventory(steps: Iterable[StepResource], files: Files, built: ManifestBuilder) -> StepInventory:
-    """What all these steps name, each with its own scope."""
+    """Collect the objects and releases that the steps declare."""
     found: set[Identity] = set()
     releases: set[HelmRelease] = set()
     unknown: set[str] = set()
     for step in steps:
         try:
-            for leaf in expand_step(step.step, lambda step=step: step.scope):  # type: ignore[misc]  # a default keeps its own
-                if isinstance(leaf.step, HelmStep):
-                    releases.add(HelmRelease(leaf.step.namespace or "", leaf.step.release))
-                found.update(_step_objects(leaf, files, built))
-        except ForgeError:  # it is told when its turn comes
+            for rendered in expand_step(step.step, lambda step=step: step.scope):  # type: ignore[misc]  # the default binds the loop variable
+                if isinstance(rendered.step, HelmStep):
+                    releases.add(HelmRelease(rendered.step.namespace or "", rendered.step.release))
+                found.update(_step_objects(rendered, files, built))
+        except ForgeError:  # reported when that step runs
             unknown.add(step.step.type)
     return StepInventory(frozenset(found), frozenset(unknown), frozenset(releases))
 
 
-def _step_objects(leaf: RenderedStep, files: Files, built: ManifestBuilder) -> Iterator[Identity]:
-    step = leaf.step
+def _step_objects(rendered: RenderedStep, files: Files, built: ManifestBuilder) -> Iterator[Identity]:
+    step = rendered.step
     match step:
         case ManifestStep():
             for name in list_manifests(step.path, files):
                 yield from _manifest_objects(files.read(name))
         case TemplateManifestStep():
-            yield from _manifest_objects(render_file(step.path, leaf.scope, files).encode())
+            yield from _manifest_objects(render_file(step.path, rendered.scope, files).encode())
         case UrlStep() | KustomizeStep():
             yield from _manifest_objects(built(step))
         case DeploymentStep():
@@ -95,6 +95,6 @@ def _step_objects(leaf: RenderedStep, files: Files, built: ManifestBuilder) -> I
             return
 
 
-@lru_cache(maxsize=512)  # the same files are asked for by each step that drops something
+@lru_cache(maxsize=512)  # every step that prunes parses the same files
 def _manifest_objects(data: bytes) -> tuple[Identity, ...]:
     return tuple(identity(document.object) for document in read([("manifest", data)]))

@@ -1,9 +1,8 @@
-"""Manifest files as objects, each with the place it comes from. Pure.
+"""Parse manifest files into Kubernetes objects with their source locations.
 
-Manifests are Kubernetes', not Forge's: the YAML that kubectl reads (1.1, `yes` is true and 0644 is 420,
-but 12:30 and 2024-01-01 stay texts, as in Go), several documents a file, Lists taken apart, and what has
-no JSON form refused. Every problem of all files is told at once. Nothing is said here of what a kind may
-hold: the API server knows that.
+Follows kubectl's YAML 1.1: `yes` is true and 0644 is 420, but 12:30 and 2024-01-01 stay strings. Lists are
+expanded, values without a JSON form are rejected, and all problems are reported together. Schema validation
+is left to the API server.
 """
 
 from __future__ import annotations
@@ -22,11 +21,10 @@ from forge.errors import OperationFailed, Place
 from forge.plan.objects import Object
 
 MAX_DEPTH = 200
-"""Levels of one document; objects have about fifteen, and the schema of a large definition sixty."""
+"""Maximum nesting of a document. Typical objects have about 15 levels, large CRDs 60."""
 MAX_VALUES = 500_000
-"""Values of one document once its aliases are followed: an object has at most 1.5 MiB."""
+"""Maximum values in a document after alias expansion. An object is at most 1.5 MiB."""
 KUSTOMIZATION_FILES = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
-"""Files of a folder that are for kustomize, not for a cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +42,7 @@ class _Problem:
 
 
 def is_manifest(name: str) -> bool:
-    """Whether a file of a folder is applied: `*.yaml`, `*.yml`, `*.json`, not hidden, not kustomize's."""
+    """Whether a directory entry is a YAML or JSON file that is neither hidden nor a kustomization."""
     base = posixpath.basename(name)
     return (
         base.endswith((".yaml", ".yml", ".json"))
@@ -54,15 +52,15 @@ def is_manifest(name: str) -> bool:
 
 
 def read(files: Iterable[tuple[str, bytes]]) -> tuple[ManifestDocument, ...]:
-    """The objects of all files in their order; each is a name and its bytes.
+    """Parse (name, content) pairs into objects, in order.
 
-    Raises OperationFailed FG0734 with every document that is none, FG0748 where an object stands twice.
+    Raises OperationFailed FG0734 listing every invalid document, or FG0748 for a duplicate object.
     """
     found: list[ManifestDocument] = []
     problems: list[_Problem] = []
     for name, data in files:
         for one in _read(name, data):
-            (found if isinstance(one, ManifestDocument) else problems).append(one)  # type: ignore[arg-type]  # each to its own
+            (found if isinstance(one, ManifestDocument) else problems).append(one)  # type: ignore[arg-type]  # the list matches the type
     if problems:
         raise _invalid_manifest(problems)
     _refuse_duplicates(found)
@@ -75,7 +73,7 @@ def _invalid_manifest(problems: list[_Problem]) -> OperationFailed:
         "FG0734",
         "a manifest cannot be read" if count == 1 else f"{count} documents of the manifests cannot be read",
         why=first.text,
-        hint="nothing of the step was applied: correct it and run `praxis-forge up` again",
+        hint="the step applied nothing; fix the manifest and run `praxis-forge up` again",
         place=first.place,
         changed=False,
         detail=tuple(f"{p.place}: {p.text}" for p in problems[1:21]),
@@ -86,25 +84,25 @@ def _refuse_duplicates(documents: list[ManifestDocument]) -> None:
     places: dict[tuple[str, str, str, str], list[str]] = {}
     for document in documents:
         places.setdefault(identity(document.object), []).append(document.place)
-    twice = {key: found for key, found in places.items() if len(found) > 1}
-    if twice:
-        (_, kind, namespace, name), found = next(iter(twice.items()))
+    duplicates = {key: found for key, found in places.items() if len(found) > 1}
+    if duplicates:
+        (_, kind, namespace, name), found = next(iter(duplicates.items()))
         shown = f"{kind} {namespace}/{name}" if namespace else f"{kind} {name}"
         raise OperationFailed(
             "FG0748",
-            f"{shown} stands twice in one step",
+            f"{shown} is defined twice in one step",
             why=" and ".join(found[:4]),
             hint="remove one of them, or apply them in two steps",
             changed=False,
-            detail=tuple(f"{k[1]} {k[3]}: {' and '.join(p)}" for k, p in list(twice.items())[1:21]),
+            detail=tuple(f"{k[1]} {k[3]}: {' and '.join(p)}" for k, p in list(duplicates.items())[1:21]),
         )
 
 
-def identity(thing: Object) -> tuple[str, str, str, str]:
-    """Which object it is: group, kind, namespace (empty where it names none), name."""
-    group = str(thing["apiVersion"]).rpartition("/")[0]
-    meta = thing["metadata"]
-    return group, str(thing["kind"]), str(meta.get("namespace") or ""), str(meta["name"])
+def identity(obj: Object) -> tuple[str, str, str, str]:
+    """Return the object's group, kind, namespace (empty if unset) and name."""
+    group = str(obj["apiVersion"]).rpartition("/")[0]
+    meta = obj["metadata"]
+    return group, str(obj["kind"]), str(meta.get("namespace") or ""), str(meta["name"])
 
 
 def _read(file: str, data: bytes) -> Iterator[ManifestDocument | _Problem]:
@@ -119,27 +117,27 @@ def _read(file: str, data: bytes) -> Iterator[ManifestDocument | _Problem]:
             yield value
         elif value is not None:
             place = f"{file}, document {number} (line {line})"
-            for thing, where in _expand_lists(value, place):
-                wrong = _object_error(thing)
+            for obj, where in _expand_lists(value, place):
+                wrong = _object_error(obj)
                 yield (
                     _Problem(Place(file, line, 1), f"{_number(where)}: {wrong}")
                     if wrong
-                    else ManifestDocument(thing, where)
+                    else ManifestDocument(obj, where)
                 )
 
 
 def _number(place: str) -> str:
-    """`document 3`, without the file, which the place of a problem names."""
+    """Shorten a source location to `document 3`; the problem already names the file and line."""
     return re.sub(r" \(line \d+\)", "", place.rpartition(", document ")[2]).join(("document ", ""))
 
 
 def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
-    """(line, value) of each document in order; a value may be a problem. Stops where YAML ends."""
+    """Yield (line, value or problem) for each document, stopping at the first syntax error."""
     if text.lstrip()[:1] == "{":
         try:
             value = _to_json(json.loads(text))
         except (ValueError, RecursionError):
-            pass  # YAML's flow form, several documents, or wrong: read below
+            pass  # not a single JSON document, so parse it as YAML
         else:
             yield 1, value
             return
@@ -176,7 +174,7 @@ def _yaml_problem(error: Exception, file: str, line: int) -> _Problem:
 
 
 def _expand_lists(value: object, place: str) -> Iterator[tuple[Any, str]]:
-    """A List's items, or the one value."""
+    """Yield a List's items recursively, or the value itself."""
     kind = value.get("kind") if isinstance(value, dict) else None
     items = value.get("items") if isinstance(value, dict) else None
     if not (isinstance(value, dict) and isinstance(kind, str) and kind.endswith("List")) or items is None:
@@ -191,36 +189,36 @@ def _expand_lists(value: object, place: str) -> Iterator[tuple[Any, str]]:
         yield from _expand_lists(whole, f"{place}, item {number}")
 
 
-def _object_error(thing: object) -> str:
-    """Why a value is no object; empty where it is one."""
-    if not isinstance(thing, dict):
-        return f"an object is wanted, and this is {_type_name(thing)}"
+def _object_error(obj: object) -> str:
+    """Return why the value is not a valid Kubernetes object, or an empty string."""
+    if not isinstance(obj, dict):
+        return f"expected an object, got {_type_name(obj)}"
     for key in ("apiVersion", "kind"):
-        if not isinstance(thing.get(key), str) or not thing[key].strip():
+        if not isinstance(obj.get(key), str) or not obj[key].strip():
             return f"it has no {key}"
-    meta = thing.get("metadata")
+    meta = obj.get("metadata")
     if not isinstance(meta, dict):
-        return f"{thing['kind']} has no metadata"
+        return f"{obj['kind']} has no metadata"
     name, namespace, labels = meta.get("name"), meta.get("namespace"), meta.get("labels")
     if "generateName" in meta and name is None:
-        return f"{thing['kind']} has generateName, and what is applied needs a name"
+        return f"{obj['kind']} has generateName, but server-side apply needs a name"
     for key, value in (("name", name), ("namespace", namespace)):
         if key == "name" and value is None:
-            return f"{thing['kind']} has no metadata.name"
+            return f"{obj['kind']} has no metadata.name"
         if value is not None and (not isinstance(value, str) or not _is_segment(value)):
-            return f"the metadata.{key} of a {thing['kind']} is no name"
-    return "" if labels is None or isinstance(labels, dict) else "metadata.labels is no mapping"
+            return f"{obj['kind']} has an invalid metadata.{key}"
+    return "" if labels is None or isinstance(labels, dict) else "metadata.labels is not a mapping"
 
 
 def _is_segment(text: str) -> bool:
-    """Whether it can stand in a path of the API at all: it is asked for no more than that."""
+    """Whether the name is usable as an API path segment. The server validates the rest."""
     return text not in ("", ".", "..") and not set(text) & set("/%? #\n\r")
 
 
 def _type_name(value: object) -> str:
     for kind, name in (
-        (bool, "true or false"),
-        (str, "a text"),
+        (bool, "a boolean"),
+        (str, "a string"),
         (list, "a list"),
         ((int, float), "a number"),
     ):
@@ -230,7 +228,7 @@ def _type_name(value: object) -> str:
 
 
 def _to_json(value: object) -> object:
-    """The value as JSON knows it. Raises ValueError for what has no such form."""
+    """Convert parsed YAML to JSON types. Raises ValueError if that is impossible."""
     left = MAX_VALUES
 
     def plain(inner: object, depth: int) -> object:
@@ -239,7 +237,7 @@ def _to_json(value: object) -> object:
         if depth > MAX_DEPTH:
             raise ValueError(f"it is nested more than {MAX_DEPTH} levels deep")
         if left < 0:
-            raise ValueError(f"it has more than {MAX_VALUES:,} values once its aliases are followed")
+            raise ValueError(f"it has more than {MAX_VALUES:,} values after expanding aliases")
         if isinstance(inner, dict):
             return {_key(key): plain(below, depth + 1) for key, below in inner.items()}
         if isinstance(inner, list):
@@ -248,22 +246,22 @@ def _to_json(value: object) -> object:
             return inner
         if isinstance(inner, float) and math.isfinite(inner):
             return inner
-        raise ValueError(f"a {type(inner).__name__} has no place in an object")
+        raise ValueError(f"this {type(inner).__name__} value cannot be converted to JSON")
 
     return plain(value, 0)
 
 
 def _key(key: object) -> str:
-    """Kubernetes reads every key as text: 80: x and true: x have the keys "80" and "true"."""
+    """Convert a mapping key such as 80 or true to a string, as Kubernetes does."""
     if isinstance(key, bool):
         return "true" if key else "false"
     if isinstance(key, (str, int, float)):
         return str(key)
-    raise ValueError("a key must be a text")
+    raise ValueError("a key must be a string")
 
 
 class _Loader(yaml.CSafeLoader):
-    """PyYAML's safe loader with the words that Go reads otherwise put right."""
+    """PyYAML's safe loader, adjusted to resolve scalars as Go's YAML library does."""
 
 
 _INT = r"[-+]?0b[0-1_]+|[-+]?0o?[0-7_]+|[-+]?(?:0|[1-9][0-9_]*)|[-+]?0x[0-9a-fA-F_]+"

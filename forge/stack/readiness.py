@@ -1,4 +1,4 @@
-"""Whether an object that Forge applied does what it is for: running, bound, addressed, or there. Pure."""
+"""Classify the readiness of applied Kubernetes objects."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from forge.stack.conditions import WaitResult, WaitState, evaluate_condition, pa
 
 
 class Readiness(StrEnum):
-    """THERE: it is there, and there is nothing more to say of its kind. HELD: down on purpose."""
+    """An object's readiness. PRESENT: its kind has no readiness signal. FAULTED: stopped by a fault."""
 
     READY = "ready"
     PRESENT = "there"
@@ -29,7 +29,7 @@ class Readiness(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ObjectStatus:
-    """One object of a step, as it is now. reason: one line, empty where all is well."""
+    """The readiness of one of a step's objects. `reason` is empty when it is fine."""
 
     step: Key
     ref: ObjectRef
@@ -47,24 +47,24 @@ _READY_CONDITIONS: Final = {
     "CustomResourceDefinition": "established",
     "APIService": "available",
 }
-"""kind -> the condition that says it does what it is for."""
+"""The status condition that signals readiness, by kind."""
 
 
 def has_pods(ref: ObjectRef) -> bool:
-    """Whether its pods tell why it is not ready."""
+    """Whether the object manages pods, whose status can explain why it is not ready."""
     return ref.kind in ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
 
 
-def readiness(thing: Object | None, pods: Iterable[Object] = ()) -> tuple[Readiness, str]:
-    """How it stands, and one line on why where it is not well."""
-    if thing is None:
-        return Readiness.GONE, "it is not there any more"
-    if (thing.get("metadata") or {}).get("deletionTimestamp"):
+def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readiness, str]:
+    """Return the object's readiness and, if it is not ready, the reason."""
+    if obj is None:
+        return Readiness.GONE, "it no longer exists"
+    if (obj.get("metadata") or {}).get("deletionTimestamp"):
         return Readiness.WAITING, "it is being deleted"
-    kind = str(thing.get("kind"))
+    kind = str(obj.get("kind"))
     if kind in _READY_CONDITIONS:
-        return _from_wait_result(evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [thing], pods))
-    missing = _pending_reason(kind, thing)
+        return _from_wait_result(evaluate_condition(parse_condition(_READY_CONDITIONS[kind]), [obj], pods))
+    missing = _pending_reason(kind, obj)
     if missing is None:
         return Readiness.PRESENT, ""
     return (Readiness.WAITING, missing) if missing else (Readiness.READY, "")
@@ -80,13 +80,13 @@ def _from_wait_result(verdict: WaitResult) -> tuple[Readiness, str]:
             return Readiness.WAITING, verdict.reason
 
 
-def _pending_reason(kind: str, thing: Object) -> str | None:
-    """What a kind without conditions still waits for; empty for nothing, None where nobody can say."""
-    spec, status = _mapping(thing.get("spec")), _mapping(thing.get("status"))
+def _pending_reason(kind: str, obj: Object) -> str | None:
+    """Return what an object without conditions awaits: empty if ready, None if its kind has no signal."""
+    spec, status = _mapping(obj.get("spec")), _mapping(obj.get("status"))
     match kind:
         case "Service" if spec.get("type") == "LoadBalancer":
             has = bool(_mapping(status.get("loadBalancer")).get("ingress"))
-            return "" if has else "it has no address of its load balancer yet"
+            return "" if has else "it has no load-balancer address yet"
         case "PersistentVolumeClaim":
             return "" if status.get("phase") == "Bound" else f"it is {status.get('phase') or 'not bound'}"
         case "Namespace":

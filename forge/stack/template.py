@@ -1,7 +1,7 @@
-"""Renders {{ }} templates: texts, whole steps, and the conditions of `when`.
+"""Render {{ }} templates in strings, steps and `when` conditions.
 
-The language itself, and what can be known of it before anything runs, is forge/spec/expression.py.
-Here every value is known: a path that leads nowhere stops the step before it did anything.
+The syntax is defined in forge/spec/expression.py. An undefined path fails the step before it changes
+anything.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from forge.spec.services import Service
 from forge.spec.steps import Step
 
 MAX_FIELD_BYTES = 8192
-"""One field of a step. What is longer belongs into a file."""
+"""Size limit of a rendered step field. Longer content belongs in a file."""
 MAX_FILE_BYTES = 1024 * 1024
-"""One rendered file: a Kubernetes object has at most 1.5 MiB."""
+"""Size limit of a rendered file. A Kubernetes object is at most 1.5 MiB."""
 
 Scope = Mapping[str, object]
 
@@ -42,9 +42,9 @@ class TemplateFailed(OperationFailed):
 def scope(
     environment: Environment, facts: RuntimeFacts, cluster: Cluster | None = None, stack: str | None = None
 ) -> Scope:
-    """What paths lead to. cluster and stack are None where a template belongs to none.
+    """Build the template variables, optionally for a cluster and stack.
 
-    A leaf that was never renewed has its own fingerprint as the previous one.
+    For a certificate that was never renewed, `previousSha256` equals `sha256`.
     """
     network = environment.spec.network
     roots: dict[str, object] = {
@@ -54,8 +54,8 @@ def scope(
         },
         "captures": facts.captures,
         "certificates": {
-            leaf: {"sha256": hash_, "previousSha256": facts.previous.get(leaf, hash_)}
-            for leaf, hash_ in facts.fingerprints.items()
+            rendered: {"sha256": hash_, "previousSha256": facts.previous.get(rendered, hash_)}
+            for rendered, hash_ in facts.fingerprints.items()
         },
         "services": {name: {"address": address} for name, address in facts.addresses.items()},
         "secrets": {name: {"sha256": hash_} for name, hash_ in facts.secrets.items()},
@@ -73,7 +73,7 @@ def with_item(outer: Scope, item: object) -> Scope:
 
 
 def render(text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES) -> str:
-    """The text with every template replaced by its value. Raises TemplateFailed."""
+    """Substitute every template in the string. Raises TemplateFailed."""
     if not has_template(text):
         return text
     parts: list[str] = []
@@ -86,9 +86,11 @@ def render(text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES) -> str
             parts.append(part)
             size += len(part.encode())
             if size > max_bytes:
-                raise TemplateFailed("FG0131", "a rendered text is too long", why=f"over {max_bytes} bytes")
+                raise TemplateFailed(
+                    "FG0131", "the rendered template is too long", why=f"over {max_bytes} bytes"
+                )
     except TemplateSyntaxError as broken:
-        raise TemplateFailed("FG0130", "a template cannot be read", why=str(broken)) from None
+        raise TemplateFailed("FG0130", "invalid template syntax", why=str(broken)) from None
     return "".join(parts)
 
 
@@ -102,14 +104,14 @@ def _value(words: tuple[str, ...], values: Scope) -> str:
             )
         return as_text(value)
     except UndefinedPath as absent:
-        hint = f"known here: {', '.join(absent.known)}" if absent.known else ""
+        hint = f"available: {', '.join(absent.known)}" if absent.known else ""
         raise TemplateFailed("FG0131", f"{shown} has no value", why=str(absent), hint=hint) from None
     except ValueError as no_text:
-        raise TemplateFailed("FG0131", f"{shown} {no_text}", hint="name a field of it") from None
+        raise TemplateFailed("FG0131", f"{shown} {no_text}", hint="select one of its fields") from None
 
 
 def render_deep(value: object, values: Scope) -> object:
-    """Every text in a value rendered, at any depth; keys and everything else as they are."""
+    """Render every string nested in a value. Mapping keys are not rendered."""
     if isinstance(value, str):
         return render(value, values)
     if isinstance(value, Mapping):
@@ -120,10 +122,9 @@ def render_deep(value: object, values: Scope) -> object:
 
 
 def render_step(step: Step, values: Scope) -> Step:
-    """The step with its templated fields rendered, and checked again: a value may make a path or an
-    address invalid. Steps inside a for-each stay as they are, for each item renders them anew.
+    """Render a step's templated fields and revalidate it, since a value may make a path or URL invalid.
 
-    Raises TemplateFailed.
+    Steps inside a for-each are rendered later, once per item. Raises TemplateFailed.
     """
     whole = step.model_dump(by_alias=True, exclude_unset=True)
     for name in type(step).TEMPLATED:
@@ -138,10 +139,7 @@ def render_step(step: Step, values: Scope) -> Step:
 
 
 def render_service(service: Service, environment: Environment, facts: RuntimeFacts) -> Service:
-    """The service with its args and env rendered; `cluster` is the one it names in fromCluster.
-
-    Raises TemplateFailed.
-    """
+    """Render a service's args and env, with `cluster` taken from fromCluster. Raises TemplateFailed."""
     cluster = next((c for c in environment.spec.clusters if c.name == service.from_cluster), None)
     values = scope(environment, facts, cluster)
     args = tuple(render(arg, values) for arg in service.args)
@@ -150,5 +148,5 @@ def render_service(service: Service, environment: Environment, facts: RuntimeFac
 
 
 def should_run(when: str | None, values: Scope) -> bool:
-    """Whether a step is to run; see forge.spec.expression.holds. None always holds. Raises TemplateFailed."""
+    """Evaluate a step's `when`; a step without one always runs. Raises TemplateFailed."""
     return when is None or bool(condition(when, lambda text: render(text, values)))

@@ -301,7 +301,7 @@ def test_a_service_without_anything_to_run_is_refused_with_all_others(lab: Forge
     (lab.folder / "forge.yaml").write_text((lab.folder / "forge.yaml").read_text().rstrip("\n") + "\n" + more)
     done = lab("plan", check=2)
     assert "   | image 'nginx' of service 'web2' has no process\n" in done.stderr
-    assert "   | service 'idle' has no args, nor has its image\n" in done.stderr
+    assert "   | service 'idle' has no args, and its image's process is empty\n" in done.stderr
     assert '{name: "nginx", process: [program, argument]}' in done.stderr
 
 

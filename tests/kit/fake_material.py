@@ -131,7 +131,7 @@ class FakeMaterial:
 
     def _ends(self, made_at: float, lifetime_s: float) -> str:
         left = made_at + lifetime_s - self._shelf.now
-        return f"it ends in {left:.0f} s" if left < lifetime_s / 3 else ""
+        return f"it expires in {left:.0f} s" if left < lifetime_s / 3 else ""
 
     def make_authority(self, wanted: AuthorityResource, fingerprint: str) -> str:
         with self._shelf.lock:

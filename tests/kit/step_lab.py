@@ -1,4 +1,4 @@
-"""Stacks applied step by step, as a run does it, to whatever clusters a test has: real ones or fakes."""
+"""Apply stacks step by step to real or fake clusters."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ spec:
 """
 
 
-class Reached:
-    """As much of the Clusters port as steps use: how to reach clusters that stand."""
+class StubClusters:
+    """The part of `Clusters` that steps use."""
 
     def __init__(self, accesses: Mapping[str, ClusterAccess]) -> None:
         self._accesses = accesses
@@ -80,7 +80,7 @@ class StepLab:
         self.tools = LabTools(self.folder / "lab", self.state_dir, self.folder / "cache")
         self.material = FakeMaterial(self.shelf)
         self.material.make_secret(SecretResource("token", 16, "hex", "x"), "f")
-        self.clusters: Any = Reached(self.accesses)
+        self.clusters: Any = StubClusters(self.accesses)
         self.images: Any = None
         self.balancers: Any = None
 

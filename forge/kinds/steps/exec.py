@@ -1,4 +1,4 @@
-"""Steps that run a command of this machine: exec and helm. Argument lists only; nothing secret is in them."""
+"""The `exec` step: run a host command without a shell."""
 
 from __future__ import annotations
 
@@ -12,52 +12,53 @@ from forge.plan.interfaces.clusters import ClusterAccess
 from forge.spec.steps import ExecStep
 
 
-def exec_(work: StepTask, step: ExecStep) -> StepResult:
-    """In the folder of forge.yaml, with every cluster of the lab in reach as `kind-<prefix>-<name>`, the
-    step's own as the current one."""
-    argv = tuple(_resolve_argument(work, word, index) for index, word in enumerate(step.command))
-    env = {"FORGE_CLUSTER": work.cluster, **step.env}
-    ran = work.site.tools.run(
+def exec_(task: StepTask, step: ExecStep) -> StepResult:
+    """Run the command in the directory of forge.yaml.
+
+    Its kubeconfig has every lab cluster as `kind-<prefix>-<name>`, with the step's cluster current.
+    """
+    argv = tuple(_resolve_argument(task, word, index) for index, word in enumerate(step.command))
+    env = {"FORGE_CLUSTER": task.cluster, **step.env}
+    result = task.context.tools.run(
         argv,
         env=env,
-        contexts=kube_contexts(work),
-        secrets=(*step.env.values(), *secrets_to_mask(work)),
-        progress=work.site.progress,
-        cancel=work.until,
+        contexts=kube_contexts(task),
+        secrets=(*step.env.values(), *secrets_to_mask(task)),
+        progress=task.context.progress,
+        cancel=task.deadline,
     )
-    if ran.exit_code:
-        raise command_failed(work.name, step.command[0], ran.exit_code, ran.lines)
+    if result.exit_code:
+        raise command_failed(task.name, step.command[0], result.exit_code, result.lines)
     return StepResult()
 
 
-def _resolve_argument(work: StepTask, word: str, index: int) -> str:
-    """A path below the folder stays as it is, since that is where the command runs; one that climbs out
-    of spec.root is refused."""
+def _resolve_argument(task: StepTask, word: str, index: int) -> str:
+    """Make a relative program path absolute, and reject path arguments that escape spec.root."""
     if ".." in word.split("/") and not word.startswith("-") and "://" not in word:
-        work.files.path(word)
+        task.files.path(word)
     if index == 0 and "/" in word and not word.startswith("/"):
-        return str(work.files.path(word))
+        return str(task.files.path(word))
     return word
 
 
-def kube_contexts(work: StepTask) -> Mapping[str, ClusterAccess]:
-    """By context name, the step's own cluster first; one that does not stand now is left out."""
+def kube_contexts(task: StepTask) -> Mapping[str, ClusterAccess]:
+    """Map context names to the clusters that are up, with the step's cluster first."""
     found: dict[str, ClusterAccess] = {}
-    for cluster, context in work.resource.contexts.items():
+    for cluster, context in task.resource.contexts.items():
         try:
-            found[context] = work.site.clusters.access(cluster)
+            found[context] = task.context.clusters.access(cluster)
         except OperationFailed:
-            if cluster == work.cluster:
+            if cluster == task.cluster:
                 raise
     return found
 
 
-def secrets_to_mask(work: StepTask) -> Iterator[str]:
-    """Every generated secret as it might be printed."""
-    known = work.leaf.scope.get("secrets")
+def secrets_to_mask(task: StepTask) -> Iterator[str]:
+    """Yield every generated secret in plain, base64 and hex form."""
+    known = task.rendered.scope.get("secrets")
     for name in known if isinstance(known, Mapping) else ():
         try:
-            value = work.site.material.read_secret(str(name))
+            value = task.context.material.read_secret(str(name))
         except ForgeError:
             continue
         yield value.decode("utf-8", "replace").strip()

@@ -1,4 +1,4 @@
-"""Steps that write a file: a rendered template, and a kubeconfig that acts as a ServiceAccount."""
+"""The `template-file` and `kubeconfig` steps, which write files on the host."""
 
 from __future__ import annotations
 
@@ -13,33 +13,33 @@ from forge.spec.steps import KubeconfigStep, TemplateFileStep
 from forge.stack.fingerprint import render_file
 
 
-def template_file(work: StepTask, step: TemplateFileStep) -> StepResult:
-    """A file that is there already, and the same, is left: whoever watches it is not woken for nothing."""
-    data = render_file(step.source, work.leaf.scope, work.files).encode()
+def template_file(task: StepTask, step: TemplateFileStep) -> StepResult:
+    """Render a template to its target. An identical file is left untouched so that watchers do not fire."""
+    data = render_file(step.source, task.rendered.scope, task.files).encode()
     try:
-        if work.files.exists(step.target) and work.files.read(step.target) == data:
+        if task.files.exists(step.target) and task.files.read(step.target) == data:
             return StepResult()
     except ForgeError:
-        pass  # what cannot be read is replaced, or that fails with its own reason
-    work.files.write(step.target, data)
+        pass  # overwrite an unreadable file; the write reports its own error
+    task.files.write(step.target, data)
     return StepResult()
 
 
-def kubeconfig(work: StepTask, step: KubeconfigStep) -> StepResult:
-    """Made anew when half of the token's life is over."""
-    now = work.site.tools.now()
-    token = work.kube.token(step.namespace, step.service_account, seconds(step.lifetime))
-    access = work.site.clusters.access(work.cluster)
-    text = _kubeconfig(access, token, step, work.cluster)
-    work.files.write(step.target, text.encode(), 0o600)
+def kubeconfig(task: StepTask, step: KubeconfigStep) -> StepResult:
+    """Write a ServiceAccount kubeconfig, due for renewal halfway through the token's lifetime."""
+    now = task.context.tools.now()
+    token = task.kube.token(step.namespace, step.service_account, seconds(step.lifetime))
+    access = task.context.clusters.access(task.cluster)
+    text = _kubeconfig(access, token, step, task.cluster)
+    task.files.write(step.target, text.encode(), 0o600)
     return StepResult(expires_at=now + max(0.0, _token_expiry(token, now + seconds(step.lifetime)) - now) / 2)
 
 
 def _kubeconfig(access: ClusterAccess, token: str, step: KubeconfigStep, cluster: str) -> str:
-    """JSON, which is YAML."""
+    """Serialize the kubeconfig as JSON, which is valid YAML."""
     name = step.context or cluster
     reach = {"server": access.network_server if step.address == "network" else access.server}
-    if access.ca:  # without one the machine's own authorities are trusted
+    if access.ca:  # otherwise the system trust store applies
         reach["certificate-authority-data"] = base64.b64encode(access.ca).decode()
     context = {"cluster": name, "user": step.service_account, "namespace": step.namespace}
     whole = {
@@ -54,7 +54,7 @@ def _kubeconfig(access: ClusterAccess, token: str, step: KubeconfigStep, cluster
 
 
 def _token_expiry(token: str, otherwise: float) -> float:
-    """Unix seconds when the token ends, as it says itself: a cluster may give a shorter one than asked."""
+    """Read the JWT's expiry in Unix seconds, since the cluster may grant less time than requested."""
     try:
         middle = token.split(".")[1]
         claims = json.loads(base64.urlsafe_b64decode(middle + "=" * (-len(middle) % 4)))

@@ -18,65 +18,71 @@ from forge.spec.steps import HelmStep
 _VALUES = "{values}"
 
 
-def helm(work: StepTask, step: HelmStep) -> StepResult:
-    """`helm upgrade --install`; the values go by a private file, since they may hold what argv must not. A
-    release that was there before Forge is changed and never becomes Forge's."""
+def helm(task: StepTask, step: HelmStep) -> StepResult:
+    """Run `helm upgrade --install`, passing values in a private file to keep secrets out of argv.
+
+    A release that predates Forge is upgraded but never adopted.
+    """
     release = HelmRelease(step.namespace or "", step.release)
-    ours = release in work.site.known or not _is_installed(work, release)
+    ours = release in task.context.known or not _is_installed(task, release)
     releases = (release,) if ours else ()
-    work.site.intend(ApplyIntent(work.identity, releases=releases))
-    argv = ["helm", "upgrade", "--install", step.release, _chart(work, step.chart), "--version", step.version]
+    task.context.intend(ApplyIntent(task.identity, releases=releases))
+    argv = ["helm", "upgrade", "--install", step.release, _chart(task, step.chart), "--version", step.version]
     if step.namespace:
         argv += ["--namespace", step.namespace, "--create-namespace"]
     values = yaml.safe_dump(_plain(step.values)).encode()
-    ran = work.site.tools.run(
+    result = task.context.tools.run(
         [*argv, "--values", _VALUES],
         files={_VALUES: values},
-        contexts=kube_contexts(work),
-        secrets=tuple(secrets_to_mask(work)),
-        progress=work.site.progress,
-        cancel=work.until,
+        contexts=kube_contexts(task),
+        secrets=tuple(secrets_to_mask(task)),
+        progress=task.context.progress,
+        cancel=task.deadline,
     )
-    if ran.exit_code:
-        raise command_failed(work.name, f"helm upgrade {step.release}", ran.exit_code, ran.lines)
+    if result.exit_code:
+        raise command_failed(task.name, f"helm upgrade {step.release}", result.exit_code, result.lines)
     return StepResult(releases=releases)
 
 
-def _is_installed(work: StepTask, release: HelmRelease) -> bool:
-    """Whether helm knows it already. Raises FG0740 where helm cannot say."""
+def _is_installed(task: StepTask, release: HelmRelease) -> bool:
+    """Whether the release exists. Raises OperationFailed FG0740 if `helm status` fails otherwise."""
     argv = ("helm", "status", release.name, *_namespace_flag(release))
-    ran = work.site.tools.run(argv, contexts=kube_contexts(work), progress=lambda _: None, cancel=work.until)
-    if ran.exit_code and not _is_not_found(ran):
-        raise command_failed(work.name, f"helm status {release.name}", ran.exit_code, ran.lines)
-    return ran.exit_code == 0
+    result = task.context.tools.run(
+        argv, contexts=kube_contexts(task), progress=lambda _: None, cancel=task.deadline
+    )
+    if result.exit_code and not _is_not_found(result):
+        raise command_failed(task.name, f"helm status {release.name}", result.exit_code, result.lines)
+    return result.exit_code == 0
 
 
-def uninstall(releases: Iterable[HelmRelease], cluster: str, site: ApplyContext) -> None:
-    """Takes away what helm installed, and waits for it. What is gone is a success. Raises ToolMissing FG0741
-    without helm, OperationFailed FG0740 with what it says."""
+def uninstall(releases: Iterable[HelmRelease], cluster: str, context: ApplyContext) -> None:
+    """Uninstall the releases that exist and wait for their deletion.
+
+    Raises ToolMissing FG0741 without helm, or OperationFailed FG0740 with helm's output.
+    """
     for release in releases:
         where = f"{release.namespace}/{release.name}" if release.namespace else release.name
-        if site.tools.find("helm") is None:
+        if context.tools.find("helm") is None:
             raise _no_helm(where, cluster)
-        site.progress(f"uninstalling helm release {where}")
-        ran = site.tools.run(
+        context.progress(f"uninstalling helm release {where}")
+        result = context.tools.run(
             ("helm", "uninstall", release.name, *_namespace_flag(release), "--wait"),
-            contexts={"lab": site.clusters.access(cluster)},
-            progress=site.progress,
-            cancel=site.cancel,
+            contexts={"lab": context.clusters.access(cluster)},
+            progress=context.progress,
+            cancel=context.cancel,
         )
-        if ran.exit_code and not _is_not_found(ran):
+        if result.exit_code and not _is_not_found(result):
             name = f"release {where} of cluster {cluster}"
-            raise command_failed(name, f"helm uninstall {release.name}", ran.exit_code, ran.lines)
+            raise command_failed(name, f"helm uninstall {release.name}", result.exit_code, result.lines)
 
 
 def _namespace_flag(release: HelmRelease) -> tuple[str, ...]:
     return ("--namespace", release.namespace) if release.namespace else ()
 
 
-def _is_not_found(ran: CommandResult) -> bool:
-    """helm's words for a release that is not there; its exit code is that of every failure."""
-    return any("release: not found" in line.lower() for line in ran.lines)
+def _is_not_found(result: CommandResult) -> bool:
+    """Detect a missing release by helm's message, since all its failures share one exit code."""
+    return any("release: not found" in line.lower() for line in result.lines)
 
 
 def _no_helm(where: str, cluster: str) -> ToolMissing:
@@ -89,15 +95,15 @@ def _no_helm(where: str, cluster: str) -> ToolMissing:
     )
 
 
-def _chart(work: StepTask, chart: str) -> str:
-    """A folder below forge.yaml's is a path; everything else is helm's to find."""
-    if "://" not in chart and not chart.startswith("/") and work.files.exists(chart):
-        return str(work.files.path(chart))
+def _chart(task: StepTask, chart: str) -> str:
+    """Resolve a local chart to its absolute path. Other references are passed to helm unchanged."""
+    if "://" not in chart and not chart.startswith("/") and task.files.exists(chart):
+        return str(task.files.path(chart))
     return chart
 
 
 def _plain(value: object) -> object:
-    """Frozen mappings and tuples as YAML writes them."""
+    """Convert mappings and tuples to the dicts and lists that the YAML dumper accepts."""
     if isinstance(value, Mapping):
         return {str(key): _plain(inner) for key, inner in value.items()}
     return [_plain(inner) for inner in value] if isinstance(value, (list, tuple)) else value

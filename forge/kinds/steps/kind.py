@@ -1,8 +1,7 @@
-"""Steps of stacks as resources: settled when all they read is known, done again when what they say differs.
+"""Stack steps as a resource kind.
 
-A step's fingerprint is the hash of what it would do (forge/stack/fingerprint.py). Empty while a value it
-reads is not there yet; `settled` gives it once it is. Nothing of a step is ever replaced: doing it again
-mends it in place.
+A step's fingerprint (forge/stack/fingerprint.py) is empty until every value it reads exists; `resolve` then
+computes it. A changed step is run again in place, never replaced.
 """
 
 from __future__ import annotations
@@ -36,23 +35,27 @@ from forge.stack.template import scope
 
 KIND: Final = "step"
 _ANY_ROOT: Final = "../" * 8
-"""spec.root of a file that is not there any more: the path was inside it when the step wrote it."""
+"""Root for removing a step's file. The original spec.root is unknown, but the path was checked on write."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    return tuple(_desired(key, step, spec, context, sure=False) for key, step in flatten(spec, context.files))
+    return tuple(
+        _desired(key, step, spec, context, strict=False) for key, step in flatten(spec, context.files)
+    )
 
 
 def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
-    """The step with all it reads. Raises ForgeError where that cannot be rendered or read."""
+    """Compute the step's final fingerprint. Raises ForgeError if an input cannot be rendered or read."""
     for found, step in flatten(spec, context.files):
         if found == key:
-            return _desired(key, step, spec, context, sure=True)
+            return _desired(key, step, spec, context, strict=True)
     raise KeyError(str(key))
 
 
-def _desired(key: Key, step: StepResource, spec: Environment, context: PlanContext, *, sure: bool) -> Desired:
-    """sure: whether everything must be known now."""
+def _desired(
+    key: Key, step: StepResource, spec: Environment, context: PlanContext, *, strict: bool
+) -> Desired:
+    """Build the step's desired state. Unless `strict`, a missing input leaves the fingerprint empty."""
     resource = _with_scope(step, spec, context)
     name, digest = "", ""
     try:
@@ -60,7 +63,7 @@ def _desired(key: Key, step: StepResource, spec: Environment, context: PlanConte
             digest = fingerprint(resource, context.files.within(resource.root))
             name = _target(resource)
     except ForgeError:
-        if sure:
+        if strict:
             raise
     return Desired(key=key, name=name, fingerprint=digest, resource=resource, in_place=True)
 
@@ -81,7 +84,7 @@ def _with_scope(step: StepResource, spec: Environment, context: PlanContext) -> 
 
 
 def _others(step: StepResource, spec: Environment, context: PlanContext) -> tuple[StepResource, ...]:
-    """The other steps of its cluster."""
+    """Return the other steps of the same cluster."""
     found = (other for _, other in flatten(spec, context.files) if other.cluster == step.cluster)
     places = ((other, (other.stack, other.index)) for other in found)
     return tuple(
@@ -97,57 +100,58 @@ def _target(resource: StepResource) -> str:
     """The file that the step writes; empty for none, and for a for-each, which may write several."""
     if isinstance(resource.step, ForEachStep):
         return ""
-    for leaf in expand_step(resource.step, lambda: resource.scope):
-        if isinstance(leaf.step, (TemplateFileStep, KubeconfigStep)):
-            return leaf.step.target
+    for rendered in expand_step(resource.step, lambda: resource.scope):
+        if isinstance(rendered.step, (TemplateFileStep, KubeconfigStep)):
+            return rendered.step.target
     return ""
 
 
-def apply(change: Change, desired: Desired, observed: Observed | None, site: ApplyContext) -> ApplyResult:
+def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> ApplyResult:
     resource = desired.resource
     if not isinstance(resource, StepResource):
-        raise TypeError(f"{desired.key} is no step")
-    identity = site.kube(resource.cluster).identity()
-    files = site.files.within(resource.root)
+        raise TypeError(f"{desired.key} is not a step")
+    identity = context.kube(resource.cluster).identity()
+    files = context.files.within(resource.root)
     if desired.name:
-        site.intend(ApplyIntent(identity))  # the file that a failed step wrote is known by its cluster too
-    done = run(str(desired.key), resource, site, files, identity)
-    if site.previous_file not in ("", desired.name):
-        files.remove(site.previous_file)
+        context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
+    done = run(str(desired.key), resource, context, files, identity)
+    if context.previous_file not in ("", desired.name):
+        files.remove(context.previous_file)
     return ApplyResult(
         identity, desired.fingerprint, done.captures, done.objects, done.releases, done.expires_at
     )
 
 
-def remove(observed: Observed, site: ApplyContext) -> None:
-    """Takes away what it applied, if it was the last to apply it, what it had helm install, and the file
-    that it wrote."""
+def remove(observed: Observed, context: ApplyContext) -> None:
+    """Remove the step's Helm releases, its output file and the objects that it was the last to apply."""
     cluster = str(observed.key.cluster)
-    uninstall(site.installed, cluster, site)
-    delete_applied(str(observed.key), site.previous, cluster, site)
-    if site.previous_file:
-        site.files.within(_ANY_ROOT).remove(site.previous_file)
+    uninstall(context.installed, cluster, context)
+    delete_applied(str(observed.key), context.previous, cluster, context)
+    if context.previous_file:
+        context.files.within(_ANY_ROOT).remove(context.previous_file)
 
 
 def missing_tool(
     spec: Environment, find: Callable[[str], str | None], among: Collection[Key] | None = None
 ) -> ToolMissing | None:
-    """The error for the first program that a step needs and *find* does not know; None for none. A plan
-    asks, so that nothing is made before. among: steps that are looked at; None for all."""
+    """Return an error for the first required command that *find* cannot locate, or None.
+
+    Checked at plan time, before anything changes. `among` limits the check to those steps.
+    """
     for program, where in tools(spec, among).items():
         if find(program) is None:
             return ToolMissing(
                 "FG0741",
                 f"the command {program!r} is missing",
                 why=f"{where} runs it, and it is not on PATH",
-                hint="install it, or write the step without it: `manifest` needs no command at all",
+                hint="install it, or use a step type that needs no command, such as `manifest`",
                 changed=False,
             )
     return None
 
 
 def tools(spec: Environment, among: Collection[Key] | None = None) -> Mapping[str, str]:
-    """Every program that steps of the file need -> the first step that does, by its key."""
+    """Map each command that the steps need to the key of the first step that runs it."""
     found: dict[str, str] = {}
     clusters = {c.name: c for c in spec.spec.clusters}
     for key, resource in flatten(spec):
@@ -158,7 +162,7 @@ def tools(spec: Environment, among: Collection[Key] | None = None) -> Mapping[st
 
 
 def _is_skipped(resource: StepResource, cluster: Cluster) -> bool:
-    """Whether its `when` is known now not to hold."""
+    """Whether the step's `when` is already known to be false."""
     known = {
         "cluster": {"name": cluster.name, "properties": cluster.properties},
         "stack": {"name": resource.stack},

@@ -1,4 +1,4 @@
-"""Steps that apply manifests: of the lab's own files, rendered ones, built ones, downloaded ones."""
+"""The `manifest`, `template-manifest`, `kustomize`, `url` and `delete` steps."""
 
 from __future__ import annotations
 
@@ -14,68 +14,70 @@ from forge.stack.fingerprint import render_file
 from forge.stack.manifests import ManifestDocument, read
 
 
-def manifest(work: StepTask, step: ManifestStep) -> StepResult:
-    return work.apply(_documents(work, step.path))
+def manifest(task: StepTask, step: ManifestStep) -> StepResult:
+    return task.apply(_documents(task, step.path))
 
 
-def _documents(work: StepTask, path: str) -> tuple[ManifestDocument, ...]:
-    return read((name, work.files.read(name)) for name in list_manifests(path, work.files))
+def _documents(task: StepTask, path: str) -> tuple[ManifestDocument, ...]:
+    return read((name, task.files.read(name)) for name in list_manifests(path, task.files))
 
 
-def template_manifest(work: StepTask, step: TemplateManifestStep) -> StepResult:
-    text = render_file(step.path, work.leaf.scope, work.files)
-    return work.apply(read([(step.path, text.encode())]))
+def template_manifest(task: StepTask, step: TemplateManifestStep) -> StepResult:
+    text = render_file(step.path, task.rendered.scope, task.files)
+    return task.apply(read([(step.path, text.encode())]))
 
 
-def kustomize(work: StepTask, step: KustomizeStep) -> StepResult:
-    """Built by `kubectl kustomize`, applied by Forge."""
-    data = build_manifest(step, work.site, work.files, work.until, work.name)
-    return work.apply(read([(f"{step.path} (built)", data)]))
+def kustomize(task: StepTask, step: KustomizeStep) -> StepResult:
+    """Build the kustomization with `kubectl kustomize` and apply the result."""
+    data = build_manifest(step, task.context, task.files, task.deadline, task.name)
+    return task.apply(read([(f"{step.path} (built)", data)]))
 
 
-def url(work: StepTask, step: UrlStep) -> StepResult:
-    work.site.progress(f"downloading {step.url}")
-    return work.apply(read([(step.url, build_manifest(step, work.site, work.files, work.until, work.name))]))
+def url(task: StepTask, step: UrlStep) -> StepResult:
+    task.context.progress(f"downloading {step.url}")
+    return task.apply(
+        read([(step.url, build_manifest(step, task.context, task.files, task.deadline, task.name))])
+    )
 
 
 def build_manifest(
-    step: UrlStep | KustomizeStep, site: ApplyContext, files: Files, cancel: Cancel, name: str
+    step: UrlStep | KustomizeStep, context: ApplyContext, files: Files, cancel: Cancel, name: str
 ) -> bytes:
-    """The manifest of a step that does not have it as a file. name: of the step, for errors."""
+    """Download or build the step's manifest. `name` identifies the step in errors."""
     if isinstance(step, UrlStep):
-        return site.tools.download(step.url, step.sha256, cancel=cancel)
+        return context.tools.download(step.url, step.sha256, cancel=cancel)
     argv = ("kubectl", "kustomize", str(files.path(step.path)))
-    ran = site.tools.run(argv, progress=lambda _: None, cancel=cancel)
-    if ran.exit_code:
-        raise command_failed(name, "kubectl kustomize", ran.exit_code, ran.lines)
-    return ran.output
+    result = context.tools.run(argv, progress=lambda _: None, cancel=cancel)
+    if result.exit_code:
+        raise command_failed(name, "kubectl kustomize", result.exit_code, result.lines)
+    return result.output
 
 
-def delete(work: StepTask, step: DeleteStep) -> StepResult:
-    """What is gone already is a success; so is a kind that is."""
+def delete(task: StepTask, step: DeleteStep) -> StepResult:
+    """Delete the named objects. Missing objects and kinds are not errors."""
     if step.path is not None:
-        refs = tuple(_ref(d, step.namespace) for d in _documents(work, step.path))
+        refs = tuple(_ref(d, step.namespace) for d in _documents(task, step.path))
     else:
-        found = work.kube.find(step.resource or "", step.namespace)
+        found = task.kube.find(step.resource or "", step.namespace)
         refs = tuple(_live_ref(one) for one in found)
-    gone = work.kube.delete(refs, cancel=work.until)
-    work.site.progress(f"deleted {len(gone)} of {len(refs)} objects" if refs else "it was gone already")
+    gone = task.kube.delete(refs, cancel=task.deadline)
+    task.context.progress(f"deleted {len(gone)} of {len(refs)} objects" if refs else "nothing to delete")
     return StepResult()
 
 
 def _ref(document: ManifestDocument, namespace: str | None) -> ObjectRef:
-    thing = document.object
-    meta = thing["metadata"]
+    obj = document.object
+    meta = obj["metadata"]
     where = str(meta.get("namespace") or namespace or "")
-    return ObjectRef(str(thing["apiVersion"]), str(thing["kind"]), where, str(meta["name"]))
+    return ObjectRef(str(obj["apiVersion"]), str(obj["kind"]), where, str(meta["name"]))
 
 
-def _live_ref(thing: dict[str, object]) -> ObjectRef:
-    meta = thing["metadata"]
-    assert isinstance(meta, dict)  # noqa: S101 - the API gives no object without it
+def _live_ref(obj: dict[str, object]) -> ObjectRef:
+    meta = obj["metadata"]
+    assert isinstance(meta, dict)  # noqa: S101 - every API object has metadata
     return ObjectRef(
-        str(thing["apiVersion"]),
-        str(thing["kind"]),
+        str(obj["apiVersion"]),
+        str(obj["kind"]),
         str(meta.get("namespace", "")),
         str(meta["name"]),
         str(meta["uid"]),
@@ -83,12 +85,12 @@ def _live_ref(thing: dict[str, object]) -> ObjectRef:
 
 
 def command_failed(name: str, command: str, code: int, lines: tuple[str, ...]) -> OperationFailed:
-    """A command that the step *name* ran did not do what it was to do."""
+    """Build the error for a command of step *name* that exited with a non-zero code."""
     return OperationFailed(
         "FG0740",
         f"{name}: {command} failed",
-        why=f"it ended with exit code {code}",
-        hint="what it said last stands above; nothing of it is undone",
+        why=f"it exited with code {code}",
+        hint="see the command's output above; its changes were not rolled back",
         changed=None,
         detail=lines[-20:],
     )

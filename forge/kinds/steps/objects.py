@@ -1,4 +1,4 @@
-"""Steps that spell out an object: deployment, service, configmap, secret, MetalLB's pool."""
+"""Steps that generate objects: `deployment`, `service`, `configmap`, `secret` and `metallb-auto-pool`."""
 
 from __future__ import annotations
 
@@ -16,58 +16,58 @@ from forge.stack.manifests import ManifestDocument
 
 _UNKNOWN_KIND = "FG0733"
 _CRDS_S = 60.0
-"""Seconds that the kinds of MetalLB may take to be served after it was installed."""
+"""Seconds to wait for MetalLB's CRDs to be served after its installation."""
 
 
-def deployment(work: StepTask, step: DeploymentStep) -> StepResult:
+def deployment(task: StepTask, step: DeploymentStep) -> StepResult:
     labels = {"app": step.name}
     container: dict[str, Any] = {"name": step.name, "image": step.image}
     if step.args:
         container["args"] = list(step.args)
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template}
-    return _apply_object(work, "apps/v1", "Deployment", step.name, step.namespace, {"spec": spec})
+    return _apply_object(task, "apps/v1", "Deployment", step.name, step.namespace, {"spec": spec})
 
 
-def service(work: StepTask, step: ServiceStep) -> StepResult:
+def service(task: StepTask, step: ServiceStep) -> StepResult:
     port = {"port": step.port, "targetPort": step.port, "protocol": "TCP"}
     spec = {"selector": {"app": step.name}, "ports": [port]}
-    return _apply_object(work, "v1", "Service", step.name, step.namespace, {"spec": spec})
+    return _apply_object(task, "v1", "Service", step.name, step.namespace, {"spec": spec})
 
 
-def config_map(work: StepTask, step: ConfigMapStep) -> StepResult:
-    """What is no text goes into binaryData, as kubectl does it."""
+def config_map(task: StepTask, step: ConfigMapStep) -> StepResult:
+    """Apply a ConfigMap. Files that are not UTF-8 go into binaryData, as with kubectl."""
     data, binary = dict(step.data), {}
     for key, path in step.files.items():
-        content = work.files.read(path)
+        content = task.files.read(path)
         try:
             data[key] = content.decode()
         except UnicodeDecodeError:
             binary[key] = b64encode(content).decode()
     content_ = {"data": data, **({"binaryData": binary} if binary else {})}
-    return _apply_object(work, "v1", "ConfigMap", step.name, step.namespace, content_)
+    return _apply_object(task, "v1", "ConfigMap", step.name, step.namespace, content_)
 
 
-def secret(work: StepTask, step: SecretStep) -> StepResult:
-    """The values go to the API and nowhere else."""
+def secret(task: StepTask, step: SecretStep) -> StepResult:
+    """Apply a Secret. Its values are sent only to the API server."""
     data = {key: value.encode() for key, value in step.data.items()}
-    data |= {key: work.files.read(path) for key, path in step.files.items()}
-    data |= {key: work.site.material.read_secret(name) for key, name in step.secrets.items()}
+    data |= {key: task.files.read(path) for key, path in step.files.items()}
+    data |= {key: task.context.material.read_secret(name) for key, name in step.secrets.items()}
     encoded = {key: b64encode(value).decode() for key, value in data.items()}
     return _apply_object(
-        work, "v1", "Secret", step.name, step.namespace, {"type": step.secret_type, "data": encoded}
+        task, "v1", "Secret", step.name, step.namespace, {"type": step.secret_type, "data": encoded}
     )
 
 
-def metallb_pool(work: StepTask, step: MetallbAutoPoolStep) -> StepResult:
-    """The pool and its announcement, once MetalLB's kinds are served and its webhook answers."""
-    addresses = pool(work.leaf.scope)
+def metallb_pool(task: StepTask, step: MetallbAutoPoolStep) -> StepResult:
+    """Apply the address pool and L2 advertisement once MetalLB's CRDs and webhook are ready."""
+    addresses = pool(task.rendered.scope)
     if addresses is None:
         raise OperationFailed(
             "FG0752",
-            f"{work.name}: the cluster has no load-balancer addresses",
-            why="Forge gave it no pool",
-            hint="make the pool by a manifest: its loadBalancer is `none`, or it is an existing cluster",
+            f"{task.name}: the cluster has no load-balancer addresses",
+            why="Forge allocates no pool for an existing cluster, or when loadBalancer is `none`",
+            hint="define the IPAddressPool in a manifest instead",
             changed=False,
         )
     spec = {"addresses": [addresses]}
@@ -81,33 +81,33 @@ def metallb_pool(work: StepTask, step: MetallbAutoPoolStep) -> StepResult:
             {"spec": {"ipAddressPools": [step.name]}},
         ),
     )
-    documents = [ManifestDocument(one, f"the pool of {work.cluster}") for one in objects]
-    if work.resource.embedded:
-        work.apply([ManifestDocument(one, "the kinds of MetalLB") for one in metallb.definitions()])
-        return work.apply(documents)
-    return _apply_when_crds_exist(work, documents)
+    documents = [ManifestDocument(one, f"the pool of {task.cluster}") for one in objects]
+    if task.resource.embedded:
+        task.apply([ManifestDocument(one, "MetalLB's CRDs") for one in metallb.definitions()])
+        return task.apply(documents)
+    return _apply_when_crds_exist(task, documents)
 
 
-def _apply_when_crds_exist(work: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
-    """Applies them; kinds that MetalLB is only about to bring are waited for."""
+def _apply_when_crds_exist(task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
+    """Apply the documents, retrying while MetalLB's CRDs are not yet served."""
     waited, pause = 0.0, 0.2
     while True:
         try:
-            return work.apply(documents)
+            return task.apply(documents)
         except OperationFailed as error:
             if error.code != _UNKNOWN_KIND or waited > _CRDS_S:
                 raise
-        work.site.progress("waiting for MetalLB's kinds")
-        if work.until.wait(pause):
-            raise work.stopped()
+        task.context.progress("waiting for MetalLB's CRDs")
+        if task.deadline.wait(pause):
+            raise task.stopped()
         waited, pause = waited + pause, min(pause * 2, 2.0)
 
 
 def _apply_object(
-    work: StepTask, api_version: str, kind: str, name: str, namespace: str | None, content: Mapping[str, Any]
+    task: StepTask, api_version: str, kind: str, name: str, namespace: str | None, content: Mapping[str, Any]
 ) -> StepResult:
-    thing = _object(api_version, kind, name, namespace or "default", content)
-    return work.apply([ManifestDocument(thing, work.name)])
+    obj = _object(api_version, kind, name, namespace or "default", content)
+    return task.apply([ManifestDocument(obj, task.name)])
 
 
 def _object(

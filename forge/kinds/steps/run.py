@@ -1,4 +1,4 @@
-"""One step from its begin to its end: its rounds, their retries and limits, what is no longer wanted."""
+"""Execute one stack step: expand for-each, apply retries and timeouts, and prune dropped objects."""
 
 from __future__ import annotations
 
@@ -25,25 +25,24 @@ from forge.stack.template import Scope
 _LONGEST_PAUSE_S = 10.0
 
 
-def run(key: str, resource: StepResource, site: ApplyContext, files: Files, identity: str) -> StepResult:
-    """Does the step. What it made before (site.previous, site.installed) and makes no more is taken away at
-    the end. identity: of its cluster."""
+def run(key: str, resource: StepResource, context: ApplyContext, files: Files, identity: str) -> StepResult:
+    """Run the step, then prune objects and releases it no longer declares. `identity` is the cluster id."""
     captured: dict[str, str] = {}
     done = StepResult()
-    until = StepDeadline(
-        site.cancel, _timeout_s(resource.step) if isinstance(resource.step, steps.ForEachStep) else None
+    deadline = StepDeadline(
+        context.cancel, _timeout_s(resource.step) if isinstance(resource.step, steps.ForEachStep) else None
     )
-    for leaf in expand_step(resource.step, lambda: _scope(resource, captured)):
-        whole = partial(StepTask, leaf, resource, key, site, files, identity)
-        result = _run_with_retries(leaf, whole, until)
+    for rendered in expand_step(resource.step, lambda: _scope(resource, captured)):
+        whole = partial(StepTask, rendered, resource, key, context, files, identity)
+        result = _run_with_retries(rendered, whole, deadline)
         captured.update(result.captures)
         done += result
-    refs, releases = _prune(key, done, resource, site, files)
+    refs, releases = _prune(key, done, resource, context, files)
     return replace(done, objects=refs, releases=releases)
 
 
 def _scope(resource: StepResource, captured: Mapping[str, str]) -> Scope:
-    """The settled scope with what the step has captured itself since."""
+    """Return the step's template scope plus the values that it has captured so far."""
     if not captured:
         return resource.scope
     known = resource.scope.get("captures")
@@ -57,44 +56,47 @@ def _timeout_s(step: steps.BaseStep) -> float | None:
 
 
 def _run_with_retries(
-    leaf: RenderedStep, work: Callable[[StepDeadline], StepTask], outer: StepDeadline
+    rendered: RenderedStep, task: Callable[[StepDeadline], StepTask], outer: StepDeadline
 ) -> StepResult:
-    """The round, again as often as `retries` says. Its time limit is for all tries together, but for steps
-    that wait, where it is of each wait."""
+    """Run a rendered step, retrying up to `retries` times.
+
+    Attempts share one timeout. It restarts only when an attempt fails after using it up, as a wait does.
+    """
     attempt = 0
-    until = StepDeadline(outer, _timeout_s(leaf.step))
+    deadline = StepDeadline(outer, _timeout_s(rendered.step))
     while True:
         attempt += 1
-        now = work(until)
+        now = task(deadline)
         try:
             return _dispatch(now)
         except (OperationFailed, Unhealthy) as error:
-            if attempt > leaf.step.retries or outer.is_set():
+            if attempt > rendered.step.retries or outer.is_set():
                 raise
-            now.site.progress(f"{error.why or error.what}; trying again ({attempt} of {leaf.step.retries})")
+            now.context.progress(
+                f"{error.why or error.what}; trying again ({attempt} of {rendered.step.retries})"
+            )
         except ForgeError as error:
-            if until.is_late or outer.is_late:
+            if deadline.is_late or outer.is_late:
                 raise _timeout_error(now, error) from error
             raise
         if outer.wait(min(0.5 * 2 ** (attempt - 1), _LONGEST_PAUSE_S)):
             raise now.stopped()
-        if until.is_set():
-            until = StepDeadline(outer, _timeout_s(leaf.step))
+        if deadline.is_set():
+            deadline = StepDeadline(outer, _timeout_s(rendered.step))
 
 
-def _timeout_error(work: StepTask, error: ForgeError) -> Unhealthy:
+def _timeout_error(task: StepTask, error: ForgeError) -> Unhealthy:
     return Unhealthy(
         "FG0758",
-        f"{work.name} took too long",
-        why=f"it was stopped after its timeout of {work.step.timeout or 'the for-each'}: {error.what}",
+        f"{task.name} timed out",
+        why=f"it was stopped after its timeout of {task.step.timeout or 'the for-each'}: {error.what}",
         hint="give the step a longer timeout",
         changed=True,
     )
 
 
-def _dispatch(work: StepTask) -> StepResult:
-    """The step, by its type."""
-    return HANDLERS[type(work.step)](work, work.step)
+def _dispatch(task: StepTask) -> StepResult:
+    return HANDLERS[type(task.step)](task, task.step)
 
 
 HANDLERS: Mapping[type[steps.BaseStep], Callable[[StepTask, Any], StepResult]] = {
@@ -117,42 +119,44 @@ HANDLERS: Mapping[type[steps.BaseStep], Callable[[StepTask, Any], StepResult]] =
     steps.KubeconfigStep: kubeconfig,
     steps.CoreDnsForwardStep: dns.core_dns_forward,
 }
-"""What does each type of step; a for-each is taken apart before (forge/stack/expand.py)."""
+"""Handler for each step type. A for-each is expanded beforehand (forge/stack/expand.py)."""
 
 
 def _prune(
-    key: str, done: StepResult, resource: StepResource, site: ApplyContext, files: Files
+    key: str, done: StepResult, resource: StepResource, context: ApplyContext, files: Files
 ) -> tuple[tuple[ObjectRef, ...], tuple[HelmRelease, ...]]:
-    """Takes away what the step made before and makes no more, but for what another step of the cluster
-    names. Gives the objects and releases that are the step's now: those it made, and those that a step of
-    its type may be about to take over whose names cannot be known now; these go with the step."""
+    """Delete what the step no longer declares, unless another step of the cluster now declares it.
+
+    Returns the objects and releases to record. Dropped ones stay recorded while another step of the same
+    type cannot be rendered yet, since that step may adopt them.
+    """
     wanted = {ref.identity for ref in done.objects}
-    dropped = [ref for ref in site.previous if ref.identity not in wanted]
-    releases = tuple(r for r in site.installed if r not in done.releases)
+    dropped = [ref for ref in context.previous if ref.identity not in wanted]
+    releases = tuple(r for r in context.installed if r not in done.releases)
     if not (dropped or releases):
         return done.objects, done.releases
     elsewhere = build_inventory(
         resource.others(),
         files,
-        lambda step: manifests.build_manifest(step, site, files, site.cancel, "another step"),
+        lambda step: manifests.build_manifest(step, context, files, context.cancel, "another step"),
     )
     left = [ref for ref in dropped if not elsewhere.has(ref)]
     if resource.step.type in elsewhere.unknown:
         return (*done.objects, *left), (*done.releases, *releases)
-    delete_applied(key, left, resource.cluster, site)
+    delete_applied(key, left, resource.cluster, context)
     kept = tuple(r for r in releases if r in elsewhere.releases)
-    helm.uninstall([r for r in releases if r not in kept], resource.cluster, site)
+    helm.uninstall([r for r in releases if r not in kept], resource.cluster, context)
     return done.objects, (*done.releases, *kept)
 
 
-def delete_applied(key: str, refs: Iterable[ObjectRef], cluster: str, site: ApplyContext) -> None:
-    """Deletes those of the objects that this step was the last to apply."""
-    mine = []
+def delete_applied(key: str, refs: Iterable[ObjectRef], cluster: str, context: ApplyContext) -> None:
+    """Delete the objects that this step was the last to apply."""
+    owned = []
     for ref in refs:
-        found = site.kube(cluster).get(ref.api_version, ref.kind, ref.namespace, ref.name)
+        found = context.kube(cluster).get(ref.api_version, ref.kind, ref.namespace, ref.name)
         if found is not None and is_applied_by(found, key):
-            mine.append(ref)
-    if mine:
-        count = "an object that is" if len(mine) == 1 else f"{len(mine)} objects that are"
-        site.progress(f"removing {count} no longer wanted")
-        site.kube(cluster).delete(mine, owner=site.owner, cancel=site.cancel)
+            owned.append(ref)
+    if owned:
+        count = "an object that is" if len(owned) == 1 else f"{len(owned)} objects that are"
+        context.progress(f"removing {count} no longer declared")
+        context.kube(cluster).delete(owned, owner=context.owner, cancel=context.cancel)

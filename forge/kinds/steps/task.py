@@ -1,4 +1,4 @@
-"""What one step, or one round of a for-each, is given to do, and what comes of it."""
+"""The input and result of a step handler."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from forge.stack.expand import RenderedStep
 from forge.stack.manifests import ManifestDocument
 
 APPLIED_BY = "dev.praxis.forge/resource"
-"""The annotation with the key of the step that applied an object last: only that one takes it away."""
+"""Annotation with the key of the step that last applied an object. Only that step may delete it."""
 
 
 class StepDeadline:
-    """A cancel that is also set when its time is up. seconds: None for no limit."""
+    """A cancellation signal that also fires after `seconds` (None for no limit)."""
 
     def __init__(self, cancel: Cancel, seconds: float | None) -> None:
         self._cancel = cancel
@@ -30,12 +30,12 @@ class StepDeadline:
 
     @property
     def left(self) -> float:
-        """Seconds left; an hour stands for no limit."""
+        """Seconds remaining; one hour if there is no limit."""
         return 3600.0 if self._deadline is None else max(0.0, self._deadline - time.monotonic())
 
     @property
     def is_late(self) -> bool:
-        """Whether its time is up, and nobody cancelled it before."""
+        """Whether the deadline passed without a cancellation."""
         return self.left <= 0.0 and not self._cancel.is_set()
 
     def is_set(self) -> bool:
@@ -47,20 +47,23 @@ class StepDeadline:
 
 @dataclass(frozen=True, slots=True)
 class StepTask:
-    """leaf: the step, rendered, and its scope. key: of the step it belongs to. identity: the id of its
-    cluster. until: the site's cancel with the step's time limit."""
+    """One rendered step, or one for-each iteration, ready to run.
 
-    leaf: RenderedStep
+    key: the step's resource key. identity: the cluster's id. deadline: the run's cancel plus the step's
+    timeout.
+    """
+
+    rendered: RenderedStep
     resource: StepResource
     key: str
-    site: ApplyContext
+    context: ApplyContext
     files: Files
     identity: str
-    until: StepDeadline
+    deadline: StepDeadline
 
     @property
     def step(self) -> Step:
-        return self.leaf.step
+        return self.rendered.step
 
     @property
     def cluster(self) -> str:
@@ -68,33 +71,32 @@ class StepTask:
 
     @property
     def kube(self) -> Kube:
-        return self.site.kube(self.cluster)
+        return self.context.kube(self.cluster)
 
     @property
     def name(self) -> str:
-        """What it is called in errors: `wait in stack base of cluster east`."""
-        return f"{self.leaf.name} in stack {self.resource.stack} of cluster {self.cluster}"
+        """The step's name in errors, such as `wait in stack base of cluster east`."""
+        return f"{self.rendered.name} in stack {self.resource.stack} of cluster {self.cluster}"
 
     def stopped(self) -> Interrupted:
-        return Interrupted("FG0757", f"{self.name} was stopped", signal_number=2)
+        return Interrupted("FG0757", f"{self.name} was interrupted", signal_number=2)
 
     def apply(self, documents: Sequence[ManifestDocument]) -> StepResult:
-        """Applies them as this step's."""
+        """Apply the documents, annotated with this step's key."""
         refs = self.kube.apply(
             [_annotate(d.object, self.key) for d in documents],
-            owner=self.site.owner,
+            owner=self.context.owner,
             places=[d.place for d in documents],
-            intend=lambda refs: self.site.intend(ApplyIntent(self.identity, refs)),
-            progress=self.site.progress,
-            cancel=self.until,
+            intend=lambda refs: self.context.intend(ApplyIntent(self.identity, refs)),
+            progress=self.context.progress,
+            cancel=self.deadline,
         )
         return StepResult(objects=refs)
 
 
 @dataclass(frozen=True, slots=True)
 class StepResult:
-    """objects: what it applied. captures: by key. expires_at: Unix seconds when it must be done anew.
-    releases: what it had helm install."""
+    """The objects, captures and releases that a step produced. expires_at: Unix seconds of its next rerun."""
 
     objects: tuple[ObjectRef, ...] = ()
     captures: Mapping[str, str] = field(default_factory=dict)
@@ -108,13 +110,13 @@ class StepResult:
         return StepResult(objects, captures, min(expiries, default=None), releases)
 
 
-def _annotate(thing: Object, key: str) -> Object:
-    meta = dict(thing.get("metadata") or {})
+def _annotate(obj: Object, key: str) -> Object:
+    meta = dict(obj.get("metadata") or {})
     meta["annotations"] = {**(meta.get("annotations") or {}), APPLIED_BY: key}
-    return {**thing, "metadata": meta}
+    return {**obj, "metadata": meta}
 
 
-def is_applied_by(thing: Object, key: str) -> bool:
-    """Whether the step with that key was the last to apply it."""
-    annotations = (thing.get("metadata") or {}).get("annotations") or {}
+def is_applied_by(obj: Object, key: str) -> bool:
+    """Whether the step with this key was the last to apply the object."""
+    annotations = (obj.get("metadata") or {}).get("annotations") or {}
     return bool(annotations.get(APPLIED_BY) == key)

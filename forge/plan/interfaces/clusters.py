@@ -21,9 +21,11 @@ from forge.plan.values import Key, Observed, Owner, Recorded
 
 @dataclass(frozen=True, slots=True)
 class ClusterAccess:
-    """How a cluster is reached. kubeconfig: Forge's own file for it (0600). context: the one in it.
-    server: URL from this machine; network_server: URL from the lab network (pods and services of
-    other clusters). ca: PEM."""
+    """Connection details of a cluster.
+
+    kubeconfig, context: Forge's private file (0600) and the context in it. server: API URL from the host.
+    network_server: API URL from the lab network. ca: PEM.
+    """
 
     kubeconfig: Path
     context: str
@@ -33,15 +35,16 @@ class ClusterAccess:
 
 
 class Clusters(Protocol):
-    """Makes and finds clusters, by their driver. Owned means: recorded and marked, never by name."""
+    """Cluster lifecycle for every driver. Ownership comes from the record and marker, never the name."""
 
     def observe(
         self, owner: Owner, wanted: Mapping[Key, ClusterResource], recorded: Mapping[Key, Recorded]
     ) -> Mapping[Key, Observed]:
-        """Clusters that are wanted or recorded, as they are now. A cluster of ours whose API does not
-        answer is BROKEN or STOPPED with the reason; a foreign one has no owner, or another's; id is
-        the uid of its kube-system namespace. fingerprint: from its marker. Changes nothing. The
-        whole takes well under a second when all answer."""
+        """Return the live state of desired and recorded clusters, in under a second if all respond.
+
+        An owned cluster with an unreachable API is BROKEN or STOPPED, with the reason. `id` is the UID of
+        kube-system; owner and fingerprint come from the marker.
+        """
         ...
 
     def create(
@@ -53,27 +56,31 @@ class Clusters(Protocol):
         progress: Progress,
         cancel: Cancel,
     ) -> str:
-        """Makes it, waits until it is ready, marks it (ConfigMap kube-system/forge-owner: owner and
-        fingerprint); gives its id. A half-made one of ours goes first. Raises NotOurs for a foreign
-        one of that name; when cancelled or failed nothing is left behind. For EXISTING: checks the
-        context and that it is the cluster it was before; makes only the access file."""
+        """Create the cluster, wait until it is ready and return its id.
+
+        The ConfigMap kube-system/forge-owner marks its owner and fingerprint. A partly created cluster of
+        this lab is deleted first; a foreign one raises NotOurs. Failure or cancellation leaves nothing
+        behind. For EXISTING, only verify the context and cluster identity, and write the access file.
+        """
         ...
 
     def start(self, observed: Observed, wanted: ClusterResource, progress: Progress, cancel: Cancel) -> None:
-        """Starts a stopped one (its node containers, its daemon) and waits until it is ready."""
+        """Start a stopped cluster's node containers or daemon and wait until it is ready."""
         ...
 
     def stop(self, key: Key, full_name: str) -> None:
-        """Stops it without losing anything (`fault stop`)."""
+        """Stop the cluster, keeping its data (`fault stop`)."""
         ...
 
     def remove(self, observed: Observed, full_name: str, cancel: Cancel) -> None:
-        """Takes it away with its access file. One that is gone is a success; EXISTING stays. full_name:
-        empty where the caller has the observation alone; then it is the one that was observed."""
+        """Delete the cluster, if present, and its access file. An EXISTING cluster is kept.
+
+        An empty `full_name` means the name under which the cluster was observed.
+        """
         ...
 
     def access(self, name: str) -> ClusterAccess:
-        """How a cluster that stands is reached. Raises OperationFailed where it does not."""
+        """Return a cluster's connection details. Raises OperationFailed if it is not up."""
         ...
 
     def driver(self, name: str) -> Driver:
@@ -89,20 +96,19 @@ class Clusters(Protocol):
         ...
 
     def update_images(self, wanted: ClusterResource) -> None:
-        """Tells an embedded cluster what stands for which image. Nothing elsewhere."""
+        """Update an embedded cluster's image-to-command mapping. Does nothing for other drivers."""
         ...
 
 
 class Images(Protocol):
-    """Builds images and brings them onto the nodes of clusters."""
+    """Build images and load them onto cluster nodes."""
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
-        """Builds it; gives its digest. Raises OperationFailed with the build's last lines."""
+        """Build the image and return its digest. Raises OperationFailed with the end of the build log."""
         ...
 
     def on_nodes(self, cluster: ClusterResource, references: Collection[str]) -> Mapping[str, str]:
-        """reference -> id of the image, for those that every node has, and has alike: the one that the
-        engine has under that reference, where it has one."""
+        """Map reference to image id for images that match on all nodes and, if present there, the engine."""
         ...
 
     def load(
@@ -112,17 +118,18 @@ class Images(Protocol):
         progress: Progress,
         cancel: Cancel,
     ) -> str:
-        """Saves it once and streams it into all nodes of the clusters at once; gives its id once every
-        node shows it. Nodes that have it already are skipped."""
+        """Stream the image in parallel to the nodes that lack it, and return its id once all have it."""
         ...
 
 
 class Balancers(Protocol):
-    """Load balancers of clusters."""
+    """Install load balancers in clusters."""
 
     def install(
         self, wanted: BalancerResource, owner: Owner, kube: Kube, progress: Progress, cancel: Cancel
     ) -> tuple[ObjectRef, ...]:
-        """Installs what gives Services their addresses (nothing in an embedded cluster), waits until
-        its webhook answers, applies pool and announcement with retries; gives these two objects."""
+        """Install MetalLB (except on embedded clusters) and wait for its webhook.
+
+        Then apply the address pool and L2 advertisement, with retries, and return those two objects.
+        """
         ...

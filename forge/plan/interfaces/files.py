@@ -10,8 +10,7 @@ from typing import Any, Protocol
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """A file or folder as it was when it was read: mtime_ns and size as stat gives them, -1 where
-    there was none."""
+    """The mtime and size of a path when it was read; -1 if it did not exist."""
 
     path: str
     mtime_ns: int
@@ -27,51 +26,49 @@ class Seen:
 
 
 class Files(Protocol):
-    """Files below the environment's root and its state directory. Paths as forge.yaml writes them:
-    `.forge/...` is the state directory, wherever that is; all else is relative to the file's folder."""
+    """File access by forge.yaml paths: `.forge/...` is the state directory, others are relative to the
+    file.
+    """
 
     def within(self, root: str) -> Files:
-        """The same files, where paths may lead up to spec.root (`.`, `..`, `../..`); as they are they
-        stay in the folder of forge.yaml. What either sees, both have seen."""
+        """Return a view whose paths may reach up to spec.root (`.`, `..`, `../..`)."""
         ...
 
     @property
     def config_dir(self) -> Path:
-        """The folder of forge.yaml: where commands run."""
+        """The directory of forge.yaml, where commands run."""
         ...
 
     def path(self, path: str) -> Path:
-        """Where that is on this machine. Raises OperationFailed FG0731 when it leaves the root, be it by
-        a symlink."""
+        """Resolve a path. Raises OperationFailed FG0731 if it escapes the root, even through a symlink."""
         ...
 
     def read(self, path: str) -> bytes:
-        """Raises OperationFailed FG0732 when it is not there or cannot be read."""
+        """Read a file. Raises OperationFailed FG0732 if it is missing or unreadable."""
         ...
 
     def exists(self, path: str) -> bool: ...
 
     def digest(self, path: str) -> str:
-        """Hex SHA-256 of its content, however long that is."""
+        """Return the hex SHA-256 of a file of any size."""
         ...
 
     def folder(self, path: str) -> tuple[str, ...] | None:
-        """Names in a folder, sorted; None where path is no folder."""
+        """List a directory in sorted order, or return None if the path is not a directory."""
         ...
 
     def seen(self) -> tuple[Seen, ...]:
-        """What was read and listed through this port so far, as it was then."""
+        """Return the paths read or listed so far."""
         ...
 
     def is_current(self, seen: Seen) -> bool:
-        """Whether that path is still as it was."""
+        """Whether the path is unchanged since it was read."""
         ...
 
     def write(self, path: str, data: bytes, mode: int = 0o644) -> None:
-        """Replaces it by rename; folders on the way are made. Raises OperationFailed FG0731, FG0756."""
+        """Write a file atomically, creating its parents. Raises OperationFailed FG0731 or FG0756."""
         ...
 
     def remove(self, path: str) -> None:
-        """Takes a file away, with the folders below `.forge/runtime` it leaves empty. One that is gone is
-        a success."""
+        """Delete a file, if present, and any directories under `.forge/runtime` that become empty."""
         ...

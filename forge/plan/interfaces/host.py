@@ -18,8 +18,11 @@ from forge.plan.values import Key, Observed, Owner
 
 @dataclass(frozen=True, slots=True)
 class PortHolder:
-    """Who listens on bind:port now. holder: `container old-edge`, `process 4711 (nginx)`, or
-    `another process` where the machine will not say. owner: set when it is a resource of Forge."""
+    """The listener on a host port.
+
+    holder: such as `container old-edge`, `process 4711 (nginx)` or `another process`. owner, key: set if it
+    is a Forge resource.
+    """
 
     bind: str
     port: int
@@ -30,8 +33,7 @@ class PortHolder:
 
 @dataclass(frozen=True, slots=True)
 class NetworkUsage:
-    """What is already taken on this machine, for allocation. subnets: CIDR -> who has it (a host
-    route, an engine network, another environment). ports: those of the asked ones that are held."""
+    """Subnets (CIDR -> route, engine network or lab) and requested ports that are in use on the host."""
 
     subnets: Mapping[str, str]
     ports: tuple[PortHolder, ...] = ()
@@ -39,7 +41,7 @@ class NetworkUsage:
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """ok: the check passed. detail: one line (`connection refused`, `HTTP 503`, `exit code 1`)."""
+    """The outcome of one health probe, with a detail such as `connection refused` or `HTTP 503`."""
 
     ok: bool
     detail: str = ""
@@ -47,8 +49,11 @@ class ProbeResult:
 
 @dataclass(frozen=True, slots=True)
 class LogLine:
-    """at: Unix seconds when it was written. stream: `stdout` or `stderr`. run: changes with every
-    start of the service, so that the same text from two runs is two lines."""
+    """A line of a service's log.
+
+    at: Unix seconds. stream: `stdout` or `stderr`. run: changes on each start, to distinguish identical
+    lines from different runs.
+    """
 
     service: str
     at: float
@@ -60,66 +65,68 @@ class LogLine:
 class Host(Protocol):
     @property
     def runtime(self) -> str:
-        """`docker` or `embedded`."""
+        """The runtime's name, such as `docker` or `embedded`."""
         ...
 
     def describe(self) -> str:
-        """One line: the engine and its version. Raises ToolMissing when it cannot be reached."""
+        """Return the engine's name and version. Raises ToolMissing if it is unreachable."""
         ...
 
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
-        """Everything that carries owner's label, and whatever has a wanted name, whoever owns it.
+        """Return resources that have the owner's label or a desired name, without starting anything.
 
-        wanted: key -> name on the engine (network, container; an image's reference). Images are
-        reported only when wanted and present. Changes nothing, starts nothing. Raises ToolMissing.
+        `wanted` maps keys to network names, container names or image references. Images are reported only
+        if desired and present. Raises ToolMissing.
         """
         ...
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
-        """What is taken: subnets, and who holds which of the asked (bind address, port) pairs."""
+        """Report the subnets in use and the listeners on the given (bind address, port) pairs."""
         ...
 
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
-        """Makes the network, labelled; gives its id. Raises NotOurs if the name is taken by
-        somebody else, OperationFailed if the subnet is."""
+        """Create a labelled network and return its id.
+
+        Raises NotOurs if the name is taken, OperationFailed if the subnet is.
+        """
         ...
 
     def remove_network(self, observed: Observed) -> None:
-        """Removes it by id, waiting briefly for endpoints to go. One that is gone is a success."""
+        """Remove the network by id, if present, waiting briefly for endpoints to detach."""
         ...
 
     def ensure_image(self, key: Key, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:
-        """Makes the image present (pulls it where the policy says so); gives its id. Raises
-        OperationFailed with the way out where it is missing."""
+        """Return the image's id, pulling it if the policy allows. Raises OperationFailed if unavailable."""
         ...
 
     def create_service(
         self, key: Key, wanted: ServiceResource, owner: Owner, fingerprint: str, cancel: Cancel
     ) -> str:
-        """Makes and starts the service, labelled; gives its id. A leftover of ours under that name
-        is removed first. Raises NotOurs for a foreign one, OperationFailed when it cannot start
-        (its port is taken, its program does not exist); nothing is left behind then."""
+        """Create and start a labelled service, replacing this lab's leftover, and return its id.
+
+        Raises NotOurs if the name is taken, or OperationFailed if it cannot start (port in use, command
+        missing). A failure leaves nothing behind.
+        """
         ...
 
     def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
-        """Starts a stopped or exited service again as it was made."""
+        """Start a stopped or exited service with its original configuration."""
         ...
 
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
-        """SIGTERM, then SIGKILL after grace_s; 0 is SIGKILL and nothing before it. The policy does not
-        restart it. Its logs stay."""
+        """Send SIGTERM, then SIGKILL after `grace_s` (0 sends only SIGKILL). Keeps logs; does not restart."""
         ...
 
     def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
-        """Stops and removes it with its logs. One that is gone is a success."""
+        """Stop and remove the service and its logs. Succeeds if it is already gone."""
         ...
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:
-        """The service as it is now; cheap enough to call four times a second."""
+        """Return the service's live state. Cheap enough to call four times a second."""
         ...
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
-        """Runs the check once, within its timeout. A failing check is an answer, not an error."""
+        """Run the health check once. A failed check is returned, not raised."""
         ...
 
     def logs(
@@ -131,15 +138,16 @@ class Host(Protocol):
         follow: bool = False,
         cancel: Cancel | None = None,
     ) -> Iterator[LogLine]:
-        """Its log lines in order, of all runs that are kept. follow: goes on over restarts until the
-        service is removed or cancel is set. No line is lost or given twice."""
+        """Yield the retained log lines in order, each exactly once.
+
+        With `follow`, continue across restarts until the service is removed or `cancel` is set.
+        """
         ...
 
     def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:
-        """Runs command beside the service, on this terminal; gives its exit code."""
+        """Run a command in the service's environment on this terminal and return its exit code."""
         ...
 
     def close(self, owner: Owner) -> None:
-        """After `down`: ends what the host itself keeps running for the environment, if it owns
-        nothing any more. Does nothing otherwise."""
+        """Stop the environment's helper processes after `down`, if it has no resources left."""
         ...

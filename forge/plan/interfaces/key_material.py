@@ -14,55 +14,61 @@ from forge.plan.values import Key, Observed, Owner
 
 
 class KeyMaterial(Protocol):
-    """Certificates and generated secrets on disk, below the state directory. Private keys never leave
-    it but as files of mode 0600 and as Secrets.
+    """Certificates and generated secrets in the state directory.
 
-    Calls for one key come one at a time; those for different keys may come at once. A leaf needs its
-    authority first. Raises OperationFailed; what was there before is there still.
+    Private keys are exposed only as 0600 files and as Secrets. Calls for different resources may run
+    concurrently; a leaf needs its authority first. A failed call raises OperationFailed and keeps the old
+    files.
     """
 
     def observe(self, owner: Owner, keys: Collection[Key]) -> Mapping[Key, Observed]:
-        """Those of the authorities, leaves and secrets asked for that are here, even in part. Whatever
-        is below a state directory is the owner's whose directory that is. PRESENT when whole, with the
-        fingerprint they were made with and their SHA-256 as id. What is near its end, damaged, or of
-        another authority's key is BROKEN with the reason as detail. Changes nothing, and parses no
-        certificate."""
+        """Report the requested authorities, leaves and secrets that exist, without parsing certificates.
+
+        All belong to the state directory's owner. Complete ones are PRESENT, with their fingerprint and
+        their SHA-256 as id. Expiring or damaged ones, and those signed by another CA key, are BROKEN with
+        the reason.
+        """
         ...
 
     def make_authority(self, wanted: AuthorityResource, fingerprint: str) -> str:
-        """Makes it, or puts it right: its key stays for as long as its subject does, and its
-        certificate stays unless lifetime or subject changed or it is near its end. Gives the hex
-        SHA-256 of its certificate. Raises OperationFailed FG0771 when its key is lost or spoiled while
-        leaves stand that it signed: nothing is made then."""
+        """Create or repair a CA and return the hex SHA-256 of its certificate.
+
+        The key is kept while the subject is unchanged. The certificate is reissued near expiry or when its
+        lifetime or subject changes. Raises OperationFailed FG0771 if the key is lost or corrupt while
+        leaves that it signed exist.
+        """
         ...
 
     def make_leaf(self, wanted: LeafResource, fingerprint: str) -> str:
-        """Issues it anew (a new key), and remembers the hash of the one before it. A whole one of this
-        fingerprint that the authority's key signed, and that is not near its end, stays; only ca.crt
-        follows. Gives the hex SHA-256 of its certificate. Raises NotOurs FG0772 where its folder holds
-        files of those names that Forge did not write, OperationFailed FG0773 without its authority."""
+        """Issue a certificate with a new key, record the previous hash and return the new hex SHA-256.
+
+        An intact certificate with this fingerprint and CA key is kept unless near expiry; only its ca.crt
+        is refreshed. Raises NotOurs FG0772 rather than overwrite foreign files, and OperationFailed FG0773
+        if the CA is missing.
+        """
         ...
 
     def make_secret(self, wanted: SecretResource, fingerprint: str) -> str:
-        """Makes it once, or anew where its fingerprint changed. A value that a user put there is taken
-        as it is. Gives the hex SHA-256 of its value."""
+        """Generate the secret if it is missing or its fingerprint changed, and return its hex SHA-256.
+
+        A value that the user supplied is kept.
+        """
         ...
 
     def remove(self, key: Key) -> None:
-        """Takes its files away, and folders that were made for them; never what a user put there. What
-        is gone is a success."""
+        """Delete the files and directories that Forge created for the resource, if any. User files are
+        kept.
+        """
         ...
 
     def read_leaf(self, name: str) -> tuple[bytes, bytes, bytes]:
-        """tls.crt, tls.key, ca.crt: for the Secret of a cluster alone. They fit each other. Raises
-        OperationFailed FG0774 where it is not here."""
+        """Return a consistent tls.crt, tls.key and ca.crt for a Secret. Raises OperationFailed FG0774."""
         ...
 
     def read_secret(self, name: str) -> bytes:
-        """The value: for Secrets and mounted files alone. Raises OperationFailed FG0774."""
+        """Return the value, for use in Secrets and mounted files only. Raises OperationFailed FG0774."""
         ...
 
     def fingerprints(self) -> tuple[Mapping[str, str], Mapping[str, str], Mapping[str, str]]:
-        """leaf -> hex SHA-256 of its certificate's DER; the same of the one before it, for those that
-        had one; secret -> hex SHA-256 of its value. Of those that were made here."""
+        """Return hex SHA-256 hashes by name: current certificates (DER), previous certificates, secrets."""
         ...

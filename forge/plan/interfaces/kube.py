@@ -10,15 +10,18 @@ from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
 IntentCallback: TypeAlias = Callable[[tuple[ObjectRef, ...]], None]
-"""Told of objects that are about to be made. What it raises ends the call before it sends them."""
+"""Called with objects before they are created. If it raises, they are not sent."""
 
 
 class Kube(Protocol):
-    """The API of one cluster. Raises OperationFailed naming object, verb and the server's words;
-    `may_pass` is set for what time may heal (unreachable, 429, 5xx, a webhook that does not answer)."""
+    """The Kubernetes API of one cluster.
+
+    Calls raise OperationFailed with the object, verb and server message. Transient errors (unreachable
+    server or webhook, 429, 5xx) are marked as retryable.
+    """
 
     def identity(self) -> str:
-        """uid of the kube-system namespace: which cluster this is, whatever its name or address."""
+        """Return the UID of kube-system, which identifies the cluster whatever its name or address."""
         ...
 
     def apply(
@@ -31,27 +34,29 @@ class Kube(Protocol):
         progress: Progress,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:
-        """Applies them server-side as `praxis-forge`, conflicts forced, labelled as owner's; gives them
-        in the order given. Sent by rank: CRDs and namespaces, then what others need (accounts, roles,
-        configuration, Services), then what runs, then custom objects, each once its CRD is established,
-        and webhooks last; in the order given within a rank, a few at a time. places: where each comes
-        from (`base/crds.yaml, document 3`), for errors. intend: told of the objects of a rank (without uid)
-        before the first of them is sent, so that none is forgotten when a later one fails. What time may
-        heal is tried again, for two minutes. Raises one OperationFailed for all that failed of a rank; later
-        ranks are not sent."""
+        """Server-side apply the objects with owner labels, forcing conflicts. Returns refs in input order.
+
+        Objects are sent in phases, a few at a time: CRDs and namespaces; accounts, roles, configuration and
+        Services; workloads; custom resources, once their CRD is established; webhooks. `intend` receives
+        each phase's refs (without UIDs) before it is sent. `places` gives each object's source for errors.
+        Transient errors are retried for two minutes. One OperationFailed reports all failures of a phase,
+        and later phases are skipped.
+        """
         ...
 
     def get(self, api_version: str, kind: str, namespace: str, name: str) -> Object | None:
-        """The object; None where it, or its kind, does not exist (yet)."""
+        """Return the object, or None if it or its kind does not exist."""
         ...
 
     def find(self, resource: str, namespace: str | None, *, selector: str = "") -> tuple[Object, ...]:
-        """Objects by what a user types: `deployment/web`, `deploy/web`, `widgets.example.org/x`,
-        `pods`. namespace: None is `default`. Empty where there are none, or not even the kind yet."""
+        """Find objects by a kubectl-style name: `deploy/web`, `widgets.example.org/x` or `pods`.
+
+        A namespace of None means the default one. An unknown kind yields no objects.
+        """
         ...
 
     def observe(self, refs: Collection[ObjectRef]) -> Mapping[ObjectRef, ObjectRef]:
-        """Those that still exist, with uid and generation as they are now. Key: as it was given."""
+        """Map each ref whose object still exists to a ref with its current UID and generation."""
         ...
 
     def delete(
@@ -62,23 +67,26 @@ class Kube(Protocol):
         grace_s: int | None = None,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:
-        """Deletes them with what they own and waits until they are gone; gives those that were there.
-        One that is gone, or whose kind is, is a success. owner: what does not carry its labels stays.
-        A ref with a uid is that very object: another one of its name stays. grace_s: of a pod's ending;
-        None: its own, 0: its object is gone at once."""
+        """Delete objects and their dependents, wait until they are gone, and return those that existed.
+
+        With `owner`, objects without its labels are kept. A ref with a UID matches only that object.
+        `grace_s` overrides a pod's grace period; 0 removes the pod object immediately.
+        """
         ...
 
     def watch(
         self, api_version: str, kind: str, namespace: str, name: str, *, cancel: Cancel, timeout_s: float
     ) -> Iterator[Object | None]:
-        """The object now, and at every change of it, None while it does not exist; reconnects. Ends at
-        timeout_s or when cancel is set."""
+        """Yield the object (None while absent) now and on each change, reconnecting until timeout or
+        cancel.
+        """
         ...
 
     def namespace_contents(self, namespace: str) -> tuple[ObjectRef, ...]:
-        """What stands in a namespace beside what a cluster itself puts into every one, of every kind that
-        is served; without what is on its way out. Raises OperationFailed where a kind cannot be listed:
-        then nobody knows."""
+        """List a namespace's objects of every kind, except built-in and terminating ones.
+
+        Raises OperationFailed if any kind cannot be listed, since the result would be incomplete.
+        """
         ...
 
     def events(self, namespace: str, kind: str, name: str) -> tuple[str, ...]:
@@ -92,13 +100,13 @@ class Kube(Protocol):
     def patch(
         self, api_version: str, kind: str, namespace: str, name: str, change: Object, *, sub: str = ""
     ) -> Object:
-        """A merge patch (to a subresource such as `scale`); gives the object after it."""
+        """Merge-patch the object, or a subresource such as `scale`, and return the result."""
         ...
 
     def token(self, namespace: str, service_account: str, lifetime_s: float) -> str:
-        """A token of the ServiceAccount, valid that long (or as long as the cluster allows)."""
+        """Request a ServiceAccount token. The cluster may shorten its lifetime."""
         ...
 
 
 KubeOpener: TypeAlias = Callable[[str], Kube]
-"""cluster -> its API, connected when first used."""
+"""Returns a cluster's API client by cluster name, connecting on first use."""

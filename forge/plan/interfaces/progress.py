@@ -7,7 +7,7 @@ from typing import Protocol
 
 
 class Cancel(Protocol):
-    """Set once when the run is to stop. threading.Event has this shape."""
+    """A cancellation signal, compatible with threading.Event."""
 
     def is_set(self) -> bool: ...
 
@@ -15,4 +15,4 @@ class Cancel(Protocol):
 
 
 Progress = Callable[[str], None]
-"""Takes one short line on how far a long call is (`pulling, 12 of 40 MB`)."""
+"""Receives a short progress message, such as `pulling, 12 of 40 MB`."""

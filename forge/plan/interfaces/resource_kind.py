@@ -1,11 +1,7 @@
-"""What a kind of resource is: the same four verbs for each, and what it needs to say them.
+"""The protocol that each resource kind implements, and the contexts passed to it.
 
-    desire(spec, context) -> Desired        what forge.yaml asks for, with nothing left to choose
-    apply(change, desired, observed, site)  make it so
-    remove(observed, site)                  make it not so
-
-Observing is the host's (one look for all kinds, since engines answer faster for all than for each).
-The kinds are modules in forge/kinds, listed in forge/catalog.py.
+Kinds are modules in forge/kinds, registered in forge/catalog.py. They do not observe: the host does that
+once for all kinds, because one engine query is faster than many.
 """
 
 from __future__ import annotations
@@ -25,15 +21,17 @@ from forge.plan.interfaces.tools import Tools
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.values import Allocation, Change, Desired, Observed, Owner
 
-if TYPE_CHECKING:  # reading the model takes longer than everything a run without changes does
+if TYPE_CHECKING:  # importing the pydantic models is slow
     from forge.spec.model import Environment
 
 
 @dataclass(frozen=True, slots=True)
 class PlanContext:
-    """Where a desire is settled. root: absolute path to which the file's paths are relative.
-    state_dir: absolute path of the environment's `.forge`. runtime: `docker` or `embedded`.
-    files: None where only names and order are asked for (a plan of a file whose paths are not there)."""
+    """Inputs for computing the desired state.
+
+    root: absolute base of the paths in forge.yaml. state_dir: absolute path of `.forge`. runtime: `docker`
+    or `embedded`. files: None when only names and order are needed.
+    """
 
     root: str
     state_dir: str
@@ -45,8 +43,10 @@ class PlanContext:
 
 @dataclass(frozen=True, slots=True)
 class ApplyResult:
-    """What came of making a thing. id: the engine's, or of the cluster it stands in. fingerprint: of
-    what was made in the end; None: as it was desired. The rest as in Recorded."""
+    """The result of applying a resource, to be stored as `Recorded`.
+
+    id: the engine's id, or that of the containing cluster. fingerprint: None if it equals the desired one.
+    """
 
     id: str
     fingerprint: str | None = None
@@ -58,7 +58,7 @@ class ApplyResult:
 
 @dataclass(frozen=True, slots=True)
 class ApplyIntent:
-    """What a thing is about to make in a cluster. cluster: the id of that very cluster."""
+    """Objects and releases about to be created in the cluster whose id is `cluster`."""
 
     cluster: str
     objects: tuple[ObjectRef, ...] = ()
@@ -67,12 +67,12 @@ class ApplyIntent:
 
 @dataclass(frozen=True, slots=True)
 class ApplyContext:
-    """Where a change is made, and who is told. cancel: is set when the step is to stop. facts: what is
-    known at the moment of the call. previous: objects the thing had made before. wrote: the file that it
-    wrote before, and nothing else writes; empty for none. installed: helm's releases that the thing had
-    made before; known: those that any thing of its cluster had. intend: to be told of what is about to be
-    made, before it is: what fails half-way is not forgotten then. The ports are those of
-    forge/plan/interfaces; each is opened when it is first used."""
+    """Adapters, callbacks and recorded state for applying or removing one resource.
+
+    facts: returns the current runtime values. previous, installed: the objects and Helm releases that this
+    resource created earlier. previous_file: the file that only it wrote, if any. known: releases recorded
+    for the whole cluster. intend: records objects before they are created, so a partial failure leaks none.
+    """
 
     host: Host
     owner: Owner
@@ -116,7 +116,7 @@ class ApplyContext:
 
 
 class LabAdapters(Protocol):
-    """The ports beside the host's, opened when first used."""
+    """Lazily created adapters for everything other than the host runtime."""
 
     @property
     def clusters(self) -> Clusters: ...
@@ -143,20 +143,22 @@ class LabAdapters(Protocol):
 class ResourceKind(Protocol):
     @property
     def KIND(self) -> str:  # noqa: N802 - a constant of the module
-        """`network`, `image`, `service`, ...: the kind of its keys."""
+        """The `Key.kind` of these resources, such as `network` or `service`."""
         ...
 
     def desire(self, spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-        """All resources of this kind that the file asks for. Reads nothing but context.files; raises
-        ForgeError for what only this runtime cannot do."""
+        """Return the resources of this kind that forge.yaml declares.
+
+        Reads only through `context.files`. Raises ForgeError if the runtime cannot provide one.
+        """
         ...
 
     def apply(
-        self, change: Change, desired: Desired, observed: Observed | None, site: ApplyContext
+        self, change: Change, desired: Desired, observed: Observed | None, context: ApplyContext
     ) -> str | ApplyResult:
-        """CREATE, START, UPDATE or REPLACE; gives the id of what stands there now, or more of it."""
+        """Create, start, update or replace the resource. Returns its id or a full result."""
         ...
 
-    def remove(self, observed: Observed, site: ApplyContext) -> None:
-        """Takes it away. One that is gone is a success."""
+    def remove(self, observed: Observed, context: ApplyContext) -> None:
+        """Remove the resource. Succeeds if it is already gone."""
         ...

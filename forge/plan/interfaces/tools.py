@@ -12,8 +12,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 
 @dataclass(frozen=True, slots=True)
 class CommandResult:
-    """How a command ended. lines: the last of its output, both streams as they came, secrets masked.
-    output: all of its standard output."""
+    """A finished command. lines: the tail of stdout and stderr, secrets masked. output: all of stdout."""
 
     exit_code: int
     lines: tuple[str, ...] = ()
@@ -22,7 +21,7 @@ class CommandResult:
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """What an HTTP address said. status: 0 where nothing answered, and error says why."""
+    """An HTTP response, or status 0 with `error` if the request failed."""
 
     status: int
     body: bytes = b""
@@ -30,10 +29,10 @@ class HttpResponse:
 
 
 class Tools(Protocol):
-    """Programs and addresses that steps use, beside clusters."""
+    """External commands, HTTP requests and the clock."""
 
     def find(self, program: str) -> str | None:
-        """Where it is on PATH; None where it is not."""
+        """Return the command's location on PATH, or None."""
         ...
 
     def run(
@@ -47,22 +46,26 @@ class Tools(Protocol):
         progress: Progress,
         cancel: Cancel,
     ) -> CommandResult:
-        """Runs it in the folder of forge.yaml, without a shell, in a process group that ends with it or
-        when cancel is set. env: added to Forge's own. files: word of argv -> bytes of the private file
-        whose path stands there instead. contexts: name -> cluster; where there are any, KUBECONFIG names
-        a private file with them, the first one current. secrets: texts masked in what it says. Raises
-        ToolMissing FG0741 where the program is not there, Interrupted FG0757."""
+        """Run a command without a shell, in the directory of forge.yaml.
+
+        Its process group is killed on exit or cancel. env: added to Forge's environment. files: argv
+        placeholder -> content of a private file whose path replaces it. contexts: clusters for a private
+        KUBECONFIG, the first being current. secrets: strings to mask in the output. Raises ToolMissing
+        FG0741 or Interrupted FG0757.
+        """
         ...
 
     def download(self, url: str, sha256: str, *, cancel: Cancel) -> bytes:
-        """What is at an https address, from the cache where it was fetched before. Raises OperationFailed
-        FG0738 (cannot be had; may pass) or FG0739 (other bytes than sha256 says)."""
+        """Download an HTTPS URL through the cache.
+
+        Raises OperationFailed FG0738 (unavailable, retryable) or FG0739 (checksum mismatch).
+        """
         ...
 
     def http_get(self, url: str, *, ca: bytes | None, timeout_s: float) -> HttpResponse:
-        """One GET. ca: PEM of the authority to trust in place of the machine's. No redirect is followed."""
+        """Send one GET without following redirects. `ca` (PEM) replaces the system trust store."""
         ...
 
     def now(self) -> float:
-        """Unix seconds."""
+        """Return the current time in Unix seconds."""
         ...

@@ -1,4 +1,4 @@
-"""A cluster as people are shown it."""
+"""The rows of `cluster list`."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from forge.plan.values import Observed
 
 @dataclass(frozen=True, slots=True)
 class ClusterSummary:
-    """One cluster. context, server, kubeconfig: of Forge's own access to it, empty where there is none.
-    pool: its load-balancer addresses."""
+    """A cluster's live state, connection details (empty if unavailable) and load-balancer pool."""
 
     name: str
     full_name: str

@@ -1,7 +1,4 @@
-"""What `doctor` thinks of a machine: facts and needs in, findings out.
-
-Each finding says what was found and, when it would stop or hurt a lab, the one thing to do.
-"""
+"""The checks of `doctor`: compare host facts with a lab's requirements and suggest fixes."""
 
 from __future__ import annotations
 
@@ -23,7 +20,7 @@ class Severity(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DoctorFinding:
-    """fix: what to do; empty for OK."""
+    """The result of one host check. `fix` is empty when it passed."""
 
     check: str
     severity: Severity
@@ -33,13 +30,12 @@ class DoctorFinding:
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """What was read off the machine; None where it would not say.
+    """Measurements of the host; None where unavailable.
 
-    system: `Linux`, ... disk_free, memory_available: bytes. inotify_*: the kernel's limits.
-    file_limit: open files of one process (hard limit). cgroup: 1 or 2. engine: a line on the
-    engine, or None when none answers; engine_error: why. missing_programs: argv[0]s that are not
-    on PATH, with who wants them. missing_images: those that the engine lacks, node images included.
-    kind_error: why the kind command cannot be run, if the lab needs it.
+    disk_free, memory_available: bytes. inotify_*: kernel limits. file_limit: hard limit on open files.
+    cgroup: 1 or 2. engine: its description, or None with `engine_error` if unreachable. missing_programs:
+    command not on PATH -> what needs it. missing_images: includes node images. kind_error: why kind cannot
+    run, if the lab needs it.
     """
 
     system: str
@@ -60,7 +56,7 @@ class HostFacts:
 
 @dataclass(frozen=True, slots=True)
 class HostRequirements:
-    """What the file asks of a machine. services: how many. memory: bytes for what is not running yet."""
+    """A lab's runtime, service count, and the bytes of memory needed by resources not yet running."""
 
     runtime: str
     services: int
@@ -69,14 +65,14 @@ class HostRequirements:
 
 _MIB = 1024 * 1024
 MIN_DISK = 200 * _MIB
-"""State, logs (10 MB a service at most) and room to breathe."""
+"""Enough for the state and logs (at most 10 MB per service), plus headroom."""
 MIN_INOTIFY_INSTANCES = 128
-"""The kernel's default. Labs with clusters want 512."""
+"""The kernel's default. Labs with clusters need 512."""
 MIN_FILES = 1024
 
 
 def diagnose(facts: HostFacts, needs: HostRequirements) -> tuple[DoctorFinding, ...]:
-    """Every finding, in the order in which a person would mend them."""
+    """Run every host check and return the findings in the order they should be fixed."""
     findings: list[DoctorFinding] = [_runtime(facts, needs)]
     findings += _programs(facts)
     findings += map(_missing_image, facts.missing_images)
@@ -111,7 +107,7 @@ def _runtime(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     return DoctorFinding(
         "runtime",
         Severity.ERROR,
-        facts.engine_error or "no container engine answers",
+        facts.engine_error or "no container engine is reachable",
         "start Docker (systemctl start docker), or use --runtime embedded",
     )
 
@@ -123,7 +119,7 @@ def _programs(facts: HostFacts) -> list[DoctorFinding]:
     if facts.missing_programs is None:
         return []
     if not facts.missing_programs:
-        return [DoctorFinding("programs", Severity.OK, "every program of the file is on PATH")]
+        return [DoctorFinding("programs", Severity.OK, "all required commands are on PATH")]
     return [
         DoctorFinding(
             "programs",
@@ -156,7 +152,7 @@ def _ports(held: tuple[PortHolder, ...]) -> list[DoctorFinding]:
             "stop it, or publish another host port",
         )
         for p in held
-    ] or [DoctorFinding("ports", Severity.OK, "every published port is free or ours")]
+    ] or [DoctorFinding("ports", Severity.OK, "every published port is free or used by this lab")]
 
 
 def _state(facts: HostFacts) -> DoctorFinding:
@@ -170,9 +166,9 @@ def _state(facts: HostFacts) -> DoctorFinding:
 def _disk(facts: HostFacts) -> DoctorFinding:
     if facts.disk_free is None:
         return DoctorFinding("disk", Severity.WARNING, "free space is unknown", "check it with df")
-    found = f"{facts.disk_free // _MIB} MiB free beside the state"
+    found = f"{facts.disk_free // _MIB} MiB free for the state directory"
     if facts.disk_free < MIN_DISK:
-        return DoctorFinding("disk", Severity.ERROR, found, f"make room: {MIN_DISK // _MIB} MiB are needed")
+        return DoctorFinding("disk", Severity.ERROR, found, f"free at least {MIN_DISK // _MIB} MiB")
     return DoctorFinding("disk", Severity.OK, found)
 
 
@@ -180,7 +176,7 @@ def _memory(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     if facts.memory_available is None:
         return DoctorFinding("memory", Severity.WARNING, "available memory is unknown", "check it with free")
     wanted = needs.memory
-    found = f"{facts.memory_available // _MIB} MiB available, about {wanted // _MIB} MiB more wanted"
+    found = f"{facts.memory_available // _MIB} MiB available, about {wanted // _MIB} MiB more needed"
     if facts.memory_available < wanted:
         return DoctorFinding(
             "memory", Severity.WARNING, found, "stop other programs, or use fewer nodes and services"
@@ -193,7 +189,7 @@ def _files(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     if facts.file_limit is None or facts.file_limit >= wanted:
         return DoctorFinding("open files", Severity.OK, f"limit {facts.file_limit or 'unknown'}")
     return DoctorFinding(
-        "open files", Severity.WARNING, f"limit {facts.file_limit}, {wanted} wanted", f"ulimit -n {wanted}"
+        "open files", Severity.WARNING, f"limit {facts.file_limit}, {wanted} needed", f"ulimit -n {wanted}"
     )
 
 
@@ -206,7 +202,7 @@ def _inotify(facts: HostFacts) -> DoctorFinding:
     return DoctorFinding(
         "inotify",
         Severity.WARNING,
-        f"only {instances} instances a user",
+        f"only {instances} instances per user",
         "sysctl fs.inotify.max_user_instances=512 fs.inotify.max_user_watches=524288",
     )
 

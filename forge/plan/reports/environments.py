@@ -1,4 +1,4 @@
-"""The environments of a host as people are shown them, and which of them are orphans. Pure."""
+"""Summaries of the environments on a host, including orphaned ones."""
 
 from __future__ import annotations
 
@@ -10,8 +10,11 @@ from forge.plan.values import Owner
 
 
 class EnvironmentStatus(StrEnum):
-    """UP: its folder has its state. ORPHAN: its folder is gone, or is another environment's by now.
-    UNKNOWN: the engine has things of it, and nobody noted its folder (another user, another machine)."""
+    """Whether an environment's state directory still exists.
+
+    UP: it does. ORPHAN: it is gone or now belongs to another environment. UNKNOWN: the engine has the
+    environment's resources but no directory is registered (another user or machine).
+    """
 
     UP = "up"
     ORPHAN = "orphan"
@@ -20,8 +23,11 @@ class EnvironmentStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class EnvironmentSummary:
-    """resources: as its state says; None without one. on_engine: containers, networks, nodes it has
-    there. last: of its last operation."""
+    """One row of the environment listing.
+
+    resources: count in the state file, None without one. on_engine: count of its containers, networks and
+    nodes. last: its last operation.
+    """
 
     owner: Owner
     state: EnvironmentStatus
@@ -35,7 +41,7 @@ class EnvironmentSummary:
 def unregistered_environments(
     known: Mapping[str, EnvironmentSummary], engine: Mapping[Owner, int]
 ) -> tuple[EnvironmentSummary, ...]:
-    """Those that only the engine knows. known: by environment id."""
+    """List environments found on the engine but missing from `known`, which is keyed by environment id."""
     return tuple(
         EnvironmentSummary(owner, EnvironmentStatus.UNKNOWN, runtime="docker", on_engine=count)
         for owner, count in sorted(

@@ -1,8 +1,4 @@
-"""A run as values: what happens to its steps, how long they took, how it ended.
-
-Made by apply, shown by render, summed up here: the critical path is the chain of waits that
-decided how long the run took.
-"""
+"""Progress events, timings and the outcome of applying a plan."""
 
 from __future__ import annotations
 
@@ -15,11 +11,11 @@ from forge.plan.values import Key, Verb
 
 
 class StepEventType(StrEnum):
-    """What can happen to a step, in the order in which it can."""
+    """The stages of a plan step, in chronological order."""
 
     STARTED = "started"
     PROGRESS = "progress"
-    ACTED = "acted"  # its action is done; its gate is not yet passed
+    ACTED = "acted"  # applied, but its health gate is still pending
     GATE = "gate"
     DONE = "done"
     FAILED = "failed"
@@ -29,7 +25,7 @@ class StepEventType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class StepEvent:
-    """text: how far it is, what it waits for, or why it failed. at: seconds since the run began."""
+    """A progress event. at: seconds since the run began. text: progress, wait reason or failure."""
 
     at: float
     key: Key
@@ -40,8 +36,10 @@ class StepEvent:
 
 @dataclass(frozen=True, slots=True)
 class StepTiming:
-    """Seconds since the run began: when it was started, when its action and its gates ended.
-    waited_for: the step whose end let it start."""
+    """When a step started, finished its action and passed its gate, in seconds since the run began.
+
+    waited_for: the step whose completion unblocked it.
+    """
 
     started: float
     acted: float
@@ -55,8 +53,11 @@ class StepTiming:
 
 @dataclass(frozen=True, slots=True)
 class RunOutcome:
-    """done, failed, skipped: by key; what was skipped was never begun. cancelled: a signal or the
-    run's own time limit stopped it; steps that this cut short are among the skipped."""
+    """The steps of a run, by result.
+
+    cancelled: a signal or the run's timeout stopped it. skipped: steps that never started or were
+    cancelled.
+    """
 
     done: tuple[Key, ...]
     failed: Mapping[Key, ForgeError]
@@ -70,7 +71,7 @@ class RunOutcome:
 
 
 def critical_path(timings: Mapping[Key, StepTiming]) -> tuple[Key, ...]:
-    """The chain of steps that ended last, first step first. Empty without timings."""
+    """Return the dependency chain that determined the run's duration, first step first."""
     if not timings:
         return ()
     chain: list[Key] = []

@@ -1,4 +1,4 @@
-"""Where an environment stands: every resource as asked for, recorded and live, and what differs."""
+"""Compute `status`: the desired, recorded and live state of each resource, and its drift."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
 
 
 class Health(StrEnum):
-    """HEALTHY and UNHEALTHY are a check's answer now; NONE: it has no check, or does not run."""
+    """The current health check result. NONE: the resource has no check or is not running."""
 
     HEALTHY = "healthy"
     UNHEALTHY = "unhealthy"
@@ -21,8 +21,7 @@ class Health(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ResourceStatus:
-    """One resource. desired, recorded, live: None where it is absent there. drift: what differs, a
-    sentence each. ok: nothing is wrong with it."""
+    """A resource's desired, recorded and live state (None if absent), with one message per drift."""
 
     key: Key
     desired: Desired | None
@@ -39,9 +38,11 @@ class ResourceStatus:
 
 @dataclass(frozen=True, slots=True)
 class LabStatus:
-    """config_error: why the file could not be read; the rows then show what is recorded and live.
-    is_up: something is recorded.
-    last_operation: command and outcome of the last run, empty before any. faults: what is held down."""
+    """The status of a whole lab.
+
+    is_up: the state file has resources. last_operation: the last command and its outcome, if any.
+    config_error: set if forge.yaml is invalid; rows then show only recorded and live state.
+    """
 
     environment: str
     runtime: str
@@ -53,7 +54,7 @@ class LabStatus:
 
     @property
     def ok(self) -> bool:
-        """A file that cannot be read is not followed: nothing is as it says."""
+        """Whether forge.yaml is valid and every resource is healthy and free of drift."""
         return self.config_error is None and all(row.ok for row in self.rows)
 
 
@@ -67,8 +68,11 @@ def resource_status(
     *,
     judged: bool = True,
 ) -> ResourceStatus:
-    """One resource's standing. owner: this environment, None while nothing is recorded, when there
-    is no drift either. judged: whether the file could be read, so that its silence means something."""
+    """Build a resource's status.
+
+    owner: None before the first `up`, when nothing counts as drift. judged: whether forge.yaml loaded, so
+    that a missing `desired` means the resource was removed from it.
+    """
     health, detail = Health.NONE, ""
     if probe is not None:
         health, detail = (Health.HEALTHY if probe.ok else Health.UNHEALTHY), probe.detail
@@ -79,20 +83,20 @@ def resource_status(
 def _drift(
     desired: Desired | None, recorded: Recorded | None, live: Observed | None, owner: Owner, *, judged: bool
 ) -> tuple[str, ...]:
-    """Every way in which the three disagree. judged: whether the file could be read at all."""
+    """Describe each difference between desired, recorded and live state."""
     found: list[str] = []
     if live is not None and live.owner != owner and not (desired and not desired.owned):
-        return ("its name is taken by something that is not ours",)
+        return ("its name is taken by a resource that this lab does not own",)
     if judged and desired is None and live is not None:
         found.append("no longer in forge.yaml")
     if desired is not None and desired.start and live is None:
-        found.append("missing" if recorded is not None else "not made yet")
+        found.append("missing" if recorded is not None else "not created yet")
     if desired is not None and desired.owned and live is not None and live.fingerprint != desired.fingerprint:
         found.append("configuration differs from forge.yaml")
     if live is not None and live.phase in (Phase.FAILED, Phase.BROKEN, Phase.STARTING):
         found.append(_failure_text(live))
     if live is not None and live.phase is Phase.STOPPED and not (recorded and recorded.stopped):
-        found.append("stopped, though nobody asked Forge to")
+        found.append("stopped outside Forge")
     return tuple(found)
 
 
@@ -103,4 +107,4 @@ def _failure_text(live: Observed) -> str:
         case Phase.STARTING:
             return f"keeps exiting (last with {live.exit_code}), restarted {live.restarts} times"
         case _:
-            return live.detail or "half made"
+            return live.detail or "partly created"

@@ -1,4 +1,4 @@
-"""A plan as text, one line a step: what tests compare whole.
+"""Format a plan as plain text, one line per step.
 
 create network/lab, not found
 create service/api, not found <- network/lab, service/db healthy
@@ -10,12 +10,12 @@ from forge.plan.values import Condition, Need, Plan, Step
 
 
 def plan_text(plan: Plan) -> str:
-    """Verb, key, cause and what it waits for, a line each, in order. Empty for an empty plan."""
+    """Format each step's verb, key, cause and dependencies on one line."""
     return "".join(f"{_line(step)}\n" for step in plan.steps)
 
 
 def need_text(need: Need) -> str:
-    """`network/lab`, or `service/db healthy` where the condition says more than `started`."""
+    """Format a dependency, such as `service/db healthy`, omitting the default condition `started`."""
     return str(need.key) if need.condition is Condition.STARTED else f"{need.key} {need.condition}"
 
 

@@ -1,8 +1,7 @@
-"""YAML text to nodes with positions, in bounded time and memory, strictly YAML 1.2.
+"""Compose YAML 1.2 parser events into nodes with positions, in bounded time and memory.
 
-Events come from forge/spec/parser/events.py; everything that has a meaning is decided here. Duplicate keys,
-keys that are not text, merge keys and tags are faults; aliases are shared nodes whose written-out size
-is bounded; the first syntax error ends the reading.
+Duplicate keys, non-string keys, merge keys and tags are reported as problems. Aliases share nodes, and
+their expanded size is limited. Parsing stops at the first syntax error.
 """
 
 from __future__ import annotations
@@ -17,21 +16,21 @@ from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, Span, d
 from forge.spec.parser.scalars import resolve
 
 MAX_NODES = 200_000
-"""Nodes with aliases written out. 200 services have about 8,000."""
+"""Maximum nodes after alias expansion. 200 services need about 8,000."""
 MAX_PROBLEMS = 500
-"""Faults that are kept: nobody reads more, and each costs an excerpt."""
+"""Maximum problems reported, since each one costs an excerpt."""
 
 
 @dataclass(slots=True)
 class YamlDocument:
-    """root: None where the document is empty or a fault was fatal."""
+    """A parsed document and its problems. `root` is None if it is empty or a problem was fatal."""
 
     root: Node | None = None
     faults: list[YamlProblem] = field(default_factory=list)
 
 
 def compose(text: str) -> YamlDocument:
-    """The one document of *text* as nodes, with all faults found on the way."""
+    """Parse a single YAML document into nodes, collecting its problems."""
     made = YamlDocument()
     try:
         made.root = _Composer(text, made.faults).document()
@@ -42,7 +41,7 @@ def compose(text: str) -> YamlDocument:
 
 
 class _Composer:
-    """Reads events one by one. anchors: name -> node, once the node is complete."""
+    """Build the node tree from parser events, tracking anchors."""
 
     def __init__(self, text: str, faults: list[YamlProblem]) -> None:
         self._events = events(text)
@@ -77,7 +76,7 @@ class _Composer:
         if isinstance(event, yaml.AliasEvent):
             return self._alias(event)
         if event.anchor is not None:
-            self._anchors[event.anchor] = None  # known, not complete: an alias to it now is a loop
+            self._anchors[event.anchor] = None  # still open, so an alias to it would be recursive
         self._check_tag(event)
         node: Node
         if isinstance(event, yaml.ScalarEvent):
@@ -93,10 +92,10 @@ class _Composer:
     def _alias(self, event: Any) -> Node:
         if event.anchor not in self._anchors:
             help_ = "put a value that begins with * in quotes"
-            raise fatal_error("FG0106", "an alias here has no anchor above it", _span(event), help_)
+            raise fatal_error("FG0106", "this alias refers to an undefined anchor", _span(event), help_)
         node = self._anchors[event.anchor]
         if node is None:
-            raise fatal_error("FG0106", "an alias here stands inside its own anchor", _span(event))
+            raise fatal_error("FG0106", "this alias is inside its own anchor", _span(event))
         return node
 
     def _check_tag(self, event: Any) -> None:
@@ -132,7 +131,7 @@ class _Composer:
         return node
 
     def _key(self, event: Any, depth: int, into: MapNode) -> str | None:
-        """The key's text; None, with a fault, where it cannot be one."""
+        """Read a mapping key. Records a problem and returns None if it is invalid."""
         node = self._node(event, depth)
         span = _span(event)
         if isinstance(node, ScalarNode) and node.plain and node.value == "<<":
@@ -141,14 +140,12 @@ class _Composer:
             return None
         if not isinstance(node, ScalarNode) or not isinstance(node.value, str):
             into.lost.append(node)
-            what = f"a key must be text, and this is {kind_of(node)}"
+            what = f"a key must be a string, got {kind_of(node)}"
             self._fault("FG0107", what, span, "put the key in quotes")
             return None
         if node.value in into.entries:
             first = into.keys[node.value]
-            what = (
-                f'the key "{display_key(node.value)}" is written twice; first at {first.line}:{first.column}'
-            )
+            what = f'duplicate key "{display_key(node.value)}"; first at {first.line}:{first.column}'
             self._fault("FG0102", what, span, "keep one of the two")
             return None
         return node.value
@@ -178,5 +175,5 @@ def _between(start: Any, end: Any) -> Span:
 
 
 def _too_large(span: Span) -> FatalYamlError:
-    what = f"more than {MAX_NODES:,} values with aliases written out"
+    what = f"more than {MAX_NODES:,} values after expanding aliases"
     return fatal_error("FG0106", what, span, "use fewer aliases, or split the environment")

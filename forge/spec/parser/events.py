@@ -1,7 +1,6 @@
-"""The parser's events, and its complaints in our words. The only door to PyYAML's reading half.
+"""Read YAML parser events and translate syntax errors into actionable messages.
 
-libyaml gives the events, or PyYAML's own parser where that is missing; both say the same here. What
-an event means is decided in forge/spec/parser/compose.py.
+Uses libyaml if available, otherwise PyYAML's Python parser, with the same results.
 """
 
 from __future__ import annotations
@@ -16,12 +15,12 @@ from forge.spec.parser.nodes import Span
 from forge.spec.parser.text import lines_of
 
 MAX_DEPTH = 64
-"""Levels of nesting. Real files have 12; Helm values rarely more than 20."""
+"""Maximum nesting depth. Real files have 12 levels; Helm values rarely exceed 20."""
 
 
 @dataclass(frozen=True, slots=True)
 class YamlProblem:
-    """Something the text itself gets wrong. fatal: nothing behind it was read."""
+    """A YAML-level error. If `fatal`, the rest of the file was not parsed."""
 
     code: str
     message: str
@@ -31,7 +30,7 @@ class YamlProblem:
 
 
 class FatalYamlError(Exception):
-    """Carries a fatal fault out of the recursion."""
+    """Aborts parsing with a fatal problem."""
 
     def __init__(self, fault: YamlProblem) -> None:
         super().__init__(fault.message)
@@ -39,12 +38,11 @@ class FatalYamlError(Exception):
 
 
 def fatal_error(code: str, message: str, span: Span, help_: str = "") -> FatalYamlError:
-    """A fatal fault, to be raised."""
     return FatalYamlError(YamlProblem(code, message, span, help_, fatal=True))
 
 
 def events(text: str) -> Iterator[Any]:
-    """The parser's events; its errors as Stop."""
+    """Yield parser events. Raises FatalYamlError on a syntax error."""
     loader: Any = yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader
     parser = loader(text)
     try:
@@ -61,7 +59,7 @@ def events(text: str) -> Iterator[Any]:
 _MESSAGES: tuple[tuple[str, str, str], ...] = (
     (
         "mapping values are not allowed",
-        "a colon here makes no sense",
+        "unexpected colon",
         "put a value with a colon and a space in quotes",
     ),
     ("could not find expected ':'", "a colon is missing after a key", "check this line and the one above"),
@@ -69,35 +67,39 @@ _MESSAGES: tuple[tuple[str, str, str], ...] = (
     ("maximum nesting depth", f"nested deeper than {MAX_DEPTH} levels", ""),
     (
         "expected '-' indicator",
-        "this line fits no list or mapping above it",
+        "this line does not belong to any list or mapping above it",
         "check the indentation",
     ),
-    ("block end", "this line fits no list or mapping above it", "check the indentation"),
-    ("expected ',' or '}'", "a comma or } is missing here", "put a value that holds { or } in quotes"),
-    ("expected ',' or ']'", "a comma or ] is missing here", "put a value that holds [ or ] in quotes"),
+    ("block end", "this line does not belong to any list or mapping above it", "check the indentation"),
+    ("expected ',' or '}'", "a comma or } is missing here", "quote values that contain { or }"),
+    ("expected ',' or ']'", "a comma or ] is missing here", "quote values that contain [ or ]"),
     ("alias", "not a valid alias", "put a value that begins with * in quotes"),
     ("anchor", "not a valid anchor", "put a value that begins with & in quotes"),
     ("tag", "not a valid tag", "put a value that begins with ! in quotes"),
     ("escape", "an unknown escape in double quotes", "use single quotes, or double the backslash"),
 )
-"""What the parser's words mean to whoever wrote the file: part of its message, ours, a way out."""
+"""Rows of (substring of the parser's error, message, hint)."""
 
 
 def _syntax(error: yaml.MarkedYAMLError, text: str) -> FatalYamlError:
-    """The parser's complaint in our words, at the place that explains it. Quotes nothing of the file."""
+    """Translate a parser error and locate its cause, without quoting the file."""
     mark, context = error.problem_mark or error.context_mark, error.context_mark
     problem = error.problem or "cannot be read as YAML"
     if context and "quoted scalar" in (error.context or "") and "end of stream" in problem:
         span = Span(context.line + 1, context.column + 1, context.line + 1, context.column + 2)
-        return fatal_error("FG0101", "the quote opened here is never closed", span, "close it")
+        return fatal_error("FG0101", "the quote opened here is never closed", span, "add the closing quote")
     line, column = (mark.line + 1, mark.column + 1) if mark else (1, 1)
     span = Span(line, column, line, column + 1)
     if mark and _character(text, line, column) == "\t":
-        return fatal_error("FG0101", "a tab stands where YAML wants spaces", span, "indent with spaces")
+        return fatal_error("FG0101", "tabs are not allowed here", span, "indent with spaces")
     for part, message, help_ in _MESSAGES:
         if part in problem:
             return fatal_error("FG0101", message, span, help_)
-    help_ = f"it begins in line {context.line + 1}" if context and context.line + 1 != line else ""
+    help_ = (
+        f"the enclosing value starts on line {context.line + 1}"
+        if context and context.line + 1 != line
+        else ""
+    )
     return fatal_error("FG0101", problem, span, help_)
 
 

@@ -1,6 +1,6 @@
-"""A YAML document with its positions: what the composer makes and the checks point into.
+"""YAML nodes with source positions.
 
-Lines and columns count from 1, as editors show them. Nodes shared by aliases are one object.
+Lines and columns start at 1. An alias shares its anchor's node object.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Path = tuple[str | int, ...]
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """Where a node stands. end_line and end_column: just behind its last character."""
+    """A node's source range. The end position is exclusive."""
 
     line: int
     column: int
@@ -25,8 +25,7 @@ class Span:
 
 @dataclass(slots=True, eq=False)
 class ScalarNode:
-    """plain: written without quotes, so that its value was resolved from its text.
-    written: the text before inputs were filled in; None where there were none."""
+    """A scalar. plain: unquoted, so its type was inferred. written: its text before input substitution."""
 
     span: Span
     value: Scalar
@@ -37,7 +36,7 @@ class ScalarNode:
 
 @dataclass(slots=True, eq=False)
 class ListNode:
-    """weight: how many nodes it stands for with every alias written out."""
+    """A sequence. `weight` is its node count after alias expansion."""
 
     span: Span
     items: list[Node] = field(default_factory=list)
@@ -46,8 +45,7 @@ class ListNode:
 
 @dataclass(slots=True, eq=False)
 class MapNode:
-    """entries: key -> value. keys: key -> where the key itself stands. lost: nodes that are in no
-    entry, since their key is written twice or is none."""
+    """A mapping. keys: the position of each key. lost: nodes dropped for a duplicate or invalid key."""
 
     span: Span
     entries: dict[str, Node] = field(default_factory=dict)
@@ -60,7 +58,7 @@ Node = ScalarNode | ListNode | MapNode
 
 
 def plain(node: Node, *, written: bool = False) -> object:
-    """The node's value in Python's own types, aliases written out. written: without inputs filled in."""
+    """Convert a node to Python values, expanding aliases. With `written`, inputs stay unsubstituted."""
     if isinstance(node, MapNode):
         return {key: plain(value, written=written) for key, value in node.entries.items()}
     if isinstance(node, ListNode):
@@ -69,7 +67,7 @@ def plain(node: Node, *, written: bool = False) -> object:
 
 
 def kind_of(node: Node) -> str:
-    """What a node is, as messages call it."""
+    """Name the node's type for error messages."""
     if isinstance(node, MapNode):
         return "a mapping"
     if isinstance(node, ListNode):
@@ -77,8 +75,8 @@ def kind_of(node: Node) -> str:
     if node.value is None:
         return "nothing"
     if isinstance(node.value, bool):
-        return "true or false"
-    return "text" if isinstance(node.value, str) else "a number"
+        return "a boolean"
+    return "a string" if isinstance(node.value, str) else "a number"
 
 
 def child(node: Node, step: str | int) -> Node | None:
@@ -91,7 +89,7 @@ def child(node: Node, step: str | int) -> Node | None:
 
 
 def at(node: Node, path: Path) -> Node | None:
-    """The node a path leads to; None where it leads nowhere."""
+    """Return the node at a path, or None."""
     found: Node | None = node
     for step in path:
         if found is None:
@@ -101,7 +99,7 @@ def at(node: Node, path: Path) -> Node | None:
 
 
 def dotted(path: Path) -> str:
-    """`spec.services[0].env.PATH`, the form in messages."""
+    """Format a path for messages, such as `spec.services[0].env.PATH`."""
     text = ""
     for step in path:
         key = step if isinstance(step, int) else display_key(step)
@@ -110,5 +108,5 @@ def dotted(path: Path) -> str:
 
 
 def display_key(key: str) -> str:
-    """The key as messages show it: what does not look like one may be a value that slipped there."""
+    """Return the key for messages, masked if it looks like a misplaced value."""
     return key if re.fullmatch(r"[\w./@-]{1,64}", key) else "***"

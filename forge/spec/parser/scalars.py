@@ -1,8 +1,7 @@
-"""What a plain YAML scalar means: the 1.2 core schema, and nothing of 1.1.
+"""Resolve unquoted scalars by the YAML 1.2 core schema (YAML 1.2.2, section 10.3.2).
 
-`no`, `on`, `yes`, `2024-01-01` and `1:30` are text. Two narrowings keep every value as it was
-written: digits that begin with 0 (`0755`) and whole numbers beyond 64 bits are text too.
-Source: YAML 1.2.2, 10.3.2.
+`no`, `on`, `yes`, `2024-01-01` and `1:30` are strings. To preserve their spelling, so are numbers with a
+leading zero (`0755`) and integers beyond 64 bits.
 """
 
 from __future__ import annotations
@@ -23,10 +22,10 @@ _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|(?:0|[1-9][0-9]*)(?:\.[0-9]*)?)(?:[eE][-+
 
 
 def resolve(text: str) -> Scalar:
-    """The value of a plain scalar. `.inf` and `.nan` stay text: nothing in the file can use them."""
+    """Resolve an unquoted scalar. `.inf` and `.nan` stay strings, since no field accepts them."""
     if text in _WORDS:
         return _WORDS[text]
-    if text[0] not in "+-.0123456789":  # all others are text, and most scalars end here
+    if text[0] not in "+-.0123456789":  # fast path: cannot be a number
         return text
     if _DECIMAL.fullmatch(text):
         return int(text)

@@ -1,4 +1,4 @@
-"""Bytes to text, or what is wrong with them: size, encoding, characters no editor shows."""
+"""Decode a configuration file, checking its size, encoding and control characters."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _UTF16_BOMS = (b"\xff\xfe", b"\xfe\xff")
 
 
 def lines_of(text: str) -> tuple[str, ...]:
-    """The lines as YAML counts them."""
+    """Split text at YAML line breaks."""
     return tuple(_BREAK.split(text))
 
 
@@ -47,7 +47,9 @@ def decode(data: bytes, file: str) -> str:
 
 
 def _utf8(data: bytes) -> tuple[str, int | None]:
-    """The text, or where the first byte stands that is none. Python's error holds all of the data."""
+    """Decode UTF-8 or return the first invalid offset. The exception is dropped, as it holds the whole
+    file.
+    """
     try:
         return data.decode("utf-8").removeprefix("\ufeff"), None
     except UnicodeDecodeError as error:
@@ -59,7 +61,7 @@ def _end_of(before: str, file: str) -> Place:
     return Place(file, len(lines), len(lines[-1]) + 1)
 
 
-def _decode_error(place: Place, message: str, way_out: str, text: str = "") -> ConfigErrors:
+def _decode_error(place: Place, message: str, hint: str, text: str = "") -> ConfigErrors:
     shown = unparsed_excerpt(lines_of(text), place.line, place.column) if text else None
-    problem = Problem("FG0101", Severity.ERROR, message, place, help=way_out, excerpt=shown)
+    problem = Problem("FG0101", Severity.ERROR, message, place, help=hint, excerpt=shown)
     return ConfigErrors(place.file, (problem,))

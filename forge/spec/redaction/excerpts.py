@@ -1,7 +1,7 @@
-"""Lines of the source as excerpts, with everything that may be secret painted over.
+"""Build source excerpts for error messages, with possible secrets masked.
 
-Of a file that was understood, forge/spec/redaction/spans.py knows where such values stand. A line that was
-not understood keeps its keys and its punctuation, and every other word becomes asterisks.
+In a parsed file, the spans from spans.py are masked. In a file that failed to parse, everything except keys
+and punctuation is.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from forge.spec.problems import Excerpt
 from forge.spec.redaction.spans import secret_spans
 
 MASK = "***"
-_MAX_LINE = 160  # wider lines are cut round the caret: a terminal shows no more
+_MAX_LINE = 160  # longer lines are truncated around the caret to fit a terminal
 
 _FIRST_KEY = r"^\s*(?:- +)*[\w./-]+(?=\s*:(?:\s|$))"
 _FLOW_KEY = r"(?<=[{,])\s*[A-Za-z_][\w./-]*(?=\s*:(?:\s|$))"
@@ -27,9 +27,9 @@ _USERINFO = re.compile(r"(?<=://)[^/@\s\"']+(?=@)")
 
 
 class ExcerptMasker:
-    """Makes the excerpts of one file. hides: paths below which nothing is shown.
+    """Produce masked excerpts of one file. `hides` adds paths to mask entirely.
 
-    Spans are collected, and each line is painted, once: a file may be one line of 4 MiB.
+    Spans and masked lines are cached, because a file may be a single 4 MiB line.
     """
 
     def __init__(self, lines: tuple[str, ...], root: Node, hides: Collection[Path] = ()) -> None:
@@ -37,10 +37,10 @@ class ExcerptMasker:
         self._root = root
         self._hides = hides
         self._spans: dict[int, list[Span]] | None = None
-        self._painted: dict[int, _MaskedLine] = {}
+        self._masked: dict[int, _MaskedLine] = {}
 
     def excerpt(self, span: Span) -> Excerpt | None:
-        """The line *span* begins on with its caret; None beyond the last line."""
+        """Return the first line of *span* with a caret position, or None past the end of the file."""
         if not 1 <= span.line <= len(self._lines):
             return None
         line = self._line(span.line)
@@ -52,20 +52,20 @@ class ExcerptMasker:
     def _line(self, number: int) -> _MaskedLine:
         if self._spans is None:
             self._spans = secret_spans(self._root, self._hides)
-        if number not in self._painted:
-            self._painted[number] = _mask_line(self._lines[number - 1], number, self._spans.get(number, ()))
-        return self._painted[number]
+        if number not in self._masked:
+            self._masked[number] = _mask_line(self._lines[number - 1], number, self._spans.get(number, ()))
+        return self._masked[number]
 
 
 @dataclass(frozen=True, slots=True)
 class _MaskedLine:
-    """cuts: (first column, column behind the last, first column now) of each hidden piece, in order."""
+    """A masked line. cuts: (original start, original end, new start) columns of each mask, in order."""
 
     text: str
     cuts: tuple[tuple[int, int, int], ...]
 
     def column(self, written: int) -> int:
-        """Where a column of the written line is now; inside a hidden piece, its beginning."""
+        """Map an original column to the masked line. Columns inside a mask map to its start."""
         index = bisect_right(self.cuts, written, key=lambda cut: cut[0]) - 1
         if index < 0:
             return written
@@ -73,12 +73,11 @@ class _MaskedLine:
         return now if written < end else now + len(MASK) + written - end
 
 
-_COMMENT = re.compile(r"(?:^|[\s}\]\"'])#(.*)")  # libyaml takes one directly behind a bracket, too
+_COMMENT = re.compile(r"(?:^|[\s}\]\"'])#(.*)")  # libyaml also allows one right after a bracket
 
 
 def _mask_line(text: str, line: int, secret: Iterable[Span]) -> _MaskedLine:
-    """Comments are hidden as well: a secret that was commented out is still one. What only looks like
-    a comment, in quotes, goes with them."""
+    """Mask the spans and anything that looks like a comment, which may hold a commented-out secret."""
     pieces: list[str] = []
     cuts: list[tuple[int, int, int]] = []
     done = now = 1
@@ -99,18 +98,18 @@ def _mask_line(text: str, line: int, secret: Iterable[Span]) -> _MaskedLine:
 
 
 def unparsed_excerpt(lines: tuple[str, ...], line: int, column: int) -> Excerpt | None:
-    """As excerpt, for a file that could not be read: words become asterisks of their length."""
+    """Return an excerpt of a file that failed to parse, with all but keys and punctuation masked."""
     if not 1 <= line <= len(lines):
         return None
     text = lines[line - 1].replace("\t", "\u2192")
-    words = _LINE if "'" in text or '"' in text else _FLOW_LINE  # in a quoted text nothing is a key
-    painted = words.sub(lambda m: m[0] if m["key"] else re.sub(r"\S", "*", m[0]), text)
-    shown = "".join(c if c.isprintable() else "\ufffd" for c in painted)
+    words = _LINE if "'" in text or '"' in text else _FLOW_LINE  # quoted text contains no keys
+    masked = words.sub(lambda m: m[0] if m["key"] else re.sub(r"\S", "*", m[0]), text)
+    shown = "".join(c if c.isprintable() else "\ufffd" for c in masked)
     return _truncate(shown, min(column, len(shown) + 1), 1)
 
 
 def without_userinfo(text: str) -> str:
-    """The text with user and password of its addresses as asterisks of their length."""
+    """Mask the user and password of URLs, preserving their length."""
     return _USERINFO.sub(lambda m: "*" * len(m[0]), text)
 
 

@@ -1,7 +1,7 @@
-"""Where in a file the values stand that must not be shown.
+"""Find the source spans that may contain secrets.
 
-Under some keys everything is hidden, since it is where secrets are written; so is what stands below
-a key nobody knows, which may be a misspelt one of those, and what looks like a value in a key's place.
+These are values under keys that commonly hold secrets, values under unknown keys (possible misspellings of
+those), and keys that look like misplaced values.
 """
 
 from __future__ import annotations
@@ -12,15 +12,14 @@ from dataclasses import dataclass, field
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span, display_key
 
 SECRET_KEYS = frozenset({"values", "properties", "secrets", "inputs", "kindConfig"})
-"""Keys whose values, at any depth, are never shown. Keys under them are."""
+"""Keys whose nested values are masked. Nested keys stay visible."""
 
 SECRET_LISTS = frozenset({"env", "args", "command", "data", "process"})
-"""The same for what holds texts and nothing deeper: what is nested there is a slip, and hidden whole."""
+"""Keys that hold only strings, all masked. A nested collection is a mistake and is masked entirely."""
 
 
 def secret_spans(root: Node, hides: Collection[Path] = ()) -> dict[int, list[Span]]:
-    """The spans to hide, by line; a span of several lines stands under each. hides: paths below which
-    everything is hidden, wherever it stands."""
+    """Map each line number to the spans to mask on it. `hides` adds paths to mask entirely."""
     search = _SpanFinder(frozenset(hides))
     search.visit(root, (), secret=False)
     return search.spans
@@ -28,14 +27,14 @@ def secret_spans(root: Node, hides: Collection[Path] = ()) -> dict[int, list[Spa
 
 @dataclass(slots=True)
 class _SpanFinder:
-    """seen: nodes shared by aliases are visited once, which also bounds the work."""
+    """Collect secret spans, visiting aliased nodes once to bound the work."""
 
     hides: frozenset[Path]
     spans: dict[int, list[Span]] = field(default_factory=dict)
     seen: set[tuple[int, bool]] = field(default_factory=set)
 
     def visit(self, node: Node, path: Path, *, secret: bool, flat: bool = False) -> None:
-        """flat: directly below one of SECRET_LISTS."""
+        """Visit a node. `flat` means that it is the value of a key in SECRET_LISTS."""
         secret = secret or path in self.hides
         if (id(node), secret) in self.seen:
             return

@@ -1,8 +1,7 @@
-"""What of a configuration is shown: everything but what may be a secret.
+"""Mask possible secrets in configuration values.
 
-Hidden are all of env, build arguments, the data of Secrets and defaults of inputs, and besides them
-whatever stands under a key, behind a flag or behind an `=` whose word speaks of a secret. A value that
-is one template stays, since it is none itself.
+Masks env, build arguments, Secret data, input defaults, and any value whose key, flag or `name=` suggests a
+secret. A value that is only a template reference stays visible.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _PUBLIC = (("spec", "secrets"), ("spec", "certificates"))  # they hold names, ne
 
 
 def without_secrets(value: object, path: Path = (), *, secret: bool = False) -> object:
-    """A copy of *value* with `***` for every secret. path: of the value; secret: all of it is one."""
+    """Copy the value at `path` with secrets replaced by `***`. With `secret`, mask all of it."""
     if isinstance(value, Mapping):
         is_secret_step = value.get("type") == "secret"
         below = {key: secret or _is_secret(key, path, is_secret_step=is_secret_step) for key in value}
@@ -36,7 +35,7 @@ def without_secrets(value: object, path: Path = (), *, secret: bool = False) -> 
 
 
 def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
-    """Whether what stands under *key* is one. path: of the mapping the key is in."""
+    """Whether *key*, in the mapping at `path`, holds a secret."""
     if key == "env" or (key == "args" and path[-1:] == ("build",)) or (key == "data" and is_secret_step):
         return True
     if path[:2] == ("spec", "inputs"):
@@ -46,7 +45,7 @@ def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
 
 
 def _list(items: list[object], path: Path, *, secret: bool) -> list[object]:
-    """Arguments: what follows a bare `--token` is a secret."""
+    """Mask list items, including the argument after a flag such as `--token`."""
     shown: list[object] = []
     behind_flag = False
     for index, item in enumerate(items):

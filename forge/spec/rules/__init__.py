@@ -1,5 +1,4 @@
-"""The rules that look at more than one value of the file, one small function each.
+"""Validation rules that span several fields, registered in forge/spec/checks.py.
 
-A rule takes (Environment, Source) and yields problems; forge/spec/checks.py lists them all. Rules
-do no I/O: what stands beside the file is asked through the Files port.
+A rule takes an Environment and a Source and yields problems. It reads files only through `Files`.
 """

@@ -1,7 +1,7 @@
-"""Captures: made before they are used, and never in a circle.
+"""Check that captures are set before they are read and form no dependency cycle.
 
-A node is a stack on a cluster. It waits for the stack before it in the cluster's list, and for every
-stack that makes a capture it uses. The file is sound when nothing waits, by whatever way, for itself.
+Each stack on a cluster depends on the previous stack in that cluster, and on every stack whose captures it
+reads.
 """
 
 from __future__ import annotations
@@ -24,24 +24,26 @@ Node = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class _CaptureUse:
-    """One use of a capture. name: captures.CLUSTER.KEY. offset: of its braces in the text."""
+    """A reference to captures.CLUSTER.KEY, its offset in the text, and the steps that capture it."""
 
     use: TemplateUse
     name: str
     offset: int
-    makers: tuple[Capture, ...]
+    producers: tuple[Capture, ...]
 
 
 def captures_precede_use(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
-    """Inside one stack: the capture step stands above every step that uses it."""
-    told: set[tuple[Path, str]] = set()
+    """Within a stack, a capture step must precede the steps that read it."""
+    reported: set[tuple[Path, str]] = set()
     for need in _needs(found):
-        spot = need.use.spot
-        if spot is None or any(maker.spot != spot or maker.order < need.use.order for maker in need.makers):
+        instance = need.use.instance
+        if instance is None or any(
+            producer.instance != instance or producer.order < need.use.order for producer in need.producers
+        ):
             continue
-        if (need.use.path, need.name) not in told:
-            told.add((need.use.path, need.name))
-            line = source.place(need.makers[0].path).line
+        if (need.use.path, need.name) not in reported:
+            reported.add((need.use.path, need.name))
+            line = source.place(need.producers[0].path).line
             message = f"{need.name} is used here and captured only in line {line}, later in the same stack"
             yield _problem_at(need, message, "move the capture above this step", source)
 
@@ -49,7 +51,7 @@ def captures_precede_use(_: Environment, source: Source, found: TemplateAnalysis
 def stacks_have_no_cycles(
     environment: Environment, source: Source, found: TemplateAnalysis
 ) -> Iterator[Problem]:
-    """Each circle with the captures and the list order that close it."""
+    """Report each cycle with the captures and stack order that cause it."""
     names = {
         (c.name, position): f"{c.name}/{stack}"
         for c in environment.spec.clusters
@@ -58,41 +60,41 @@ def stacks_have_no_cycles(
     why: dict[tuple[Node, Node], _CaptureUse] = {}
     needs: dict[Node, list[Node]] = {node: [] for node in names}
     for need in _needs(found):
-        for maker in need.makers:
-            one, other = _node(need.use.spot), _node(maker.spot)
+        for producer in need.producers:
+            one, other = _node(need.use.instance), _node(producer.instance)
             if one is not None and other is not None and one != other and not _same_stack(names, one, other):
                 why.setdefault((one, other), need)
                 needs[one].append(other)
     for cluster, position in names:
         if position:
             needs[cluster, position].append((cluster, position - 1))
-    for circle in find_cycles(needs):
-        yield _cycle_problem(circle, names, why, source)
+    for cycle in find_cycles(needs):
+        yield _cycle_problem(cycle, names, why, source)
 
 
 def repeated_captures_differ(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
-    """A capture inside for-each has the item in its key, else the last item wins."""
+    """Warn if a capture inside for-each uses one key for every item."""
     times: dict[tuple[StackInstance, Path, str | None], int] = {}
     for capture in found.captures:
-        key = (capture.spot, capture.path, capture.key)
+        key = (capture.instance, capture.path, capture.key)
         times[key] = times.get(key, 0) + 1
     repeated = dict.fromkeys(path for (_, path, key), count in times.items() if key and count > 1)
     for path in repeated:
-        message = "for-each repeats this capture under one key, and only the last item's value stays"
+        message = "for-each repeats this capture under one key, so only the last item's value is kept"
         yield source.warning(
             "FG0135", message, (*path, "key"), help="make the item part of the key: x-{{ item }}"
         )
 
 
 def _needs(found: TemplateAnalysis) -> Iterator[_CaptureUse]:
-    makers: dict[tuple[str, str], list[Capture]] = {}
+    producers: dict[tuple[str, str], list[Capture]] = {}
     for capture in found.captures:
-        if capture.spot.cluster is not None and capture.key is not None:
-            makers.setdefault((capture.spot.cluster, capture.key), []).append(capture)
+        if capture.instance.cluster is not None and capture.key is not None:
+            producers.setdefault((capture.instance.cluster, capture.key), []).append(capture)
     for use in found.uses:
         for cluster, key, offset in _captures_in(use.text):
-            if (cluster, key) in makers:
-                yield _CaptureUse(use, f"captures.{cluster}.{key}", offset, tuple(makers[cluster, key]))
+            if (cluster, key) in producers:
+                yield _CaptureUse(use, f"captures.{cluster}.{key}", offset, tuple(producers[cluster, key]))
 
 
 def _captures_in(text: str) -> Iterator[tuple[str, str, int]]:
@@ -104,23 +106,27 @@ def _captures_in(text: str) -> Iterator[tuple[str, str, int]]:
         return
 
 
-def _node(spot: StackInstance | None) -> Node | None:
-    return (spot.cluster, spot.position) if spot is not None and spot.cluster is not None else None
+def _node(instance: StackInstance | None) -> Node | None:
+    return (
+        (instance.cluster, instance.position)
+        if instance is not None and instance.cluster is not None
+        else None
+    )
 
 
 def _same_stack(names: dict[Node, str], one: Node, other: Node) -> bool:
-    """One stack listed twice makes its captures again: it does not wait for its second time."""
+    """Whether both are the same stack listed twice, whose first run must not wait for the second."""
     return names[one] == names[other]
 
 
 def _cycle_problem(
-    circle: tuple[Node, ...],
+    cycle: tuple[Node, ...],
     names: dict[Node, str],
     why: dict[tuple[Node, Node], _CaptureUse],
     source: Source,
 ) -> Problem:
-    """Steps down a list are shown as one, so that what remains are the stacks that matter."""
-    pairs = list(zip(circle, (*circle[1:], circle[0]), strict=True))
+    """Describe a cycle, omitting stacks that are part of it only through list order."""
+    pairs = list(zip(cycle, (*cycle[1:], cycle[0]), strict=True))
     jumps = [pair for pair in pairs if pair in why]
     corners: list[Node] = []
     for one, other in jumps:

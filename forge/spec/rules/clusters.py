@@ -1,4 +1,4 @@
-"""Clusters: what fits their driver, and what a step needs of the network."""
+"""Validate cluster driver settings and network requirements."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def settings_match_driver(environment: Environment, source: Source) -> Iterator[
             and cluster.context is None
             and not source.is_damaged((*path, "context"))
         ):
-            message = f'"{cluster.name}" exists already, and Forge must know its kubeconfig context'
+            message = f'existing cluster "{cluster.name}" needs a kubeconfig context'
             yield source.problem("FG0125", message, (*path, "driver"), help="add context: <name>")
         yield from _unsupported_keys(cluster, path, source)
         if cluster.driver == "kind" and provider == "embedded":
@@ -60,7 +60,7 @@ def forwarding_needs_a_shared_network(environment: Environment, source: Source) 
 
 
 def subnet_is_large_enough(environment: Environment, source: Source) -> Iterator[Problem]:
-    """For each cluster's pool, each node and each service on the network, and the gateway."""
+    """The subnet must fit every pool, node and attached service, plus the gateway."""
     spec = environment.spec
     if spec.network is None or spec.network.subnet is None:
         return
@@ -73,17 +73,18 @@ def subnet_is_large_enough(environment: Environment, source: Source) -> Iterator
     room = IPv4Network(spec.network.subnet).num_addresses
     if needed > room:
         message = (
-            f"the subnet has {room} addresses, and the lab needs {needed}: {pools} in pools of the clusters"
+            f"the subnet has {room} addresses, but the lab needs {needed}, including {pools} for "
+            "load-balancer pools"
         )
-        help_ = "take a wider subnet, or set loadBalancer.poolSize"
+        help_ = "use a larger subnet, or reduce loadBalancer.poolSize"
         yield source.problem("FG0114", message, ("spec", "network", "subnet"), help=help_)
 
 
 def capture_keys_have_no_dots(environment: Environment, source: Source) -> Iterator[Problem]:
     for path, step in all_steps(environment):
         if isinstance(step, CaptureStep) and "{{" not in step.key and "." in step.key:
-            message = f'the key "{step.key}" has a dot, and captures.CLUSTER.KEY could not name it'
-            help_ = f'"{step.key.replace(".", "-")}" would do'
+            message = f'the key "{step.key}" must not contain a dot, which separates captures.CLUSTER.KEY'
+            help_ = f'try "{step.key.replace(".", "-")}"'
             yield source.problem("FG0104", message, (*path, "key"), help=help_)
 
 

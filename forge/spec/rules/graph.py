@@ -1,4 +1,4 @@
-"""Circles in a graph, each named once."""
+"""Find cycles in a dependency graph."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ N = TypeVar("N", bound=Hashable)
 
 
 def find_cycles(needs: Mapping[N, Collection[N]]) -> list[tuple[N, ...]]:
-    """Circles that share no node, as (a, b, c) for a needs b needs c needs a.
+    """Return disjoint cycles, as (a, b, c) for a -> b -> c -> a.
 
-    Where circles share nodes, one is named: breaking it shows the next. Nodes that are not a key
-    need nothing. The order of *needs* decides where a circle begins.
+    Of overlapping cycles only one is returned. Nodes that are not keys have no dependencies. Each cycle
+    starts at its earliest node in *needs*.
     """
     left = {node: [n for n in below if n in needs] for node, below in needs.items()}
     found: list[tuple[N, ...]] = []
     while left := _drop_acyclic(left):
-        circle = _walk(left)
-        found.append(circle)
-        left = {n: below for n, below in left.items() if n not in circle}
+        cycle = _walk(left)
+        found.append(cycle)
+        left = {n: below for n, below in left.items() if n not in cycle}
     return found
 
 
 def _drop_acyclic(needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
-    """Without the nodes that need nothing inside it, again and again: the rest leads round."""
+    """Repeatedly remove nodes without dependencies, leaving those that lead into a cycle."""
     waiting = {node: sum(n in needs for n in below) for node, below in needs.items()}
     needed_by: dict[N, list[N]] = {}
     for node, below in needs.items():
@@ -40,13 +40,13 @@ def _drop_acyclic(needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
 
 
 def _walk(needs: Mapping[N, Collection[N]]) -> tuple[N, ...]:
-    """Follows first needs until a node comes again. Every node of a core needs one."""
+    """Follow first dependencies until a node repeats. Every node must have one."""
     order = {node: position for position, node in enumerate(needs)}
     trail: list[N] = []
     at = next(iter(needs))
     while at not in trail:
         trail.append(at)
         at = next(iter(needs[at]))
-    circle = trail[trail.index(at) :]
-    first = min(range(len(circle)), key=lambda i: order[circle[i]])
-    return tuple(circle[first:] + circle[:first])
+    cycle = trail[trail.index(at) :]
+    first = min(range(len(cycle)), key=lambda i: order[cycle[i]])
+    return tuple(cycle[first:] + cycle[:first])

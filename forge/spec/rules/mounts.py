@@ -1,7 +1,6 @@
-"""Single files that are mounted, and replaced by rename: the service would never see the new one.
+"""Warn about single-file mounts whose source is replaced by rename.
 
-A mount of one file pins its inode. A program that writes safely makes a new file and renames it into
-place, and the mount still shows the old one. Mounting the folder shows every file that comes.
+A file mount pins the inode, so the service never sees an atomically replaced file. A directory mount does.
 """
 
 from __future__ import annotations
@@ -30,21 +29,20 @@ def renamed_files_are_mounted_by_folder(environment: Environment, source: Source
             if why:
                 path: Path = ("spec", "services", index, "volumes", entry, "source")
                 folder, target = posixpath.dirname(volume.source), posixpath.dirname(volume.target)
-                message = f"a single file is mounted, and {why}: the service would go on seeing the old one"
+                message = f"a single file is mounted, and {why}: the service would keep seeing the old file"
                 help_ = f"mount the folder: source: {folder}, target: {target}"
                 yield source.warning("FG0141", message, path, help=help_)
 
 
 @dataclass(frozen=True, slots=True)
 class _FileWriters:
-    """written: what Forge itself writes by rename, and who does. writable: folder -> services that
-    may write there."""
+    """Known writers. written: (path pattern, Forge writer). writable: directory -> services."""
 
     written: tuple[tuple[re.Pattern[str], str], ...]
     writable: Mapping[str, list[str]]
 
     def why_replaced(self, service: str, source: str) -> str:
-        """What replaces the file; empty where nothing is known to, or where it is a folder."""
+        """Describe what may replace the file. Empty for a directory or if no writer is known."""
         path = posixpath.normpath(source)
         for pattern, who in self.written:
             if pattern.fullmatch(path):
@@ -56,7 +54,7 @@ class _FileWriters:
                 if other != service:
                     return f'"{other}", which can write its folder, may replace it by rename'
         made_by_the_lab = path.startswith(".forge/runtime/")
-        return "files made while the lab runs are replaced by rename" if made_by_the_lab else ""
+        return "runtime files are replaced by rename" if made_by_the_lab else ""
 
 
 def _writable(environment: Environment) -> dict[str, list[str]]:
@@ -75,7 +73,7 @@ def _folders_of(path: str) -> Iterator[str]:
 
 
 def _output_patterns(environment: Environment, source: Source) -> Iterator[tuple[re.Pattern[str], str]]:
-    """What Forge itself writes by rename -> who does."""
+    """Yield (path pattern, writer) for each file that Forge replaces by rename."""
     for path, step in all_steps(environment):
         if isinstance(step, (TemplateFileStep, KubeconfigStep)):
             yield _any_rendering(step.target), f"the {step.type} step in line {source.place(path).line}"

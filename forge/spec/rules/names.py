@@ -1,4 +1,4 @@
-"""Names: each once, and short enough for what is derived from it."""
+"""Check that names are unique and that derived names fit their length limit."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def names_are_unique(environment: Environment, source: Source) -> Iterator[Probl
     yield from _unique(source, "leaf", (*under, "leaves"), [leaf.name for leaf in leaves])
     for index, leaf in enumerate(leaves):
         if leaf.name in {a.name for a in authorities}:
-            message = f'the leaf "{leaf.name}" has the name of an authority, and both want its folder'
+            message = f'the leaf "{leaf.name}" has the name of an authority, so they would share a directory'
             yield source.problem("FG0115", message, (*under, "leaves", index, "name"))
 
 
@@ -40,13 +40,13 @@ def _unique(source: Source, what: str, path: Path, names: Sequence[str]) -> Iter
     for index, name in enumerate(names):
         if name in first:
             line = source.place((*path, first[name], "name")).line
-            message = f'a second {what} is called "{name}"; the first is in line {line}'
+            message = f'duplicate {what} name "{name}"; the first is in line {line}'
             yield source.problem("FG0115", message, (*path, index, "name"), help="give it another name")
         first.setdefault(name, index)
 
 
 def mount_targets_are_unique(environment: Environment, source: Source) -> Iterator[Problem]:
-    """No two volumes of a service at one target: the engine would refuse, or hide one."""
+    """Reject two volumes at one target, which the engine would refuse or shadow."""
     for index, service in enumerate(environment.spec.services):
         seen: set[str] = set()
         for entry, volume in enumerate(service.volumes):
@@ -66,7 +66,7 @@ def entries_have_one_source(environment: Environment, source: Source) -> Iterato
             for origin in ("data", "files", "secrets"):
                 for key in getattr(step, origin, ()):
                     if key in seen:
-                        message = f'the entry "{key}" stands under {seen[key]} too'
+                        message = f'the entry "{key}" is also defined under {seen[key]}'
                         yield source.problem("FG0115", message, (*path, origin, key), on_key=True)
                     seen.setdefault(key, origin)
 
@@ -90,14 +90,12 @@ def derived_names_fit(environment: Environment, source: Source) -> Iterable[Prob
 
 
 def _too_long(source: Source, what: str, derived: str, path: Path, shorten: str) -> Problem:
-    message = (
-        f'its {what} would be called "{derived}": {len(derived)} characters, and {MAX_DERIVED} is the limit'
-    )
+    message = f'the {what} name "{derived}" would have {len(derived)} characters; the limit is {MAX_DERIVED}'
     return source.problem("FG0116", message, path, help=f"shorten {shorten} by {len(derived) - MAX_DERIVED}")
 
 
 def _longest_node(prefix: str, cluster: Cluster) -> str:
-    """KIND counts from the second node of a role: control-plane, control-plane2."""
+    """Return the longest node name. KIND numbers nodes from the second: control-plane, control-plane2."""
     planes, workers = cluster.nodes.control_planes, cluster.nodes.workers
     role = "control-plane" + (str(planes) if planes > 1 else "")
     if planes > 1:

@@ -1,7 +1,6 @@
-"""Paths of the file: they stay inside spec.root, and what Forge reads is there.
+"""Check that referenced paths exist and stay inside spec.root.
 
-A missing file is a warning, not an error: something may write it before it is needed, and a file
-is often checked on a machine that has only a part of the tree.
+A missing file is only a warning: a step may create it, or validation may run on a partial checkout.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
 @dataclass(frozen=True, slots=True)
 class PathReference:
-    """A path the file names. made: something of the lab writes it. text: it must be one file."""
+    """A path in forge.yaml. made: the lab writes it. text: it must be a file, not a directory."""
 
     at: Path
     path: str
@@ -48,22 +47,22 @@ class PathReference:
         return "{{" not in self.path
 
     @property
-    def is_made_here(self) -> bool:
-        """Whether it is Forge's own: it may not exist before `up`."""
+    def is_generated(self) -> bool:
+        """Whether Forge generates the path, so it may not exist before `up`."""
         return self.made or posixpath.normpath(self.path).split("/")[0] == ".forge"
 
 
 def paths_stay_inside(environment: Environment, source: Source, files: Files) -> Iterator[Problem]:
     root = environment.spec.root
-    where = "the folder of this file" if root in (".", "./") else f"spec.root ({root})"
+    where = "the directory of this file" if root in (".", "./") else f"spec.root ({root})"
     for used in used_paths(environment):
         if escapes_root(_TEMPLATE.sub("x", used.path), root):
-            help_ = "keep it below that folder, or name a wider one in spec.root"
-            yield source.problem("FG0112", f"the path leads out of {where}", used.at, help=help_)
+            help_ = "move it inside, or set spec.root to a parent directory"
+            yield source.problem("FG0112", f"the path is outside {where}", used.at, help=help_)
         elif used.is_plain and files.find(used.path, root) is Found.OUTSIDE:
-            message = f"a symbolic link on this path leads out of {where}"
+            message = f"a symbolic link on this path points outside {where}"
             yield source.problem(
-                "FG0112", message, used.at, help="replace the link, or name a wider spec.root"
+                "FG0112", message, used.at, help="replace the link, or set spec.root to a parent directory"
             )
 
 
@@ -71,18 +70,20 @@ def files_exist(environment: Environment, source: Source, files: Files) -> Itera
     root = environment.spec.root
     made = {posixpath.normpath(used.path) for used in used_paths(environment) if used.made}
     for used in used_paths(environment):
-        if not used.is_plain or used.is_made_here or posixpath.normpath(used.path) in made:
+        if not used.is_plain or used.is_generated or posixpath.normpath(used.path) in made:
             continue
         found = Found.OUTSIDE if escapes_root(used.path, root) else files.find(used.path, root)
         if found is Found.MISSING:
-            message = f'"{used.path}" is not there'
-            yield source.warning("FG0140", message, used.at, help="make it before `up`, or correct the path")
+            message = f'"{used.path}" does not exist'
+            yield source.warning(
+                "FG0140", message, used.at, help="create it before `up`, or correct the path"
+            )
         elif used.text and found is Found.DIRECTORY:
-            yield source.problem("FG0140", f'"{used.path}" is a folder, and this wants a file', used.at)
+            yield source.problem("FG0140", f'"{used.path}" is a directory; expected a file', used.at)
 
 
 def used_paths(environment: Environment) -> Iterator[PathReference]:
-    """Every path of the file, where it stands."""
+    """Yield every file path in the configuration, with its location."""
     spec = environment.spec
     for index, service in enumerate(spec.services):
         yield from _service_paths(service, ("spec", "services", index))

@@ -1,7 +1,7 @@
-"""Published ports: no two listeners on one port of this machine.
+"""Detect conflicts between published host ports.
 
-A wildcard address takes the port on every address of its family, `::` and a port without an address
-on all. So 0.0.0.0:80 and 127.0.0.1:80 cannot both be had.
+A wildcard address binds every address of its family, so 0.0.0.0:80 conflicts with 127.0.0.1:80. Both `::`
+and an omitted address cover both families.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from forge.spec.source import Source
 
 @dataclass(frozen=True, slots=True)
 class _Listener:
-    """bind: None for every address. published: False for what a host-network service is checked on."""
+    """A host port in use. bind: None for all addresses. published: False if inferred from a health check."""
 
     service: str
     bind: str | None
@@ -53,18 +53,18 @@ def _listeners(environment: Environment) -> Iterator[_Listener]:
 
 
 def _groups(bind: str | None) -> list[str]:
-    """What must be free: of a wildcard everything of its family, of an address it and its wildcards."""
+    """Return the address groups that must be unclaimed for this bind to succeed."""
     if bind is None:
         return ["v4", "v6"]
     address = ipaddress.ip_address(bind)
     family = f"v{address.version}"
-    if address.is_unspecified:  # a socket on :: takes IPv4 too, unless it is told not to
+    if address.is_unspecified:  # a socket on :: is dual-stack by default
         return ["v4", "v6"] if address.version == 6 else ["v4"]
     return [str(address), f"all {family}"]
 
 
 def _claims(bind: str | None) -> list[str]:
-    """What is taken for others: the counterpart of _groups."""
+    """Return the address groups that this bind claims; the counterpart of `_groups`."""
     if bind is None:
         return ["v4", "v6", "all v4", "all v6"]
     address = ipaddress.ip_address(bind)

@@ -1,4 +1,4 @@
-"""Names that must lead somewhere: stacks, clusters, authorities, secrets."""
+"""Check that references to stacks, clusters, authorities and secrets resolve."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def authorities_exist(environment: Environment, source: Source) -> Iterator[Prob
     for index, leaf in enumerate(certificates.leaves if certificates else ()):
         if leaf.authority not in declared:
             path: Path = ("spec", "certificates", "leaves", index, "authority")
-            message = f'leaf "{leaf.name}" is to be signed by "{leaf.authority}", which is no authority'
+            message = f'leaf "{leaf.name}" refers to the unknown authority "{leaf.authority}"'
             yield _unknown(source, message, leaf.authority, declared, path)
 
 
@@ -66,23 +66,23 @@ def secrets_exist(environment: Environment, source: Source) -> Iterator[Problem]
         if isinstance(step, SecretStep):
             for key, name in step.secrets.items():
                 if name not in declared:
-                    message = "this names no secret of spec.secrets"  # unquoted: it may be one itself
+                    message = "no such secret in spec.secrets"  # not quoted: it may be the secret itself
                     yield _unknown(source, message, name, declared, (*path, "secrets", key))
 
 
 def generated_files_are_declared(environment: Environment, source: Source) -> Iterator[Problem]:
-    """What lies under .forge/secrets and .forge/runtime/certs is made from the file, or by nobody."""
+    """Paths under .forge/secrets and .forge/runtime/certs must belong to a declared resource."""
     secrets = source.names(("spec", "secrets"))
     certificates = source.names(("spec", "certificates", "leaves"))
     certificates |= source.names(("spec", "certificates", "authorities"))
     for used in used_paths(environment):
         parts = posixpath.normpath(used.path).split("/")
         if parts[:2] == [".forge", "secrets"] and len(parts) > 2 and parts[2] not in secrets:
-            message = f'spec.secrets has no "{parts[2]}", so nothing makes this file'
+            message = f'spec.secrets has no "{parts[2]}", so this file is never created'
             yield _unknown(source, message, parts[2], secrets, used.at)
         made_elsewhere = used.made or len(parts) < 4 or "{{" in used.path
         if parts[:3] == CERTIFICATE_FOLDER.split("/") and not made_elsewhere and parts[3] not in certificates:
-            message = f'spec.certificates has no "{parts[3]}", so Forge does not make this file'
+            message = f'spec.certificates has no "{parts[3]}", so Forge does not create this file'
             help_ = did_you_mean(parts[3], certificates)
             yield source.warning("FG0121", message, used.at, help=help_)
 

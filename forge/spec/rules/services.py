@@ -1,4 +1,4 @@
-"""Services among themselves: who waits for whom, and whether that can ever come true."""
+"""Validate service dependencies and health check ports."""
 
 from __future__ import annotations
 
@@ -56,25 +56,25 @@ def conditions_are_satisfiable(environment: Environment, source: Source) -> Iter
             message = f'"{target.name}" has no health check, so it never becomes healthy'
             yield source.problem("FG0124", message, at, help="give it a healthCheck, or wait for started")
         if dependency.condition == "completed" and target.restart in ("always", "unless-stopped"):
-            message = f'"{target.name}" is restarted whenever it ends, so it never completes'
+            message = f'"{target.name}" restarts whenever it exits, so it never completes'
             yield source.problem("FG0124", message, at, help=f"set restart: on-failure on {target.name}")
 
 
 def dependencies_have_no_cycles(environment: Environment, source: Source) -> Iterator[Problem]:
-    """No circle of services that wait for each other. A service on itself is told elsewhere."""
+    """Report dependency cycles. `dependencies_exist` reports self-dependencies."""
     services = environment.spec.services
     needs = {s.name: [d.name for d in s.depends_on if d.name != s.name] for s in services}
-    for circle in find_cycles(needs):
-        first, second = circle[0], circle[1]
+    for cycle in find_cycles(needs):
+        first, second = cycle[0], cycle[1]
         index = next(i for i, s in enumerate(services) if s.name == first)
         entry = next(i for i, d in enumerate(services[index].depends_on) if d.name == second)
-        message = f"services wait for each other: {' -> '.join((*circle, first))}"
+        message = f"services wait for each other: {' -> '.join((*cycle, first))}"
         path: Path = ("spec", "services", index, "dependsOn", entry)
         yield source.problem("FG0122", message, path, help="remove one of these dependencies")
 
 
 def checked_ports_can_be_reached(environment: Environment, source: Source) -> Iterator[Problem]:
-    """On the engine's default network a service has no address Forge knows, only published ports."""
+    """On the engine's default network, health checks can reach only published ports."""
     for index, service in enumerate(environment.spec.services):
         check = service.health_check
         if check is None or check.type == "exec" or service.network != "none":
@@ -82,7 +82,7 @@ def checked_ports_can_be_reached(environment: Environment, source: Source) -> It
         path: Path = ("spec", "services", index)
         published = {p.container for p in service.ports}
         if check.port not in published and not source.is_damaged((*path, "ports")):
-            message = f"the health check asks port {check.port}, which is not published"
+            message = f"the health check uses port {check.port}, which is not published"
             help_ = f"publish container port {check.port} under ports, or set network: environment"
             yield source.problem("FG0124", message, (*path, "healthCheck", "port"), help=help_)
 

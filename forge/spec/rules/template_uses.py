@@ -1,7 +1,7 @@
-"""Every template of the file where it is rendered: once for each cluster, stack and for-each item.
+"""Find every template use, once per cluster, stack and for-each item.
 
-Each Use has the scope its template would be rendered in, with Unknown for what exists only later.
-The rules on templates and on captures both work on what this finds.
+Each use carries its scope, with `Unknown` in place of runtime values. The template and capture rules work
+on the result.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from forge.spec.steps import (
 
 MAX_ITEMS = 256
 MAX_STEPS = 50_000
-"""Steps that are looked at. Nested for-each multiply; beyond this the rest is checked as it runs."""
+"""Maximum steps to analyse, since nested for-each steps multiply. The rest are checked at run time."""
 
 Scope = Mapping[str, object]
 
@@ -52,22 +52,25 @@ class StackInstance:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class TemplateUse:
-    """One text to render. spot: None in a service. order: of its step within the stack, from 0.
-    file: the template file the text is from; None where it stands in forge.yaml itself."""
+    """A template string and its scope.
+
+    instance: None in a service. order: its step's position in the stack, from 0. file: the template file it
+    comes from, or None for forge.yaml.
+    """
 
     path: Path
     text: str
     scope: Scope
-    spot: StackInstance | None = None
+    instance: StackInstance | None = None
     order: int = 0
     file: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Capture:
-    """key: None where it is known only later. order: as in Use. path: of its step."""
+    """A capture step at position `order` in its stack. `key` is None if it is known only at run time."""
 
-    spot: StackInstance
+    instance: StackInstance
     key: str | None
     order: int
     path: Path
@@ -75,9 +78,9 @@ class Capture:
 
 @dataclass(frozen=True, slots=True)
 class FileWrite:
-    """A file a step writes. content: differs where the files differ, as far as is known now."""
+    """A file that a step writes. `content` identifies its inputs, as far as they are known statically."""
 
-    spot: StackInstance
+    instance: StackInstance
     path: Path
     target: str
     content: tuple[str, ...]
@@ -85,7 +88,7 @@ class FileWrite:
 
 @dataclass(frozen=True, slots=True)
 class ForEachProblem:
-    """A for-each that cannot repeat. reason: after `cluster "x" `."""
+    """A for-each with an invalid list. `reason` continues a sentence that starts with the cluster."""
 
     cluster: str
     path: Path
@@ -94,23 +97,26 @@ class ForEachProblem:
 
 @dataclass(slots=True)
 class TemplateAnalysis:
-    """texts: template file -> its text, None where it cannot be read. steps: how many were looked at.
-    complete: False where there were more than MAX_STEPS."""
+    """The template uses, captures and file writes of a configuration.
+
+    texts: template file -> its text, None if unreadable. steps: number analysed. complete: False if
+    MAX_STEPS was exceeded.
+    """
 
     uses: list[TemplateUse] = field(default_factory=list)
     captures: list[Capture] = field(default_factory=list)
     writes: list[FileWrite] = field(default_factory=list)
-    slips: list[ForEachProblem] = field(default_factory=list)
+    for_each_problems: list[ForEachProblem] = field(default_factory=list)
     texts: dict[str, str | None] = field(default_factory=dict)
     steps: int = 0
     complete: bool = True
 
 
 def find(environment: Environment, source: Source, files: Files) -> TemplateAnalysis:
-    """All uses, with their scopes complete."""
+    """Analyse the templates of all stacks and services."""
     found = TemplateAnalysis()
-    for spot, scope in _stack_instances(environment, source):
-        _StackWalker(environment, files, found, spot, scope).stack()
+    for instance, scope in _stack_instances(environment, source):
+        _StackWalker(environment, files, found, instance, scope).stack()
     shared = _shared_scope(environment, source, found)
     found.uses = [replace(use, scope={**shared, **use.scope}) for use in found.uses]
     found.uses += _in_services(environment, shared)
@@ -118,17 +124,17 @@ def find(environment: Environment, source: Source, files: Files) -> TemplateAnal
 
 
 class TemplateReader(Protocol):
-    """Template files, as forge.spec.files.Files reads them."""
+    """The part of `forge.spec.files.Files` that reads template files."""
 
     def read(self, path: str, root: str) -> str | None: ...
 
 
-def in_stack(environment: Environment, files: TemplateReader, spot: StackInstance) -> TemplateAnalysis:
-    """The uses, captures and writes of one stack on one cluster of a file that is known to be sound."""
+def in_stack(environment: Environment, files: TemplateReader, instance: StackInstance) -> TemplateAnalysis:
+    """Analyse one stack on one cluster of a validated configuration."""
     found = TemplateAnalysis()
-    cluster = next(c for c in environment.spec.clusters if c.name == spot.cluster)
-    scope = {**_cluster(cluster), "stack": {"name": spot.stack}}
-    _StackWalker(environment, files, found, spot, scope).stack()
+    cluster = next(c for c in environment.spec.clusters if c.name == instance.cluster)
+    scope = {**_cluster(cluster), "stack": {"name": instance.stack}}
+    _StackWalker(environment, files, found, instance, scope).stack()
     return found
 
 
@@ -152,13 +158,13 @@ def _cluster(cluster: Cluster) -> dict[str, object]:
 
 
 def _shared_scope(environment: Environment, source: Source, found: TemplateAnalysis) -> dict[str, object]:
-    """The roots that are the same everywhere. What was left out as broken counts as present."""
+    """Build the variables common to all scopes. Elements dropped as invalid count as present."""
     spec = environment.spec
     zone = spec.network.dns_zone if spec.network else None
     leaves = source.names(("spec", "certificates", "leaves"))
     secrets = source.names(("spec", "secrets"))
     whole = {s.name for s in spec.services}
-    anywhere = spec.runtime.provider == "embedded"  # there every service has an address of its own
+    anywhere = spec.runtime.provider == "embedded"  # on embedded, every service has an address
     services = {s.name for s in spec.services if anywhere or s.network == "environment"}
     services |= source.names(("spec", "services")) - whole
     return {
@@ -175,11 +181,11 @@ def _capture_scope(environment: Environment, source: Source, found: TemplateAnal
         return Unknown.ANY
     by_cluster: dict[str, object] = {c.name: {} for c in environment.spec.clusters}
     for capture in found.captures:
-        keys = by_cluster.get(capture.spot.cluster or "")
-        if capture.spot.cluster is None or not isinstance(keys, dict):
+        keys = by_cluster.get(capture.instance.cluster or "")
+        if capture.instance.cluster is None or not isinstance(keys, dict):
             continue
         if capture.key is None:
-            by_cluster[capture.spot.cluster] = Unknown.ANY
+            by_cluster[capture.instance.cluster] = Unknown.ANY
         else:
             keys[capture.key] = Unknown.LATER
     return by_cluster
@@ -200,18 +206,18 @@ def _in_services(environment: Environment, shared: dict[str, object]) -> Iterato
 
 @dataclass(slots=True)
 class _StackWalker:
-    """Through the steps of one stack on one cluster. order: steps met so far."""
+    """Walk the steps of one stack on one cluster. `order` counts the steps visited."""
 
     environment: Environment
     files: TemplateReader
     found: TemplateAnalysis
-    spot: StackInstance
+    instance: StackInstance
     scope: Scope
     order: int = 0
 
     def stack(self) -> None:
-        steps = self.environment.spec.stacks[self.spot.stack].steps
-        self._steps(steps, ("spec", "stacks", self.spot.stack, "steps"), self.scope)
+        steps = self.environment.spec.stacks[self.instance.stack].steps
+        self._steps(steps, ("spec", "stacks", self.instance.stack, "steps"), self.scope)
 
     def _steps(self, steps: tuple[Step, ...], path: Path, scope: Scope) -> None:
         for index, step in enumerate(steps):
@@ -229,7 +235,7 @@ class _StackWalker:
         for at, text in templated_fields(step, path):
             if "{{" in text and (not never or at[len(path)] == "when"):
                 self._use(at, text, scope)
-        if never:  # not on this cluster: what the step would need, it need not have
+        if never:  # skipped on this cluster, so its variables need not exist
             self.order += 1
             return
         if isinstance(step, ForEachStep):
@@ -241,26 +247,30 @@ class _StackWalker:
             self._file(step.path, (*path, "path"), scope)
         elif isinstance(step, TemplateFileStep):
             text = self._file(step.source, (*path, "source"), scope)
-            own = "{{" in text  # it may say something of its cluster
-            self._write(step.target, path, scope, (step.source, *([self.spot.cluster or ""] if own else [])))
+            own = "{{" in text  # the output may differ by cluster
+            self._write(
+                step.target, path, scope, (step.source, *([self.instance.cluster or ""] if own else []))
+            )
         elif isinstance(step, KubeconfigStep):
-            self._write(step.target, path, scope, (self.spot.cluster or "",))
+            self._write(step.target, path, scope, (self.instance.cluster or "",))
         elif isinstance(step, CaptureStep):
-            self.found.captures.append(Capture(self.spot, render_static(step.key, scope), self.order, path))
+            self.found.captures.append(
+                Capture(self.instance, render_static(step.key, scope), self.order, path)
+            )
         self.order += 1
 
     def _use(self, path: Path, text: str, scope: Scope, file: str | None = None) -> None:
-        self.found.uses.append(TemplateUse(path, text, scope, self.spot, self.order, file))
+        self.found.uses.append(TemplateUse(path, text, scope, self.instance, self.order, file))
 
     def _write(self, target: str, path: Path, scope: Scope, content: tuple[str, ...]) -> None:
         name = render_static(target, scope)
         if name is not None:
             self.found.writes.append(
-                FileWrite(self.spot, (*path, "target"), posixpath.normpath(name), content)
+                FileWrite(self.instance, (*path, "target"), posixpath.normpath(name), content)
             )
 
     def _file(self, template: str, path: Path, scope: Scope) -> str:
-        """Looks at a template file; gives its text, empty where it cannot be read."""
+        """Record a template file's use and return its text, or an empty string if it is unreadable."""
         name = render_static(template, scope) or ""
         if name not in self.found.texts:
             self.found.texts[name] = self.files.read(name, self.environment.spec.root) if name else None
@@ -270,7 +280,7 @@ class _StackWalker:
         return text or ""
 
     def _items(self, step: ForEachStep, path: Path, scope: Scope) -> list[object]:
-        """The items; one unknown item where the list is not known."""
+        """Return the for-each items, or one placeholder if the list is unknown."""
         name, cluster = render_static(step.property, scope), scope.get("cluster")
         properties = cluster.get("properties") if isinstance(cluster, Mapping) else None
         if name is None or not isinstance(properties, Mapping):
@@ -283,12 +293,14 @@ class _StackWalker:
         )
         if isinstance(items, list):
             reason = f'has {len(items)} items in "{name}", and for-each takes at most {MAX_ITEMS}'
-        self.found.slips.append(ForEachProblem(self.spot.cluster or "", (*path, "property"), reason))
+        self.found.for_each_problems.append(
+            ForEachProblem(self.instance.cluster or "", (*path, "property"), reason)
+        )
         return [Unknown.ANY]
 
 
 def render_static(text: str, scope: Scope) -> str | None:
-    """The text rendered now; None where it is broken or needs what exists only later."""
+    """Render a template, or return None if it is invalid or needs runtime values."""
     if "{{" not in text:
         return text
     rendered = ""

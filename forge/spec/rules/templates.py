@@ -1,7 +1,6 @@
-"""Templates: legal where they stand, readable, and leading to something on every cluster.
+"""Check that templates are well formed, appear only in rendered fields and resolve on every cluster.
 
-The same template is looked at once for each cluster that would render it; a problem names all the
-clusters it is true for, once.
+A problem that affects several clusters is reported once, naming all of them.
 """
 
 from __future__ import annotations
@@ -35,8 +34,10 @@ from forge.spec.suggestions import did_you_mean
 
 @dataclass(frozen=True, slots=True)
 class _TemplateProblem:
-    """What is wrong with a template. help: may differ from cluster to cluster; the first is told.
-    offset: of the braces. shown: the template. about_cluster: its subject is the clusters it is true for.
+    """An error in one template.
+
+    help: may vary by cluster; the first is shown. offset: of the braces. shown: the template's text.
+    about_cluster: prefix the message with the affected clusters.
     """
 
     code: str
@@ -51,7 +52,7 @@ def templates_are_in_rendered_fields(environment: Environment, source: Source) -
     help_ = "templates are rendered in steps, and in args and env of services"
     for path, text in _unrendered(environment):
         if "{{" in text and "}}" in text:
-            yield source.problem("FG0130", "a template is not rendered here", path, help=help_)
+            yield source.problem("FG0130", "this field does not support templates", path, help=help_)
 
 
 def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
@@ -71,26 +72,26 @@ def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
 def template_paths_resolve(
     environment: Environment, source: Source, found: TemplateAnalysis
 ) -> Iterator[Problem]:
-    """Every path of every template, against the scope it would be rendered in."""
+    """Resolve every template path in the scope that it will be rendered in."""
     clusters: dict[tuple[TemplateUse, _TemplateProblem], list[str]] = {}
     first: dict[tuple[Path, str | None, _TemplateProblem], tuple[TemplateUse, _TemplateProblem]] = {}
     for use in found.uses:
         for wrong in _check_use(use, environment):
             key = first.setdefault((use.path, use.file, wrong), (use, wrong))
-            clusters.setdefault(key, []).append(use.spot.cluster or "" if use.spot else "")
+            clusters.setdefault(key, []).append(use.instance.cluster or "" if use.instance else "")
     for (use, wrong), where in clusters.items():
         message = f"{_subject(where)} {wrong.what}" if wrong.about_cluster else wrong.what
         yield _problem(use, wrong, message, source)
     if not found.complete:
-        message = f"for-each makes more than {MAX_STEPS:,} steps: the rest is checked as it runs"
+        message = f"for-each expands to more than {MAX_STEPS:,} steps; the rest are checked at run time"
         yield source.warning("FG0135", message, ("spec", "stacks"))
 
 
 def for_each_lists_are_valid(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
-    """for-each: its property is a list of at most 256 items on every cluster."""
+    """A for-each property must be a list of at most 256 items on every cluster."""
     clusters: dict[tuple[Path, str], list[str]] = {}
-    for slip in found.slips:
-        clusters.setdefault((slip.path, slip.reason), []).append(slip.cluster)
+    for problem in found.for_each_problems:
+        clusters.setdefault((problem.path, problem.reason), []).append(problem.cluster)
     for (path, reason), where in clusters.items():
         help_ = "make it a list under clusters[].properties"
         yield source.problem("FG0135", f"{_subject(where)} {reason}", path, help=help_)
@@ -106,7 +107,7 @@ def _check_use(use: TemplateUse, environment: Environment) -> Iterator[_Template
         found = expressions(use.text)
     except TemplateSyntaxError as broken:
         yield _TemplateProblem(
-            "FG0130", str(broken), 'write {{ "{{" }} for braces that are meant', broken.offset, "{{"
+            "FG0130", str(broken), 'write {{ "{{" }} for literal braces', broken.offset, "{{"
         )
         return
     for expression in found:
@@ -119,20 +120,20 @@ def _check_use(use: TemplateUse, environment: Environment) -> Iterator[_Template
             yield _undefined_path(expression, absent, use, environment)
         except ValueError as no_text:
             yield _TemplateProblem(
-                "FG0131", f"{shown} {no_text}", "name a field of it", expression.start, shown
+                "FG0131", f"{shown} {no_text}", "select one of its fields", expression.start, shown
             )
 
 
 def _undefined_path(
     expression: Expression, absent: UndefinedPath, use: TemplateUse, environment: Environment
 ) -> _TemplateProblem:
-    """What does not exist, by the root of the path and how far it led."""
+    """Explain an undefined path, according to its root and the segment that failed."""
     words, shown, depth = expression.words, f"{{{{ {expression} }}}}", absent.depth
     word, help_ = words[depth], did_you_mean(words[depth], absent.known)
     code, what, about_cluster = "FG0131", f'{shown}: there is no "{word}"', False
     if depth == 0:
         what, help_ = _no_root(word, shown, use)
-    elif words[0] == "cluster" and depth >= 2 and use.spot is not None:
+    elif words[0] == "cluster" and depth >= 2 and use.instance is not None:
         what, about_cluster = f'has no property "{".".join(words[2 : depth + 1])}", for {shown}', True
     elif words[0] == "captures":
         code = "FG0132"
@@ -140,8 +141,8 @@ def _undefined_path(
     elif words[0] == "services" and depth == 1 and word in {s.name for s in environment.spec.services}:
         what, help_ = f'{shown}: "{word}" has no address on the lab network', "set network: environment on it"
     elif words[0] == "secrets" and depth == 2:
-        what = f"{shown}: of a secret only its sha256 can stand in a template"
-        help_ = "hand secrets on by a secret step, or mount .forge/secrets/<name>"
+        what = f"{shown}: templates can read only a secret's sha256"
+        help_ = "pass the value with a secret step, or mount .forge/secrets/<name>"
     elif depth == 1 or words[0] in ("certificates", "services"):
         what = f'{shown}: there is no "{".".join(words[: depth + 1])}"'
         help_ = help_ or f"known: {ROOTS[words[0]]}"
@@ -151,10 +152,10 @@ def _undefined_path(
 def _no_root(word: str, shown: str, use: TemplateUse) -> tuple[str, str]:
     if word == "item":
         return f"{shown}: item exists only inside a for-each step", "use it in the steps of a for-each"
-    if word in ("cluster", "stack") and use.spot is None:
-        help_ = "set fromCluster: <cluster> on the service" if word == "cluster" else "write the name out"
+    if word in ("cluster", "stack") and use.instance is None:
+        help_ = "set fromCluster: <cluster> on the service" if word == "cluster" else "use the literal name"
         return f"{shown}: a service belongs to no {word}", help_
-    return f'{shown} begins with "{word}", which is nothing', did_you_mean(word, list(ROOTS))
+    return f'{shown}: unknown variable "{word}"', did_you_mean(word, list(ROOTS))
 
 
 def _no_capture(

@@ -1,4 +1,4 @@
-"""All steps and all their texts with their paths, for the rules that look at each."""
+"""Iterate over steps and their strings, with model paths."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def _walk_steps(path: Path, steps: tuple[Step, ...]) -> Iterator[tuple[Path, Ste
 
 
 def templated_fields(step: BaseStep, path: Path) -> Iterator[tuple[Path, str]]:
-    """The texts of a step that are rendered, `when` first. Nested steps are not part of it."""
+    """Yield a step's templated strings, `when` first, excluding nested steps."""
     for name in ("when", *type(step).TEMPLATED):
         yield from texts(getattr(step, name), (*path, to_camel(name)))
 
 
 def texts(value: object, path: Path) -> Iterator[tuple[Path, str]]:
-    """Every text in a value, at any depth. Mapping keys are not texts."""
+    """Yield every string nested in a value, excluding mapping keys."""
     if isinstance(value, str):
         yield path, value
     elif isinstance(value, Mapping):

@@ -1,4 +1,4 @@
-"""Files that steps write: clusters are worked on side by side, so no two write different things to one."""
+"""Warn when clusters, which are applied in parallel, write different content to the same file."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ def clusters_write_their_own_files(
     _: Environment, source: Source, found: TemplateAnalysis
 ) -> Iterator[Problem]:
     first: dict[str, FileWrite] = {}
-    told: set[str] = set()
+    reported: set[str] = set()
     for write in found.writes:
         other = first.setdefault(write.target, write)
-        if write.spot.cluster in (None, other.spot.cluster) or write.content == other.content:
+        if write.instance.cluster in (None, other.instance.cluster) or write.content == other.content:
             continue
-        if write.target not in told:
-            told.add(write.target)
+        if write.target not in reported:
+            reported.add(write.target)
             message = (
-                f'"{write.target}" is written for cluster "{other.spot.cluster}" and for '
-                f'"{write.spot.cluster}", and only the last one stays'
+                f'"{write.target}" is written for both cluster "{other.instance.cluster}" and '
+                f'"{write.instance.cluster}"; one overwrites the other'
             )
             help_ = "make the cluster part of the path: .forge/runtime/{{ cluster.name }}/..."
             yield source.warning("FG0142", message, write.path, help=help_)

@@ -61,7 +61,7 @@ def test_a_service_is_held_down_and_restored(lab: FakeLab, how: FaultMode) -> No
 def test_up_ends_all_faults_and_says_so(lab: FakeLab) -> None:
     hold(lab, "web", "db")
     assert lab.plan() == (
-        "start service/db, fault stop service/db is ended\nstart service/web, fault stop service/web is ended\n"
+        "start service/db, undoes fault stop service/db\nstart service/web, undoes fault stop service/web\n"
     )
     lab.up()
     assert lab.running() == {"web", "db"}

@@ -181,7 +181,7 @@ class TestTheNamespaceOfACertificatesSecret:
         cluster.put(thing("ConfigMap", "kube-root-ca.crt", "shop"))
         lab.down()
         assert "ConfigMap shop/theirs" in cluster.inventory()
-        assert any("namespace shop stays: ConfigMap theirs is in it" in e.text for e in lab.events)
+        assert any("keeping namespace shop: it contains ConfigMap theirs" in e.text for e in lab.events)
 
     def test_stays_when_it_was_there_before(self, lab: Clustered, cluster: FakeCluster) -> None:
         cluster.put(thing("Namespace", "shop"))

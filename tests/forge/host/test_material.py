@@ -194,8 +194,8 @@ def test_a_leaf_ends_no_later_than_its_authority(desk: DiskDesk) -> None:
     desk.later(2 * DAY)
     seen = desk.open().observe(desk.owner, [CA, WEB])
     assert {key: thing.detail for key, thing in seen.items()} == {
-        CA: "it ends in 9 days",
-        WEB: "it ends in 9 days",
+        CA: "it expires in 9 days",
+        WEB: "it expires in 9 days",
     }
 
 

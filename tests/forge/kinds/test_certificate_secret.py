@@ -1,4 +1,4 @@
-"""A certificate reaches a cluster as a Secret, is renewed there, and never takes the place of a foreign one."""
+"""Creation, renewal and ownership of certificate Secrets."""
 
 from __future__ import annotations
 

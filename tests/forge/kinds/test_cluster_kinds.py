@@ -1,4 +1,4 @@
-"""Clusters, their load balancers, and images: what a file asks for, and what is made of it."""
+"""Desired state and apply for clusters, load balancers and images."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A workload is held down by its replicas and let go as it was; what somebody else did meanwhile stays."""
+"""Inject and restore workload faults, preserving concurrent changes."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_holding_down_twice_changes_nothing_more(place: Place) -> None:
 def test_one_that_was_never_stopped_is_left(place: Place) -> None:
     """The command was killed after it was recorded."""
     assert faults.restore(place.fault(), place.site) is None
-    assert place.said == ["it is up already"]
+    assert place.said == ["the workload is already scaled up"]
 
 
 def test_one_that_somebody_scaled_meanwhile_is_left(place: Place) -> None:
@@ -123,7 +123,7 @@ def test_another_one_of_that_name_is_left(place: Place) -> None:
     )
     assert faults.restore(fault, place.site) is None
     assert place.thing["spec"]["replicas"] == 0
-    assert place.said[-1:] == ["it is gone"]
+    assert place.said[-1:] == ["the workload no longer exists"]
 
 
 def test_pods_that_do_not_end_are_waited_for_until_it_is_stopped(place: Place) -> None:
@@ -131,7 +131,7 @@ def test_pods_that_do_not_end_are_waited_for_until_it_is_stopped(place: Place) -
     place.cancel.set()
     with pytest.raises(Interrupted):
         faults.inject(place.fault(), place.site)
-    assert place.said == ["2 pods still ending"]
+    assert place.said == ["2 pods still terminating"]
     assert place.thing["spec"]["replicas"] == 0
 
 

@@ -1,4 +1,4 @@
-"""Authorities, certificates and secrets: what the file's words become, and what each waits for."""
+"""Desired state and dependencies of CAs, certificates and secrets."""
 
 from __future__ import annotations
 

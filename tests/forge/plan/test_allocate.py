@@ -1,4 +1,4 @@
-"""Addresses are given once, kept, disjoint, and never where somebody else is."""
+"""Address allocations are stable and disjoint, and avoid subnets in use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every way in which wanted, there and remembered can differ has its verb and its cause."""
+"""The verb and cause for each combination of desired, observed and recorded state."""
 
 from __future__ import annotations
 
@@ -31,28 +31,28 @@ BUILT = replace(IMAGE, in_place=True)
             BUILT,
             live(IMAGE),
             record(replace(BUILT, fingerprint="g")),
-            "update image/app:1, what it is built of has changed\n",
+            "update image/app:1, its build inputs changed\n",
             id="an image whose context has changed",
         ),
         pytest.param(
             BUILT,
             live(IMAGE),
             None,
-            "update image/app:1, it was not built here yet\n",
+            "update image/app:1, not built by this lab yet\n",
             id="an image of that name that was not built here",
         ),
         pytest.param(
             BUILT,
             live(IMAGE),
             record(BUILT, RecordPhase.CREATING),
-            "update image/app:1, it was not built here yet\n",
+            "update image/app:1, not built by this lab yet\n",
             id="an image whose build was cut off",
         ),
         pytest.param(
             WEB,
             None,
             record(WEB),
-            "create service/web, not found, though it was made before\n",
+            "create service/web, not found, though it was created earlier\n",
             id="removed by hand",
         ),
         pytest.param(
@@ -82,7 +82,7 @@ BUILT = replace(IMAGE, in_place=True)
             WEB,
             live(WEB, Phase.BROKEN),
             record(WEB),
-            "replace service/web, it was only half made\n",
+            "replace service/web, its creation did not finish\n",
             id="half made",
         ),
         pytest.param(
@@ -171,8 +171,8 @@ def test_a_replaced_network_takes_its_services_along() -> None:
 def test_a_network_that_is_gone_takes_its_services_along() -> None:
     net, api = network(), service("api", on_network=True)
     assert _plan([net, api], [None, live(api)], [record(net), record(api)]) == (
-        "create network/lab, not found, though it was made before\n"
-        "replace service/api, network/lab is made anew <- network/lab\n"
+        "create network/lab, not found, though it was created earlier\n"
+        "replace service/api, network/lab is recreated <- network/lab\n"
     )
 
 

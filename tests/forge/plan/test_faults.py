@@ -1,4 +1,4 @@
-"""Names of faults mean one thing each, and what ending a fault takes is never forgotten."""
+"""Parsing, matching and recording of faults."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_a_name_means(text: str, target: FaultTarget) -> None:
     [
         ("", "empty"),
         ("east//sim", "empty"),
-        ("east/pod/sim", "'pod' is no kind that can be scaled"),
+        ("east/pod/sim", "'pod' is not a scalable kind"),
         ("east/sim", "write SERVICE"),
         ("a/b/deploy/c/d", "write SERVICE"),
     ],
@@ -109,4 +109,4 @@ def test_one_that_is_ended_is_gone() -> None:
 
 
 def test_its_cause_reads_as_a_sentence() -> None:
-    assert Fault("service/web", FaultMode.KILL, 1.0).cause == "fault kill service/web is ended"
+    assert Fault("service/web", FaultMode.KILL, 1.0).cause == "undoes fault kill service/web"

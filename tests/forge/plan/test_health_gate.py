@@ -1,4 +1,4 @@
-"""The law of the gates, row by row: ready, waiting or lost."""
+"""Health gate states: ready, waiting and failed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def at(phase: Phase, code: int | None = None) -> Observed:
 @pytest.mark.parametrize(
     ("condition", "check", "look", "failures", "state", "detail"),
     [
-        pytest.param(STARTED, None, ServiceSample(None, 0), 0, "failed", "it is gone", id="gone"),
+        pytest.param(STARTED, None, ServiceSample(None, 0), 0, "failed", "the service no longer exists", id="gone"),
         pytest.param(STARTED, None, ServiceSample(at(Phase.RUNNING), 0), 0, "waiting", "starting", id="just started"),
         pytest.param(STARTED, None, ServiceSample(at(Phase.RUNNING), SETTLE_S), 0, "ready", "running", id="settled"),
         pytest.param(STARTED, None, ServiceSample(at(Phase.STARTING), 9), 0, "waiting", "starting", id="between restarts"),

@@ -1,4 +1,4 @@
-"""A user's kubeconfig gets this environment's clusters and loses them again; all else in it stays."""
+"""Merging and removing kubeconfig entries preserves the user's own."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Steps come in an order in which each could run alone, and wait only for what is still to be made."""
+"""Plan steps are sorted topologically and wait only for pending dependencies."""
 
 from __future__ import annotations
 

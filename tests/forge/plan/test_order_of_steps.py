@@ -1,4 +1,4 @@
-"""Steps that went are removed once those of their cluster that are made are made, and not before."""
+"""Dropped stack steps are removed after the remaining ones are applied."""
 
 from __future__ import annotations
 

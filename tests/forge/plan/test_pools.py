@@ -1,4 +1,4 @@
-"""Clusters' pools and blocks are given once, kept, and share no address with anything else of the lab."""
+"""Load-balancer pools and cluster blocks are stable and disjoint."""
 
 from __future__ import annotations
 
@@ -84,5 +84,5 @@ def test_too_small_a_subnet_is_said() -> None:
 
 
 def test_sixteen_embedded_clusters_are_one_too_many() -> None:
-    with pytest.raises(UsageError, match="no block left"):
+    with pytest.raises(UsageError, match="no address block left"):
         allocate(wanted(*(f"c{n}" for n in range(16)), runtime="embedded", size=0), Allocation(), {})

@@ -1,4 +1,4 @@
-"""The two parsers a file may be read with."""
+"""Run parser tests with both libyaml and pure PyYAML."""
 
 from __future__ import annotations
 

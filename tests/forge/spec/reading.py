@@ -1,4 +1,4 @@
-"""Reads small configuration files for the tests, and tells what is wrong with them as plain lines."""
+"""Load small configurations and format their problems for assertions."""
 
 from __future__ import annotations
 

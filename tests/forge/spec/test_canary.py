@@ -1,4 +1,4 @@
-"""A secret in the file is in no error, no warning, no excerpt and no rendering, whatever is wrong with it."""
+"""A canary secret never appears in errors, warnings, excerpts or output."""
 
 from __future__ import annotations
 

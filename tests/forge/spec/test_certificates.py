@@ -1,4 +1,4 @@
-"""Certificates and generated secrets: defaults a lab can live with, and bounds."""
+"""Defaults and limits of certificates and generated secrets."""
 
 from __future__ import annotations
 

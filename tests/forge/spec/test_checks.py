@@ -1,4 +1,4 @@
-"""Every rule that is written is run."""
+"""Every validation rule is registered."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The template language: what is an expression, where it leads, what stands as text."""
+"""Template parsing, path lookup and value formatting."""
 
 from __future__ import annotations
 

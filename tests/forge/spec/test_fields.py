@@ -1,4 +1,4 @@
-"""The small types: what each takes, and what it says of the rest."""
+"""Accepted values and error messages of the field types."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from forge.spec import fields
 TYPES: dict[str, TypeAdapter[Any]] = {
     name: TypeAdapter(getattr(fields, name))
     for name in (
-        "Label", "Filled", "ImageName", "Duration", "Pause", "RelativePath", "AbsolutePath", "Variable", "Address",
-        "Subnet", "Zone", "AnyZone", "Upstream", "HttpsUrl", "Sha256", "Port", "Text", "Flag", "Whole", "ObjectName", "DataKey", "SecretName",
+        "Label", "NonBlank", "ImageName", "Duration", "DurationOrZero", "RelativePath", "AbsolutePath", "Variable", "Address",
+        "Subnet", "Zone", "AnyZone", "Upstream", "HttpsUrl", "Sha256", "Port", "Text", "Flag", "Integer", "ObjectName", "DataKey", "SecretName",
     )
 }  # fmt: skip
 
@@ -26,7 +26,7 @@ TYPES: dict[str, TypeAdapter[Any]] = {
         ("Label", "a"), ("Label", "a-1"), ("Label", "9"), ("Label", "x" * 63),
         ("ImageName", "ghcr.io/x/y:v1@sha256:" + "0" * 64), ("ImageName", "x" * 512),
         ("Duration", "500ms"), ("Duration", "2s"), ("Duration", "1.5s"), ("Duration", "2m"), ("Duration", "1h"),
-        ("Duration", "90d"), ("Pause", "0s"),
+        ("Duration", "90d"), ("DurationOrZero", "0s"),
         ("RelativePath", "a/b"), ("RelativePath", ".forge/x"), ("RelativePath", "../x"), ("AbsolutePath", "/etc"),
         ("Variable", "_A1"), ("Variable", "x" * 256),
         ("Address", "127.0.0.1"), ("Address", "::1"), ("Subnet", "172.30.0.0/16"),
@@ -34,7 +34,7 @@ TYPES: dict[str, TypeAdapter[Any]] = {
         ("Upstream", "10.0.0.2"), ("Upstream", "10.0.0.2:53"), ("Upstream", "dns.lab.test:5353"), ("Upstream", "[::1]:53"),
         ("HttpsUrl", "https://x/{{ a }}"), ("Sha256", "aB" * 32), ("Sha256", "{{ cluster.properties.sha }}"),
         ("ObjectName", "kube-root-ca.crt"), ("ObjectName", "a"), ("DataKey", "tls.crt"), ("DataKey", "A_b-1"), ("SecretName", "k"),
-        ("Port", 1), ("Port", 65535), ("Text", ""), ("Flag", False), ("Whole", 0),
+        ("Port", 1), ("Port", 65535), ("Text", ""), ("Flag", False), ("Integer", 0),
     ],
 )  # fmt: skip
 def test_what_a_type_takes(kind: str, value: object) -> None:
@@ -46,7 +46,7 @@ def test_what_a_type_takes(kind: str, value: object) -> None:
     [
         ("Label", ""), ("Label", "x" * 64), ("Label", "A"), ("Label", "a_b"), ("Label", "-a"), ("Label", "a-"),
         ("Label", "a.b"), ("Label", "ä"), ("Label", 1), ("Label", "a\n"),
-        ("Filled", " "), ("ImageName", ""), ("ImageName", "a b"), ("ImageName", "x" * 513),
+        ("NonBlank", " "), ("ImageName", ""), ("ImageName", "a b"), ("ImageName", "x" * 513),
         ("Duration", "2"), ("Duration", 2), ("Duration", "0s"), ("Duration", "-1s"), ("Duration", "1 s"),
         ("Duration", "1w"), ("Duration", "1h30m"), ("Duration", "s"), ("Duration", "99999999d"), ("Duration", "2s\n"),
         ("RelativePath", ""), ("RelativePath", "/etc"), ("AbsolutePath", "etc"), ("AbsolutePath", ""),
@@ -62,7 +62,7 @@ def test_what_a_type_takes(kind: str, value: object) -> None:
         ("ObjectName", ""), ("ObjectName", "A"), ("ObjectName", "a..b"), ("ObjectName", "a." * 127 + "b"), ("DataKey", ""), ("DataKey", "a/b"),
         ("DataKey", ".."), ("DataKey", "x" * 254), ("SecretName", "A"),
         ("Port", 0), ("Port", 65536), ("Port", "80"), ("Port", True), ("Port", 80.0),
-        ("Text", 1), ("Text", None), ("Flag", "true"), ("Flag", 1), ("Whole", 1.0), ("Whole", True),
+        ("Text", 1), ("Text", None), ("Flag", "true"), ("Flag", 1), ("Integer", 1.0), ("Integer", True),
     ],
 )  # fmt: skip
 def test_what_a_type_refuses(kind: str, value: object) -> None:

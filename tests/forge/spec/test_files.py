@@ -1,4 +1,4 @@
-"""Files beside forge.yaml are found inside the root, links followed, and read within a bound."""
+"""File lookup: root confinement, symlinks and size limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Images by reference: one cluster, several or all of them may be named."""
+"""The forms of an image's `load` field."""
 
 from __future__ import annotations
 

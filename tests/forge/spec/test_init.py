@@ -1,4 +1,4 @@
-"""The starter file is valid as it stands and says what it does."""
+"""The starter file is valid and documented."""
 
 from __future__ import annotations
 

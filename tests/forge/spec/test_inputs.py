@@ -1,4 +1,4 @@
-"""`${env:NAME}` takes declared variables, and only those; what was written stays what is shown."""
+"""Substitution of declared `${env:NAME}` inputs."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_a_whole_plain_value_may_become_a_number() -> None:
     loaded = load_text(HEAD + plain, environ={"PORT": "8080"})
     assert loaded.environment.spec.services[0].ports[0].host == 8080
     quoted = plain.replace("${env:PORT}", '"${env:PORT}"')
-    assert told(quoted, environ={"PORT": "8080"}) == ["FG0104 11:17 wants a whole number, has text"]
+    assert told(quoted, environ={"PORT": "8080"}) == ["FG0104 11:17 expected an integer, got a string"]
 
 
 def test_two_dollars_are_the_text_itself() -> None:

@@ -1,4 +1,4 @@
-"""A file becomes values, or a list of everything wrong with it, each at its place."""
+"""Loading returns a configuration, or all problems with their locations."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_a_file_that_is_not_there_is_one_problem(tmp_path: Path) -> None:
     (tmp_path / "forge.yml").touch()
     with pytest.raises(ConfigErrors) as raised:
         load(tmp_path / "forge.yaml")
-    assert raised.value.problems[0].help == "forge.yml is there: rename it, or name it with --config"
+    assert raised.value.problems[0].help == "found forge.yml: rename it, or pass it with --config"
     assert raised.value.exit_code == 2
 
 
@@ -78,7 +78,7 @@ def test_all_slips_are_told_at_once_and_in_order() -> None:
 """
     )
     assert problems_of(text) == [
-        'FG0110 8:13 spec.services[0].name: "Web" is not a name: only a-z, 0-9 and hyphens are allowed',
+        'FG0110 8:13 spec.services[0].name: "Web" is not a valid name: only a-z, 0-9 and hyphens are allowed',
         'FG0103 10:7 spec.services[1].imge: unknown key "imge"',
         'FG0105 10:7 spec.services[1]: "image" is missing',
         "FG0104 14:22 spec.services[2].ports[0].host: must be at least 1",

@@ -1,4 +1,4 @@
-"""The whole schema: every key of the file is taken, in camelCase, and becomes a value that cannot change."""
+"""The schema accepts every camelCase key and yields frozen models."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Problems are sorted by place, each once, and an error of the file names the first."""
+"""Problems are sorted by location and deduplicated."""
 
 from __future__ import annotations
 

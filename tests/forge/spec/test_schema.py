@@ -1,4 +1,4 @@
-"""The JSON schema says of every key what it is, and takes what the models take."""
+"""The JSON Schema describes every key and agrees with the models."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The configuration is shown as it loads again, with defaults if asked, and without its secrets."""
+"""`config show` output reloads, can include defaults and masks secrets."""
 
 from __future__ import annotations
 

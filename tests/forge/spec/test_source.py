@@ -1,4 +1,4 @@
-"""Paths of the model lead to places of the file, also behind elements that were left out."""
+"""Model paths map to source locations, even after invalid elements are dropped."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each step type knows what it needs and what of it is rendered."""
+"""Required and templated fields of each step type."""
 
 from __future__ import annotations
 

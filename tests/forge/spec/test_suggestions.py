@@ -1,4 +1,4 @@
-"""What could stand at a place is known from the models, and the word that was meant is found."""
+"""Valid keys and typo suggestions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def test_the_nearest_word(word: str, expected: str) -> None:
 
 
 def test_far_words_are_listed_while_they_are_few() -> None:
-    assert did_you_mean("x", ["b", "a"]) == "known here: a, b"
+    assert did_you_mean("x", ["b", "a"]) == "available: a, b"
     assert did_you_mean("x", [f"name{i}" for i in range(26)]) == ""
     assert did_you_mean("x", []) == ""
 

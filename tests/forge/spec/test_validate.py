@@ -1,4 +1,4 @@
-"""One slip hides no other: what is broken is left out, and the rest is checked as it is."""
+"""Validation continues past invalid elements."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_places_are_right_behind_what_was_left_out() -> None:
     - {name: a, image: x}
     - {name: a, image: x}
 """)
-    assert found[-1] == 'FG0115 10:14 a second service is called "a"; the first is in line 9'
+    assert found[-1] == 'FG0115 10:14 duplicate service name "a"; the first is in line 9'
 
 
 @pytest.mark.parametrize(
@@ -65,13 +65,13 @@ def test_a_file_of_which_nothing_is_left_has_findings(text: str) -> None:
 
 def test_a_name_of_a_key_may_be_what_is_wrong() -> None:
     assert told("  services: [{name: a, image: x, env: {1A: x, B: y}}]\n") == [
-        "FG0113 6:40 not the name of an environment variable"
+        "FG0113 6:40 invalid environment variable name"
     ]
 
 
 def test_a_list_is_not_also_too_short_when_its_items_are_broken() -> None:
     stack = "  stacks: {s: {steps: [{type: for-each, property: p, steps: [{type: exec, command: []}]}]}}\n"
-    assert told(stack) == ["FG0104 6:75 must have at least 1"]
+    assert told(stack) == ["FG0104 6:75 must have at least 1 item(s)"]
 
 
 def test_steps_in_steps_have_their_own_places() -> None:
@@ -91,8 +91,8 @@ def test_steps_in_steps_have_their_own_places() -> None:
         "FG0104 9:18 this is not a step type",
         'FG0105 13:15 "type" is missing',
         'FG0103 14:42 unknown key "comand"',
-        "FG0104 15:32 wants text, has a number",
-        "FG0104 15:43 not a SHA-256: 64 hex digits, or one {{ template }} that gives them",
+        "FG0104 15:32 expected a string, got a number",
+        "FG0104 15:43 invalid SHA-256: expected 64 hex digits or a single {{ template }}",
     ]
 
 

@@ -1,4 +1,4 @@
-"""A wait holds, goes on, or ends early with the reason, by the state of the objects alone."""
+"""Parsing and evaluation of wait conditions."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ ROWS = [
     pytest.param("Available", [UP], [], HOLDS, "", id="another spelling"),
     pytest.param("condition=Available", [UP], [], HOLDS, "", id="as kubectl says it"),
     pytest.param("available=false", [DOWN], [], HOLDS, "", id="another value"),
-    pytest.param("available", [], [], WAITING, "it is not there yet", id="not there"),
+    pytest.param("available", [], [], WAITING, "it does not exist yet", id="not there"),
     pytest.param(
         "available",
         [DOWN],
@@ -96,7 +96,7 @@ ROWS = [
         [{**UP, "metadata": {**UP["metadata"], "generation": 2}}],
         [],
         WAITING,
-        "Deployment shop/web: its last change is not taken up yet",
+        "Deployment shop/web: the controller has not observed its latest generation",
         id="of an older generation",
     ),
     pytest.param(
@@ -208,9 +208,9 @@ ROWS = [
     ),
     pytest.param("ready", [pod(phase="Failed")], [], LOST, "pod web-1 has failed", id="failed pod"),
     pytest.param("exists", [UP], [], HOLDS, "", id="exists"),
-    pytest.param("exists", [], [], WAITING, "it is not there yet", id="does not exist"),
+    pytest.param("exists", [], [], WAITING, "it does not exist yet", id="does not exist"),
     pytest.param("deleted", [], [], HOLDS, "", id="deleted"),
-    pytest.param("delete", [UP], [], WAITING, "Deployment shop/web is still there", id="not deleted"),
+    pytest.param("delete", [UP], [], WAITING, "Deployment shop/web still exists", id="not deleted"),
     pytest.param("jsonpath={.status.phase}=Running", [GATEWAY], [], HOLDS, "", id="value"),
     pytest.param("jsonpath='{.status.phase}'='Running'", [GATEWAY], [], HOLDS, "", id="value in quotes"),
     pytest.param("jsonpath={.status.phase}", [GATEWAY], [], HOLDS, "", id="any value"),
@@ -268,7 +268,7 @@ def test_a_pod_waits_for_a_node() -> None:
     status = {"conditions": [{"type": "PodScheduled", "status": "False", "message": "0/1 nodes fit"}]}
     waiting = {"kind": "Pod", "metadata": {"name": "web-1"}, "status": status}
     assert (
-        "pod web-1 waits for a node: 0/1 nodes fit"
+        "pod web-1 is not scheduled: 0/1 nodes fit"
         in evaluate_condition(parse_condition("available"), [DOWN], [waiting]).reason
     )
 

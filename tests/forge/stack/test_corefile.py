@@ -1,4 +1,4 @@
-"""A zone is forwarded once, and nothing else of the text changes."""
+"""Adding a forward zone is idempotent and preserves the rest of the Corefile."""
 
 from __future__ import annotations
 

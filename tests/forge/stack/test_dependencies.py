@@ -1,4 +1,4 @@
-"""What waits for what: list order, captures, files that are written, and what Forge makes on disk."""
+"""Dependencies from step order, captures, output files and key material."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Folders are walked to the bottom in the order of their paths, and never without end."""
+"""Directory listings are recursive, sorted and bounded."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_a_folder_without_manifests_is_refused(files: LabFiles) -> None:
 
 def test_a_link_that_leads_round_ends(files: LabFiles, tmp_path: Path) -> None:
     (tmp_path / "empty" / "round").symlink_to(tmp_path / "empty")
-    with pytest.raises(OperationFailed, match="inside each other"):
+    with pytest.raises(OperationFailed, match="directories deep"):
         directories.list_files("empty", files)
 
 

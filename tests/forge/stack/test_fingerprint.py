@@ -1,4 +1,4 @@
-"""A step's fingerprint tells when doing it would do something else, and only then."""
+"""A step's fingerprint changes exactly when its inputs do."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ def test_a_list_that_is_too_long_is_said(lab: StepLab) -> None:
 @pytest.mark.parametrize(
     ("content", "why"),
     [
-        (b"\xff", "no UTF-8 text"),
+        (b"\xff", "not UTF-8 text"),
         (b"{{ cluster.properties.nothing }}", r"in m\.yaml"),
         (b"{{ open", r"in m\.yaml"),
     ],

@@ -1,4 +1,4 @@
-"""Every cluster's steps come in their order, each with the captures it reads and writes."""
+"""Flattening stacks into ordered steps with their captures."""
 
 from __future__ import annotations
 

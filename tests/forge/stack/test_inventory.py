@@ -1,4 +1,4 @@
-"""What a step names is known before it runs, as far as it can be."""
+"""Listing the objects that steps declare, without running them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Manifests become objects with their places, or one error that names everything wrong with them."""
+"""Manifest parsing, source locations and error reports."""
 
 from __future__ import annotations
 
@@ -81,8 +81,8 @@ def test_keys_are_texts() -> None:
     ("text", "reason", "line"),
     [
         pytest.param("a: [1\nb: 2", "did not find expected", 2, id="yaml"),
-        pytest.param("- a", "an object is wanted, and this is a list", 1, id="list"),
-        pytest.param("--- text", "an object is wanted, and this is a text", 1, id="text"),
+        pytest.param("- a", "expected an object, got a list", 1, id="list"),
+        pytest.param("--- text", "expected an object, got a string", 1, id="text"),
         pytest.param("\n\nkind: X", "it has no apiVersion", 3, id="no apiVersion"),
         pytest.param("apiVersion: v1\nkind: ''", "it has no kind", 1, id="empty kind"),
         pytest.param("apiVersion: v1\nkind: X", "X has no metadata", 1, id="no metadata"),
@@ -91,24 +91,30 @@ def test_keys_are_texts() -> None:
             "{apiVersion: v1, kind: X, metadata: {generateName: a}}", "needs a name", 1, id="generateName"
         ),
         pytest.param(
-            "{apiVersion: v1, kind: X, metadata: {name: a/b}}", "is no name", 1, id="slash in a name"
+            "{apiVersion: v1, kind: X, metadata: {name: a/b}}",
+            "invalid metadata.name",
+            1,
+            id="slash in a name",
         ),
         pytest.param(
-            "{apiVersion: v1, kind: X, metadata: {name: 1}}", "is no name", 1, id="number as a name"
+            "{apiVersion: v1, kind: X, metadata: {name: 1}}",
+            "invalid metadata.name",
+            1,
+            id="number as a name",
         ),
-        pytest.param(HEAD + "data: {a: !!float .nan}", "a float has no place", 1, id="not a number"),
+        pytest.param(
+            HEAD + "data: {a: !!float .nan}", "float value cannot be converted", 1, id="not a number"
+        ),
         pytest.param(HEAD + "data: {a: !!python/name:os.system x}", "tag", 4, id="foreign tag"),
         pytest.param(HEAD + "data: &a {a: *a}", "levels deep", 1, id="an alias of itself"),
         pytest.param("[" * 5000, "nesting depth", 1, id="brackets without end"),
         pytest.param(
             "{apiVersion: v1, kind: List, items: [3]}",
-            "item 1: an object is wanted",
+            "item 1: expected an object",
             1,
             id="number in a list",
         ),
-        pytest.param(
-            "{apiVersion: v1, kind: List, items: 3}", "an object is wanted", 1, id="list of no list"
-        ),
+        pytest.param("{apiVersion: v1, kind: List, items: 3}", "expected an object", 1, id="list of no list"),
     ],
 )
 def test_what_is_no_object_is_refused_with_its_place(text: str, reason: str, line: int) -> None:
@@ -124,7 +130,7 @@ def test_all_problems_of_all_files_are_told_at_once() -> None:
     assert error.what == "3 documents of the manifests cannot be read"
     assert error.why == "document 1: it has no apiVersion"
     assert error.detail == (
-        "a.yaml:3:1: document 2: an object is wanted, and this is a list",
+        "a.yaml:3:1: document 2: expected an object, got a list",
         "b.yaml:1:1: this is not UTF-8 text",
     )
 
@@ -132,12 +138,12 @@ def test_all_problems_of_all_files_are_told_at_once() -> None:
 def test_many_aliases_are_no_bomb() -> None:
     rows = [f"b{i}: &b{i} [{', '.join([f'*b{i - 1}'] * 10)}]" for i in range(1, 9)]
     text = HEAD + "b0: &b0 [1,1,1,1,1,1,1,1,1,1]\n" + "\n".join(rows)
-    assert "values once its aliases are followed" in refused(("a.yaml", text.encode())).why
+    assert "values after expanding aliases" in refused(("a.yaml", text.encode())).why
 
 
 def test_an_object_stands_once() -> None:
     error = refused(("a.yaml", HEAD.encode()), ("b.yaml", f"---\n{HEAD}".encode()))
-    assert (error.code, error.what) == ("FG0748", "ConfigMap shop/a stands twice in one step")
+    assert (error.code, error.what) == ("FG0748", "ConfigMap shop/a is defined twice in one step")
     assert error.why == "a.yaml, document 1 (line 1) and b.yaml, document 1 (line 2)"
 
 

@@ -1,4 +1,4 @@
-"""Whether an applied object does its work is told for every kind that can say so."""
+"""Readiness of applied objects, by kind."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def condition(type_: str, status: str = "True", **rest: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("found", "expected", "reason"),
     [
-        pytest.param(None, "gone", "not there any more", id="gone"),
+        pytest.param(None, "gone", "no longer exists", id="gone"),
         pytest.param(
             thing("ConfigMap", deletionTimestamp="2026-01-01"), "waiting", "being deleted", id="going"
         ),
@@ -46,7 +46,7 @@ def condition(type_: str, status: str = "True", **rest: Any) -> dict[str, Any]:
         pytest.param(
             thing("Deployment", {**condition("Available"), "observedGeneration": 1}),
             "waiting",
-            "not taken up",
+            "not observed",
             id="an old status",
         ),
         pytest.param(
@@ -72,7 +72,10 @@ def condition(type_: str, status: str = "True", **rest: Any) -> dict[str, Any]:
         pytest.param(thing("CustomResourceDefinition", condition("Established")), "ready", "", id="a CRD"),
         pytest.param(thing("Service"), "there", "", id="a Service inside the cluster"),
         pytest.param(
-            thing("Service", spec={"type": "LoadBalancer"}), "waiting", "no address", id="no address yet"
+            thing("Service", spec={"type": "LoadBalancer"}),
+            "waiting",
+            "no load-balancer address",
+            id="no address yet",
         ),
         pytest.param(
             thing("Service", {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}}, {"type": "LoadBalancer"}),

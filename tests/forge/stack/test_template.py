@@ -1,4 +1,4 @@
-"""Templates become the values their paths lead to, or stop the step with the path by name."""
+"""Template rendering and its errors."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_a_template_is_replaced_by_its_value(text: str, expected: str, values: d
         pytest.param("{{ item }}", '"item" does not exist', id="no item outside for-each"),
         pytest.param("{{ cluster.name", "never closed", id="not closed"),
         pytest.param("{{ }}", "empty", id="empty"),
-        pytest.param("{{ a | b }}", "words joined by dots", id="a filter"),
+        pytest.param("{{ a | b }}", "a dotted path", id="a filter"),
         pytest.param("{{ cluster.name.x }}", "cluster.name.x", id="a field of a text"),
     ],
 )

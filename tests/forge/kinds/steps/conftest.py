@@ -1,4 +1,4 @@
-"""Labs for stacks: over a real embedded cluster with a node, and over one in memory."""
+"""Stack fixtures on a real embedded cluster and on a fake one."""
 
 from __future__ import annotations
 

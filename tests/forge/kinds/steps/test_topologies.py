@@ -1,4 +1,4 @@
-"""Stacks of other people's files, those that need nothing but a cluster, apply as they are."""
+"""Apply third-party stacks unmodified."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Steps where no real thing can be had or made to fail: helm, downloads, an API that comes and goes."""
+"""Steps with injected failures of helm, downloads and the API."""
 
 from __future__ import annotations
 
@@ -274,7 +274,7 @@ def test_metallb_whose_kinds_come_late_is_waited_for(fake: Fake) -> None:
     lab.kube = lambda name: Late(cluster, name)
     (made,) = lab.run("{type: metallb-auto-pool, name: p}")
     assert [r.name for r in made.objects] == ["p", "p-l2"]
-    assert lab.said == ["waiting for MetalLB's kinds"] * 2
+    assert lab.said == ["waiting for MetalLB's CRDs"] * 2
 
 
 MOVING = (

@@ -1,4 +1,4 @@
-"""YAML text becomes nodes with places, strictly and in bounded time, whichever parser is there."""
+"""Composing YAML nodes: positions, strictness and size limits."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ def test_every_node_knows_its_place(parser: str) -> None:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        pytest.param("a: 1\nb: 2\na: 3\n", ['FG0102 3:1 the key "a" is written twice; first at 1:1'], id="a key twice"),
-        pytest.param("{a: 1, 'a': 2}", ['FG0102 1:8 the key "a" is written twice; first at 1:2'], id="quoted or not"),
-        pytest.param("1: a\n", ["FG0107 1:1 a key must be text, and this is a number"], id="a number as key"),
-        pytest.param("? [a]\n: b\n", ["FG0107 1:3 a key must be text, and this is a list"], id="a list as key"),
-        pytest.param("? {a: b}\n: c\n", ["FG0107 1:3 a key must be text, and this is a mapping"], id="a mapping as key"),
-        pytest.param("true: a\n", ["FG0107 1:1 a key must be text, and this is true or false"], id="a truth as key"),
-        pytest.param("~: a\n", ["FG0107 1:1 a key must be text, and this is nothing"], id="nothing as key"),
+        pytest.param("a: 1\nb: 2\na: 3\n", ['FG0102 3:1 duplicate key "a"; first at 1:1'], id="a key twice"),
+        pytest.param("{a: 1, 'a': 2}", ['FG0102 1:8 duplicate key "a"; first at 1:2'], id="quoted or not"),
+        pytest.param("1: a\n", ["FG0107 1:1 a key must be a string, got a number"], id="a number as key"),
+        pytest.param("? [a]\n: b\n", ["FG0107 1:3 a key must be a string, got a list"], id="a list as key"),
+        pytest.param("? {a: b}\n: c\n", ["FG0107 1:3 a key must be a string, got a mapping"], id="a mapping as key"),
+        pytest.param("true: a\n", ["FG0107 1:1 a key must be a string, got a boolean"], id="a truth as key"),
+        pytest.param("~: a\n", ["FG0107 1:1 a key must be a string, got nothing"], id="nothing as key"),
         pytest.param("a: &x {b: 1}\nc:\n  <<: *x\n", ["FG0106 3:3 a merge key (<<) is not supported"], id="a merge key"),
         pytest.param("a: !secret x\n", ["FG0106 1:4 tags are not supported"], id="a tag"),
         pytest.param("a: !!python/object:x {}\n", ["FG0106 1:4 tags are not supported"], id="a Python tag"),
@@ -65,8 +65,8 @@ def test_what_has_no_clear_meaning_is_a_fault(text: str, expected: list[str], pa
     ("text", "expected"),
     [
         pytest.param("a: 1\n---\nb: 2\n", "FG0101 2:1 a second document begins here", id="two documents"),
-        pytest.param("a: *b\n", "FG0106 1:4 an alias here has no anchor above it", id="an alias without an anchor"),
-        pytest.param("a: &b [*b]\n", "FG0106 1:8 an alias here stands inside its own anchor", id="an endless alias"),
+        pytest.param("a: *b\n", "FG0106 1:4 this alias refers to an undefined anchor", id="an alias without an anchor"),
+        pytest.param("a: &b [*b]\n", "FG0106 1:8 this alias is inside its own anchor", id="an endless alias"),
     ],
 )  # fmt: skip
 def test_what_cannot_be_read_is_one_fault_where_it_is(text: str, expected: str, parser: str) -> None:
@@ -99,7 +99,7 @@ def test_a_bomb_of_aliases_is_refused_before_it_goes_off(parser: str) -> None:
     lines += [f"a{i}: &a{i} [{', '.join([f'*a{i - 1}'] * 10)}]" for i in range(1, 20)]
     (fault,) = compose("\n".join(lines)).faults
     assert (fault.code, fault.fatal) == ("FG0106", True)
-    assert "aliases written out" in fault.message
+    assert "expanding aliases" in fault.message
 
 
 def test_the_number_of_nodes_is_bounded() -> None:

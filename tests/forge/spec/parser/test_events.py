@@ -1,4 +1,4 @@
-"""What the parser cannot read is said in our words, at the place that explains it, without a value."""
+"""YAML syntax errors have a clear message and location, and quote no value."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ def test_a_complaint_is_a_stop_and_no_error_of_the_parser(parser: str) -> None:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        pytest.param("\ta: 1", "FG0101 1:1 a tab stands where YAML wants spaces", id="a tab at the start"),
-        pytest.param("a:\n\tb: 1", "FG0101 2:1 a tab stands where YAML wants spaces", id="a tab as indentation"),
-        pytest.param("a: b: c", "FG0101 1:5 a colon here makes no sense", id="two colons"),
+        pytest.param("\ta: 1", "FG0101 1:1 tabs are not allowed here", id="a tab at the start"),
+        pytest.param("a:\n\tb: 1", "FG0101 2:1 tabs are not allowed here", id="a tab as indentation"),
+        pytest.param("a: b: c", "FG0101 1:5 unexpected colon", id="two colons"),
         pytest.param("a: @b", "FG0101 1:4 a value cannot begin with this character", id="a reserved character"),
         pytest.param("a: 'b\nc: d\n", "FG0101 1:4 the quote opened here is never closed", id="an open quote"),
         pytest.param("a: {b: c\n", "FG0101 2:1 a comma or } is missing here", id="an open brace"),
         pytest.param("a: [b\n", "FG0101 2:1 a comma or ] is missing here", id="an open bracket"),
-        pytest.param("- a\nb: c\n", "FG0101 2:1 this line fits no list or mapping above it", id="a list left"),
+        pytest.param("- a\nb: c\n", "FG0101 2:1 this line does not belong to any list or mapping above it", id="a list left"),
     ],
 )  # fmt: skip
 def test_what_cannot_be_read_is_one_fault_where_it_is(text: str, expected: str, parser: str) -> None:

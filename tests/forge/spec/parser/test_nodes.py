@@ -1,4 +1,4 @@
-"""Nodes become plain values, and paths lead to them."""
+"""Node conversion and path lookup."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A plain scalar means what YAML 1.2 says, and what would lose its spelling stays text."""
+"""YAML 1.2 scalar resolution."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bytes become text, or one problem that says what an editor has to do."""
+"""Decoding errors: size, encoding and control characters."""
 
 from __future__ import annotations
 

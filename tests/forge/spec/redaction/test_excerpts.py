@@ -1,4 +1,4 @@
-"""Excerpts show where a problem stands, and nothing that may be a secret."""
+"""Error excerpts point at the problem and mask possible secrets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What must not be shown is found by where it stands: under a key, below an unknown one, in a key's place."""
+"""Detection of source spans that may hold secrets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What may be a secret is masked wherever it stands; what only names one is not."""
+"""Secret values are masked; references to secrets are not."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Captures are made before they are used; a circle is named with every link."""
+"""Capture ordering and cycle reports."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clusters have what their driver needs, and nothing it cannot use."""
+"""Cluster settings must match the driver."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.forge.spec.reading import HEAD, told
     ("cluster", "expected"),
     [
         pytest.param("driver: existing, context: prod", [], id="existing with its context"),
-        pytest.param("driver: existing", ['FG0125 6:32 "a" exists already, and Forge must know its kubeconfig context'], id="existing without"),
+        pytest.param("driver: existing", ['FG0125 6:32 existing cluster "a" needs a kubeconfig context'], id="existing without"),
         pytest.param("context: prod", ["FG0125 6:24 context is only for a cluster with driver: existing"], id="a context without the driver"),
         pytest.param("driver: embedded, nodeImage: x", ["FG0125 6:42 nodeImage is only for a KIND cluster, and this one has driver: embedded"], id="a node image on embedded"),
         pytest.param("driver: existing, context: c, kindConfig: {}", ["FG0125 6:54 kindConfig is only for a KIND cluster, and this one has driver: existing"], id="a KIND configuration elsewhere"),

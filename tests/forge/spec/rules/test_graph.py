@@ -1,4 +1,4 @@
-"""Every circle of a graph is named once, and nothing else is."""
+"""Cycle detection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An image has a process where no engine is asked for."""
+"""Images need a process on the embedded runtime."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from tests.forge.spec.reading import HEAD, told
 
 EMBEDDED = HEAD.replace("runtime: {}", "runtime: {provider: embedded}")
-WARNING = 'warning FG0128 6:31 no process stands for the image of "a" on the embedded runtime'
+WARNING = 'warning FG0128 6:31 the image of "a" has no `process` for the embedded runtime'
 
 
 @pytest.mark.parametrize(

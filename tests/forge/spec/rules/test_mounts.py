@@ -1,4 +1,4 @@
-"""A single file that is replaced by rename is not mounted without a word."""
+"""Warnings for single-file mounts that are replaced by rename."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def warned(source: str, added: str = "", services: str = "") -> list[str]:
 @pytest.mark.parametrize(
     ("source", "why"),
     [
-        pytest.param(".forge/runtime/edge/config.json", ["files made while the lab runs are replaced by rename"], id="a file of the running lab"),
+        pytest.param(".forge/runtime/edge/config.json", ["runtime files are replaced by rename"], id="a file of the running lab"),
         pytest.param(".forge/runtime/edge", [], id="its folder"),
         pytest.param(".forge/runtime/conf.d", [], id="a folder with a dot"),
         pytest.param("config/app.yaml", [], id="a file that is written by hand"),

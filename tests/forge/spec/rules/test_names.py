@@ -1,4 +1,4 @@
-"""Names stand once, and what is derived from them fits."""
+"""Duplicate names and length limits of derived names."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from tests.forge.spec.reading import HEAD, told
 @pytest.mark.parametrize(
     ("added", "expected"),
     [
-        pytest.param("  clusters: [{name: a}, {name: a}]\n", 'FG0115 6:32 a second cluster is called "a"; the first is in line 6', id="clusters"),
-        pytest.param("  services:\n    - {name: a, image: x}\n    - {name: a, image: y}\n", 'FG0115 8:14 a second service is called "a"; the first is in line 7', id="services"),
-        pytest.param("  images: [{name: a}, {name: a}]\n", 'FG0115 6:30 a second image is called "a"; the first is in line 6', id="images"),
-        pytest.param("  secrets: [{name: a}, {name: a}]\n", 'FG0115 6:31 a second secret is called "a"; the first is in line 6', id="secrets"),
-        pytest.param("  inputs: [{name: A}, {name: A}]\n", 'FG0115 6:30 a second input is called "A"; the first is in line 6', id="inputs"),
-        pytest.param("  certificates: {authorities: [{name: a}, {name: a}]}\n", 'FG0115 6:50 a second authority is called "a"; the first is in line 6', id="authorities"),
-        pytest.param("  certificates: {authorities: [{name: a}], leaves: [{name: a, authority: a}]}\n", 'FG0115 6:60 the leaf "a" has the name of an authority, and both want its folder', id="a leaf like an authority"),
+        pytest.param("  clusters: [{name: a}, {name: a}]\n", 'FG0115 6:32 duplicate cluster name "a"; the first is in line 6', id="clusters"),
+        pytest.param("  services:\n    - {name: a, image: x}\n    - {name: a, image: y}\n", 'FG0115 8:14 duplicate service name "a"; the first is in line 7', id="services"),
+        pytest.param("  images: [{name: a}, {name: a}]\n", 'FG0115 6:30 duplicate image name "a"; the first is in line 6', id="images"),
+        pytest.param("  secrets: [{name: a}, {name: a}]\n", 'FG0115 6:31 duplicate secret name "a"; the first is in line 6', id="secrets"),
+        pytest.param("  inputs: [{name: A}, {name: A}]\n", 'FG0115 6:30 duplicate input name "A"; the first is in line 6', id="inputs"),
+        pytest.param("  certificates: {authorities: [{name: a}, {name: a}]}\n", 'FG0115 6:50 duplicate authority name "a"; the first is in line 6', id="authorities"),
+        pytest.param("  certificates: {authorities: [{name: a}], leaves: [{name: a, authority: a}]}\n", 'FG0115 6:60 the leaf "a" has the name of an authority, so they would share a directory', id="a leaf like an authority"),
         pytest.param("  services: [{name: a, image: x, volumes: [{source: a, target: /x}, {source: b, target: /x/}]}]\n", 'FG0115 6:89 "a" mounts two volumes at "/x"', id="two volumes at one place"),
     ],
 )  # fmt: skip
@@ -36,8 +36,8 @@ def _named(environment: str, service: str) -> list[str]:
 def test_a_container_name_fits_up_to_63() -> None:
     assert _named("e" * 31, "s" * 31) == []
     (line,) = _named("e" * 31, "s" * 32)
-    assert line.startswith("FG0116 6:21 its container would be called")
-    assert line.endswith("64 characters, and 63 is the limit")
+    assert line.startswith("FG0116 6:21 the container name")
+    assert line.endswith("64 characters; the limit is 63")
 
 
 @pytest.mark.parametrize(("length", "fits"), [(63, True), (64, False)], ids=["63", "64"])
@@ -60,7 +60,7 @@ def test_a_node_name_fits_up_to_63(cluster: str, node: str) -> None:
     rest = f", {cluster}" if cluster else ""
     assert told(f"  clusters: [{{name: {'c' * fits}{rest}}}]\n") == []
     (line,) = told(f"  clusters: [{{name: {'c' * (fits + 1)}{rest}}}]\n")
-    assert "its node would be called" in line
+    assert "the node name" in line
     assert "64 characters" in line
 
 
@@ -73,6 +73,6 @@ def test_an_entry_has_one_source() -> None:
     step = "{type: secret, name: n, data: {a: x, b: y}, files: {a: .forge/a}, secrets: {b: k, c: k}}"
     found = told(f"  secrets: [{{name: k}}]\n  stacks: {{s: {{steps: [{step}]}}}}\n")
     assert [line.split(" ", 2)[2] for line in found] == [
-        'the entry "a" stands under data too',
-        'the entry "b" stands under data too',
+        'the entry "a" is also defined under data',
+        'the entry "b" is also defined under data',
     ]

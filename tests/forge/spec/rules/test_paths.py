@@ -1,4 +1,4 @@
-"""Paths stay inside the root, and what Forge will read is there, or a warning says so."""
+"""Referenced paths must exist and stay inside spec.root."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ def step(text: str) -> list[str]:
     [
         pytest.param("type: manifest, path: a.yaml", [], id="a file"),
         pytest.param("type: manifest, path: folder", [], id="a folder of manifests"),
-        pytest.param("type: manifest, path: b.yaml", ['warning FG0140 9:34 "b.yaml" is not there'], id="a missing file"),
-        pytest.param("type: manifest, path: ../up.yaml", ["FG0112 9:34 the path leads out of the folder of this file"], id="above the root"),
-        pytest.param("type: manifest, path: x/../../up.yaml", ["FG0112 9:34 the path leads out of the folder of this file"], id="above the root in the middle"),
-        pytest.param("type: manifest, path: x/../a.yaml", ['warning FG0140 9:34 "x/../a.yaml" is not there'], id="up and down inside is no way out"),
-        pytest.param("type: manifest, path: link.yaml", ["FG0112 9:34 a symbolic link on this path leads out of the folder of this file"], id="a link out of the root"),
-        pytest.param("type: template-manifest, path: folder", ['FG0140 9:43 "folder" is a folder, and this wants a file'], id="a folder as template"),
-        pytest.param("type: template-file, source: b.yaml, target: .forge/x", ['warning FG0140 9:41 "b.yaml" is not there'], id="a missing template"),
-        pytest.param("type: template-file, source: a.yaml, target: ../x", ["FG0112 9:57 the path leads out of the folder of this file"], id="a target above the root"),
-        pytest.param("type: template-file, source: a.yaml, target: '.forge/{{ stack.name }}/../../../x'", ["FG0112 9:57 the path leads out of the folder of this file"], id="a target with a template above the root"),
-        pytest.param("type: kustomize, path: k", ['warning FG0140 9:35 "k" is not there'], id="a kustomization"),
-        pytest.param("type: configmap, name: n, files: {k: b}", ['warning FG0140 9:49 "b" is not there'], id="a file of a ConfigMap"),
+        pytest.param("type: manifest, path: b.yaml", ['warning FG0140 9:34 "b.yaml" does not exist'], id="a missing file"),
+        pytest.param("type: manifest, path: ../up.yaml", ["FG0112 9:34 the path is outside the directory of this file"], id="above the root"),
+        pytest.param("type: manifest, path: x/../../up.yaml", ["FG0112 9:34 the path is outside the directory of this file"], id="above the root in the middle"),
+        pytest.param("type: manifest, path: x/../a.yaml", ['warning FG0140 9:34 "x/../a.yaml" does not exist'], id="up and down inside is no way out"),
+        pytest.param("type: manifest, path: link.yaml", ["FG0112 9:34 a symbolic link on this path points outside the directory of this file"], id="a link out of the root"),
+        pytest.param("type: template-manifest, path: folder", ['FG0140 9:43 "folder" is a directory; expected a file'], id="a folder as template"),
+        pytest.param("type: template-file, source: b.yaml, target: .forge/x", ['warning FG0140 9:41 "b.yaml" does not exist'], id="a missing template"),
+        pytest.param("type: template-file, source: a.yaml, target: ../x", ["FG0112 9:57 the path is outside the directory of this file"], id="a target above the root"),
+        pytest.param("type: template-file, source: a.yaml, target: '.forge/{{ stack.name }}/../../../x'", ["FG0112 9:57 the path is outside the directory of this file"], id="a target with a template above the root"),
+        pytest.param("type: kustomize, path: k", ['warning FG0140 9:35 "k" does not exist'], id="a kustomization"),
+        pytest.param("type: configmap, name: n, files: {k: b}", ['warning FG0140 9:49 "b" does not exist'], id="a file of a ConfigMap"),
         pytest.param("type: secret, name: n, files: {k: .forge/x/key}", [], id="Forge's own file"),
-        pytest.param("type: delete, path: b", ['warning FG0140 9:32 "b" is not there'], id="what is deleted"),
-        pytest.param("type: http-wait, url: 'http://x', timeout: 1s, ca: b", ['warning FG0140 9:63 "b" is not there'], id="an authority to trust"),
-        pytest.param("type: kubeconfig, serviceAccount: a, namespace: n, target: ../k", ["FG0112 9:71 the path leads out of the folder of this file"], id="a kubeconfig above the root"),
+        pytest.param("type: delete, path: b", ['warning FG0140 9:32 "b" does not exist'], id="what is deleted"),
+        pytest.param("type: http-wait, url: 'http://x', timeout: 1s, ca: b", ['warning FG0140 9:63 "b" does not exist'], id="an authority to trust"),
+        pytest.param("type: kubeconfig, serviceAccount: a, namespace: n, target: ../k", ["FG0112 9:71 the path is outside the directory of this file"], id="a kubeconfig above the root"),
         pytest.param("type: manifest, path: 'x-{{ stack.name }}.yaml'", [], id="a path that is known later"),
     ],
 )  # fmt: skip
@@ -60,10 +60,10 @@ def test_volumes_and_builds_are_looked_for_too() -> None:
   network: {loadBalancer: {manifest: {path: lb.yaml}}}
 """
     assert [line.split(" ", 3)[3] for line in told(text, files=FILES)] == [
-        '"conf" is not there',
-        '"ctx" is not there',
-        '"F" is not there',
-        '"lb.yaml" is not there',
+        '"conf" does not exist',
+        '"ctx" does not exist',
+        '"F" does not exist',
+        '"lb.yaml" does not exist',
     ]
 
 
@@ -72,7 +72,7 @@ def test_a_wider_root_lets_paths_climb_just_so_far() -> None:
     stack = "  stacks: {{s: {{steps: [{{type: manifest, path: {0}}}]}}}}\n"
     assert told(stack.format("../up.yaml"), head=head, files=FILES) == []
     (line,) = told(stack.format("../../x"), head=head, files=FILES)
-    assert line.endswith("the path leads out of spec.root (..)")
+    assert line.endswith("the path is outside spec.root (..)")
 
 
 @pytest.mark.parametrize("root", [".", "./", "..", "../", "../..", "../../"])

@@ -1,4 +1,4 @@
-"""Two listeners never share a port of this machine, whatever their addresses are called."""
+"""Host port conflicts, including wildcard addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Services wait for services that are there, start, and can come to what is waited for."""
+"""Service dependencies must exist and be satisfiable."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def services(*lines: str) -> str:
         pytest.param(["name: a, autoStart: false, dependsOn: [b]", "name: b, autoStart: false"], [], id="both by hand"),
         pytest.param(["name: a, autoStart: false, dependsOn: [b]", "name: b"], [], id="by hand on one that starts"),
         pytest.param(["name: a, dependsOn: [{name: b, condition: healthy}]", "name: b"], ['FG0124 7:60 "b" has no health check, so it never becomes healthy'], id="healthy without a check"),
-        pytest.param(["name: a, dependsOn: [{name: b, condition: completed}]", "name: b, restart: always"], ['FG0124 7:60 "b" is restarted whenever it ends, so it never completes'], id="completed and always restarted"),
+        pytest.param(["name: a, dependsOn: [{name: b, condition: completed}]", "name: b, restart: always"], ['FG0124 7:60 "b" restarts whenever it exits, so it never completes'], id="completed and always restarted"),
         pytest.param(["name: a, dependsOn: [{name: b, condition: completed}]", "name: b, restart: on-failure"], [], id="completed and restarted on failure"),
     ],
 )  # fmt: skip
@@ -72,7 +72,7 @@ CHECK = "healthCheck: {type: tcp, port: 9901}"
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        pytest.param(f"name: a, {CHECK}", ["FG0124 7:58 the health check asks port 9901, which is not published"], id="not published"),
+        pytest.param(f"name: a, {CHECK}", ["FG0124 7:58 the health check uses port 9901, which is not published"], id="not published"),
         pytest.param(f"name: a, {CHECK}, ports: [{{host: 1, container: 9901}}]", [], id="published"),
         pytest.param(f"name: a, {CHECK}, network: environment", [], id="on the lab network"),
         pytest.param(f"name: a, {CHECK}, network: host", [], id="on the host's network"),

@@ -1,4 +1,4 @@
-"""Every template is found once for each place it would be rendered at, with the scope it would have."""
+"""Template analysis finds each use with its scope."""
 
 from __future__ import annotations
 
@@ -31,18 +31,20 @@ def test_uses_and_captures_by_cluster_and_item() -> None:
     loaded = load_text(TEXT)
     files = KnownFiles({"f": "{{ stack.name }}", "g": "no template"})
     found = find(loaded.environment, loaded.source, files)
-    commands = [(u.spot.cluster if u.spot else None, u.text) for u in found.uses if u.path[-2] == "command"]
+    commands = [
+        (u.instance.cluster if u.instance else None, u.text) for u in found.uses if u.path[-2] == "command"
+    ]
     assert commands == [
         ("a", "{{ cluster.name }}"),
         ("b", "{{ cluster.name }}"),
         ("b", "{{ cluster.name }}"),
         (None, "{{ cluster.name }}"),
     ]
-    assert [(c.spot.cluster, c.spot.position, c.key) for c in found.captures] == [
+    assert [(c.instance.cluster, c.instance.position, c.key) for c in found.captures] == [
         ("a", 0, "k-x"), ("a", 0, "k-y"), ("b", 0, "k-z"), ("b", 1, "k-z"),
     ]  # fmt: skip
     assert [u.file for u in found.uses if u.file] == ["f"]
-    assert [u.spot for u in found.uses if u.path[:2] == ("spec", "services")] == [None]
+    assert [u.instance for u in found.uses if u.path[:2] == ("spec", "services")] == [None]
 
 
 def test_a_file_is_read_once() -> None:

@@ -1,4 +1,4 @@
-"""Templates are found wrong before anything runs: where they stand, what they lead to, on which cluster."""
+"""Static validation of templates on each cluster."""
 
 from __future__ import annotations
 
@@ -39,12 +39,12 @@ def test_a_path_that_leads_somewhere(path: str) -> None:
 @pytest.mark.parametrize(
     ("path", "expected"),
     [
-        ("clutser.name", 'FG0131 {{ clutser.name }} begins with "clutser", which is nothing'),
+        ("clutser.name", 'FG0131 {{ clutser.name }}: unknown variable "clutser"'),
         ("cluster.nam", 'FG0131 {{ cluster.nam }}: there is no "cluster.nam"'),
         ("cluster.properties.zone", 'FG0131 each of the clusters "a", "b" has no property "zone", for {{ cluster.properties.zone }}'),
         ("cluster.properties.image.x", 'FG0131 each of the clusters "a", "b" has no property "image.x", for {{ cluster.properties.image.x }}'),
         ("cluster.properties.list.1", 'FG0131 cluster "b" has no property "list.1", for {{ cluster.properties.list.1 }}'),
-        ("cluster.properties.list", "FG0131 {{ cluster.properties.list }} is a list, and only text, numbers and true or false can stand in a text"),
+        ("cluster.properties.list", "FG0131 {{ cluster.properties.list }} is a list; only strings, numbers and booleans can be substituted"),
         ("stack.x", 'FG0131 {{ stack.x }}: there is no "stack.x"'),
         ("item", "FG0131 {{ item }}: item exists only inside a for-each step"),
         ("network.zone", 'FG0131 {{ network.zone }}: there is no "network.zone"'),
@@ -54,7 +54,7 @@ def test_a_path_that_leads_somewhere(path: str) -> None:
         ("certificates.web.sha1", 'FG0131 {{ certificates.web.sha1 }}: there is no "certificates.web.sha1"'),
         ("services.off.address", 'FG0131 {{ services.off.address }}: "off" has no address on the lab network'),
         ("services.no.address", 'FG0131 {{ services.no.address }}: there is no "services.no"'),
-        ("secrets.key.value", "FG0131 {{ secrets.key.value }}: of a secret only its sha256 can stand in a template"),
+        ("secrets.key.value", "FG0131 {{ secrets.key.value }}: templates can read only a secret's sha256"),
         ("secrets.other.sha256", 'FG0131 {{ secrets.other.sha256 }}: there is no "secrets.other"'),
     ],
 )  # fmt: skip
@@ -67,8 +67,8 @@ def test_a_path_that_leads_nowhere(path: str, expected: str) -> None:
     [
         ("{{ cluster.name", "FG0130 a template is opened with {{ and never closed"),
         ("{{ }}", "FG0130 a template is empty"),
-        ("{{ .Values.x }}", 'FG0130 a template wants words joined by dots, or text in double quotes ("{{")'),
-        ("{{ a | b }}", 'FG0130 a template wants words joined by dots, or text in double quotes ("{{")'),
+        ("{{ .Values.x }}", 'FG0130 expected a dotted path or a double-quoted literal such as "{{"'),
+        ("{{ a | b }}", 'FG0130 expected a dotted path or a double-quoted literal such as "{{"'),
     ],
 )
 def test_a_template_that_cannot_be_read(text: str, expected: str) -> None:

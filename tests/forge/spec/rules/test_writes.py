@@ -1,4 +1,4 @@
-"""A file that differs from cluster to cluster has a place for each."""
+"""Warnings when clusters write different content to one file."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ KUBECONFIG = "type: kubeconfig, serviceAccount: x, namespace: n"
 @pytest.mark.parametrize(
     ("step", "message"),
     [
-        pytest.param("type: template-file, source: own, target: .forge/o", '".forge/o" is written for cluster "a" and for "b", and only the last one stays', id="a template"),
+        pytest.param("type: template-file, source: own, target: .forge/o", '".forge/o" is written for both cluster "a" and "b"; one overwrites the other', id="a template"),
         pytest.param("type: template-file, source: own, target: '.forge/{{ cluster.name }}'", "", id="a place for each"),
         pytest.param("type: template-file, source: same, target: .forge/o", "", id="the same text for all"),
-        pytest.param(f"{KUBECONFIG}, target: .forge/./k", '".forge/k" is written for cluster "a" and for "b", and only the last one stays', id="a kubeconfig"),
+        pytest.param(f"{KUBECONFIG}, target: .forge/./k", '".forge/k" is written for both cluster "a" and "b"; one overwrites the other', id="a kubeconfig"),
         pytest.param(f"{KUBECONFIG}, target: .forge/k, when: '{{{{ cluster.name }}}} == a'", "", id="a step for one of them"),
     ],
 )  # fmt: skip

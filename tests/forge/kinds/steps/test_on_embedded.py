@@ -1,4 +1,4 @@
-"""Every type of step does what it says to a real embedded cluster."""
+"""Run every step type against a real embedded cluster."""
 
 from __future__ import annotations
 
@@ -170,7 +170,7 @@ def test_what_is_not_there_yet_is_waited_for(lab: StepLab) -> None:
     objects = [deployment("late", replicas=1)]
 
     def later() -> None:
-        eventually(lambda: list(lab.said), lambda said: "waiting: it is not there yet" in said)
+        eventually(lambda: list(lab.said), lambda said: "waiting: it does not exist yet" in said)
         kube.apply(objects, owner=lab.site().owner, progress=lambda _: None, cancel=threading.Event())
 
     thread = threading.Thread(target=later)
@@ -227,19 +227,19 @@ def test_a_wait_ends_early_where_waiting_does_not_help(
         pytest.param(
             "{type: wait, resource: cm/none, condition: exists, timeout: 200ms}",
             "FG0736",
-            "it is not there yet",
+            "it does not exist yet",
             id="wait",
         ),
         pytest.param(
             "{type: wait, resource: cm/none, condition: 'jsonpath={', timeout: 200ms}",
             "FG0745",
-            "path cannot be read",
+            "invalid JSONPath",
             id="condition",
         ),
         pytest.param(
             "{type: capture, resource: cm/none, jsonpath: '{.a}', key: a, timeout: 200ms, interval: 50ms}",
             "FG0742",
-            "cm/none is not there yet",
+            "cm/none does not exist yet",
             id="capture of nothing",
         ),
         pytest.param(
@@ -264,7 +264,7 @@ def test_a_wait_ends_early_where_waiting_does_not_help(
         pytest.param(
             "{type: exec, command: [sh, -c, 'echo no luck; exit 4']}",
             "FG0740",
-            "exit code 4",
+            "with code 4",
             id="command that fails",
         ),
         pytest.param("{type: exec, command: [no-such-program]}", "FG0741", "not on PATH", id="no command"),
@@ -497,10 +497,10 @@ def web() -> Iterator[str]:
 
 def test_an_address_that_is_not_well_yet_is_waited_for(lab: StepLab, web: str) -> None:
     lab.run(f"{{type: http-wait, url: '{web}', contains: well, timeout: 60s, interval: 50ms}}")
-    assert "waiting: it answers HTTP 503" in lab.said
+    assert "waiting: got HTTP 503" in lab.said
 
 
 def test_a_cancel_ends_a_wait(lab: StepLab) -> None:
     threading.Timer(0.2, lab.cancel.set).start()
-    with pytest.raises(ForgeError, match=r"FG0757: wait in stack base of cluster east was stopped"):
+    with pytest.raises(ForgeError, match=r"FG0757: wait in stack base of cluster east was interrupted"):
         lab.run("{type: wait, resource: cm/none, condition: exists, timeout: 600s}")

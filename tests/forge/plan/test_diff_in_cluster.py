@@ -1,4 +1,4 @@
-"""What stands in clusters: mended in place, gone with its cluster, looked at again when its makers are."""
+"""Diffing of in-cluster resources: in-place updates and propagation."""
 
 from __future__ import annotations
 
@@ -50,25 +50,25 @@ def planned(observed: dict[Key, Observed], desired: tuple[Desired, ...] = ALL) -
         pytest.param(
             seen(*ALL, step=live(STEP, Phase.PRESENT, fingerprint="old")),
             "update step/east/base/01-manifest, configuration differs\n"
-            "update step/east/base/02-capture, step/east/base/01-manifest comes before it <- step/east/base/01-manifest\n",
+            "update step/east/base/02-capture, depends on step/east/base/01-manifest <- step/east/base/01-manifest\n",
             id="a changed step is mended, and what looks at it looks again",
         ),
         pytest.param(
             seen(*ALL, step=live(STEP, Phase.BROKEN, fingerprint=None, detail="somebody else changed it")),
             "update step/east/base/01-manifest, somebody else changed it\n"
-            "update step/east/base/02-capture, step/east/base/01-manifest comes before it <- step/east/base/01-manifest\n",
+            "update step/east/base/02-capture, depends on step/east/base/01-manifest <- step/east/base/01-manifest\n",
             id="a hand was there",
         ),
         pytest.param(
             seen(*ALL, cluster=live(CLUSTER, Phase.STOPPED)),
             "start cluster/east, it is stopped\n"
-            "update step/east/base/01-manifest, cluster/east comes before it <- cluster/east\n"
-            "update step/east/base/02-capture, cluster/east comes before it <- cluster/east, step/east/base/01-manifest\n",
+            "update step/east/base/01-manifest, depends on cluster/east <- cluster/east\n"
+            "update step/east/base/02-capture, depends on cluster/east <- cluster/east, step/east/base/01-manifest\n",
             id="a stopped cluster is started, and all in it looked at",
         ),
         pytest.param(
             seen(*ALL, cluster=live(CLUSTER, Phase.BROKEN)),
-            "replace cluster/east, it was only half made\n"
+            "replace cluster/east, its creation did not finish\n"
             "create step/east/base/01-manifest, cluster/east is replaced <- cluster/east\n"
             "create step/east/base/02-capture, cluster/east is replaced <- cluster/east, step/east/base/01-manifest\n",
             id="a replaced cluster takes all along",
@@ -82,7 +82,7 @@ def test_what_differs_is_mended(observed: dict[Key, Observed], expected: str) ->
 def test_what_is_known_only_later_is_looked_at_in_its_turn() -> None:
     late = replace(CAPTURE, fingerprint="")
     text = planned(seen(CLUSTER, STEP, CAPTURE), (CLUSTER, STEP, late))
-    assert text == "update step/east/base/02-capture, made of what is known only later\n"
+    assert text == "update step/east/base/02-capture, depends on values known only during `up`\n"
 
 
 def test_nothing_is_taken_out_of_a_cluster_that_goes() -> None:
