@@ -1,0 +1,114 @@
+"""A lab that the last release brought up survives an in-place upgrade of the checkout."""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import shutil
+import subprocess
+import sysconfig
+import venv
+from pathlib import Path
+
+import pytest
+import yaml
+from kubernetes import client, config
+
+from tests.kind.fixtures import use_test_node
+from tests.kit import release, two_clusters
+from tests.kit.backends import free_port
+from tests.kit.images import python_image
+
+BASE = "praxis.test/echo-base:dev"
+
+
+class Checkout:
+    """An editable install of the release, so that the daemons it starts run the release's code too."""
+
+    def __init__(self, folder: Path, env: dict[str, str]) -> None:
+        self.source = release.unpack(folder / "source")
+        self.lab = self.source / "environments" / "two-clusters"
+        self.env = {**os.environ, "XDG_STATE_HOME": str(folder / "xdg"), **env}
+        self.python = folder / "venv" / "bin" / "python"
+        venv.create(folder / "venv", symlinks=True)
+        (site,) = folder.glob("venv/lib/python*/site-packages")
+        (site / "praxis.pth").write_text(f"{self.source}\n{sysconfig.get_path('purelib')}\n")
+
+    def upgrade(self) -> None:
+        shutil.rmtree(self.source / "forge")
+        shutil.copytree(release.ROOT / "forge", self.source / "forge")
+
+    def forge(self, *arguments: str):
+        argv = [self.python, "-m", "forge", *arguments, "--output", "json"]
+        done = subprocess.run(argv, cwd=self.lab, env=self.env, capture_output=True, timeout=500, check=False)
+        assert done.returncode == 0, (done.stdout + done.stderr).decode()
+        return json.loads(done.stdout)["data"]
+
+    def api(self, cluster: str) -> client.ApiClient:
+        return config.new_client_from_config(str(self.lab / ".forge" / "clusters" / cluster / "kubeconfig"))
+
+    def object_ids(self) -> dict[tuple[str, str, str], str]:
+        ids = {}
+        for cluster in two_clusters.CLUSTERS:
+            with self.api(cluster) as api:
+                for kind in ("config_map", "secret", "service", "pod"):
+                    items = getattr(client.CoreV1Api(api), f"list_namespaced_{kind}")("echo").items
+                    ids |= {(cluster, kind, item.metadata.name): item.metadata.uid for item in items}
+        return ids
+
+    def keys_and_secrets(self) -> dict[str, bytes]:
+        state = self.lab / ".forge"
+        paths = [*state.glob("secrets/**/*"), *state.glob("runtime/certs/**/*")]
+        return {str(path.relative_to(state)): path.read_bytes() for path in paths if path.is_file()}
+
+
+@pytest.mark.parametrize(
+    "runtime",
+    [pytest.param("embedded", marks=pytest.mark.slow), pytest.param("docker", marks=pytest.mark.kind)],
+)
+def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, request, tmp_path) -> None:
+    checkout = Checkout(tmp_path, {"FORGE_RUNTIME": runtime, "ECHO_BASE": BASE})
+    file, port = checkout.lab / "forge.yaml", free_port()
+    document = yaml.safe_load(file.read_text())
+    document["metadata"]["name"] = f"old-{secrets.token_hex(3)}"
+    document["spec"]["services"][0]["ports"][0]["host"] = port
+    document["spec"]["secrets"] = [{"name": "token"}]
+    file.write_text(yaml.safe_dump(document))
+    if runtime == "docker":
+        checkout.env |= request.getfixturevalue("kind").env
+        python_image(request.getfixturevalue("docker"), BASE)
+        use_test_node(file)
+    try:
+        checkout.forge("up")
+        checkout.forge("evidence", "mark")
+        with checkout.api("east") as api:
+            client.CoreV1Api(api).create_namespaced_config_map("echo", {"metadata": {"name": "by-hand"}})
+        objects, keys = checkout.object_ids(), checkout.keys_and_secrets()
+        assert ("east", "config_map", "by-hand") in objects
+        assert {"secrets/token/value", "runtime/certs/echo/tls.key"} <= keys.keys()
+
+        checkout.upgrade()
+        checkout.forge("up")
+
+        assert checkout.object_ids() == objects
+        assert checkout.keys_and_secrets() == keys
+        assert checkout.forge("evidence", "diff")["differences"] == []
+        assert checkout.forge("plan")["changes"] == []
+        assert two_clusters.said(port) == "door > west > east"
+        with checkout.api("east") as api:  # kubectl needs this, and the release loads it on first use
+            url = f"{api.configuration.host}/openapi/v3/api/v1"
+            assert api.rest_client.pool_manager.request("GET", url).status == 200
+
+        document = yaml.safe_load(file.read_text())
+        document["spec"]["services"][0]["env"]["NAME"] = "front"
+        document["spec"]["stacks"]["peers"]["steps"].append(
+            {"type": "configmap", "name": "later", "namespace": "echo", "data": {"a": "b"}}
+        )
+        file.write_text(yaml.safe_dump(document))
+        checkout.forge("up")
+        assert two_clusters.said(port) == "front > west > east"
+        assert ("west", "config_map", "later") in checkout.object_ids()
+    finally:
+        checkout.forge("down")
+    assert not (checkout.lab / ".forge").exists()
