@@ -1,60 +1,30 @@
-"""The Kube port over the `kubernetes` package: its kubeconfig, TLS, tokens and HTTP. Its only importer.
+"""KubeApi implemented with the `kubernetes` package's kubeconfig, authentication and HTTP transport.
 
-Documents go through as they are: the generated models would cost a second at the start and tens of megabytes.
+Objects stay plain dicts, because the generated models cost a second of start-up and tens of megabytes.
 """
 
 from __future__ import annotations
 
 import asyncio
-import importlib.util
 import os
 import ssl
-import sys
 from collections.abc import AsyncIterator, Mapping
-from types import ModuleType
 from typing import Any
 
 import aiohttp
 import msgspec
 import yaml
+from kubernetes.aio import client, config
 
 from grid.kube.port import FIELD_MANAGER, Change, Document, Kind, KubeFault, Listed
 
-
-def _asynchronous_half() -> tuple[Any, Any]:
-    """`kubernetes.aio`'s client and config, without what their parents import: the synchronous half beside it
-    is a fifth of a second and 8 MB of every process here, the rest of it 2 MB, and none of it is used."""
-    held = {name: sys.modules.get(name) for name in ("kubernetes", "kubernetes.aio")}
-    for name, module in held.items():
-        sys.modules[name] = module or _bare(name)
-    if held["kubernetes.aio"] is None:  # its own modules look it up there
-        sys.modules["kubernetes"].__dict__["aio"] = sys.modules["kubernetes.aio"]
-    try:
-        from kubernetes.aio import client as made
-        from kubernetes.aio import config as read
-    finally:
-        for name, module in held.items():
-            if module is None:
-                del sys.modules[name]
-    return made, read
-
-
-def _bare(name: str) -> ModuleType:
-    """The package as a place to import from, its own code not run."""
-    found = importlib.util.find_spec(name)
-    made = ModuleType(name)
-    made.__path__ = list(found.submodule_search_locations or ()) if found else []
-    return made
-
-
-client, config = _asynchronous_half()
-# It holds a key that comes in every object once, where the standard library makes it anew.
+# Unlike `json`, msgspec shares repeated keys between documents, which saves memory.
 _document = msgspec.json.Decoder(dict[str, Any]).decode
 DEADLINE_S = 10.0
-# The server ends a watch before that; a stream that says nothing for longer is taken for lost.
+# The server ends a watch after WATCH_S. A stream that is silent for QUIET_S longer counts as broken.
 WATCH_S = 60
 QUIET_S = 10.0
-# A list of 5,000 providers is about 10 MiB; one object ends at 1.5 MiB (etcd's request limit).
+# Limit for one watch event. etcd limits an object to 1.5 MiB.
 _MAX_LINE = 4 * 1024 * 1024
 _PAGE = 500
 _JSON = "application/json"
@@ -62,7 +32,7 @@ _APPLY = "application/apply-patch+yaml"
 
 
 class Client:
-    """A connection to one cluster; close it when done."""
+    """A connection to one API server. Call `close` when done."""
 
     def __init__(self, api: Any) -> None:
         self._api = api
@@ -83,12 +53,12 @@ class Client:
             page = await self._call("GET", kind.path(namespace), query)
             metadata = page.get("metadata") or {}
             if "items" not in page or not metadata.get("resourceVersion"):
-                raise KubeFault(0, "an answer that is no list")
+                raise KubeFault(0, "the response is not a Kubernetes list")
             items += page["items"] or ()
             token = metadata.get("continue") or ""
             if not token:
                 if not all(map(_is_object, items)):
-                    raise KubeFault(0, "an answer that is no list")
+                    raise KubeFault(0, "the response is not a Kubernetes list")
                 return Listed(tuple(items), str(metadata["resourceVersion"]))
 
     async def watch(
@@ -168,7 +138,7 @@ class Client:
         *,
         limits: aiohttp.ClientTimeout,
     ) -> aiohttp.ClientResponse:
-        """An answer whose head says success; its body is still to be read."""
+        """Send a request and return the response with its body unread. Raises KubeError on failure."""
         headers = {"Accept": _JSON, "Content-Type": content_type}
         made = await self._api.param_serialize(
             method,
@@ -191,31 +161,33 @@ class Client:
 
 
 async def connect(context: str = "", kubeconfig: str = "") -> Client:
-    """A client by kubeconfig and context, or, without either, by the Pod's own service account.
+    """Connect with a kubeconfig or context, or else the Pod's service account.
 
-    Raises KubeFault when there is no such configuration.
+    Raises KubeError if the configuration is missing or invalid.
     """
     settings = client.Configuration()
-    settings.retries = None  # whoever calls knows how to wait
+    settings.retries = None  # callers do their own backoff
     try:
         if context or kubeconfig:
             await config.load_kube_config(kubeconfig or None, context or None, client_configuration=settings)
         elif "KUBERNETES_SERVICE_HOST" in os.environ:
             config.load_incluster_config(settings)
         else:
-            raise KubeFault(0, "this is no Pod of a cluster, and no --kubeconfig or --context is given")
+            raise KubeFault(0, "not running in a Pod: pass --kubeconfig or --context")
         return Client(client.ApiClient(configuration=settings))
     except ssl.SSLError as fault:
-        raise KubeFault(0, f"{kubeconfig or 'the kubeconfig'}: its certificates: {fault.reason}") from None
+        raise KubeFault(
+            0, f"invalid certificates in {kubeconfig or 'the kubeconfig'}: {fault.reason}"
+        ) from None
     except (config.ConfigException, OSError) as fault:
         raise KubeFault(0, str(fault)) from None
     except (yaml.YAMLError, TypeError, KeyError, ValueError, AttributeError):
-        # What the library raises for a file that is something else; it may be a file with secrets.
-        raise KubeFault(0, f"{kubeconfig or 'what KUBECONFIG names'} is no kubeconfig") from None
+        # The file is malformed. Omit the library's message, which may quote secrets.
+        raise KubeFault(0, f"{kubeconfig or '$KUBECONFIG'} is not a valid kubeconfig") from None
 
 
 async def _refused(response: aiohttp.ClientResponse) -> KubeFault:
-    """The reason and message in the API's Status object, or what HTTP says."""
+    """Build a KubeError from the Status body, falling back to the HTTP reason."""
     reason, message = str(response.reason), ""
     try:
         body = _document(await response.read())
@@ -229,7 +201,7 @@ async def _refused(response: aiohttp.ClientResponse) -> KubeFault:
 
 
 async def _lines(response: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
-    """The stream line by line; a line may be longer than the reader's buffer."""
+    """Yield the lines of a watch stream, which may exceed aiohttp's line buffer."""
     held = bytearray()
     try:
         async for chunk in response.content.iter_any():
@@ -240,7 +212,7 @@ async def _lines(response: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
                 if line.strip():
                     yield bytes(line)
             if len(held) > _MAX_LINE:
-                raise KubeFault(0, "an event beyond any bound")
+                raise KubeFault(0, "watch event is too large")
     except (aiohttp.ClientError, TimeoutError, asyncio.IncompleteReadError) as fault:
         raise KubeFault(0, type(fault).__name__) from None
 
@@ -250,20 +222,20 @@ def _change(line: bytes) -> Change:
         event = _document(line)
         verb, document = str(event["type"]), event["object"]
     except (msgspec.MsgspecError, KeyError):
-        raise KubeFault(0, "an event that is none") from None
+        raise KubeFault(0, "malformed watch event") from None
     if not isinstance(document, dict):
-        raise KubeFault(0, "an event that is none")
+        raise KubeFault(0, "malformed watch event")
     if verb == "ERROR":
         raise KubeFault(int(document.get("code") or 0), str(document.get("reason") or "Error"))
     if verb != "BOOKMARK" and not _is_object(document):
-        raise KubeFault(0, "an event that is none")
+        raise KubeFault(0, "malformed watch event")
     return Change(verb, document)
 
 
 def _object(document: Document) -> Document:
-    """*document*, if it is an object: what stands between may answer 200 with something else."""
+    """Check that *document* is a Kubernetes object, since a proxy may return 200 with other JSON."""
     if not _is_object(document):
-        raise KubeFault(0, "an answer that is no object")
+        raise KubeFault(0, "the response is not a Kubernetes object")
     return document
 
 

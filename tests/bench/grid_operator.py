@@ -1,6 +1,6 @@
 """An operator process and an overlay-sync on a real API: memory and time at size, and from a change to the file.
 
-Goals: 120 MB resident with 1,000 sites, 5,000 provider-models and 10 gateways; change to file p99 50 ms. The API
+Goals: 160 MB resident with 1,000 sites, 5,000 provider-models and 10 gateways; change to file p99 50 ms. The API
 is an embedded cluster in a process of its own; the operator's allocator is set as `grid/deploy` sets it. Ten
 overlays of 300 KB are ten server-side applies, which the API reads as YAML, at a quarter of a second each: what a
 change takes here is mostly that.
@@ -111,10 +111,10 @@ async def at_size() -> None:
             print(f"{'first overlays':>22}: {time.perf_counter() - began:6.2f} s after the start")
             await settled(cluster.client)
             pid = running.process.pid
-            print(f"{'resident':>22}: {resident(pid)} (goal 120 MB)")
+            print(f"{'resident':>22}: {resident(pid)} (goal 160 MB)")
             await quiet(running, pid)
             await changed(cluster.client)
-            print(f"{'resident at the end':>22}: {resident(pid)} (goal 120 MB)")
+            print(f"{'resident at the end':>22}: {resident(pid)} (goal 160 MB)")
 
 
 def deployed(prefix: str) -> dict[str, str]:

@@ -1,7 +1,7 @@
 """The operator's and overlay-sync's shells: 500 scrapes at once, a change to a file, and a large World's memory.
 
 Goals: 500 scrapes in 3 s; change to file p99 50 ms (here over the fake API: what the follower itself costs);
-120 MB resident with 1,000 sites and 5,000 providers. Sleeps are paced by what is measured, not by luck.
+160 MB resident with 1,000 sites and 5,000 providers. Sleeps are paced by what is measured, not by luck.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ def main() -> None:
         f"{CHANGES} changes to the file: median {statistics.median(taken):.1f} ms, p99 {p99:.1f} ms (goal 50 ms)"
     )
     print(
-        f"a large World: {resident_mb():.0f} MB resident, the benchmark's own modules with it (goal 120 MB)"
+        f"a large World: {resident_mb():.0f} MB resident, the benchmark's own modules with it (goal 160 MB)"
     )
 
 

@@ -55,6 +55,9 @@ def test_a_number_keeps_its_value(value: float) -> None:
         pytest.param(-0.0, "0", id="no negative zero"),
         pytest.param(2**53 + 1, "9007199254740992", id="an integer no double holds is its double"),
         pytest.param(10**21, "1e+21", id="a huge integer is laid out as a double"),
+        pytest.param(
+            {"a": [-(2**53) - 1, True]}, '{"a":[-9007199254740992,true]}', id="nested unsafe integer"
+        ),
         pytest.param((1, 2), "[1,2]", id="a tuple is a list"),
     ],
 )
