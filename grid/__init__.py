@@ -1,1 +1,1 @@
-"""Grid is the control plane: it decides what is routable and in which order, and never touches a request."""
+"""The control plane: decides which providers are routable and in which order. Never handles requests."""

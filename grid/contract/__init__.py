@@ -1,1 +1,1 @@
-"""What gateways and verifiers may see of Grid: the overlay document, its digest, its names. No I/O."""
+"""The overlay and status formats that Grid shares with gateways and verifiers. No I/O."""

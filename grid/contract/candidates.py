@@ -1,7 +1,7 @@
-"""Reads a document's candidates, and holds that no two of them are the same thing.
+"""Parse an overlay's candidates and reject duplicates.
 
-Two readers share it: v1alpha2 states admission, tier and rank for each candidate; older formats may leave
-them out, and then their order is what counts.
+v1alpha2 requires admission, tier and rank on each candidate. Older formats may omit them, and then list order
+decides.
 """
 
 from __future__ import annotations
@@ -17,12 +17,14 @@ ReadCandidate = Callable[[fields.Json, int], Candidate]
 
 
 def read_candidates(document: fields.Json, read: ReadCandidate) -> tuple[Candidate, ...]:
-    """The document's candidates in its order, at most 1,024. *read* takes one and its place."""
+    """Parse at most 1,024 candidates in document order, calling *read* with each item and its index."""
     listed = fields.required(document, "candidates")
     if not isinstance(listed, list):
         raise OverlayRejected(RejectReason.MALFORMED_STRUCTURE, "candidates is not a list")
     if len(listed) > MAX_CANDIDATES:
-        raise OverlayRejected(RejectReason.TOO_MANY_CANDIDATES, f"{len(listed)}, at most {MAX_CANDIDATES}")
+        raise OverlayRejected(
+            RejectReason.TOO_MANY_CANDIDATES, f"{len(listed)} candidates exceed the limit of {MAX_CANDIDATES}"
+        )
     found = tuple([read(fields.mapping(item, "candidate"), place) for place, item in enumerate(listed)])
     _distinct((c.identity for c in found), len(found), RejectReason.DUPLICATE_CANDIDATE)
     _distinct((c.stable_id for c in found), len(found), RejectReason.DUPLICATE_STABLE_ID)
@@ -31,7 +33,7 @@ def read_candidates(document: fields.Json, read: ReadCandidate) -> tuple[Candida
 
 
 def strict(item: fields.Json, _place: int) -> Candidate:
-    """A v1alpha2 candidate: everything stated, and the stable id recomputed."""
+    """Parse a v1alpha2 candidate and verify its stable id."""
     found = Candidate(
         *_identity(item),
         stable_id=fields.identifier(item, "stable_id"),
@@ -48,7 +50,7 @@ def strict(item: fields.Json, _place: int) -> Candidate:
 
 
 def lenient(item: fields.Json, place: int) -> Candidate:
-    """An older candidate: what it leaves out has the old meaning, its rank is its place in the list."""
+    """Parse a legacy candidate. Omitted fields get defaults, and the rank is the list index."""
     identity = _identity(item)
     stated = {name for name, value in item.items() if value is not None}
     return Candidate(
@@ -64,7 +66,7 @@ def lenient(item: fields.Json, place: int) -> Candidate:
 
 
 def not_empty(found: tuple[Candidate, ...]) -> tuple[Candidate, ...]:
-    """Only v1alpha2 may say "nothing": an older empty list was a writer's accident."""
+    """Reject an empty candidate list, which in formats before v1alpha2 indicates a writer bug."""
     if not found:
         raise OverlayRejected(RejectReason.NO_CANDIDATES)
     return found

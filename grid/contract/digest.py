@@ -1,11 +1,11 @@
-"""What two documents, or two candidates, are compared by.
+"""Compute overlay content digests and candidate ids.
 
-`content_digest` covers what routes and leaves out what merely informs: times, revision and each candidate's
-`score`. A metric that wiggles without changing an order changes no digest. It is taken over the JSON as
-received, so a field a reader does not know is covered too.
+`content_digest` covers the fields that affect routing. It excludes timestamps, the revision and each `score`,
+so metric noise that keeps the order keeps the digest. It hashes the JSON as received, including unknown
+fields.
 
-`stable_id` names a candidate by what it is, not by where it stands. Each part is preceded by its length, so
-no separator inside a name can make two candidates one (model names do hold slashes).
+`stable_id` identifies a candidate regardless of rank. Its parts are length-prefixed because names may contain
+any separator (model names contain slashes).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _UNCOVERED_OF_CANDIDATE = "score"
 
 
 def content_digest(document: Mapping[str, object]) -> str:
-    """`sha256:…` of a v1alpha2 document's covered part. Raises ValueError if that is not canonical JSON."""
+    """Hash the routing fields of a v1alpha2 document. Raises ValueError if they have no canonical JSON."""
     covered = {name: document[name] for name in _COVERED if name in document}
     candidates = covered.get("candidates")
     if isinstance(candidates, list):
@@ -30,13 +30,13 @@ def content_digest(document: Mapping[str, object]) -> str:
 
 
 def stable_id(kind: str, name: str, site: str, cluster: str) -> str:
-    """`sha256:…` over each part's length (8 bytes, big-endian) and its UTF-8 bytes."""
+    """Hash a candidate's identity: each part as an 8-byte big-endian length and UTF-8 bytes."""
     parts = [part.encode() for part in (kind, name, site, cluster)]
     return sha256(b"".join([len(part).to_bytes(8, "big") + part for part in parts]))
 
 
 def sha256(data: bytes) -> str:
-    """`sha256:` and 64 lower-case hex digits."""
+    """Return the digest as `sha256:` and 64 lower-case hex digits."""
     return PREFIX + hashlib.sha256(data).hexdigest()
 
 

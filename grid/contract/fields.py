@@ -1,7 +1,6 @@
-"""Reads typed, bounded fields out of decoded JSON; each refusal has its reason.
+"""Validate the type and bounds of individual overlay fields.
 
-The formats' readers say *which* fields there are, this file says what a field may hold. A detail names the
-field, never its value.
+Error details name the field and never include its value.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ def instant(owner: Json, field: str) -> float:
 
 
 def counting(owner: Json, field: str, reason: RejectReason, least: int) -> int:
-    """An integer from *least* to 2^53 - 1; 1.0 is not one."""
+    """Read an integer field between *least* and 2^53 - 1. Floats such as 1.0 are rejected."""
     value = required(owner, field)
     if not isinstance(value, int) or isinstance(value, bool) or not least <= value <= MAX_SAFE_INTEGER:
         raise OverlayRejected(reason, field)
@@ -92,7 +91,7 @@ def tier(owner: Json) -> Tier:
 
 
 def credential(owner: Json) -> Credential | None:
-    """The one closed object of the format: an unknown field there might be a token somebody put in."""
+    """Parse a credential reference. Unknown fields are rejected because they might contain a token."""
     if owner.get("credential") is None:
         return None
     reference = _closed(owner["credential"], _CREDENTIAL, "credential")
@@ -108,5 +107,5 @@ def credential(owner: Json) -> Credential | None:
 def _closed(value: object, known: set[str], field: str) -> Json:
     found = mapping(value, field)
     if found.keys() - known:
-        raise OverlayRejected(RejectReason.INVALID_CREDENTIAL, f"{field} holds more than a reference")
+        raise OverlayRejected(RejectReason.INVALID_CREDENTIAL, f"{field} has unknown fields")
     return found

@@ -1,7 +1,7 @@
-"""One reader a document format. Each takes decoded JSON and returns an Overlay or raises OverlayRejected.
+"""One parser per overlay format. Each returns an Overlay or raises OverlayRejected.
 
-v1alpha2 is the format Grid writes. The 1.0.0 envelope and the flat one are what gateways may still hold from
-earlier control planes; they are read with their own rules, never guessed at with another format's.
+Grid writes v1alpha2. Gateways may still have 1.0.0 envelopes or flat documents from earlier control planes,
+and each format is validated by its own rules only.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from grid.contract.names import OVERLAY_V1ALPHA1, OVERLAY_V1ALPHA2
 from grid.contract.overlay import Format, Overlay
 from grid.contract.reasons import OverlayRejected, RejectReason
 
-# What the envelope's digest covers; there a score is part of it.
+# Fields covered by the envelope's digest, which unlike v1alpha2 includes scores.
 _ENVELOPE_COVERED = ("candidates", "local_site", "network")
 
 
 def read_v1alpha2(document: fields.Json) -> Overlay:
-    """Unknown fields are tolerated, and covered by the digest where it covers their owner."""
+    """Parse a v1alpha2 document. Unknown fields are allowed, and hashed if their parent object is."""
     if document["api_version"] != OVERLAY_V1ALPHA2:
         raise OverlayRejected(RejectReason.UNSUPPORTED_SCHEMA_VERSION, "api_version")
     consumer = fields.mapping(fields.required(document, "consumer"), "consumer")
@@ -43,7 +43,7 @@ def read_v1alpha2(document: fields.Json) -> Overlay:
 
 
 def read_envelope(document: fields.Json) -> Overlay:
-    """The 1.x envelope round a flat payload: scope, content-addressed revision, digest."""
+    """Parse a 1.x envelope: a flat payload with a scope, content-addressed revision and digest."""
     version = fields.text(document["schema_version"], "schema_version")
     if not version.startswith("1."):
         raise OverlayRejected(RejectReason.UNSUPPORTED_SCHEMA_VERSION, "schema_version")
@@ -63,8 +63,8 @@ def read_envelope(document: fields.Json) -> Overlay:
     )
     for field, inside in (("network", overlay.network), ("local_site", overlay.site)):
         if fields.identifier(scope, field) != inside:
-            raise OverlayRejected(RejectReason.SCOPE_MISMATCH, f"scope.{field} is not the overlay's")
-    # The digest first: a document whose digest is wrong says nothing true about its revision.
+            raise OverlayRejected(RejectReason.SCOPE_MISMATCH, f"scope.{field} does not match the overlay")
+    # Check the digest first: the revision is meaningless if the digest is wrong.
     if _sha256_value(stated) != overlay.digest:
         raise OverlayRejected(RejectReason.DIGEST_MISMATCH)
     if _sha256_value(revision) != overlay.digest:
@@ -73,7 +73,7 @@ def read_envelope(document: fields.Json) -> Overlay:
 
 
 def read_flat(document: fields.Json) -> Overlay:
-    """The flat format; its writers differed in which of version, network and time they stated."""
+    """Parse the flat v1alpha1 format, in which version, network and timestamp are optional."""
     if document.get("apiVersion", OVERLAY_V1ALPHA1) != OVERLAY_V1ALPHA1:
         raise OverlayRejected(RejectReason.UNSUPPORTED_SCHEMA_VERSION, "apiVersion")
     if "revision" in document:
@@ -95,7 +95,7 @@ def _payload_digest(payload: fields.Json) -> str:
 
 
 def _sha256_value(owner: fields.Json) -> str:
-    """The digest an envelope states, in this contract's spelling."""
+    """Convert an envelope's digest object to the `sha256:…` form."""
     if fields.text(fields.required(owner, "algorithm"), "algorithm") != "sha256":
         raise OverlayRejected(RejectReason.MALFORMED_STRUCTURE, "algorithm is not sha256")
     return PREFIX + fields.text(fields.required(owner, "value"), "value")

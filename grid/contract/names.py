@@ -1,7 +1,4 @@
-"""Names that travel: API versions, the ConfigMap's name and key, labels and annotations.
-
-A name here is a promise to every reader of an overlay, so nothing else spells one out.
-"""
+"""API versions, ConfigMap names, labels and annotations that overlay consumers depend on."""
 
 from __future__ import annotations
 
@@ -25,16 +22,15 @@ LABEL_AUTO_DISCOVERED = f"{GROUP}/auto-discovered"
 ANNOTATION_REVISION = f"{GROUP}/overlay-revision"
 ANNOTATION_DIGEST = f"{GROUP}/overlay-content-digest"
 
-# A Kubernetes label value and a DNS label end here (RFC 1123, 2.1; apimachinery's validation.go).
+# Maximum length of a label value or DNS label (RFC 1123, 2.1; apimachinery's validation.go).
 MAX_NAME = 63
 _KEPT = 20
 
 
 def overlay_configmap(network: str, gateway: str) -> str:
-    """The name of the ConfigMap that holds *gateway*'s overlay; at most 63 characters.
+    """Return the name of a gateway's overlay ConfigMap, at most 63 characters.
 
-    A longer one keeps 20 characters of each part and 8 hex digits of their hash, so that two long names
-    that begin alike stay apart.
+    A longer name keeps 20 characters of each part plus an 8-digit hash, so common prefixes do not collide.
     """
     whole = f"{OVERLAY_PREFIX}{network}-{gateway}"
     if len(whole) <= MAX_NAME:
@@ -43,14 +39,14 @@ def overlay_configmap(network: str, gateway: str) -> str:
 
 
 def label_value(name: str) -> str:
-    """*name* as a label value: itself, or its start and a hash where it is over 63 characters."""
+    """Fit *name* into a 63-character label value, truncating it and appending a hash if needed."""
     if len(name) <= MAX_NAME:
         return name
     return f"{_start(name, MAX_NAME - 9)}-{_tag(name)}"
 
 
 def _start(name: str, length: int) -> str:
-    """A cut may end in `-` or `.`, which no DNS label may before the next dash."""
+    """Truncate *name* without leaving a trailing `-` or `.`, which DNS labels forbid."""
     return name[:length].rstrip("-.")
 
 

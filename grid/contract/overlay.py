@@ -1,9 +1,6 @@
-"""An overlay as values: what Grid decided for one gateway, whichever format it came in.
+"""The overlay data model: one gateway's ranked routing candidates, independent of document format.
 
-    Overlay ── whose it is (network, gateway, site), which one (revision, digest), how long (valid_until)
-       └─ candidates, each with where it is, whether it takes work, its tier and its rank
-
-Readers are in `parse`, the writer in `write`. Instants are Unix seconds.
+See `parse` and `write` for serialisation. Timestamps are Unix seconds.
 """
 
 from __future__ import annotations
@@ -12,17 +9,17 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 
-# 1,024 candidates are a hundred models at ten sites; a gateway indexes that many in milliseconds.
+# Enough for a hundred models at ten sites; a gateway indexes that many in milliseconds.
 MAX_CANDIDATES = 1_024
-# A Kubernetes name ends at 253, a model name seldom passes 100.
+# Kubernetes names have at most 253 characters, and model names rarely exceed 100.
 MAX_IDENTIFIER_BYTES = 256
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
-# How far a writer's clock may be ahead of a reader's before its document is not believed.
+# A document generated further than this in the reader's future is rejected.
 CLOCK_SKEW_S = 30.0
 
 
 class Format(StrEnum):
-    """Which document format an overlay was read from."""
+    """The document format that an overlay was parsed from."""
 
     V1ALPHA2 = "v1alpha2"
     ENVELOPE = "1.0.0"
@@ -30,7 +27,7 @@ class Format(StrEnum):
 
 
 class Admission(StrEnum):
-    """What work a candidate takes, from most to none."""
+    """The sessions that a candidate accepts, from most to least permissive."""
 
     NEW_AND_EXISTING = "new_and_existing"
     EXISTING_ONLY = "existing_only"
@@ -38,7 +35,7 @@ class Admission(StrEnum):
 
 
 class Tier(StrEnum):
-    """How far a candidate's site is from the gateway's, nearest first."""
+    """Locality of a candidate's site relative to the gateway, nearest first."""
 
     SAME_SITE = "same_site"
     SAME_ZONE = "same_zone"
@@ -52,7 +49,7 @@ TIER_ORDER = {tier: place for place, tier in enumerate(Tier)}
 
 
 def is_identifier(text: str) -> bool:
-    """Whether *text* may name something in an overlay: 1 to 256 UTF-8 bytes, none a control character."""
+    """Check that *text* is 1 to 256 UTF-8 bytes without control characters."""
     if text.isascii() and text.isprintable():
         return 1 <= len(text) <= MAX_IDENTIFIER_BYTES
     try:
@@ -63,7 +60,7 @@ def is_identifier(text: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    """Where the component of the final hop finds a credential. A reference: never its bytes."""
+    """A reference to the Secret key that the final hop injects. Never contains the secret value."""
 
     strategy: str
     namespace: str
@@ -73,13 +70,13 @@ class Credential:
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """One provider of one capability, as a gateway may choose it.
+    """One provider of one capability that a gateway may route to.
 
-    cluster: names a cluster of the gateway's own configuration; an overlay makes no endpoints.
-    stable_id: identity that survives reordering; opaque in formats before v1alpha2.
-    tier: None in a document without tiers, whose order then decides and affinity is off.
-    rank: lower is preferred, unique for one (kind, name).
-    score: informs people; nothing is decided by it.
+    cluster: an upstream cluster in the gateway's own config; overlays define no endpoints.
+    stable_id: survives reordering; opaque in formats before v1alpha2.
+    tier: None if the document has no tiers; list order then decides and affinity is off.
+    rank: lower is preferred; unique per (kind, name).
+    score: informational only.
     """
 
     kind: str
@@ -101,14 +98,13 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Overlay:
-    """One gateway's candidates.
+    """One gateway's routing candidates, in document order.
 
-    gateway, namespace, grid_id: "" where the format does not carry them; network too in the flat one.
-    revision: counts this overlay's contents; None in formats that do not count.
-    digest: `sha256:…` of what routes, recomputed from the document.
-    generated_at, valid_until: Unix seconds; None where the format has none. An expired overlay is still one:
-    what to do with it is the gateway's policy.
-    candidates: in the document's order.
+    gateway, namespace, grid_id, network: empty if the format omits them.
+    revision: incremented on each content change; None in older formats.
+    digest: `sha256:…` of the routing fields, recomputed from the document.
+    generated_at, valid_until: Unix seconds, or None if the format omits them. The gateway's policy decides
+    how to treat an expired overlay.
     """
 
     format: Format
@@ -125,12 +121,12 @@ class Overlay:
 
     @property
     def label(self) -> str:
-        """The revision as people and headers name it: the count, or the digest where nothing is counted."""
+        """The revision as shown in headers and statuses, or the digest if the format has no revision."""
         return self.digest if self.revision is None else str(self.revision)
 
     @property
     def max_age_s(self) -> float | None:
-        """How long its writer lets it stand, in seconds; None if it does not say."""
+        """The validity period in seconds, or None if the document has none."""
         if self.generated_at is None or self.valid_until is None:
             return None
         return self.valid_until - self.generated_at
@@ -138,7 +134,7 @@ class Overlay:
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """Whose overlay a reader expects. "" expects nothing of that part."""
+    """The network, gateway and site that an overlay must be for. An empty field matches anything."""
 
     network: str = ""
     gateway: str = ""

@@ -1,10 +1,9 @@
-"""Bytes to an Overlay, or OverlayRejected with its reason; never anything else.
+"""Parse and validate an overlay document. Every failure is an OverlayRejected.
 
     size, JSON, bounds -> format -> fields, candidates, digest -> scope -> clock and history
 
-The operator, overlay-sync and the gateway accept with this one function, so a document one of them takes is
-one that all of them take. Expiry is not looked at: an expired overlay is well formed, and what becomes of its
-routes is the gateway's policy.
+The operator, overlay-sync and the gateway share this parser, so they accept the same documents. Expiry is not
+checked here because it is gateway policy.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from grid.contract.strict_json import decode
 
 ANYBODY = Scope()
 
-# Any of these says "I am an envelope"; without its version such a document is refused, not read as flat.
+# A document with any of these fields but no version is rejected instead of being parsed as flat.
 _ENVELOPE_FIELDS = frozenset(
     {"content_digest", "scope", "provenance", "overlay", "grid_id", "consumer", "valid_until"}
 )
@@ -30,11 +29,10 @@ def parse(
     previous: Overlay | None = None,
     now: float | None = None,
 ) -> Overlay:
-    """The overlay in *data*.
+    """Parse *data* as an overlay, or raise OverlayRejected.
 
-    previous: the overlay accepted before, for the rules on revisions; None if there is none.
-    now: the reader's clock in Unix seconds; None leaves skew unchecked.
-    Raises OverlayRejected; what was accepted before is not touched by it.
+    previous: the last accepted overlay, for rollback and conflict checks.
+    now: the reader's clock in Unix seconds; None skips the clock skew check.
     """
     overlay = _read(fields.mapping(decode(data), "document"))
     _check_scope(overlay, expected)
@@ -45,7 +43,7 @@ def parse(
 
 def _read(document: fields.Json) -> Overlay:
     if "api_version" in document and "schema_version" in document:
-        raise OverlayRejected(RejectReason.MALFORMED_STRUCTURE, "two formats at once")
+        raise OverlayRejected(RejectReason.MALFORMED_STRUCTURE, "both api_version and schema_version are set")
     if "api_version" in document:
         return read_v1alpha2(document)
     if "schema_version" in document:
@@ -56,18 +54,18 @@ def _read(document: fields.Json) -> Overlay:
 
 
 def _check_scope(overlay: Overlay, expected: Scope) -> None:
-    """What a format does not carry (a flat one its gateway) cannot disagree."""
+    """Compare the overlay's scope with the expected one, skipping fields that its format omits."""
     for part, found, wanted in (
         ("network", overlay.network, expected.network),
         ("gateway", overlay.gateway, expected.gateway),
         ("site", overlay.site, expected.site),
     ):
         if found and wanted and found != wanted:
-            raise OverlayRejected(RejectReason.SCOPE_MISMATCH, f"another {part}'s")
+            raise OverlayRejected(RejectReason.SCOPE_MISMATCH, f"the overlay is for a different {part}")
 
 
 def _check_clock(overlay: Overlay, now: float | None) -> None:
-    """Only v1alpha2 states times its readers act on."""
+    """Reject a v1alpha2 overlay from the future. Timestamps in older formats are informational."""
     if now is None or overlay.format is not Format.V1ALPHA2 or overlay.generated_at is None:
         return
     if overlay.generated_at > now + CLOCK_SKEW_S:
@@ -75,7 +73,7 @@ def _check_clock(overlay: Overlay, now: float | None) -> None:
 
 
 def _check_history(overlay: Overlay, previous: Overlay | None) -> None:
-    """An old document must not come back; a new writer that starts counting afresh may."""
+    """Reject replayed documents, but allow a newer document whose writer restarted its revisions."""
     if previous is None or previous.revision is None or overlay.revision is None:
         return
     newer = (overlay.generated_at or 0) > (previous.generated_at or 0)

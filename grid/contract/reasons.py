@@ -1,7 +1,6 @@
-"""Why a document was refused: one closed set, shared by the operator, overlay-sync and the gateway.
+"""Overlay rejection reasons, shared by the operator, overlay-sync and the gateway.
 
-The values are metric labels and status fields, so they are few, bounded, and never carry a part of the
-document. What exactly was wrong is the error's `detail`, for a log line.
+The values are metric labels and status fields, so they are a fixed set without document content.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from enum import StrEnum
 
 
 class RejectReason(StrEnum):
-    """In the order a reader finds them: bytes, JSON, format, fields, candidates, digests, scope, history."""
+    """Overlay rejection reasons, in the order that the parser checks for them."""
 
     MISSING_KEY = "missing_key"
     EMPTY = "empty"
@@ -44,9 +43,9 @@ class RejectReason(StrEnum):
 
 
 class OverlayRejected(Exception):
-    """A document is not an overlay its reader may use. Whatever was accepted before stays in force.
+    """An overlay document failed validation. The last accepted overlay stays in use.
 
-    detail: what was wrong and where, in words; bounded, and without any value of the document.
+    detail: a short description for logs, without any values from the document.
     """
 
     def __init__(self, reason: RejectReason, detail: str = "") -> None:

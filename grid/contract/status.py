@@ -1,10 +1,9 @@
-"""What a gateway says of itself at `/status`: one closed schema, the operator its reader.
+"""The schema of a gateway's `/status` response, which the operator reads to track overlay rollout.
 
-`accepted` is the last overlay that passed `parse`; `serving` is the one requests are routed by. They differ
-only between the two, or when an accepted overlay may not be used (expired under a hard policy, draining).
-From them the operator tells "distributed" from "accepted" from "serving".
+`accepted` is the last overlay that passed `parse`; `serving` is the one that routes requests. They differ
+during activation, while draining, and after expiry under a hard policy.
 
-Nothing here proves who answers: the operator pins the certificate of the connection, never a told value.
+The body does not authenticate the gateway: the operator pins the connection's certificate instead.
 """
 
 from __future__ import annotations
@@ -16,12 +15,12 @@ import msgspec
 
 from grid.contract.reasons import RejectReason
 
-# 1,024 capabilities with names of 256 bytes, each of which JSON may double, are 600 KiB; a reader stops here.
+# 1,024 capabilities with 256-byte names, doubled by JSON escaping, need about 600 KiB.
 MAX_STATUS_BYTES = 1024 * 1024
 
 
 class NotReady(StrEnum):
-    """Why a gateway takes itself out of its traffic manager."""
+    """Reasons why a gateway fails its readiness check."""
 
     NO_LISTENER = "no_listener"
     NO_OVERLAY = "no_overlay"
@@ -34,9 +33,10 @@ class NotReady(StrEnum):
 
 
 class Loaded(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One overlay as the gateway holds it. Instants are Unix seconds by the gateway's clock.
+    """Summary of an overlay that a gateway loaded. Timestamps are Unix seconds on the gateway's clock.
 
-    revision: None for a format that does not count. label: what requests are stamped with.
+    revision: None for formats without revisions.
+    label: the revision as sent in request headers.
     """
 
     revision: int | None
@@ -49,15 +49,19 @@ class Loaded(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class Rejection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The last document refused."""
+    """The reason and time of the gateway's last overlay rejection."""
 
     reason: RejectReason
     at: float
 
 
 class Coverage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """routes: capabilities with a candidate. open: those of them open to new work. missing: required by the
-    gateway's configuration and not open."""
+    """Route counts of a gateway.
+
+    routes: capabilities with a candidate.
+    open: routes that accept new sessions.
+    missing: routes that the gateway's config requires but that are not open.
+    """
 
     routes: int
     open: int
@@ -65,7 +69,7 @@ class Coverage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class Covered(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One capability. candidates: those the gateway has a cluster for. open: those that take new work."""
+    """Candidate counts for one capability: those with a configured cluster, and those open to new work."""
 
     kind: str
     name: str
@@ -74,8 +78,12 @@ class Covered(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """age_s: seconds since an overlay was last accepted or refreshed; None before the first. covered: each
-    capability of the overlay, in its order. bindings: sessions held to a candidate."""
+    """The body of a gateway's `/status` response.
+
+    age_s: seconds since an overlay was accepted or refreshed; None before the first.
+    covered: the overlay's capabilities, in document order.
+    bindings: the number of sessions bound to a candidate.
+    """
 
     api_version: Literal["grid.praxis.fast/status/v1alpha1"] = "grid.praxis.fast/status/v1alpha1"
     network: str
@@ -95,13 +103,13 @@ class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class StatusRejected(Exception):
-    """An answer is not a gateway's status; what was known of the gateway before stays."""
+    """A response body is not a valid gateway status."""
 
 
 def read_status(data: bytes) -> GatewayStatus:
-    """The status in *data*. Raises StatusRejected for anything else, and for over 1 MiB."""
+    """Parse a gateway status. Raises StatusRejected if it is invalid or exceeds 1 MiB."""
     if len(data) > MAX_STATUS_BYTES:
-        raise StatusRejected(f"{len(data)} bytes, at most {MAX_STATUS_BYTES}")
+        raise StatusRejected(f"{len(data)} bytes exceed the limit of {MAX_STATUS_BYTES}")
     try:
         return msgspec.json.decode(data, type=GatewayStatus)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as fault:
@@ -109,5 +117,5 @@ def read_status(data: bytes) -> GatewayStatus:
 
 
 def write_status(status: GatewayStatus) -> bytes:
-    """One JSON object on one line."""
+    """Encode a gateway status as one line of JSON."""
     return msgspec.json.encode(status)

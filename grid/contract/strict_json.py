@@ -1,7 +1,6 @@
-"""JSON from outside, decoded whole or refused: size, depth, number of values, duplicate keys, odd numbers.
+"""Decode untrusted JSON, rejecting excess size or nesting, duplicate keys and non-finite numbers.
 
-The bounds are on the bytes, before a value is built, so that a small document cannot become a large one:
-two mebibytes of `[[[[…` are refused without a list being made.
+Limits are checked on the raw bytes, so 2 MiB of `[[[[…` is rejected before any list is allocated.
 """
 
 from __future__ import annotations
@@ -12,20 +11,20 @@ import re
 
 from grid.contract.reasons import OverlayRejected, RejectReason
 
-# A full document of 1,024 candidates with long names is about 1.2 MiB; a Kubernetes ConfigMap ends at 1 MiB.
+# 1,024 candidates with long names need about 1.2 MiB; a ConfigMap is limited to 1 MiB.
 MAX_BYTES = 2 * 1024 * 1024
-# A valid document needs 5; the rest is room for fields of later versions.
+# A valid overlay nests 5 levels; the rest is headroom for future fields.
 MAX_DEPTH = 16
-# Objects and lists in all. A valid document has 3 a candidate and a few more.
+# Total objects and arrays. A valid overlay has about 3 per candidate.
 MAX_CONTAINERS = 16_384
 
 _NOT_BRACKETS = bytes(set(range(256)) - set(b"[]{}"))
-# Only an escape can bring a lone surrogate: the UTF-8 decoder refuses encoded ones.
+# Lone surrogates can only come from escapes, because the UTF-8 decoder rejects encoded ones.
 _SURROGATE_ESCAPE = re.compile(rb"\\u[dD][89a-fA-F]")
 
 
 def decode(data: bytes) -> object:
-    """The JSON value in *data*. Raises OverlayRejected, and nothing else, for anything out of bounds."""
+    """Decode JSON within the limits. Raises only OverlayRejected."""
     _check_size(data)
     _check_brackets(data)
     try:
@@ -39,20 +38,20 @@ def decode(data: bytes) -> object:
         if _SURROGATE_ESCAPE.search(data):
             json.dumps(value, ensure_ascii=False).encode()
     except ValueError as fault:
-        # Covers JSONDecodeError, UnicodeError, and an integer of more digits than Python converts.
+        # Covers JSONDecodeError, UnicodeError and Python's limit on integer digits.
         raise OverlayRejected(RejectReason.MALFORMED_JSON, type(fault).__name__) from None
     return value
 
 
 def _check_size(data: bytes) -> None:
     if len(data) > MAX_BYTES:
-        raise OverlayRejected(RejectReason.OVERSIZED, f"{len(data)} bytes, at most {MAX_BYTES}")
+        raise OverlayRejected(RejectReason.OVERSIZED, f"{len(data)} bytes exceed the limit of {MAX_BYTES}")
     if not data.strip():
         raise OverlayRejected(RejectReason.EMPTY)
 
 
 def _check_brackets(data: bytes) -> None:
-    """Counts what would become objects and lists, and how deep, with strings set aside."""
+    """Enforce the depth and container limits by counting brackets outside strings."""
     if data.count(b"{") + data.count(b"[") <= MAX_DEPTH:
         return
     depth = opened = 0
@@ -62,18 +61,18 @@ def _check_brackets(data: bytes) -> None:
             depth += 1
             if depth > MAX_DEPTH or opened > MAX_CONTAINERS:
                 raise OverlayRejected(
-                    RejectReason.TOO_COMPLEX, f"over {MAX_DEPTH} deep or {MAX_CONTAINERS} values"
+                    RejectReason.TOO_COMPLEX,
+                    f"more than {MAX_DEPTH} levels or {MAX_CONTAINERS} objects and arrays",
                 )
         else:
             depth -= 1
 
 
 def _outside_strings(data: bytes) -> bytes:
-    """*data* with its strings left out. Where it is no JSON this may err from the fault on, which is as far
-    as a parser comes.
+    """Remove JSON strings from *data*. The result is accurate up to the first syntax error.
 
-    By whole-text steps of a fraction of a millisecond each: one regular expression would hold the
-    interpreter, and with it a gateway's requests, for four on a large document.
+    Each step takes under a millisecond. One regular expression would hold the GIL, and stall a gateway's
+    requests, for 4 ms on a large document.
     """
     unescaped = data.replace(b"\\\\", b"").replace(b'\\"', b"") if b"\\" in data else data
     return b"".join(unescaped.split(b'"')[::2])
@@ -94,7 +93,7 @@ def _whole(text: str) -> int:
 def _finite(text: str) -> float:
     value = float(text)
     if not math.isfinite(value):
-        raise ValueError("a number beyond any double")
+        raise ValueError("number is out of range for a double")
     return value
 
 

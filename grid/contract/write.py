@@ -1,7 +1,7 @@
-"""An Overlay to the v1alpha2 document its readers accept. Same overlay, same bytes.
+"""Serialise an Overlay as a deterministic v1alpha2 document.
 
-Each candidate is one line, and that line without its score is the canonical text the digest is taken over. So
-the two cannot disagree, and a thousand candidates are laid out once.
+Each candidate is one line. That line without its score is also the canonical text for the digest, so the two
+cannot disagree and each candidate is serialised once.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from grid.contract.instants import write_instant
 from grid.contract.names import OVERLAY_V1ALPHA2
 from grid.contract.overlay import Candidate, Credential, Overlay
 
-# Four digits tell two scores apart to a person; more would only churn the document's bytes.
+# More digits would only add churn to the document.
 _SCORE_DIGITS = 4
 
 
 def routed_text(candidate: Candidate) -> str:
-    """RFC 8785 text of a candidate without its score; what is None is left out."""
+    """Return a candidate's RFC 8785 JSON, omitting the score and unset fields."""
     credential = "" if candidate.credential is None else f'"credential":{_credential(candidate.credential)},'
     tier = "" if candidate.tier is None else f'"selection_tier":"{candidate.tier}",'
     return (
@@ -33,20 +33,20 @@ def routed_text(candidate: Candidate) -> str:
 
 
 def digest_of(grid_id: str, network: str, gateway: str, site: str, texts: Iterable[str]) -> str:
-    """The digest of a document that holds candidates of these routed texts, in this order."""
+    """Compute the content digest from the candidates' `routed_text` values, in order."""
     scope = {"consumer": {"gateway": gateway, "site": site}, "grid_id": grid_id, "network": network}
-    # "candidates" sorts before them all.
+    # "candidates" sorts before the other keys.
     return sha256(f'{{"candidates":[{",".join(texts)}],{canonical(scope).decode()[1:]}'.encode())
 
 
 def write(overlay: Overlay, texts: Iterable[str] | None = None) -> bytes:
-    """The v1alpha2 document, one candidate a line, so that two revisions can be told apart with `diff`.
+    """Serialise *overlay* with one candidate per line, so that revisions are easy to diff.
 
-    Needs revision and both instants. The digest is taken from the overlay: make it with `digest_of`.
-    texts: the candidates' routed texts, where they have been laid out already.
+    The overlay needs a revision, both timestamps and a digest from `digest_of`.
+    texts: the candidates' `routed_text` values, if already computed.
     """
     if overlay.revision is None or overlay.generated_at is None or overlay.valid_until is None:
-        raise ValueError("an overlay is written with its revision and both instants")
+        raise ValueError("writing an overlay requires revision, generated_at and valid_until")
     head = {
         "api_version": OVERLAY_V1ALPHA2,
         "grid_id": overlay.grid_id,

@@ -1,1 +1,1 @@
-"""GridNetwork, GridSite and InferenceProvider as typed values, and the CRDs generated from them."""
+"""Models of GridNetwork, GridSite and InferenceProvider, and the CRDs generated from them."""

@@ -1,8 +1,7 @@
-"""What the three resources share: how an object becomes a value, its metadata and its conditions.
+"""The base model and field types shared by Grid's custom resources.
 
-Views are lenient where the API server is (unknown fields are dropped, as it prunes them) and strict where it
-is: a type it would not store is `ResourceInvalid`, with every problem and its path. Attribute names are the
-fields' in snake case. Nothing here talks to a server.
+Like the API server, the models drop unknown fields and reject wrong types. Attributes are the field names in
+snake case. Model docstrings become CRD descriptions.
 """
 
 from __future__ import annotations
@@ -21,16 +20,16 @@ Share = Annotated[float, Field(ge=0, le=1)]
 Name = Annotated[str, Field(min_length=1)]
 
 
-# Which fields were given, by those fields: a few combinations in many thousand views.
+# Interned `model_fields_set` values: thousands of instances share a few combinations.
 _GIVEN: dict[frozenset[str], set[str]] = {}
 _MOST_GIVEN = 4096
 
 
 class View(BaseModel):
-    """A part of a resource as a frozen value.
+    """Immutable base model for a custom resource or one of its fields.
 
-    Which fields were given is one set for all views that were given the same: each its own would be as large
-    as the rest of it. Whoever changes it, copies it first (`model_copy` does).
+    Instances share their `model_fields_set`, which would otherwise double their size. Copy the set before
+    changing it, as `model_copy` does.
     """
 
     model_config = ConfigDict(
@@ -44,7 +43,7 @@ class View(BaseModel):
 
 
 class Metadata(View):
-    """What Grid reads of an object's metadata. deletion_timestamp: set while a finalizer holds it."""
+    """The subset of Kubernetes ObjectMeta that Grid uses."""
 
     name: Name
     namespace: str = ""
@@ -56,14 +55,14 @@ class Metadata(View):
 
     @property
     def held(self) -> str:
-        """Of what was deleted and is still there, why, for people; "" of what was not deleted."""
+        """A status message naming the finalizers that block deletion; empty if not being deleted."""
         if not self.deletion_timestamp:
             return ""
-        return f"it was deleted, and is held by its finalizers: {', '.join(self.finalizers)}"
+        return f"deletion is waiting for finalizers: {', '.join(self.finalizers)}"
 
 
 class Condition(View):
-    """A standard condition (apimachinery, meta/v1 Condition)."""
+    """A standard Kubernetes status condition (meta/v1 Condition)."""
 
     type: Annotated[str, Field(min_length=1, max_length=316)]
     status: Literal["True", "False", "Unknown"]
@@ -76,7 +75,7 @@ class Condition(View):
 
 
 class SecretRef(View):
-    """One key of a Secret; which key is the default depends on what it is for."""
+    """A reference to one key of a Secret. The default key depends on the referring field."""
 
     namespace: Name
     name: Name
@@ -84,7 +83,7 @@ class SecretRef(View):
 
 
 class ClientCertificateRef(View):
-    """A certificate with its key, in one Secret."""
+    """A reference to a Secret with a client certificate and its private key."""
 
     namespace: Name
     name: Name
@@ -93,14 +92,14 @@ class ClientCertificateRef(View):
 
 
 class EndpointTls(View):
-    """How an https endpoint is verified, and who we are to it."""
+    """TLS settings for an https endpoint: the CA to trust and an optional client certificate."""
 
     ca_secret_ref: SecretRef
     client_certificate_secret_ref: ClientCertificateRef | None = None
 
 
 class SiteSelector(View):
-    """Sites by label; all must match. What an empty one means depends on the field that holds it."""
+    """Selects GridSites that have all the given labels. The parent field defines the empty selector."""
 
     match_labels: Mapping[str, str] = Field(default_factory=dict)
 
@@ -109,7 +108,7 @@ class SiteSelector(View):
 
 
 class ResourceInvalid(Exception):
-    """An object is not the resource it says it is. problems: `spec.seeds[0]: what is wrong`, all of them."""
+    """A custom resource failed validation. `problems` lists every error as `field.path: message`."""
 
     def __init__(self, kind: str, name: str, problems: tuple[str, ...]) -> None:
         super().__init__(f"{kind} {name}: {'; '.join(problems)}")
@@ -122,7 +121,7 @@ V = TypeVar("V", bound=View)
 
 
 def read(view: type[V], kind: str, document: Mapping[str, Any]) -> V:
-    """The object as a *view*. Raises ResourceInvalid with all its problems."""
+    """Parse *document* with the given model. Raises ResourceInvalid listing every error."""
     try:
         return view.model_validate(document)
     except ValidationError as fault:
@@ -137,4 +136,4 @@ def _path(location: tuple[int | str, ...]) -> str:
 def _name(document: Mapping[str, Any]) -> str:
     metadata = document.get("metadata")
     name = metadata.get("name") if isinstance(metadata, Mapping) else None
-    return name if isinstance(name, str) else "without a name"
+    return name if isinstance(name, str) else "(unnamed)"

@@ -1,4 +1,4 @@
-"""Conditions: what a resource is, and since when. An unchanged one keeps its time: nothing is rewritten."""
+"""Build status conditions, keeping `lastTransitionTime` while the status is unchanged."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from grid.contract.instants import write_instant
 from grid.crd.base import Condition
 
-# What a status may hold of one message; a list of names is cut there.
+# Longer condition messages are truncated.
 MAX_MESSAGE = 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """One condition as it is now. holds: None is not known. reason: a word in CamelCase."""
+    """The desired value of a condition. `holds` is None for Unknown, and `reason` is CamelCase."""
 
     type: str
     holds: bool | None
@@ -28,13 +28,13 @@ _STATUS = {True: "True", False: "False", None: "Unknown"}
 def conditions(
     facts: Iterable[Fact], before: Iterable[Condition], generation: int, now: float
 ) -> list[dict[str, object]]:
-    """The facts as conditions, in their order. Those of *before* that no fact names are dropped."""
+    """Render *updates* as status conditions, dropping previous conditions of other types."""
     known = {condition.type: condition for condition in before}
     return [_condition(fact, known.get(fact.type), generation, now) for fact in facts]
 
 
 def hold(facts: Sequence[Fact], before: Sequence[Condition], generation: int) -> bool:
-    """Whether *before* says all of this already, in this order and no more."""
+    """Check whether the existing conditions match *updates* exactly and in order."""
     return len(facts) == len(before) and all(
         condition.type == fact.type
         and condition.status == _STATUS[fact.holds]

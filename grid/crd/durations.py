@@ -1,4 +1,4 @@
-"""Durations as resources write them: a whole number and a unit, `300ms`, `10s`, `5m`, `1h`."""
+"""Parse CRD durations: an integer and a unit, such as `300ms`, `10s`, `5m` or `1h`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 
 DURATION = r"^[1-9][0-9]*(ms|s|m|h)$"
 
-# What is longer is for ever; thirty years keeps every sum with an instant finite.
+# Cap durations at about 30 years so that timestamp arithmetic stays finite.
 _LONGEST_S = 1e9
 
 _SHAPE = re.compile(DURATION, re.ASCII)
@@ -14,10 +14,9 @@ _SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 def seconds(text: str | None, default: float) -> float:
-    """*text* in seconds; *default* if it is None or no duration.
+    """Convert a duration to seconds, or return *default* if it is unset or invalid.
 
-    Some fields have always been free strings, so a stored object may hold anything: its owner is told by a
-    condition, and the default works on.
+    Some CRD fields are unvalidated strings. A status condition reports invalid values.
     """
     if text is None or _SHAPE.fullmatch(text) is None:
         return default
@@ -26,5 +25,5 @@ def seconds(text: str | None, default: float) -> float:
 
 
 def is_duration(text: str | None) -> bool:
-    """Whether *text* says nothing, or a duration."""
+    """Check that *text* is unset or a valid duration."""
     return text is None or _SHAPE.fullmatch(text) is not None

@@ -1,4 +1,4 @@
-"""GridNetwork: one grid as its administrators want it: for which gateways, by which policy, trusting whom."""
+"""The GridNetwork resource: a grid's gateways, routing policy, seeds and keys."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Threshold = Annotated[int, Field(ge=1, le=100)]
 
 
 class Pressure(View):
-    """When a provider is too full for new work, and when it has recovered."""
+    """Load thresholds and delays for closing a provider to new sessions and reopening it."""
 
     enter_threshold: Share = 0.85
     exit_threshold: Share = 0.70
@@ -30,7 +30,7 @@ class Pressure(View):
 
 
 class AdmissionPolicy(View):
-    """missing_metrics: what a provider may take that should be measured and is not."""
+    """Load-based admission control. missing_metrics applies to providers whose metrics show no load signal."""
 
     mode: Literal["instantaneous", "stabilized"] = "stabilized"
     missing_metrics: Literal["existingOnly", "excluded"] = "existingOnly"
@@ -38,7 +38,7 @@ class AdmissionPolicy(View):
 
 
 class ScoringWeights(View):
-    """How much each signal counts; only with strategy `combined`."""
+    """The weight of each signal in a provider's score. Requires strategy `combined`."""
 
     locality: Weight = 3.0
     queue_depth: Weight = 3.0
@@ -49,7 +49,7 @@ class ScoringWeights(View):
 
 
 class ScoringPolicy(View):
-    """dead_band: by how much a score must be better before two candidates swap."""
+    """Provider scoring. Two candidates swap ranks only if their scores differ by more than dead_band."""
 
     strategy: Literal["combined", "noMetrics", "queueDepth", "kvCachePressure"] = "combined"
     weights: ScoringWeights | None = None
@@ -58,32 +58,32 @@ class ScoringPolicy(View):
     @classmethod
     def rules(cls) -> Mapping[str, str]:
         return {
-            "!has(self.weights) || self.strategy == 'combined'": "weights are for strategy combined only",
+            "!has(self.weights) || self.strategy == 'combined'": "weights requires strategy combined",
         }
 
 
 class TenantBudget(View):
-    """cap_usd: what the tenant may spend, for comparison."""
+    """A tenant's spending cap in USD. Informational only."""
 
     tenant_id: str
     cap_usd: Annotated[float, Field(ge=0)]
 
 
 class BudgetPolicy(View):
-    """Spend that is shown; nothing is refused for it."""
+    """Tenant budgets. They appear in the status but are not enforced."""
 
     tenants: tuple[TenantBudget, ...] = ()
 
 
 class EndpointTransport(View):
-    """How a gateway speaks to a cluster."""
+    """Transport security from a gateway to an upstream cluster."""
 
     mode: Literal["mutual_tls", "plaintext"]
     sni: str | None = None
 
 
 class ClusterEndpoint(View):
-    """Where a cluster of a gateway's configuration is."""
+    """The address of one of a gateway's upstream clusters."""
 
     cluster: str
     address: str
@@ -91,7 +91,7 @@ class ClusterEndpoint(View):
 
 
 class ConsumerConfig(View):
-    """A gateway configuration to be rendered. Kept as it is written; not rendered by this version."""
+    """Settings for a generated gateway configuration. Stored but not acted on by this version."""
 
     enabled: bool = False
     config_map_name: str = "praxis-consumer-config"
@@ -102,11 +102,13 @@ class ConsumerConfig(View):
 
 
 class GatewayRef(View):
-    """One gateway an overlay is rendered for.
+    """A gateway that receives a routing overlay.
 
-    namespace: where its ConfigMap is. local_site_name: the GridSite it stands at, whose view it gets.
-    profile: external stays closed to what is not known, workload goes on. status_endpoint: an https URL its
-    /status answers at. max_age: how long its overlay stands without a writer.
+    namespace: the namespace of its overlay ConfigMap.
+    local_site_name: the GridSite from which locality is measured.
+    profile: `external` sends no new sessions to providers of unknown load or health; `workload` does.
+    status_endpoint: the https URL of the gateway's /status.
+    max_age: how long an overlay stays valid unless the operator renews it.
     """
 
     name: str
@@ -119,7 +121,7 @@ class GatewayRef(View):
 
 
 class Swim(View):
-    """Membership tuning. The durations are free strings for old objects; what is none has its default."""
+    """SWIM membership settings. An invalid duration falls back to its default."""
 
     probe_interval: str = "5s"
     suspicion_timeout: str = "10s"
@@ -127,7 +129,7 @@ class Swim(View):
 
 
 class NetworkTls(View):
-    """ca and site: the Secrets of site-to-site trust. swim_key_ref: 32 raw bytes that seal membership."""
+    """Secrets for site-to-site mTLS and for gossip encryption. swim_key_ref must contain 32 raw bytes."""
 
     ca_secret_ref: SecretRef | None = None
     site_secret_ref: SecretRef | None = None
@@ -135,7 +137,11 @@ class NetworkTls(View):
 
 
 class NetworkSpec(View):
-    """grid_id: what seals the wire; empty is the network's name. seeds: `host:port` of other sites."""
+    """Desired state of a GridNetwork.
+
+    grid_id: authenticated in every gossip message; defaults to the network's name.
+    seeds: the SWIM addresses (`host:port`) of other sites.
+    """
 
     grid_id: str = ""
     region: str | None = None
@@ -154,10 +160,10 @@ class NetworkSpec(View):
 
 
 class OverlayStatus(View):
-    """How far one gateway's overlay has come.
+    """Rollout status of one gateway's overlay.
 
-    phase: the last step of desired -> rendered -> distributed -> accepted -> serving that is proved; Pending,
-    Error and Retained are the words older readers know.
+    phase: the last confirmed step of Desired, Rendered, Distributed, Accepted and Serving. Pending, Error and
+    Retained are kept for older clients.
     """
 
     gateway_name: str
@@ -182,7 +188,7 @@ class OverlayStatus(View):
 
 
 class ConsumerConfigStatus(View):
-    """What became of one gateway's consumer configuration."""
+    """Status of one gateway's generated configuration."""
 
     gateway_name: str
     namespace: str
@@ -194,7 +200,7 @@ class ConsumerConfigStatus(View):
 
 
 class BudgetStatus(View):
-    """One tenant's spend as far as this site has heard of it."""
+    """One tenant's cap and spend. This version always reports zero spend."""
 
     tenant_id: str
     cap_usd: float
@@ -203,7 +209,11 @@ class BudgetStatus(View):
 
 
 class NetworkStatus(View):
-    """connected_sites: Active provider sites. distributed_provider_count: providers of other sites."""
+    """Observed state of a GridNetwork.
+
+    connected_sites: the number of Active provider sites.
+    distributed_provider_count: the number of providers at other sites.
+    """
 
     grid_id: str = ""
     phase: Literal["Pending", "Initializing", "Active", "Degraded"] = "Pending"
@@ -217,7 +227,7 @@ class NetworkStatus(View):
 
 
 class GridNetwork(View):
-    """A grid: its members, the gateways it renders overlays for, and the policy it does so by."""
+    """A grid of sites, with the gateways that receive routing overlays and the policy for ranking providers."""
 
     metadata: Metadata
     spec: NetworkSpec
@@ -229,5 +239,5 @@ class GridNetwork(View):
 
 
 def read_network(document: Mapping[str, Any]) -> GridNetwork:
-    """A GridNetwork object as a value. Raises ResourceInvalid."""
+    """Parse a GridNetwork object. Raises ResourceInvalid."""
     return read(GridNetwork, KIND, document)

@@ -1,4 +1,4 @@
-"""InferenceProvider: capacity a site declares: models, how it is reached, measured, paid for, permitted."""
+"""The InferenceProvider resource: a backend's models, endpoint, probes, cost and access policy."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ Threshold = Annotated[int, Field(ge=1, le=100)]
 
 
 class AccessPolicy(View):
-    """site_selector: which gateways' sites may use it; empty allows all."""
+    """Restricts the provider to gateways whose site matches site_selector. An empty selector allows all."""
 
     site_selector: SiteSelector = Field(default_factory=SiteSelector)
 
 
 class Auth(View):
-    """Where the final hop finds this provider's credential. A reference: Grid never reads the Secret."""
+    """The credential that the final hop sends to the provider. The operator never reads the Secret."""
 
     strategy: Literal["api_key", "bearer_token", "custom", "mtls_only", "oauth2", "service_account", "sigv4"]
     manual: bool = False
@@ -28,16 +28,16 @@ class Auth(View):
 
 
 class Cost(View):
-    """USD per million tokens."""
+    """The provider's price in USD per million tokens."""
 
     per_million_input_tokens: float = 0.0
     per_million_output_tokens: float = 0.0
 
 
 class HealthCheck(View):
-    """Probes of `endpoint` (default the provider's) + `path`. Consecutive results decide, one never does.
+    """HTTP health check of `path` on `endpoint`, which defaults to the provider's endpoint.
 
-    interval, timeout: free strings for old objects; what is no duration has its default.
+    The thresholds count consecutive results. An invalid interval or timeout falls back to its default.
     """
 
     endpoint: Name | None = None
@@ -50,7 +50,7 @@ class HealthCheck(View):
 
 
 class SignalNames(View):
-    """Metric names where they are not those of a known engine."""
+    """Prometheus metric names that override the built-in names for known engines."""
 
     queue_depth: str | None = None
     kv_cache_utilization: str | None = None
@@ -61,10 +61,11 @@ class SignalNames(View):
 
 
 class MetricsConfig(View):
-    """Scrapes of `metrics_endpoint` (default the provider's) + `path`.
+    """Prometheus scrape of `path` on `metrics_endpoint`, which defaults to the provider's endpoint.
 
-    pool_name: only series with this label `name`. queue_capacity: what a full queue holds.
-    stale_metrics_seconds: how long a sample speaks for its provider.
+    pool_name: use only series whose `name` label has this value.
+    queue_capacity: the number of waiting requests that counts as a full queue.
+    stale_metrics_seconds: the age at which a sample becomes stale.
     """
 
     metrics_endpoint: Name | None = None
@@ -78,7 +79,7 @@ class MetricsConfig(View):
 
 
 class Model(View):
-    """A model it serves, by the name requests use."""
+    """A model that the provider serves, named as in requests."""
 
     name: str
     capabilities: tuple[str, ...] = ()
@@ -86,15 +87,16 @@ class Model(View):
 
 
 class TrafficPolicy(View):
-    """drain: taken out by hand. existingOnly lets bound sessions end, all stops everything."""
+    """Manual drain. `existingOnly` lets bound sessions finish; `all` stops all traffic."""
 
     drain: Literal["none", "existingOnly", "all"] = "none"
 
 
 class ProviderSpec(View):
-    """site_selector: the sites that have it; empty is the declaring operator's own.
+    """Desired state of an InferenceProvider.
 
-    routing_cluster_ref: what gateways call the way to it; default `gateway-<site>`.
+    site_selector: the sites that host the provider; empty means the operator's own site.
+    routing_cluster_ref: the gateways' upstream cluster for it; defaults to `gateway-<site>`.
     backend_kind: local, remote, cloud_managed or api_provider.
     """
 
@@ -114,14 +116,14 @@ class ProviderSpec(View):
 
 
 class AdmissionStatus(View):
-    """What the provider takes, and why, per its admission machine; read back when an operator restarts."""
+    """The sessions that the provider accepts, and why. A restarted operator resumes from this state."""
 
     state: Literal["new_and_existing", "existing_only", "none"]
     reason: str = ""
 
 
 class ProviderStatus(View):
-    """matching_sites: the sites that have it."""
+    """Observed state of an InferenceProvider. matching_sites lists the sites that host it."""
 
     phase: Literal["Pending", "Available", "Degraded", "Unavailable"] = "Pending"
     reason: str | None = None
@@ -132,7 +134,7 @@ class ProviderStatus(View):
 
 
 class InferenceProvider(View):
-    """Model capacity, offered to the grid by the site that declares it."""
+    """An inference backend that a site offers to the grid."""
 
     metadata: Metadata
     spec: ProviderSpec
@@ -140,5 +142,5 @@ class InferenceProvider(View):
 
 
 def read_provider(document: Mapping[str, Any]) -> InferenceProvider:
-    """An InferenceProvider object as a value. Raises ResourceInvalid."""
+    """Parse an InferenceProvider object. Raises ResourceInvalid."""
     return read(InferenceProvider, KIND, document)

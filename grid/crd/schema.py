@@ -1,8 +1,7 @@
-"""The CustomResourceDefinitions, made from the views: what is read and what is stored are one text.
+"""Generate the CustomResourceDefinitions in `grid/deploy/crds/` from the resource models.
 
-A view's JSON schema becomes a structural one (Kubernetes, "Specifying a structural schema"): references are
-put in place, `X or null` becomes nullable, titles go. A view's `rules()` are its CEL rules, its docstring the
-description. The committed files under `grid/deploy/crds/` are this module's output.
+Each model's JSON schema becomes a Kubernetes structural schema: references are inlined, `X or null` becomes
+nullable and titles are dropped. `rules()` supplies the CEL rules and the docstring the description.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ def _column(name: str, path: str, kind: str = "string", priority: int = 0) -> Js
 
 
 def definitions() -> tuple[Json, ...]:
-    """The three CRDs as objects, by plural name."""
+    """Build the three CRDs, sorted by plural name."""
     return (
         _definition(
             GridNetwork,
@@ -67,12 +66,12 @@ def definitions() -> tuple[Json, ...]:
 
 
 def text(definition: Json) -> str:
-    """A CRD as the YAML document that is committed."""
+    """Serialise a CRD as YAML."""
     return yaml.dump(definition, Dumper=_Plain, sort_keys=False, width=110, allow_unicode=True)
 
 
 class _Plain(yaml.SafeDumper):
-    """Written out whole: an alias would make two fields look like one."""
+    """A YAML dumper that writes repeated values in full instead of using anchors."""
 
     def ignore_aliases(self, data: object) -> bool:  # noqa: ARG002 (PyYAML's signature)
         return True
@@ -109,7 +108,7 @@ def _definition(view: type[View], plural: str, short: str, *columns: Json) -> Js
 
 
 def schema(view: type[View]) -> Json:
-    """The structural schema of a resource: spec and status; metadata is the API server's own."""
+    """Build a resource's structural schema. Metadata validation is left to the API server."""
     made = view.model_json_schema(by_alias=True)
     whole = _structural(made, made.get("$defs", {}), dict(_rules()))
     properties = {
@@ -128,7 +127,7 @@ def schema(view: type[View]) -> Json:
 
 
 def _rules() -> Iterator[tuple[str, Mapping[str, str]]]:
-    """CEL rules by the view's name, of all views there are."""
+    """Yield the class name and CEL rules of each model that has rules."""
     for each in View.__subclasses__():
         rules = getattr(each, "rules", None)
         if rules is not None:
@@ -151,7 +150,7 @@ def _structural(made: Json, shared: Mapping[str, Json], rules: Mapping[str, Mapp
 
 
 def _described(description: str, fields: Iterable[str]) -> str:
-    """A docstring on one line, with its fields called as they are in the resource."""
+    """Convert a docstring to a one-line description with camelCase field names."""
     for name in fields:
         description = re.sub(rf"\b{to_snake(name)}\b", name, description)
     return " ".join(description.split())

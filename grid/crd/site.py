@@ -1,4 +1,4 @@
-"""GridSite: one place of the grid: where it is, how it is reached, and by which certificate it is known."""
+"""The GridSite resource: a site's location, gateway address and pinned certificates."""
 
 from __future__ import annotations
 
@@ -14,23 +14,24 @@ Fingerprint = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 
 
 class EgressTls(View):
-    """server_name: the DNS name its certificate must carry, also the SNI."""
+    """TLS settings for a site's gateway. server_name is sent as SNI and must appear in the certificate."""
 
     mode: Literal["Mutual", "Plaintext"] = "Mutual"
     server_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
 
 
 class Endpoint(View):
-    """address: `host:port` of the site's gateway."""
+    """The address (`host:port`) and TLS settings of the site's gateway."""
 
     address: str
     tls: EgressTls = Field(default_factory=EgressTls)
 
 
 class Trust(View):
-    """canonical_fingerprints: hex SHA-256 of the leaf's DER; the current one, and the next while it rotates.
+    """The site's pinned certificates.
 
-    cert_fingerprint: an older way to say it, which proves nothing and keeps a site from being trusted.
+    canonical_fingerprints: hex SHA-256 of the DER leaf certificate; list two during rotation.
+    cert_fingerprint: unsupported legacy field; a site that sets it is not trusted.
     """
 
     canonical_fingerprints: Annotated[tuple[Fingerprint, ...], Field(min_length=1, max_length=2)] | None = (
@@ -40,9 +41,10 @@ class Trust(View):
 
 
 class SiteSpec(View):
-    """role: an edge consumes and waits for no peer; a provider must be verified before it is routed to.
+    """Desired state of a GridSite.
 
-    gateway_endpoint is kept by the operator; egress is its older name.
+    role: an edge only consumes capacity and needs no peers; a provider gets traffic once verified.
+    gateway_endpoint: maintained by the operator. egress is its legacy name.
     """
 
     grid_network_ref: str
@@ -59,13 +61,13 @@ class SiteSpec(View):
         return {
             "!has(self.egress) || !has(self.gatewayEndpoint) || "
             "self.egress.address == self.gatewayEndpoint.address": (
-                "egress is the older name of gatewayEndpoint: both must give one address"
+                "egress is the legacy name of gatewayEndpoint, so their addresses must match"
             ),
         }
 
 
 class Capabilities(View):
-    """What the site offers."""
+    """The kinds of service that the site offers."""
 
     inference: bool = False
     agent_tools: bool = False
@@ -73,7 +75,7 @@ class Capabilities(View):
 
 
 class SiteStatus(View):
-    """public_cert_pem: the certificate the site announced; never a key."""
+    """Observed state of a GridSite. public_cert_pem is the certificate that the site gossips."""
 
     phase: Literal["Pending", "Discovered", "Connecting", "Active", "Unreachable", "Left"] = "Pending"
     reason: str = ""
@@ -99,5 +101,5 @@ class GridSite(View):
 
 
 def read_site(document: Mapping[str, Any]) -> GridSite:
-    """A GridSite object as a value. Raises ResourceInvalid."""
+    """Parse a GridSite object. Raises ResourceInvalid."""
     return read(GridSite, KIND, document)

@@ -1,1 +1,1 @@
-"""Values that merge: last-writer-wins, add-wins set, grow-only counter, snapshot. No I/O."""
+"""Conflict-free replicated data types: LWW register, OR-Set, G-Counter and their snapshot. No I/O."""

@@ -1,7 +1,7 @@
-"""Grow-only counter: every origin counts in a slot of its own, and the value is their sum.
+"""Grow-only counter (G-Counter) with one slot per origin. Its value is the sum of the slots.
 
-Merging takes the larger of each slot. Under a partition a site sees less than the whole, never more.
-Slots and sums stop at LIMIT instead of wrapping, so a peer that lies cannot overflow anybody.
+Merging takes the maximum of each slot, so a partition can only cause an undercount. Slots and sums saturate
+at LIMIT, so a faulty peer cannot cause an overflow.
 Source: Shapiro et al. 2011, "A comprehensive study of CRDTs", 3.1.1.
 """
 
@@ -11,15 +11,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 LIMIT = 2**63 - 1
-"""What a signed 64-bit integer holds: other languages and databases read the value too."""
+"""The largest signed 64-bit integer, so that other languages and databases can read the value."""
 
 MAX_ORIGINS = 256
-"""Slots in one counter. A mesh has tens of sites; 256 is what the reference implementation allows."""
+"""Maximum slots per counter, as in the reference implementation. A typical mesh has tens of sites."""
 
 
 @dataclass(frozen=True, slots=True)
 class GCounter:
-    """slots: origin -> its count, 1 to LIMIT."""
+    """A grow-only counter. `slots` maps each origin to its count, from 1 to LIMIT."""
 
     slots: Mapping[str, int] = field(default_factory=dict)
 
@@ -28,18 +28,17 @@ class GCounter:
         return min(LIMIT, sum(self.slots.values()))
 
     def add(self, origin: str, amount: int) -> GCounter:
-        """The counter with amount more in origin's slot. Raises ValueError for a negative amount;
-        a new origin is not taken in when there are MAX_ORIGINS already."""
+        """Add *amount* to the origin's slot, subject to MAX_ORIGINS. Raises ValueError if negative."""
         if amount < 0:
-            raise ValueError("a grow-only counter does not shrink")
+            raise ValueError("cannot add a negative amount to a grow-only counter")
         return self.merge(GCounter({origin: min(LIMIT, self.slots.get(origin, 0) + amount)}))
 
     def only(self, origin: str) -> GCounter:
-        """What this origin itself has counted: all that a message of its own may carry."""
+        """Return a counter with only *origin*'s slot, the only one that the origin may publish."""
         return GCounter({o: count for o, count in self.slots.items() if o == origin})
 
     def merge(self, other: GCounter) -> GCounter:
-        """Slot-wise maximum. Beyond MAX_ORIGINS the first by name stay, the same ones everywhere."""
+        """Take the maximum of each slot, keeping the first MAX_ORIGINS origins by name."""
         slots = dict(self.slots)
         for origin, count in other.slots.items():
             if count > slots.get(origin, 0):

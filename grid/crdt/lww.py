@@ -1,8 +1,7 @@
-"""Last-writer-wins register: of two writes the one with the higher (revision, writer) stays.
+"""Last-writer-wins register: the write with the highest (revision, writer) wins.
 
-One writer counts its own writes, so its later one has the higher revision; between writers that
-count alike the name decides, the same way at every site. Merging is a maximum, hence commutative,
-associative and idempotent: sites that have seen the same writes hold the same value.
+Each writer increments its revision, and the writer's name breaks ties. Merging is a maximum, so it is
+commutative, associative and idempotent.
 Source: Shapiro et al. 2011, "A comprehensive study of CRDTs", 3.2.1.
 """
 
@@ -16,8 +15,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Lww(Generic[T]):
-    """value: None stands for a removal that must outlive older writes. revision: from 1. writer: a
-    site's name. A writer never gives one revision to two values."""
+    """A last-writer-wins register. A None value is a tombstone.
+
+    `writer` is a site name. Revisions start at 1, and a writer never reuses one for a different value.
+    """
 
     value: T
     revision: int

@@ -1,13 +1,11 @@
-"""Add-wins set: of an add and a remove that do not know of each other, the add stays.
+"""Observed-remove set (OR-Set): an add wins over a concurrent remove.
 
-Every add makes a new *dot* (origin, count). A set holds, for each item, the dots under which it was
-added, and a *context*: all dots that it has seen. A dot that the other side has seen and no longer
-holds was removed there; one that it has not seen is news. So a removal needs no tombstone of its own:
-the context is the tombstone of everything, and it is as small as one number an origin.
+Each add creates a *dot* (origin, count). The set stores each item's dots and a causal *context* of all dots
+seen. A dot that is in a replica's context but not on its items was removed there, so no tombstones are
+needed, and the context compacts to one number per origin.
 Source: Bieniusa et al. 2012, "An optimized conflict-free replicated set".
 
-A writer that lost its memory must not make a dot twice: `add` takes the highest count that was ever
-persisted as its floor.
+A restarted writer must not reuse a dot, so `add` takes the highest persisted count as a floor.
 """
 
 from __future__ import annotations
@@ -19,12 +17,12 @@ from typing import Generic, TypeVar
 T = TypeVar("T", bound=Hashable)
 
 Dot = tuple[str, int]
-"""(origin, count), counts from 1."""
+"""Identifies one add as (origin, count). Counts start at 1."""
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """All dots seen. upto: origin -> every count up to this one. beyond: dots above a gap."""
+    """The causal context: a version vector (`upto`) plus the dots above gaps (`beyond`)."""
 
     upto: Mapping[str, int] = field(default_factory=dict)
     beyond: frozenset[Dot] = frozenset()
@@ -33,14 +31,14 @@ class Context:
         return dot[1] <= self.upto.get(dot[0], 0) or dot in self.beyond
 
     def highest(self, origin: str) -> int:
-        """The highest count seen of an origin, 0 for none."""
+        """Return the highest count seen from *origin*, or 0."""
         return max([self.upto.get(origin, 0), *(count for o, count in self.beyond if o == origin)])
 
     def with_dots(self, dots: Collection[Dot]) -> Context:
         return self.merge(Context({}, frozenset(dots)))
 
     def merge(self, other: Context) -> Context:
-        """All that either has seen; gaps that are filled by it are closed."""
+        """Return the union of both contexts, compacting contiguous dots."""
         upto = {o: max(self.upto.get(o, 0), other.upto.get(o, 0)) for o in {*self.upto, *other.upto}}
         beyond = set()
         for origin, count in sorted(self.beyond | other.beyond):
@@ -59,7 +57,7 @@ class Context:
 
 @dataclass(frozen=True, slots=True)
 class OrSet(Generic[T]):
-    """dots: item -> the dots it is held under, never empty."""
+    """An add-wins set. `dots` maps each item to its non-empty set of dots."""
 
     dots: Mapping[T, frozenset[Dot]] = field(default_factory=dict)
     context: Context = field(default_factory=Context)
@@ -69,13 +67,12 @@ class OrSet(Generic[T]):
         return frozenset(self.dots)
 
     def add(self, item: T, origin: str, *, floor: int = 0) -> OrSet[T]:
-        """The set with item, under a new dot in place of those it was held under here. floor: the
-        highest count that origin is known to have used, whatever this set has seen of it."""
+        """Add *item* under a new dot. *floor* is the highest count that *origin* is known to have used."""
         dot = (origin, max(floor, self.context.highest(origin)) + 1)
         return OrSet({**self.dots, item: frozenset({dot})}, self.context.with_dots({dot}))
 
     def remove(self, item: T) -> OrSet[T]:
-        """The set without item as it is known here; an add elsewhere that is not known here stays."""
+        """Remove the observed adds of *item*. Concurrent adds survive a merge."""
         return OrSet({i: dots for i, dots in self.dots.items() if i != item}, self.context)
 
     def merge(self, other: OrSet[T]) -> OrSet[T]:
@@ -88,8 +85,10 @@ class OrSet(Generic[T]):
         return OrSet(merged, self.context.merge(other.context))
 
     def forget(self, origins: Collection[str]) -> OrSet[T]:
-        """The set without anything of these origins, their place in the context included. Only for
-        origins that are gone for good at every site: a copy of their state would bring it back."""
+        """Drop the dots and context of origins that have permanently left.
+
+        Merging with a replica that has not dropped them restores them.
+        """
         kept = {i: frozenset(d for d in dots if d[0] not in origins) for i, dots in self.dots.items()}
         return OrSet({i: dots for i, dots in kept.items() if dots}, self.context.without(origins))
 

@@ -1,11 +1,8 @@
-"""What one origin says of itself, and what a site knows of all: the unit that sites exchange.
+"""The replicated state of a grid: one independent Share per (network, origin).
 
-    Snapshot   (network, origin) -> Share        two networks, or two origins, never touch each other
-    Share      providers by name (LWW, removal included), capabilities (add-wins), spend by tenant
-
-Everything merges, so any order, any repetition and any route give the same. A provider that its
-origin removed stays as a removal: an older copy of it, from a site that comes back, loses by its
-revision. Everything is bounded: what exceeds a bound is left out by an order that is the same at every site.
+A Share has providers (LWW registers), capabilities (an OR-Set) and spend per tenant (G-Counters), so merge
+order and repetition do not matter. A removed provider leaves a tombstone that outranks older copies. Entries
+over a size limit are dropped in name order, identically at every site.
 """
 
 from __future__ import annotations
@@ -19,22 +16,22 @@ from grid.crdt.lww import Lww
 from grid.crdt.orset import OrSet
 
 P = TypeVar("P")
-"""A provider's record: any comparable, immutable value."""
+"""The provider record type: any comparable, immutable value."""
 
 MAX_SHARES = 1024
-"""(network, origin) pairs. The membership table has as many places."""
+"""Maximum (network, origin) pairs; equal to the size of the membership table."""
 MAX_PROVIDERS = 4096
-"""Providers in one share, removals included."""
+"""Maximum providers per share, including tombstones."""
 MAX_TENANTS = 1024
-"""Tenants whose spend one share counts; as the reference implementation."""
+"""Maximum spend counters per share, as in the reference implementation."""
 
 ShareKey = tuple[str, str]
-"""(network, origin)."""
+"""Identifies a share as (network, origin)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Capability:
-    """kind: `model`, `tool` or `agent`. name: as callers ask for it."""
+    """A `model`, `tool` or `agent`, named as in requests."""
 
     kind: str
     name: str
@@ -42,8 +39,7 @@ class Capability:
 
 @dataclass(frozen=True, slots=True)
 class Share(Generic[P]):
-    """providers: name -> register, whose value is None once the origin removed it. spend: tenant ->
-    counter in cents."""
+    """One origin's replicated state. A provider's value is None once removed; spend is in cents."""
 
     providers: Mapping[str, Lww[P | None]] = field(default_factory=dict)
     capabilities: OrSet[Capability] = field(default_factory=OrSet)
@@ -51,11 +47,11 @@ class Share(Generic[P]):
 
     @property
     def live(self) -> Mapping[str, P]:
-        """The providers that are there now, by name."""
+        """The providers that have not been removed, by name."""
         return {name: r.value for name, r in self.providers.items() if r.value is not None}
 
     def put(self, name: str, record: P | None, revision: int, writer: str) -> Share[P]:
-        """The share with one more write of a provider; None removes it."""
+        """Return a copy with one provider written, or removed if *record* is None."""
         written: Lww[P | None] = Lww(record, revision, writer)
         return self.merge(Share({name: written}))
 
@@ -70,7 +66,7 @@ class Share(Generic[P]):
 
 @dataclass(frozen=True, slots=True)
 class Snapshot(Generic[P]):
-    """shares: (network, origin) -> share."""
+    """All known shares, keyed by (network, origin)."""
 
     shares: Mapping[ShareKey, Share[P]] = field(default_factory=dict)
 
@@ -78,11 +74,11 @@ class Snapshot(Generic[P]):
         return self.shares.get((network, origin), Share())
 
     def with_share(self, network: str, origin: str, share: Share[P]) -> Snapshot[P]:
-        """The snapshot with what this share says merged in."""
+        """Return a copy with *share* merged in."""
         return self.merge(Snapshot({(network, origin): share}))
 
     def with_instead(self, network: str, origin: str, share: Share[P]) -> Snapshot[P]:
-        """The snapshot with this share in place of the one before: for who knows it to be the later whole."""
+        """Return a copy in which *share*, a complete newer state, replaces the origin's share."""
         shares = {**self.shares, (network, origin): share}
         if len(shares) > MAX_SHARES:
             shares = {key: shares[key] for key in sorted(shares)[:MAX_SHARES]}
@@ -99,8 +95,7 @@ class Snapshot(Generic[P]):
         return mine.merge(theirs)
 
     def delta(self, known: Snapshot[P]) -> Snapshot[P]:
-        """What must be merged into *known* so that it holds all of this: only the shares that
-        differ, and in them only the provider writes that are news."""
+        """Return the shares and provider writes that *known* needs in order to catch up."""
         news = {}
         for key, share in self.shares.items():
             theirs = known.shares.get(key, Share())
@@ -111,7 +106,7 @@ class Snapshot(Generic[P]):
         return Snapshot(news)
 
     def without(self, origins: Iterable[str]) -> Snapshot[P]:
-        """The snapshot without origins that are gone for good."""
+        """Return a copy without the shares of origins that have permanently left."""
         gone = set(origins)
         return Snapshot({key: share for key, share in self.shares.items() if key[1] not in gone})
 

@@ -1,1 +1,1 @@
-"""The one door to Kubernetes."""
+"""Kubernetes access: API client, reflector and leader election."""

@@ -1,5 +1,4 @@
-"""How long to leave an API alone: doubling from one second to thirty, with full jitter, and back to one after
-calm."""
+"""Exponential backoff with full jitter for API retries, from 1 s to 30 s."""
 
 from __future__ import annotations
 
@@ -12,7 +11,7 @@ CAP_S = 30.0
 
 @dataclass(slots=True)
 class Backoff:
-    """random: 0..1. Full jitter keeps a thousand clients of one restarted server from coming back as one.
+    """Retry delays with full jitter, so clients do not all reconnect at once. `random` returns 0..1.
 
     Source: Brooker 2015, "Exponential Backoff And Jitter".
     """
@@ -23,11 +22,10 @@ class Backoff:
     _failures: int = field(default=0, init=False)
 
     def failed(self, asked_s: float | None = None) -> float:
-        """Seconds to wait after one more failure, at least what the server asked for."""
+        """Record a failure and return the seconds to wait, honouring Retry-After up to the cap."""
         ceiling = min(self.cap_s, self.first_s * float(2 ** min(self._failures, 16)))
         self._failures += 1
         return max(ceiling * self.random(), min(asked_s or 0.0, self.cap_s))
 
     def calm(self) -> None:
-        """It works: the next failure is the first again."""
         self._failures = 0

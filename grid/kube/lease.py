@@ -1,9 +1,8 @@
-"""One leader among replicas, by a Lease: who holds it leads, who sees it unrenewed for its length takes it.
+"""Leader election among operator replicas, using a Kubernetes Lease.
 
-Other clocks are never trusted: an expiry is measured here, from when a renewal was *seen*. A leader that
-cannot renew stops leading before anybody else may begin.
-
-Source: client-go's leaderelection package, its argument for skew.
+To tolerate clock skew, expiry is measured on the local clock from when a renewal was observed. A leader that
+cannot renew steps down before another replica can acquire the Lease.
+Source: client-go's leaderelection package.
 """
 
 from __future__ import annotations
@@ -21,9 +20,9 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """lease_s: unrenewed for so long it is free. renew_s: a leader unrenewed for so long steps down.
+    """Lease duration, renew deadline and retry period, as in client-go.
 
-    renew_s is the shorter, so two never lead at once. retry_s: between two looks.
+    `renew_s` must be less than `lease_s`, so that two replicas never lead at once.
     """
 
     lease_s: float = 15.0
@@ -33,7 +32,7 @@ class Terms:
 
 @dataclass(slots=True)
 class Candidacy:
-    """clock: monotonic seconds. now: Unix seconds, for people who read the Lease."""
+    """Acquires and renews the Lease. `clock` is monotonic; `now` (Unix seconds) only fills timestamps."""
 
     kube: Kube
     namespace: str
@@ -49,16 +48,16 @@ class Candidacy:
 
     @property
     def leads(self) -> bool:
-        """Whether this process may act, by its own clock, now."""
+        """Whether this process renewed the Lease within the renew deadline."""
         return self._renewed_at is not None and self.clock() - self._renewed_at < self.terms.renew_s
 
     @property
     def holder(self) -> str:
-        """Whose lease it was when it was last looked at; "" is nobody's."""
+        """The last observed holder of the Lease, or "" if there is none."""
         return self.identity if self.leads else self._seen[0]
 
     async def run(self) -> None:
-        """Stands until cancelled."""
+        """Keep trying to acquire or renew the Lease until cancelled."""
         led = False
         while True:
             try:
@@ -73,7 +72,7 @@ class Candidacy:
             await asyncio.sleep(self.terms.retry_s)
 
     async def release(self) -> None:
-        """Gives the lease up, so that another need not wait it out. A fault leaves it to expire."""
+        """Release the Lease for a fast handover. If the API call fails, the Lease expires normally."""
         if not self.leads:
             return
         self._renewed_at = None

@@ -1,7 +1,6 @@
-"""What Grid asks of a Kubernetes API: seven verbs over plain documents, and one kind of failure.
+"""The Kubernetes API interface that Grid depends on, with its resource kinds and error type.
 
-A Kind says where a resource lives; documents are what the API speaks, JSON as dicts. What reads a document
-into a typed value is in `grid.crd`; what decides about it is not here.
+Objects are plain JSON dicts; `grid.crd` parses them into models.
 """
 
 from __future__ import annotations
@@ -14,13 +13,13 @@ from grid.contract.names import CRD_VERSION, GROUP
 
 Document = dict[str, Any]
 
-# The field manager of everything this project writes (Kubernetes, "Server-Side Apply").
+# The server-side apply field manager for all of the operator's writes.
 FIELD_MANAGER = "grid-operator"
 
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """group: "" for the core API. namespaced: whether its objects live in a namespace."""
+    """A kind's API group, version and plural. `group` is empty for the core API."""
 
     name: str
     group: str
@@ -29,7 +28,7 @@ class Kind:
     namespaced: bool = False
 
     def path(self, namespace: str = "", name: str = "", subresource: str = "") -> str:
-        """The URL path of an object, or of the list."""
+        """Return the URL path of an object, or of the collection if *name* is empty."""
         api = f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
         scope = f"/namespaces/{namespace}" if self.namespaced and namespace else ""
         parts = [part for part in (name, subresource) if part]
@@ -56,7 +55,7 @@ _MAX_MESSAGE = 256
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """A list as of resource_version, from where a watch goes on."""
+    """The result of a list call, with the resourceVersion to start a watch from."""
 
     items: tuple[Document, ...]
     resource_version: str
@@ -75,10 +74,11 @@ class Change:
 
 
 class KubeFault(Exception):
-    """The API refused, or did not answer. Nothing was changed, unless it did not answer (status 0).
+    """A Kubernetes API call failed.
 
-    status: HTTP's; 0 for no answer. retry_after_s: how long it asks to be left alone, or None.
-    message: what the API says to people: which namespace is missing, which field it refuses.
+    status: the HTTP status, or 0 without a usable response, in which case a write may have been applied.
+    retry_after_s: the Retry-After header, if any.
+    message: the server's human-readable detail.
     """
 
     def __init__(
@@ -92,7 +92,7 @@ class KubeFault(Exception):
 
     @property
     def brief(self) -> str:
-        """The same words each time, whatever the server adds: for what is compared."""
+        """The status and reason without the server's variable message, suitable for comparison."""
         return f"{self.status} {self.reason}" if self.status else self.reason
 
     @property
@@ -109,19 +109,19 @@ class KubeFault(Exception):
 
     @property
     def is_gone(self) -> bool:
-        """The resource version is too old to go on from: list again."""
+        """Whether the resourceVersion has expired, so the caller must relist."""
         return self.status == 410
 
 
 class Kube(Protocol):
-    """One cluster's API. Every call has a deadline of its own; all raise KubeFault."""
+    """One cluster's Kubernetes API. Every call has a timeout and raises KubeError on failure."""
 
     async def get(self, kind: Kind, name: str, namespace: str = "") -> Document: ...
 
     async def list(
         self, kind: Kind, namespace: str = "", selector: Mapping[str, str] | None = None
     ) -> Listed:
-        """All objects, whole; *selector* by label."""
+        """List all objects that match the label *selector*, following pagination."""
         ...
 
     def watch(
@@ -132,19 +132,19 @@ class Kube(Protocol):
         selector: Mapping[str, str] | None = None,
         name: str = "",
     ) -> AsyncIterator[Change]:
-        """Changes after *resource_version*, until the server ends the stream. 410 if that is too old."""
+        """Yield events after *resource_version* until the stream ends. Fails with 410 if it has expired."""
         ...
 
     async def apply(self, kind: Kind, document: Document, subresource: str = "") -> Document:
-        """Server-side apply by name, with force: what we state is ours."""
+        """Server-side apply *document*, forcing ownership of conflicting fields."""
         ...
 
     async def create(self, kind: Kind, document: Document) -> Document: ...
 
     async def replace(self, kind: Kind, document: Document) -> Document:
-        """By name, under the resourceVersion the document has: 409 if it is another."""
+        """Update an object. Fails with 409 if the document's resourceVersion is out of date."""
         ...
 
     async def delete(self, kind: Kind, name: str, namespace: str = "") -> None:
-        """Gone afterwards, also if it was not there."""
+        """Delete an object. A missing object is not an error."""
         ...

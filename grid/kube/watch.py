@@ -1,7 +1,7 @@
-"""A kind of objects kept as they are: list, then watch from there; list again when that is too old.
+"""Cache the objects of one kind with list and watch, relisting when the resourceVersion expires.
 
-A Mirror holds what the API last said of each object and wakes whoever uses it. What this process wrote itself
-is taken from the answer at once, so it is never decided twice; an older event that comes later is skipped.
+Responses to our own writes enter the cache at once, so the next reconcile does not repeat them. Older watch
+events that arrive later are skipped.
 """
 
 from __future__ import annotations
@@ -17,15 +17,19 @@ from grid.kube.port import Document, Kind, Kube, KubeFault
 log = logging.getLogger(__name__)
 Name = tuple[str, str]
 SHORT_STREAM_S = 1.0
-_UNSERVED = "the API has no such kind; its CustomResourceDefinition is to be applied first"
+_UNSERVED = "the API server does not serve this kind; apply its CustomResourceDefinition first"
 
 
 @dataclass(slots=True)
 class Mirror:
-    """changed: called on every change. random: 0..1, for jitter.
+    """A list-and-watch cache of one kind, keyed by (namespace, name).
 
-    objects: by (namespace, name). synced: a list has been read once. count: of changes, to tell states apart.
-    lost: why nothing new is heard now; "" while it is. refused: it is this account that is not let in.
+    on_change: called after each change.
+    random: returns 0..1, for jitter.
+    synced: the first list has completed.
+    count: incremented on each change.
+    last_error: why the watch is down; empty while it works.
+    forbidden: the last error was a 403.
     """
 
     kube: Kube
@@ -41,7 +45,7 @@ class Mirror:
     refused: bool = False
 
     async def run(self) -> None:
-        """Follows until cancelled; a fault costs a pause, never an object."""
+        """List and watch until cancelled. On errors, keep the cached objects and back off."""
         backoff, loop = Backoff(self.random), asyncio.get_running_loop()
         while True:
             asked_s: float | None = None
@@ -52,7 +56,7 @@ class Mirror:
             except KubeFault as fault:
                 asked_s = fault.retry_after_s
                 if fault.is_gone and loop.time() - began >= SHORT_STREAM_S:
-                    continue  # a version grows old; one that was just listed cannot have
+                    continue  # normal expiry; a 410 right after a list needs backoff
                 self._lose(fault)
                 facts = {
                     "kind": self.kind.name,
@@ -65,11 +69,11 @@ class Mirror:
             await asyncio.sleep(backoff.failed(asked_s))
 
     def wrote(self, document: Document) -> None:
-        """The answer to a write of our own."""
+        """Cache the response to one of our own writes."""
         self._put(document)
 
     def removed(self, namespace: str, name: str) -> None:
-        """An object we deleted ourselves."""
+        """Evict an object that we deleted."""
         if self.objects.pop((namespace, name), None) is not None:
             self._moved()
 
@@ -94,14 +98,13 @@ class Mirror:
                     self._put(change.document)
                 backoff.calm()
             if loop.time() - began < SHORT_STREAM_S:
-                # A server that ends every stream at once is not asked again at once; one that ends a quiet
-                # stream when its time is over has done what it was asked.
-                self.lost = "its watch ends at once"
+                # Back off if the server closes watches immediately. A normal timeout needs no delay.
+                self.lost = "the server closes the watch immediately"
                 await asyncio.sleep(backoff.failed())
                 self.lost = ""
 
     def _replace(self, documents: tuple[Document, ...]) -> None:
-        """What a list does not hold is gone; what was written after it began is newer than it."""
+        """Replace the cache with a list result, keeping newer versions from our own writes."""
         found = {_name(document): document for document in documents}
         for name in self.objects.keys() - found.keys():
             del self.objects[name]
@@ -111,7 +114,7 @@ class Mirror:
         self._moved()
 
     def _put(self, document: Document) -> None:
-        # Who owns which field is a third of an object, and nobody here asks.
+        # managedFields is a third of an object's size and is never read.
         document["metadata"].pop("managedFields", None)
         name = _name(document)
         before = self.objects.get(name)
@@ -136,7 +139,7 @@ def _name(document: Document) -> Name:
 
 
 def _is_newer(one: Document, other: Document) -> bool:
-    """By resourceVersion, which API servers count up; another uid is another object, and the newer one."""
+    """Compare objects by resourceVersion. A different uid means a recreated object and counts as newer."""
     mine: Document = one["metadata"]
     theirs: Document = other["metadata"]
     if mine.get("uid") != theirs.get("uid"):

@@ -1,1 +1,1 @@
-"""The asyncio shell round the SWIM node: UDP, TCP push and pull, lanes, persistence."""
+"""Gossip between sites: the transport for SWIM nodes, and the operator's keys, peers and published state."""

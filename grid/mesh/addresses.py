@@ -1,4 +1,4 @@
-"""Advertised addresses, `host:port` or `[v6]:port`, as sockets want them; names are looked up."""
+"""Parse `host:port` and `[v6]:port` addresses, and resolve host names with a cache."""
 
 from __future__ import annotations
 
@@ -12,11 +12,10 @@ from typing import Final
 
 LOOKUP_S: Final = 5.0
 REMEMBERED_S: Final = 30.0
-"""A seed's name may come to mean another load balancer; half a minute late is soon enough to notice."""
+"""DNS cache lifetime. A seed's name may move to another load balancer."""
 MAX_REMEMBERED: Final = 256
 
 Place = tuple[str, int]
-"""A numeric host and a port."""
 
 _PORT = re.compile(r"[0-9]{1,5}")
 _HTTPS = re.compile(r"https://(?P<authority>(\[[^\]/\s]+\]|[^\[\]:/\s]+)(?P<port>:[^/\s]*)?)(?P<path>/\S*)?")
@@ -24,7 +23,7 @@ _HTTPS = re.compile(r"https://(?P<authority>(\[[^\]/\s]+\]|[^\[\]:/\s]+)(?P<port
 
 @lru_cache(maxsize=4096)
 def split(address: str) -> Place | None:
-    """Host and port; None for what is no address."""
+    """Split an address into host and port, or return None if it is malformed."""
     host, _, port = address.rpartition(":")
     host = host.removeprefix("[").removesuffix("]")
     if not host or not _PORT.fullmatch(port) or not 0 < int(port) < 2**16:
@@ -34,8 +33,7 @@ def split(address: str) -> Place | None:
 
 @lru_cache(maxsize=4096)
 def split_url(url: str) -> tuple[Place, str] | None:
-    """Place and path of an https URL, port 443 where it has none; None for what is no such URL. Remembered:
-    each decision asks."""
+    """Split an https URL into (host, port) and path, or return None. Cached: every reconcile calls it."""
     found = _HTTPS.fullmatch(url)
     if found is None:
         return None
@@ -53,20 +51,20 @@ def is_numeric(host: str) -> bool:
 
 @lru_cache(maxsize=4096)
 def _numeric(address: str) -> Place | None:
-    """The place of a numeric address; None for a name. Remembered: each datagram asks."""
+    """Parse a literal IP address, or return None for a host name. Cached: called for every datagram."""
     place = split(address)
     return place if place is not None and is_numeric(place[0]) else None
 
 
 class Addresses:
-    """clock: seconds, only ever forward."""
+    """A caching DNS resolver. `clock` returns monotonic seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._remembered: dict[str, tuple[float, Place | None]] = {}
 
     def known(self, address: str) -> Place | None:
-        """Where it is, if that can be said at once."""
+        """Return a literal or cached address without a DNS lookup, or None."""
         place = _numeric(address)
         if place is not None:
             return place
@@ -74,7 +72,7 @@ class Addresses:
         return found if self._clock() < until else None
 
     async def find(self, address: str) -> Place | None:
-        """Where it is; None if it is no address, or its name is not known within the time."""
+        """Resolve *address*. Return None if it is malformed or the lookup fails or times out."""
         place, known = split(address), self.known(address)
         if place is None or known is not None:
             return known

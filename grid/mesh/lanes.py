@@ -1,15 +1,13 @@
-"""What sites say in the four lanes, as bytes and as values: CRDT facts in and out of the membership.
+"""Encode, decode and store the payloads of the four gossip lanes.
 
-    state     a Share: providers, capabilities, spend          gateway   `host:port` of the site's gateway
-    metadata  role and place of the site                       cert      its certificate as PEM, never a key
+    state     a Share: providers, capabilities, spend     gateway   `host:port` of the site's gateway
+    metadata  the site's role and location                cert      its PEM certificate, never a key
 
-Every payload of state and metadata begins with its version. A reader of version 1 ignores fields after those
-it knows, and refuses another version whole. A provider's record is bytes to everybody but who reconciles it.
+State and metadata start with a version. Readers ignore extra trailing fields and reject other versions.
+Provider records are opaque here; see `state_codec`.
 
-An origin says its whole state each time: of two revisions the later one is what it has, so what is not in it
-is gone, also where the origin lost its memory and counts anew. Only spend never shrinks.
-
-What is refused leaves what was held before: one bad fact of one origin harms nothing else.
+An origin always publishes its full state, so a newer revision replaces the older one, even if the origin lost
+its counters. Only spend is merged. A rejected payload leaves the previous value in place.
 """
 
 from __future__ import annotations
@@ -37,7 +35,7 @@ MAX_NAME: Final = 256
 MAX_RECORD: Final = 64 * 1024
 MAX_CAPABILITIES: Final = 16_384
 MAX_DOTS: Final = 64
-"""Under which one item is held; each origin needs one, and only the origin itself writes its share."""
+"""Maximum OR-Set dots per item. One is enough in practice, since only the origin writes its share."""
 
 Name = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME)]
 Word = Annotated[str, msgspec.Meta(max_length=MAX_NAME)]
@@ -47,7 +45,7 @@ Dots = Annotated[list[tuple[Name, Count]], msgspec.Meta(max_length=MAX_DOTS)]
 
 
 class Refused(StrEnum):
-    """Why a payload was refused; also a metric's label. Of certificates: Refusal says it."""
+    """Reasons for rejecting a lane payload, usable as metric labels."""
 
     VERSION = "lane_version"
     MALFORMED = "lane_malformed"
@@ -56,7 +54,7 @@ class Refused(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SiteSaid:
-    """What a site says of itself; "" is not said."""
+    """The role and location that a site gossips. Unset fields are empty."""
 
     role: str = ""
     region: str = ""
@@ -100,7 +98,7 @@ _versioned = msgspec.msgpack.Decoder(_Versioned)
 
 
 def write_state(share: Share[bytes], origin: str) -> bytes:
-    """The origin's own share, the same bytes for equal shares. Of spend only what it counted itself."""
+    """Encode a share deterministically, including only *origin*'s own spend."""
     items = sorted(share.capabilities.dots.items(), key=lambda item: (item[0].kind, item[0].name))
     counted = {tenant: counter.slots.get(origin, 0) for tenant, counter in sorted(share.spend.items())}
     return msgspec.msgpack.encode(
@@ -116,7 +114,7 @@ def write_state(share: Share[bytes], origin: str) -> bytes:
 
 
 def read_state(payload: bytes, origin: str) -> Share[bytes] | Refused:
-    """Never raises, whatever the bytes. Spend is counted for the origin, whoever it claims to speak for."""
+    """Decode a state payload, attributing all spend to *origin*. Never raises."""
     try:
         if _versioned.decode(payload).version != VERSION:
             return Refused.VERSION
@@ -140,7 +138,7 @@ def write_metadata(said: SiteSaid) -> bytes:
 
 
 def read_metadata(payload: bytes) -> SiteSaid | Refused:
-    """Never raises, whatever the bytes."""
+    """Decode a metadata payload. Never raises."""
     try:
         if _versioned.decode(payload).version != VERSION:
             return Refused.VERSION
@@ -151,7 +149,7 @@ def read_metadata(payload: bytes) -> SiteSaid | Refused:
 
 
 def read_gateway(payload: bytes) -> str | Refused:
-    """`host:port`, or empty for a site that has no gateway any more. Never raises, whatever the bytes."""
+    """Decode a gateway address, which is empty if the site no longer has a gateway. Never raises."""
     try:
         address = payload.decode()
     except UnicodeDecodeError:
@@ -163,8 +161,7 @@ def read_gateway(payload: bytes) -> str | Refused:
 
 @dataclass(slots=True)
 class Heard:
-    """What other sites of one network say. snapshot: state. gateways, certs, sites: by origin. refused: why
-    facts were refused, and how often."""
+    """The latest lane values of a network's other sites, by origin. `refused` counts rejections by reason."""
 
     network: str
     snapshot: Snapshot[bytes] = field(default_factory=Snapshot)
@@ -175,7 +172,7 @@ class Heard:
     _revisions: dict[str, int] = field(default_factory=dict)
 
     def hear(self, fact: FactHeard) -> bool:
-        """Whether anything is other than before. A refused fact changes nothing."""
+        """Store a received fact, unless it is invalid, and return whether anything changed."""
         match fact.lane:
             case Lane.STATE:
                 return self._hear_state(fact)
@@ -189,14 +186,14 @@ class Heard:
                 assert_never(fact.lane)
 
     def forget(self, origin: str) -> None:
-        """A site that is gone for so long that nobody remembers it."""
+        """Drop all values of a site whose tombstone has expired."""
         self.snapshot = self.snapshot.without([origin])
         self._revisions.pop(origin, None)
         for held in (self.gateways, self.certs, self.sites):
             held.pop(origin, None)
 
     def providers(self, origin: str) -> Mapping[str, bytes]:
-        """Records of the providers an origin has now, by name."""
+        """Return an origin's current provider records by name."""
         return self.snapshot.share(self.network, origin).live
 
     def _hear_state(self, fact: FactHeard) -> bool:
@@ -213,7 +210,7 @@ class Heard:
         return after != before
 
     def _hear_cert(self, fact: FactHeard) -> bool:
-        """What could be a private key is discarded before anything else looks at it."""
+        """Store a certificate, discarding any payload that may contain a private key."""
         if isinstance(leaf_of(fact.payload), Refusal):
             self.refused[Refused.CERTIFICATE] += 1
             return False

@@ -1,9 +1,8 @@
-"""What a node remembers, as text: for a ConfigMap, written with compare-and-swap by whoever runs the mesh.
+"""The JSON format of a SWIM node's persisted peers and counters.
 
     {"version": 1, "incarnation": 7, "revisions": {"state": 41}, "peers": ["10.0.0.1:7946"]}
 
-Losing it costs little: a node without memory is outbid once by what others remember of it, and then goes on.
-So what cannot be read is nothing remembered, and no error.
+Unreadable data is treated as empty. That is safe: a node recovers its counters from its peers' gossip.
 """
 
 from __future__ import annotations
@@ -20,13 +19,13 @@ from grid.swim.tuning import MAX_ADDRESSES
 
 VERSION: Final = 1
 KEY: Final = "memory.json"
-"""Of the ConfigMap's data."""
+"""The ConfigMap data key."""
 
 Count = Annotated[int, msgspec.Meta(ge=0, le=MAX_COUNT)]
 
 
 class _Memory(msgspec.Struct, forbid_unknown_fields=False):
-    """Unknown fields are ignored: an older operator may follow a newer one."""
+    """The stored JSON schema. Unknown fields are ignored so that the operator can be downgraded."""
 
     version: int
     incarnation: Count
@@ -35,13 +34,13 @@ class _Memory(msgspec.Struct, forbid_unknown_fields=False):
 
 
 def write_memory(memory: Memory) -> str:
-    """The same text for equal memories."""
+    """Encode a node checkpoint as deterministic JSON."""
     revisions = {lane.name.lower(): revision for lane, revision in sorted(memory.revisions.items())}
     return msgspec.json.encode(_Memory(VERSION, memory.incarnation, revisions, list(memory.peers))).decode()
 
 
 def read_memory(text: str) -> Memory:
-    """Nothing where the text is none of ours. Never raises, whatever the text."""
+    """Decode a node checkpoint, or return an empty one if *text* is invalid."""
     try:
         read = msgspec.json.decode(text, type=_Memory)
     except (msgspec.DecodeError, UnicodeError, RecursionError):

@@ -1,7 +1,6 @@
-"""The mesh as metrics: read from its nodes when they are scraped, so that the protocol only counts.
+"""Prometheus metrics for the mesh, read from the SWIM nodes' counters at scrape time.
 
-What counts up is shown as it stands; a network's name is a label because networks are configured, a site's
-is not because sites come from outside.
+Network names are labels because they are configured locally. Site names come from peers, so they are not.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ Reading = Mapping[tuple[str, ...], float]
 
 
 class MeshMetrics:
-    """current: the mesh that is open now; None while another replica runs it, and nothing is shown then."""
+    """Registers the mesh gauges. `current` returns the open transport, or None on a follower."""
 
     def __init__(self, metrics: Metrics, current: Callable[[], Mesh | None]) -> None:
         self.networks = Label("network")
@@ -45,34 +44,42 @@ class MeshMetrics:
         states = Label("state", {state.name.lower() for state in State})
         lanes = Label("lane", set(LANES))
         metrics.gauge(
-            "grid_mesh_members", "Sites by what is held of them.", self.networks, states, read=self._members
+            "grid_mesh_members",
+            "Number of sites by membership state.",
+            self.networks,
+            states,
+            read=self._members,
         )
         metrics.gauge(
             "grid_mesh_rtt_seconds",
-            "Median round trip of the living.",
+            "Median probe round-trip time to live members.",
             self.networks,
             read=lambda: self._each(_rtt),
         )
         metrics.gauge(
             "grid_mesh_agreed_age_seconds",
-            "Since a probed site held the same as this one.",
+            "Seconds since a probed member's state digest matched ours.",
             self.networks,
             read=lambda: self._each(lambda hosted: hosted.agreed_s),
         )
-        self._count(metrics, "grid_mesh_events", "What membership did so far.", "event", HAPPENED)
+        self._count(metrics, "grid_mesh_events", "Cumulative SWIM protocol events.", "event", HAPPENED)
         self._count(
-            metrics, "grid_mesh_refused", "Sealed messages that were not taken so far.", "why", REFUSED
+            metrics,
+            "grid_mesh_refused",
+            "Cumulative authenticated messages that were rejected.",
+            "why",
+            REFUSED,
         )
         metrics.gauge(
             "grid_mesh_lane_bytes",
-            "Bytes of facts sent by datagram so far.",
+            "Cumulative bytes of lane data sent over UDP.",
             self.networks,
             lanes,
             read=lambda: self._counts(LANES, "{}_bytes"),
         )
         metrics.gauge(
             "grid_mesh_datagrams",
-            "Datagrams and exchanges so far, by what became of them.",
+            "Cumulative datagrams and push/pull exchanges by outcome.",
             Label("outcome", set(OUTCOMES)),
             read=self._outcomes,
         )

@@ -1,10 +1,8 @@
-"""Push/pull over TCP: what fits no datagram, sealed the same way.
+"""Encrypted push/pull state exchange over TCP, for data that does not fit a datagram.
 
-    frame   bytes (4) | sealed frame        each side sends one, the one who connects first
-
-One frame a side and a connection, bounded in bytes and time, so that a stranger holds one of a few places and
-a megabyte for some seconds, and no more. What does not open is dropped and counted, and the connection ends
-unanswered.
+Each side sends one frame with a 4-byte length prefix, the client first. Size, time and connection limits
+restrict an unauthenticated client to one slot and 1 MiB for a few seconds. A frame that fails to decrypt is
+counted, and the connection closes without a response.
 """
 
 from __future__ import annotations
@@ -22,27 +20,27 @@ from grid.swim.tuning import MAX_EXCHANGE, MAX_OFFER
 MAX_ASKED: Final = MAX_OFFER + OVERHEAD
 MAX_FRAME: Final = MAX_EXCHANGE + OVERHEAD
 WITHIN_S: Final = 10.0
-"""For one side of it all; eight megabytes at 10 Mbit/s."""
+"""Timeout for a whole exchange: enough for 8 MB at 10 Mbit/s."""
 MAX_SERVED: Final = 16
-"""Connections served at a time; the table of members has room for a thousand, who exchange seldom."""
+"""Maximum concurrent connections. Exchanges are rare even with a thousand members."""
 
 _TURNS_TO_SERVE: Final = 6
-"""Of the event loop, from accepting a connection to the first line of `serve`, and one in reserve."""
+"""Event loop iterations between accepting a connection and entering `serve`, plus one spare."""
 
 _SIZE = struct.Struct(">I")
 
 Answer = Callable[[bytes], bytes | None]
-"""A sealed frame that came to the one that goes back; None where it is dropped."""
+"""Maps an encrypted request frame to the response frame, or to None to drop it."""
 
 
 class FrameRefused(Exception):
-    """The peer announced more than a frame may hold. Nothing was read of it."""
+    """A frame's length prefix exceeds the limit. The body was not read."""
 
 
 async def ask(place: Place, frame: bytes) -> bytes:
-    """Send a sealed frame, and give the sealed frame that comes back.
+    """Send an encrypted frame from an unbound socket and return the response frame.
 
-    Raises OSError, TimeoutError, EOFError or FrameRefused when there is none. Binds no source address.
+    Raises OSError, TimeoutError, EOFError or FrameTooLarge.
     """
     async with asyncio.timeout(WITHIN_S):
         reader, writer = await asyncio.open_connection(*place)
@@ -50,12 +48,12 @@ async def ask(place: Place, frame: bytes) -> bytes:
             await _write(writer, frame)
             return await _read(reader, MAX_FRAME)
         finally:
-            # All was said, or is of no use any more: nothing is waited for.
+            # The exchange has finished or failed, so skip the graceful close.
             writer.transport.abort()
 
 
 class Served:
-    """Answers who connects. answer: raises nothing for any bytes. counts: what was refused."""
+    """Serves push/pull connections. `answer` must never raise; `counts` records failures."""
 
     def __init__(self, answer: Answer, counts: Counter[str]) -> None:
         self._answer = answer
@@ -67,11 +65,10 @@ class Served:
 
     @property
     def held(self) -> int:
-        """How many connections are served now."""
         return len(self._writers)
 
     async def close(self) -> None:
-        """Ends them all, and serves no more. Those that were accepted and are not served yet come first."""
+        """Abort all connections, including those just accepted, and refuse new ones."""
         for _ in range(_TURNS_TO_SERVE):
             await asyncio.sleep(0)
         self._is_over = True
@@ -80,7 +77,7 @@ class Served:
         await self._idle.wait()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """One connection, to its end; given to asyncio.start_server."""
+        """Handle one connection. This is the callback for `asyncio.start_server`."""
         if self._is_over or self.held >= MAX_SERVED:
             self._counts["exchange_no_place"] += 1
             writer.close()

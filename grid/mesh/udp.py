@@ -1,10 +1,8 @@
-"""The shell round SWIM nodes: one UDP and one TCP socket, a timer a node, and no decision.
+"""Network I/O and timers for SWIM nodes, on one UDP and one TCP socket.
 
-    datagram -> the keyring that opens it -> its node -> outputs -> datagrams, timers, exchanges, reports
-
-Several networks share the sockets, each a node and a keyring of its own: the key a datagram opens with says
-whose it is. What is received comes to the bound address and what is sent leaves from an unbound one, since a
-socket bound to a loopback address can send nowhere else.
+Networks share the sockets. Each has its own node and keyring, and a datagram belongs to the network whose key
+decrypts it. Datagrams are sent from an unbound socket, because one bound to loopback cannot reach other
+hosts.
 """
 
 from __future__ import annotations
@@ -25,22 +23,22 @@ from grid.swim.messages import Event, Exchange, Lane, Malformed, Notify, Output,
 from grid.swim.node import SwimNode
 
 MAX_NETWORKS: Final = 16
-"""Each one more costs a try at opening for every datagram of the others."""
+"""Each extra network adds a decryption attempt per datagram."""
 MAX_TASKS: Final = 64
-"""Look-ups and exchanges under way at a time; more is dropped like a datagram, and comes again."""
+"""Maximum concurrent DNS lookups and exchanges. Excess work is dropped, and the protocol retries it."""
 BIND_TRIES: Final = 20
 
 Report = Callable[[str, Event], None]
-"""(network, what happened there)."""
+"""Callback that receives a network name and a membership event."""
 
 
 class TooManyNetworks(ValueError):
-    """No place is left on these sockets. Nothing was changed."""
+    """The transport already hosts MAX_NETWORKS networks."""
 
 
 @dataclass(slots=True, eq=False)
 class Hosted:
-    """One network: its node, the ring that seals for it, and the timer its node asked for."""
+    """One network's SWIM node, keyring and pending timer."""
 
     network: str
     node: SwimNode
@@ -49,15 +47,17 @@ class Hosted:
 
     @property
     def agreed_s(self) -> float | None:
-        """How long ago this node and one it probed held the same; None if they never did."""
+        """Seconds since a probed member's state digest matched ours, or None if none has."""
         agreed_at = self.node.view.agreed_at
         return None if agreed_at is None else asyncio.get_running_loop().time() - agreed_at
 
 
 class Mesh(asyncio.DatagramProtocol):
-    """port: where it receives. counts: datagrams and exchanges by what became of them. cut: advertised
-    addresses that are neither heard nor spoken to, as if the network between were broken; for tests of
-    partitions. closed: set once the datagram socket is.
+    """Runs the SWIM nodes of several networks on shared sockets.
+
+    counts: datagrams and exchanges by outcome.
+    cut: advertised addresses blocked in both directions, for partition tests.
+    closed: set once the UDP socket has closed.
     """
 
     def __init__(self, group: asyncio.TaskGroup, port: int, report: Report) -> None:
@@ -76,52 +76,52 @@ class Mesh(asyncio.DatagramProtocol):
     # Networks
 
     def host(self, network: str, node: SwimNode, keyring: Keyring, seeds: Iterable[str]) -> None:
-        """Take a network in and call its seeds. Raises TooManyNetworks."""
+        """Add a network and contact its seeds. Raises TooManyNetworks."""
         if network not in self.hosted and len(self.hosted) >= MAX_NETWORKS:
-            raise TooManyNetworks(f"{MAX_NETWORKS} networks are hosted; {network} is one too many")
+            raise TooManyNetworks(f"cannot host {network}: the limit is {MAX_NETWORKS} networks")
         self.drop(network)
         hosted = self.hosted[network] = Hosted(network, node, keyring)
         self._perform(hosted, node.join(seeds, self._loop.time()))
 
     def drop(self, network: str) -> None:
-        """Let a network go without a goodbye: another process goes on with it."""
+        """Remove a network without announcing a leave, so that another replica can take over."""
         hosted = self.hosted.pop(network, None)
         if hosted is not None and hosted.timer is not None:
             hosted.timer.cancel()
 
     def leave(self, network: str) -> None:
-        """Say goodbye and let it go: the site is no member any more."""
+        """Announce that this site leaves the network, then remove it."""
         if (hosted := self.hosted.get(network)) is not None:
             self._perform(hosted, hosted.node.leave(self._loop.time()))
             self.drop(network)
 
     def rekey(self, network: str, keyring: Keyring) -> None:
-        """Seal and open with this ring from now on."""
+        """Replace a network's keyring."""
         hosted = self.hosted[network]
         hosted.keyring = keyring
         hosted.node.view.counts["rekeyed"] += 1
 
     def publish(self, network: str, lane: Lane, payload: bytes) -> None:
-        """Raises Unspeakable for a payload over the bound; nothing is changed then."""
+        """Gossip *payload* on a lane. Raises EncodeError, changing nothing, if it is too large."""
         hosted = self.hosted[network]
         self._perform(hosted, hosted.node.publish(lane, payload, self._loop.time()))
 
     def reseed(self, network: str, seeds: Iterable[str]) -> None:
-        """Call these from now on, where nobody else is known."""
+        """Replace the seeds that a network contacts while it has no live members."""
         hosted = self.hosted[network]
         self._perform(hosted, hosted.node.join(seeds, self._loop.time()))
 
     def readvertise(self, network: str, address: str) -> None:
-        """Raises Unspeakable for what cannot be an address; nothing is changed then."""
+        """Change the advertised address. Raises EncodeError, changing nothing, if it is invalid."""
         hosted = self.hosted[network]
         self._perform(hosted, hosted.node.readvertise(address, self._loop.time()))
 
     def age_s(self, network: str, lane: Lane, origin: str) -> float | None:
-        """How long ago the origin said what is held of it now, as far as its holders' clocks can tell."""
+        """Return the estimated seconds since *origin* published its current value on *lane*."""
         held = self.hosted[network].node.view.facts.get(lane, origin)
         return None if held is None else max(0.0, self._loop.time() - held.said_at)
 
-    # What comes in
+    # Inbound
 
     def datagram_received(self, data: bytes, _addr: object) -> None:
         opened = self._open(data, MAX_DATAGRAM)
@@ -141,7 +141,7 @@ class Mesh(asyncio.DatagramProtocol):
         self.counts["receive_error"] += 1
 
     def answer(self, frame: bytes) -> bytes | None:
-        """This side of a push/pull somebody else began."""
+        """Respond to a peer's push/pull request."""
         opened = self._open(frame, MAX_FRAME)
         if opened is None:
             return None
@@ -169,7 +169,7 @@ class Mesh(asyncio.DatagramProtocol):
         message = decode_exchange(text)
         return not isinstance(message, Malformed) and message.sender.address in self.cut
 
-    # What goes out
+    # Outbound
 
     def _perform(self, hosted: Hosted, outputs: list[Output]) -> None:
         for output in outputs:
@@ -213,7 +213,7 @@ class Mesh(asyncio.DatagramProtocol):
             self._send_sealed(sealed, place)
 
     def _send_sealed(self, sealed: bytes, place: Place) -> None:
-        """Or drop it: what the kernel has no room or no way for is lost like any datagram."""
+        """Send a datagram without blocking. Errors are counted and treated as packet loss."""
         family = socket.AF_INET6 if ":" in place[0] else socket.AF_INET
         try:
             if family not in self._senders:
@@ -250,7 +250,7 @@ class Mesh(asyncio.DatagramProtocol):
         task.add_done_callback(self._tasks.discard)
 
     def close(self) -> None:
-        """Let everything go, without a goodbye."""
+        """Stop all networks and tasks without announcing a leave."""
         for network in list(self.hosted):
             self.drop(network)
         for task in self._tasks:
@@ -261,9 +261,9 @@ class Mesh(asyncio.DatagramProtocol):
 
 @asynccontextmanager
 async def open_mesh(group: asyncio.TaskGroup, host: str, port: int, report: Report) -> AsyncIterator[Mesh]:
-    """Sockets at this address, UDP and TCP under one port (0: any that is free for both), until the end.
+    """Listen on one port for UDP and TCP; port 0 picks a free one. Raises OSError if binding fails.
 
-    group: where exchanges run; it outlives the mesh. Raises OSError where the sockets cannot be bound.
+    *group* runs the exchanges and must outlive the transport.
     """
     tcp, udp = _bind(host, port)
     mesh = Mesh(group, udp.getsockname()[1], report)
@@ -275,11 +275,11 @@ async def open_mesh(group: asyncio.TaskGroup, host: str, port: int, report: Repo
     finally:
         mesh.close()
         transport.close()
-        # Nobody more is accepted; who was is let go first: a server that closes forgets some of them.
+        # Stop accepting and abort connections first: closing the server can leak those just accepted.
         asyncio.get_running_loop().remove_reader(tcp)
         await served.close()
         server.close()
-        await mesh.closed.wait()  # so that the next run of this site can have the port
+        await mesh.closed.wait()  # free the port for a restart
 
 
 def _bind(host: str, port: int) -> tuple[socket.socket, socket.socket]:

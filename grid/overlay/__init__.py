@@ -1,1 +1,1 @@
-"""From the World and a gateway's perspective to one overlay. Pure and deterministic."""
+"""Deterministic rendering of one gateway's overlay from the providers' offers. No I/O."""

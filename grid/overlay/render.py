@@ -1,12 +1,12 @@
-"""From offers and one gateway's perspective to its overlay. Same inputs, same bytes.
+"""Render a gateway's overlay deterministically from the providers' offers.
 
     offers by capability -> rank each -> the first 1,024 by rank -> candidates -> digest -> revision, validity
 
-The revision counts contents: one more exactly when the digest is another. A document whose content stands is
-kept as it was, score and all, until half its life is over; so a quiet grid writes nothing, and a reader that
-sees `valid_until` pass knows that its writer is gone.
+The revision increments only when the digest changes. An unchanged overlay keeps its bytes, including scores,
+until half its validity has passed. An idle grid therefore rarely writes, and an expired overlay means that
+the operator is down.
 
-No candidate at all is a document too: the gateway must say "none" rather than go on with yesterday's.
+An overlay without candidates is still published, so that the gateway stops using old routes.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ from grid.scoring.rank import Placed, Preference, Ranking, Vantage, rank
 
 Capability = tuple[str, str]
 Offers = Mapping[Capability, Sequence[Offer]]
-# Stable ids, best first, as the last overlay had them.
+# Stable ids in the previous overlay's rank order.
 Past = tuple[str, ...]
 
-# A ConfigMap ends at 1 MiB, all of it; the document leaves room for its metadata.
+# Leaves room for metadata within a ConfigMap's 1 MiB limit.
 MAX_ROUTED_BYTES = 900_000
 _RANK = attrgetter("rank")
 
 
 @dataclass(slots=True)
 class Shelf:
-    """One capability's ranking and what it came from; its candidates and their texts as far as needed."""
+    """One capability's cached ranking, its inputs, and its lazily serialised candidates."""
 
     offers: tuple[Offer, ...]
     past: Past
@@ -44,17 +44,17 @@ class Shelf:
     texts: list[str] = field(default_factory=list)
 
     def lay_out(self, count: int) -> None:
-        """Makes the first *count* candidates and their texts, best first; each is made once."""
+        """Build and serialise the best *count* candidates, reusing those already built."""
         for place in range(len(self.candidates), count):
             candidate = _candidate(self.ranking.placed(place), place)
             self.candidates.append(candidate)
-            # Gateways that see alike are told alike: such texts are held once.
+            # Gateways in similar locations produce identical lines, so share them.
             self.texts.append(sys.intern(routed_text(candidate)))
 
 
 @dataclass(slots=True)
 class Laid:
-    """What shelves come to together: the candidates that fit, their texts, the digest, who is a duplicate."""
+    """The candidates that fit in an overlay, with their JSON lines, digest and exclusions."""
 
     shelves: list[Shelf]
     candidates: tuple[Candidate, ...]
@@ -66,9 +66,9 @@ class Laid:
 
 @dataclass(slots=True)
 class Memo:
-    """One target's rankings of the last time, so that a change to one capability ranks that one only.
+    """One gateway's previous rankings, so that only changed capabilities are ranked again.
 
-    Holding it changes no result: what was made is used again only where everything it came from is the same.
+    Entries are reused only for equal inputs, so the cache never affects the result.
     """
 
     target: Target | None = None
@@ -90,10 +90,11 @@ def render(
     *,
     renew: bool = True,
 ) -> Rendered:
-    """The overlay *target* should have at *now*.
+    """Render the overlay for *target*.
 
-    offers: by (kind, name). previous: the overlay it was given last, whose order and revision carry on.
-    renew: whether unchanged content gets a new validity once half of it has passed.
+    offers: keyed by (kind, name).
+    previous: the gateway's last overlay, which supplies the prior order and revision.
+    renew: extend the validity of unchanged content once half of it has passed.
     """
     memo = Memo() if memo is None else memo
     if memo.target != target or memo.preference != preference:
@@ -137,19 +138,19 @@ def _lay(target: Target, shelves: list[Shelf]) -> Laid:
 
 
 def _are_one(before: Sequence[Shelf], shelves: Sequence[Shelf]) -> bool:
-    """Whether both are the very same shelves in one order."""
+    """Compare two sequences of rankings by object identity."""
     return len(before) == len(shelves) and all(map(is_, before, shelves))
 
 
 def next_revision(previous: Overlay | None, digest: str) -> int:
-    """The count goes on from *previous*, also from one another replica or an earlier process wrote."""
+    """Return the previous revision, plus one if the digest changed, whichever replica wrote it."""
     if previous is None or previous.revision is None:
         return 1
     return previous.revision if previous.digest == digest else previous.revision + 1
 
 
 def _is_aged(previous: Overlay, max_age_s: float, now: float) -> bool:
-    """Past half its life, promised for another length, or stamped by a clock that ran ahead of ours."""
+    """Check whether an overlay is past half its validity, has another max age, or is dated in the future."""
     generated_at = previous.generated_at or 0.0
     return not generated_at <= now < generated_at + max_age_s / 2 or previous.max_age_s != max_age_s
 
@@ -157,7 +158,7 @@ def _is_aged(previous: Overlay, max_age_s: float, now: float) -> bool:
 def _rank_all(
     target: Target, offers: Offers, preference: Preference, previous: Overlay | None, memo: Memo
 ) -> list[Shelf]:
-    """Every capability ranked, in the order of (kind, name)."""
+    """Rank the offers of every capability, sorted by (kind, name)."""
     if memo.previous is not previous:
         memo.previous, memo.pasts = previous, _pasts(previous)
     kept, memo.shelves = memo.shelves, {}
@@ -168,13 +169,13 @@ def _rank_all(
             places = {stable_id: place for place, stable_id in enumerate(past)}
             shelf = Shelf(offered, past, rank(offered, target.view, preference, places, memo.vantage))
         elif past:
-            memo.pasts[capability] = shelf.past  # one copy of it is enough
+            memo.pasts[capability] = shelf.past  # share the equal tuple to save memory
         memo.shelves[capability] = shelf
     return list(memo.shelves.values())
 
 
 def _pasts(previous: Overlay | None) -> dict[Capability, Past]:
-    """Stable ids by capability, in the order *previous* ranks them."""
+    """Return each capability's stable ids in *previous*, sorted by rank."""
     found: dict[Capability, list[Candidate]] = {}
     for candidate in () if previous is None else previous.candidates:
         found.setdefault((candidate.kind, candidate.name), []).append(candidate)
@@ -202,7 +203,7 @@ def _candidate(placed: Placed, place: int) -> Candidate:
 
 
 def _bounded(shelves: Sequence[Shelf]) -> tuple[tuple[Candidate, ...], tuple[str, ...]]:
-    """What fits, with its texts, in the document's order. The lowest-ranked go first, of any capability."""
+    """Apply the count and size limits, dropping the lowest ranks across all capabilities first."""
     counts = _shares([len(shelf.ranking.offers) for shelf in shelves])
     candidates: list[Candidate] = []
     texts: list[str] = []
@@ -217,7 +218,7 @@ def _bounded(shelves: Sequence[Shelf]) -> tuple[tuple[Candidate, ...], tuple[str
 
 
 def _shares(counts: Sequence[int]) -> list[int]:
-    """How many each keeps of 1,024: everybody's best before anybody's second, and so on."""
+    """Divide the 1,024 candidate slots among capabilities round-robin."""
     shares = [0] * len(counts)
     room = MAX_CANDIDATES
     for depth in range(max(counts, default=0)):
@@ -229,7 +230,7 @@ def _shares(counts: Sequence[int]) -> list[int]:
 
 
 def _fits(texts: Sequence[str]) -> bool:
-    # A letter has at most 4 bytes; most documents need no closer look.
+    # A character takes at most 4 bytes, so most documents pass without being encoded.
     return (
         4 * sum(map(len, texts)) <= MAX_ROUTED_BYTES
         or sum([len(text.encode()) for text in texts]) <= MAX_ROUTED_BYTES
@@ -237,7 +238,7 @@ def _fits(texts: Sequence[str]) -> bool:
 
 
 def _cut(candidates: Sequence[Candidate], texts: Sequence[str]) -> list[int]:
-    """Places of the best-ranked whose bytes fit."""
+    """Return the indexes of the best-ranked candidates that fit the size limit."""
     kept: list[int] = []
     size = 0
     for place in sorted(range(len(texts)), key=lambda place: candidates[place].rank):

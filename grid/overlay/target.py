@@ -1,4 +1,4 @@
-"""For whom an overlay is rendered, and what a rendering leaves to say beside the document."""
+"""Input and result types for overlay rendering."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from grid.contract.overlay import Overlay
 from grid.scoring.offer import View
 
-# How long a document stands without its writer; readers take it from the document.
+# How long an overlay stays valid without renewal.
 DEFAULT_MAX_AGE_S = 300.0
-# One that ends before it can be read leaves a gateway closed, and is written anew all the time.
+# A shorter validity could expire in transit, closing the gateway and causing constant rewrites.
 SHORTEST_MAX_AGE_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """One gateway of one network.
+    """The gateway that an overlay is rendered for.
 
-    site: whose overlay it is called, also where no such site is known; then the view is from nowhere.
+    site: the consumer site's name. If no such GridSite exists, the view's location is unknown.
     max_age_s: valid_until - generated_at.
     """
 
@@ -31,11 +31,12 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Rendered:
-    """overlay: what the gateway should have. due: it is another than *previous*, or stamped anew.
+    """A rendered overlay with its diagnostics.
 
-    dropped: how many candidates are beyond the bounds.
-    duplicates: names of providers left out because another is the same candidate.
-    texts: the routed texts of its candidates; None if the overlay is *previous*, which has been written.
+    due: the overlay changed or was renewed.
+    dropped: the number of candidates over the limits.
+    duplicates: providers omitted because another yields the same candidate.
+    texts: the candidates' JSON lines; None if the previous overlay was reused.
     """
 
     overlay: Overlay

@@ -1,1 +1,1 @@
-"""The operator's loop: observe into a World, decide, act. Only observe and act touch anything."""
+"""The operator's reconcile loop: observe the grid, decide on actions without I/O, and apply them."""

@@ -1,7 +1,6 @@
-"""Carries actions out, and decides nothing: each is tried once, and one that fails waits its turn.
+"""Apply actions to the Kubernetes API, with per-object backoff.
 
-What failed will be decided again as long as it is true; its object is left alone meanwhile, so that one that
-cannot be written does not keep the API busy.
+Each action is tried once. The next reconcile produces a failed action again if it is still needed.
 """
 
 from __future__ import annotations
@@ -46,22 +45,24 @@ from grid.reconcile.actions import (
 from grid.reconcile.observe import Observer
 
 log = logging.getLogger(__name__)
-# Events about cluster-scoped objects live there (Kubernetes, events.k8s.io validation).
+# events.k8s.io validation requires this namespace for Events about cluster-scoped objects.
 EVENT_NAMESPACE = "default"
-# How long a round of writes may keep the next decision waiting.
+# How long a batch of writes may delay the next reconcile.
 ROUND_S = 1.0
-# Objects written at once. Each has a connection, which keeps buffers for the largest overlay it carried.
+# Concurrent writes. Each connection keeps buffers as large as the largest overlay it has sent.
 _HANDS = 3
 _KINDS = {kind.name: kind for kind in (GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER)}
 
 
 @dataclass(slots=True)
 class Actor:
-    """now: Unix seconds, counted steadily. random: 0..1.
+    """Executes actions and feeds the responses back into the observer's caches.
 
-    acted: called with each verb and outcome, for counting.
-    ahead: by how much the clock was set since the process began.
-    round_s: when no more objects are begun. unwritten: overlays that were refused, by (namespace, name).
+    now: monotonic Unix seconds; adding `clock_offset` gives wall-clock time.
+    random: returns 0..1, for jitter.
+    on_result: called with each action's verb and outcome, for metrics.
+    round_s: the time after which a batch starts no more objects.
+    write_errors: the last error of each failed overlay write, by (namespace, name).
     """
 
     kube: Kube
@@ -69,18 +70,17 @@ class Actor:
     instance: str
     now: Callable[[], float]
     random: Callable[[], float]
-    acted: Callable[[str, str], None] = lambda verb, outcome: None  # noqa: ARG005 (nobody counts)
+    acted: Callable[[str, str], None] = lambda verb, outcome: None  # noqa: ARG005
     round_s: float = ROUND_S
     ahead: Callable[[], float] = lambda: 0.0
     unwritten: dict[tuple[str, str], str] = field(default_factory=dict)
     _waits: dict[str, tuple[Backoff, float]] = field(default_factory=dict)
 
     async def act(self, actions: Iterable[Action]) -> bool:
-        """Carries them out, some objects at a time; of one object in their order, and nothing more after what
-        failed: an event is sent only if its object's status was written.
+        """Apply *actions* and return whether all were attempted within `round_s`.
 
-        Whether there was time for all: what was not begun within a second is left to be decided anew, so that
-        no thousand statuses stand before the next overlay.
+        One object's actions run in order and stop at the first failure, so an Event follows only a successful
+        status write. The time limit keeps bulk status writes from delaying the next overlay.
         """
         by_target: dict[str, list[Action]] = {}
         for action in actions:
@@ -94,7 +94,7 @@ class Actor:
         return all(hand.result() for hand in hands)
 
     async def _hand(self, waiting: Iterator[tuple[str, list[Action]]], until: float) -> bool:
-        """Takes one object after the other; whether time sufficed."""
+        """Process queued objects until the deadline and return whether the queue is empty."""
         loop = asyncio.get_running_loop()
         while loop.time() < until:
             target, actions = next(waiting, ("", []))
@@ -117,7 +117,7 @@ class Actor:
             self._waits[target] = (backoff, self.now() + wait_s)
             self.acted(verb, "failed")
             if isinstance(action, WriteOverlay) and not fault.is_conflict:
-                # What passes may be worded anew each time, and a status is written for each new word.
+                # Transient errors vary in wording, and each new message would cause a status write.
                 is_lasting = 400 <= fault.status < 429
                 self.unwritten[action.namespace, action.name] = str(fault) if is_lasting else fault.brief
             facts = {
@@ -175,7 +175,7 @@ class Actor:
 
 
 def configmap(action: WriteOverlay) -> Document:
-    """The ConfigMap of an overlay, owned by its network."""
+    """Build an overlay's ConfigMap, owned by its GridNetwork."""
     name, uid = action.owner
     owner = {"apiVersion": GRID_NETWORK.api_version, "kind": GRID_NETWORK.name, "name": name, "uid": uid}
     return {
@@ -195,7 +195,7 @@ def configmap(action: WriteOverlay) -> Document:
 
 
 def event(action: Emit, instance: str, now: float) -> Document:
-    """An events.k8s.io Event; its name is made of what it says and when, so a retry is the same one."""
+    """Build an events.k8s.io Event, named by a hash of its content and time so that retries deduplicate."""
     said = f"{action.kind}/{action.uid}/{action.reason}/{action.note}/{int(now)}"
     tag = hashlib.sha256(said.encode()).hexdigest()[:16]
     return {
@@ -217,7 +217,7 @@ def event(action: Emit, instance: str, now: float) -> Document:
 
 
 def _target(action: Action) -> str:
-    """What is left alone when it fails: the object."""
+    """Return the object that an action affects, used as its backoff key."""
     if isinstance(action, WriteStatus | Emit):
         return f"{action.kind} {action.name}"
     if isinstance(action, WriteSite | RemoveSite):

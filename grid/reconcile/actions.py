@@ -1,7 +1,7 @@
-"""What `decide` wants done: values that `act` carries out without a choice of its own.
+"""The writes that `decide` requests from the applier.
 
-Each is what should be, not what changed: carried out twice it is the same as once, and one that was lost is
-decided again.
+Actions describe desired state, so they are idempotent and a lost one is produced again. The class names are
+the `verb` values in metrics and logs.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class WriteStatus:
-    """A resource's whole status. kind, name: which; all of them are cluster-scoped."""
+    """Replace the status of a cluster-scoped resource."""
 
     kind: str
     name: str
@@ -22,10 +22,11 @@ class WriteStatus:
 
 @dataclass(frozen=True, slots=True)
 class WriteOverlay:
-    """A gateway's ConfigMap. owner: (name, uid) of the network it goes with.
+    """Write a gateway's overlay ConfigMap.
 
-    restored: it was right, and somebody else changed or deleted it.
-    anew: it cannot be changed as it is, and is taken away first.
+    owner: the GridNetwork's (name, uid).
+    restored: the write reverts an external edit or deletion.
+    recreate: the ConfigMap is immutable and must be deleted first.
     """
 
     namespace: str
@@ -42,7 +43,7 @@ class WriteOverlay:
 
 @dataclass(frozen=True, slots=True)
 class RemoveOverlay:
-    """A ConfigMap of a gateway nobody refers to any more."""
+    """Delete the overlay ConfigMap of a gateway that no network references."""
 
     namespace: str
     name: str
@@ -50,7 +51,7 @@ class RemoveOverlay:
 
 @dataclass(frozen=True, slots=True)
 class Emit:
-    """An Event about a resource. warning: whether its type is Warning."""
+    """Record a Kubernetes Event about a resource."""
 
     kind: str
     name: str
@@ -62,7 +63,7 @@ class Emit:
 
 @dataclass(frozen=True, slots=True)
 class WriteSite:
-    """The parts of a GridSite's spec that are ours; what others wrote beside them stays."""
+    """Apply the operator's fields of a GridSite spec, preserving those of other managers."""
 
     name: str
     spec: Mapping[str, Any]
@@ -71,7 +72,7 @@ class WriteSite:
 
 @dataclass(frozen=True, slots=True)
 class RemoveSite:
-    """A GridSite this operator made up, of a site that is no more."""
+    """Delete an auto-discovered GridSite whose site is gone."""
 
     name: str
 

@@ -1,7 +1,7 @@
-"""From capacities to offers: how fresh each is, what limits it, what its admission machine says.
+"""Advance one provider's admission state and build its offers.
 
-Every provider of every site goes through the same machine, measured here or told by its own site. What has
-not changed since the last time keeps its offers, object for object: ranking sees at a glance what is new.
+Local and remote providers use the same state machine. An unchanged provider keeps the same Offer objects, so
+ranking detects changes cheaply.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _DEGRADED = Limit(Admission.EXISTING_ONLY, Reason.DEGRADED)
 _PENDING = Limit(Admission.EXISTING_ONLY, Reason.PENDING)
 
 
-# Members by name: looked up through their classes they would cost more than what is done with them.
+# Module-level aliases avoid slow enum attribute lookups in the hot path.
 _FRESH, _IS_STALE, _IS_EXPIRED = Freshness.FRESH, Freshness.STALE, Freshness.EXPIRED
 _UNAVAILABLE, _IS_DEGRADED, _IS_PENDING = Phase.UNAVAILABLE, Phase.DEGRADED, Phase.PENDING
 _ALL, _EXISTING_ONLY = Drain.ALL, Drain.EXISTING_ONLY
@@ -41,7 +41,7 @@ _THERE = frozenset({Membership.ALIVE, Membership.SUSPECT})
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """One network's policy as numbers. strategy: which signals press. ttl_s: how long what is stale stays."""
+    """A network's admission settings. `strategy` selects the load signals; `ttl_s` expires stale providers."""
 
     admission: Policy
     strategy: str
@@ -51,10 +51,11 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Standpoint:
-    """What is known of a capacity's site.
+    """The state of a provider's site, as an input to admission.
 
-    told: the capacity came by the mesh. member: that site in the mesh, None if it is not there.
-    grace: this operator has only just begun, and narrows nothing it was not told to.
+    remote: the provider was learned through gossip.
+    member: the site's mesh membership, if any.
+    grace: the start-up grace period applies, so only a manual drain limits admission.
     """
 
     place: Place
@@ -66,9 +67,9 @@ class Standpoint:
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A provider's last step: what it came from and what it gave.
+    """The inputs and results of a provider's last admission step.
 
-    rests_until: before it, only another capacity, standpoint or set of rules can change anything.
+    stable_until: the results remain valid until this time if the inputs do not change.
     """
 
     capacity: Capacity
@@ -92,7 +93,7 @@ def step(
     rules: Rules,
     now: float,
 ) -> Kept:
-    """One provider's admission and offers at *now*; *kept* itself if nothing changed."""
+    """Compute a provider's admission and offers, returning *previous* itself if nothing changed."""
     if kept is not None and now < kept.rests_until and _is_same(capacity, standpoint, kept, rules):
         return kept
     freshness = _FRESH if standpoint.grace else fresh(capacity, standpoint, rules.ttl_s, now)
@@ -118,19 +119,19 @@ def step(
 
 
 def _is_same(capacity: Capacity, standpoint: Standpoint, kept: Kept, rules: Rules) -> bool:
-    """The quick answer for the many that have brought nothing new: they are the very objects they were."""
+    """Compare the inputs by identity, as a fast path for unchanged providers."""
     return kept.capacity is capacity and kept.standpoint is standpoint and kept.rules is rules
 
 
 def _rests_until(capacity: Capacity, standpoint: Standpoint, admitted: Admitted, rules: Rules) -> float:
-    """While it is open and its reading young, nothing happens to it by itself."""
+    """Return when an open provider's sample goes stale, or -inf if it needs evaluating every time."""
     if not capacity.measured or standpoint.grace or not is_at_rest(admitted, rules.admission):
         return -math.inf
     return capacity.at + capacity.fresh_for_s - capacity.age_s
 
 
 def fresh(capacity: Capacity, standpoint: Standpoint, ttl_s: float, now: float) -> Freshness:
-    """Fresh: its site is alive and what is known is young. Expired: stale for longer than *ttl_s*."""
+    """Classify a report: stale if it is old or its site is down, and expired *ttl_s* later."""
     stale_s = capacity.age_s + (now - capacity.at) - capacity.fresh_for_s
     if standpoint.told:
         stale_s = max(stale_s, _gone_s(standpoint.member, capacity, now))
@@ -140,14 +141,14 @@ def fresh(capacity: Capacity, standpoint: Standpoint, ttl_s: float, now: float) 
 
 
 def _gone_s(member: Member | None, capacity: Capacity, now: float) -> float:
-    """How long its site has been away, never quite nought if it is; below that, it is there."""
+    """Return the site's downtime in seconds: positive if it is down, negative otherwise."""
     if member is not None and member.state in _THERE:
         return -1.0
     return max(now - (capacity.at if member is None else member.since), _AN_INSTANT_S)
 
 
 def limit(capacity: Capacity, standpoint: Standpoint, freshness: Freshness) -> Limit | None:
-    """The hardest limit that holds. In the grace of a new operator only what people ask for is one."""
+    """Return the strictest admission limit. Only manual drains apply during the start-up grace period."""
     if capacity.drain is _ALL:
         return _DRAINED
     if not standpoint.grace:
@@ -167,7 +168,7 @@ def limit(capacity: Capacity, standpoint: Standpoint, freshness: Freshness) -> L
 
 
 def _sample(capacity: Capacity, strategy: str, now: float) -> Sample | None:
-    """The newest reading as pressure. What is not measured is quiet, second after second."""
+    """Return the latest load sample. A provider without metrics gets an idle sample every second."""
     if not capacity.measured:
         return Sample(int(now), 0.0)
     if capacity.reading is None:
@@ -176,7 +177,7 @@ def _sample(capacity: Capacity, strategy: str, now: float) -> Sample | None:
 
 
 def pressure(signals: Signals, strategy: str) -> float | None:
-    """The fullest of the signals *strategy* looks at; None if none of them is there."""
+    """Return the highest load signal that *strategy* uses, or None if all are missing."""
     if strategy == "noMetrics":
         return 0.0
     queue, kv_cache = signals.queue, signals.kv_cache
@@ -215,7 +216,7 @@ def _offers(
 
 
 def by_capability(kept: Mapping[Key, Kept]) -> dict[tuple[str, str], tuple[Offer, ...]]:
-    """All offers, by (kind, name); as tuples, which all gateways' rankings share."""
+    """Group offers by (kind, name), in tuples shared by the rankings of all gateways."""
     found: dict[tuple[str, str], list[Offer]] = {}
     for provider in kept.values():
         for offer in provider.offers:

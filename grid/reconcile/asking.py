@@ -1,6 +1,6 @@
-"""`grid-operator explain`: asks the replica that leads why a gateway's candidates stand as they do.
+"""The client for `grid-operator explain`.
 
-Only the leader decides, so only it can say. Who that is stands in the Lease, and where it is in its pod.
+Only the leader has rankings, so the client finds its Pod through the Lease.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ _TIMEOUT_S = 10.0
 
 
 class NotAnswered(Exception):
-    """Nobody could be asked, or the answer is no explanation; the message says which and what to do."""
+    """The leader could not be found or queried. The message is shown to the user."""
 
 
 class NotExplained(NotAnswered):
-    """The leader was asked, and has nothing to explain; the message is its own."""
+    """The operator responded to an explain request with an error."""
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """model: "" is all of them."""
+    """The gateway to explain. An empty `model` selects all models."""
 
     network: str
     gateway: str
@@ -34,35 +34,35 @@ class Question:
 
 
 async def ask(url: str, question: Question) -> str:
-    """The explanation of the operator whose admin pages are at *url*. Raises NotAnswered."""
+    """POST to /explain at the admin *url* and return the text. Raises ExplainError."""
     asked = {"network": question.network, "gateway": question.gateway, "model": question.model}
     try:
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(_TIMEOUT_S)) as http:
             answer = await http.post(f"{url.rstrip('/')}/explain", json=asked)
             text = await answer.text()
     except (aiohttp.ClientError, TimeoutError, ValueError) as fault:
-        raise NotAnswered(f"{url} does not answer: {str(fault) or type(fault).__name__}") from None
+        raise NotAnswered(f"cannot reach {url}: {str(fault) or type(fault).__name__}") from None
     if answer.status != 200:
-        raise NotExplained(text.strip() or f"{url} answers {answer.status}")
+        raise NotExplained(text.strip() or f"{url} returned HTTP {answer.status}")
     return text
 
 
 async def leader(kube: Kube, namespace: str) -> str:
-    """The URL of the leader's admin pages. Raises NotAnswered."""
+    """Return the leader's admin URL. Raises ExplainError."""
     try:
         lease = await kube.get(LEASE, LEASE_NAME, namespace)
         holder = str(lease.get("spec", {}).get("holderIdentity") or "")
         pod_name = holder.rpartition("-")[0]
         if not pod_name:
-            raise NotAnswered(f"no operator leads in {namespace} now")
+            raise NotAnswered(f"no operator holds the leader Lease in {namespace}")
         pod = await kube.get(POD, pod_name, namespace)
     except KubeFault as fault:
         raise NotAnswered(
-            f"cannot find the leader in {namespace}: {fault}; give its address with --url"
+            f"cannot find the leader in {namespace}: {fault}; pass its address with --url"
         ) from None
     address = str(pod.get("status", {}).get("podIP") or "")
     if not address:
-        raise NotAnswered(f"the leader {pod_name} has no address yet")
+        raise NotAnswered(f"the leader Pod {pod_name} has no IP address yet")
     return f"http://{f'[{address}]' if ':' in address else address}:{_port(pod)}"
 
 

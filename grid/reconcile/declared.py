@@ -1,9 +1,8 @@
-"""What this cluster's providers come to: their phase and reason, and the capacity they offer.
+"""Validate local InferenceProviders and derive their phase and capacity.
 
-The first thing that is wrong names the phase; only a provider whose declaration is sound is judged by its
-probes. A credential is validated by the shape of its reference: the Secret is not ours to read. A probe over
-TLS can use the one Secret that is mounted here, the site's own; what asks for another is refused rather than
-probed without.
+The first spec error determines the phase; otherwise probe results do. Credential references are checked for
+shape only, since the operator cannot read those Secrets. TLS probes can use only the mounted site Secret, and
+a provider that names another is Unavailable.
 """
 
 from __future__ import annotations
@@ -25,18 +24,21 @@ from grid.scoring.health import Phase, Verdict
 from grid.scoring.signals import Category, Signals
 
 FRESH_FOR_S = 30.0
-# `5ms` where `5s` was meant would be two hundred requests a second.
+# Guards against a typo such as `5ms` for `5s`, which would send 200 requests per second.
 MIN_EVERY_S = 0.1
 DEFAULT_CREDENTIAL_KEY = "token"
-_PER_1K = 1 / 1000  # the resource says USD per million tokens, the score per thousand
+_PER_1K = 1 / 1000  # the CRD prices per million tokens, scoring per thousand
 _CATEGORIES = {category.value: category for category in Category}
 
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """A provider as judged. reason: "" when it is Available. sites: those that have it, by name.
+    """The evaluated state of a local InferenceProvider.
 
-    read: whether its metrics are; None where there was no reading yet, or none is wanted. unread: why not.
+    reason: empty if Available.
+    sites: the names of the sites that host it.
+    read: whether scrapes succeed; None before the first or without metricsConfig.
+    scrape_error: why scrapes fail.
     """
 
     provider: InferenceProvider
@@ -55,15 +57,15 @@ def declared(
     sites: Mapping[str, tuple[GridSite, ...]],
     world: World,
 ) -> Declared:
-    """*networks* by name, *sites* by network."""
+    """Evaluate one provider. *networks* and *sites* are both keyed by network name."""
     reference = provider.spec.grid_network_ref
     if provider.metadata.held:
         return Declared(provider, Phase.UNAVAILABLE, "BeingDeleted", provider.metadata.held)
     if reference not in networks:
-        return Declared(provider, Phase.PENDING, "NetworkMissing", f"there is no GridNetwork {reference}")
+        return Declared(provider, Phase.PENDING, "NetworkMissing", f"GridNetwork {reference} does not exist")
     matching = matching_sites(provider, sites.get(reference, ()), world.site)
     if not matching:
-        return Declared(provider, Phase.PENDING, "NoMatchingSite", "no site has the selector's labels")
+        return Declared(provider, Phase.PENDING, "NoMatchingSite", "no GridSite matches siteSelector")
     models = tuple(dict.fromkeys(model.name for model in provider.spec.models if is_identifier(model.name)))
     wrong = _wrong(provider) or _wrong_tls(provider, world.namespace)
     phase, reason, message = wrong or _healthy(provider, world)
@@ -75,16 +77,16 @@ def declared(
 
 
 def slips(provider: InferenceProvider) -> Iterator[str]:
-    """What the spec asks for that is not done."""
+    """Yield a warning for each provider setting that is invalid or ignored."""
     check, metrics = provider.spec.health_check, provider.spec.metrics_config
     durations = (
         ("healthCheck.interval", check.interval if check else None),
         ("healthCheck.timeout", check.timeout if check else None),
         ("metricsConfig.timeout", metrics.timeout if metrics else None),
     )
-    yield from (f"{field} is no duration" for field, text in durations if not is_duration(text))
+    yield from (f"{field} is not a valid duration" for field, text in durations if not is_duration(text))
     if check is not None and seconds(check.interval, MIN_EVERY_S) < MIN_EVERY_S:
-        yield "healthCheck.interval is under 100ms, which is taken instead"
+        yield "healthCheck.interval is below the minimum; using 100ms"
     urls = (
         ("healthCheck.endpoint", check.endpoint if check else None),
         ("metricsConfig.metricsEndpoint", metrics.metrics_endpoint if metrics else None),
@@ -93,12 +95,12 @@ def slips(provider: InferenceProvider) -> Iterator[str]:
         f"{field} is not an http or https URL" for field, url in urls if url and not _is_http_url(url)
     )
     if provider.spec.backend_kind not in _CATEGORIES:
-        kinds = "local, remote, cloud_managed and api_provider"
-        yield f"backendKind is none of {kinds}: its place does not count"
+        kinds = "local, remote, cloud_managed or api_provider"
+        yield f"backendKind is not {kinds}, so locality is not scored"
 
 
 def matching_sites(provider: InferenceProvider, sites: tuple[GridSite, ...], own: str) -> tuple[str, ...]:
-    """The sites that have it, by name; an empty selector is the declaring operator's own site."""
+    """Return the names of the sites that host a provider. An empty selector means the local site."""
     selector = provider.spec.site_selector
     if not selector.match_labels:
         return (own,)
@@ -112,7 +114,7 @@ def matching_sites(provider: InferenceProvider, sites: tuple[GridSite, ...], own
 
 
 def _wrong(provider: InferenceProvider) -> tuple[Phase, str, str] | None:
-    """What in the declaration itself keeps it from being used."""
+    """Return the phase, reason and message for the first spec error, or None."""
     spec = provider.spec
     if not _is_http_url(spec.endpoint):
         return Phase.UNAVAILABLE, "EndpointInvalid", "endpoint is not an http or https URL"
@@ -120,13 +122,13 @@ def _wrong(provider: InferenceProvider) -> tuple[Phase, str, str] | None:
         return (
             Phase.UNAVAILABLE,
             "ModelInvalid",
-            "a model's name is 1 to 256 bytes without control characters",
+            "models must not be empty, and each name must be 1 to 256 bytes without control characters",
         )
     if spec.routing_cluster_ref and not is_identifier(spec.routing_cluster_ref):
         return (
             Phase.UNAVAILABLE,
             "ClusterInvalid",
-            "routingClusterRef is 1 to 256 bytes without control characters",
+            "routingClusterRef must be 1 to 256 bytes without control characters",
         )
     return _wrong_auth(spec.auth)
 
@@ -135,7 +137,7 @@ def _is_http_url(text: str) -> bool:
     try:
         parts = urlsplit(text)
         return parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
-    except ValueError:  # also of a port that is none
+    except ValueError:  # also raised for an invalid port
         return False
 
 
@@ -143,7 +145,7 @@ def _wrong_auth(auth: Auth | None) -> tuple[Phase, str, str] | None:
     if auth is None or auth.manual or auth.strategy == "mtls_only":
         return None
     if auth.strategy != "bearer_token":
-        why = f"no gateway is told of {auth.strategy}: auth.manual: true says that they have it otherwise"
+        why = f"{auth.strategy} is not supported; configure it on the gateway and set auth.manual: true"
         return Phase.UNAVAILABLE, "UnsupportedAuthStrategy", why
     reference = auth.secret_ref
     if reference is None or not reference.name.strip() or not reference.namespace.strip():
@@ -152,7 +154,7 @@ def _wrong_auth(auth: Auth | None) -> tuple[Phase, str, str] | None:
 
 
 def _wrong_tls(provider: InferenceProvider, namespace: str) -> tuple[Phase, str, str] | None:
-    """What keeps a probe from the TLS it is to use; *namespace* is where the site's Secret is."""
+    """Check that probe TLS settings use https and the site Secret mounted from *namespace*."""
     check, metrics = provider.spec.health_check, provider.spec.metrics_config
     asked: list[tuple[str, EndpointTls, str | None]] = []
     if check is not None and check.tls is not None:
@@ -161,15 +163,15 @@ def _wrong_tls(provider: InferenceProvider, namespace: str) -> tuple[Phase, str,
         asked.append(("Metrics", metrics.tls, metrics.metrics_endpoint))
     for name, tls, url in asked:
         if not (url or provider.spec.endpoint).startswith("https://"):
-            return Phase.UNAVAILABLE, f"{name}TlsWithoutHttps", "tls is for an https endpoint"
+            return Phase.UNAVAILABLE, f"{name}TlsWithoutHttps", "tls requires an https endpoint"
         if not _is_mounted(tls, namespace):
-            message = f"the only Secret at hand is {namespace}/{SITE_SECRET}, by its usual keys"
+            message = f"tls must reference the mounted Secret {namespace}/{SITE_SECRET} with its default keys"
             return Phase.UNAVAILABLE, f"{name}TlsSecretMissing", message
     return None
 
 
 def _is_mounted(tls: EndpointTls, namespace: str) -> bool:
-    """Whether it names the site's own Secret and its keys."""
+    """Check that *tls* references the mounted site Secret with its default keys."""
     ca, client = tls.ca_secret_ref, tls.client_certificate_secret_ref
     wanted = (namespace, SITE_SECRET)
     return (
@@ -185,30 +187,30 @@ def _is_mounted(tls: EndpointTls, namespace: str) -> bool:
 
 _JUDGED = {
     Phase.AVAILABLE: (Phase.AVAILABLE, "", ""),
-    Phase.DEGRADED: (Phase.DEGRADED, "HealthCheckError", "it answers its probes with an error or a redirect"),
-    Phase.UNAVAILABLE: (Phase.UNAVAILABLE, "HealthCheckFailed", "it does not answer its probes"),
-    Phase.PENDING: (Phase.PENDING, "AwaitingProbe", "not enough probes yet"),
+    Phase.DEGRADED: (Phase.DEGRADED, "HealthCheckError", "health checks return an error or a redirect"),
+    Phase.UNAVAILABLE: (Phase.UNAVAILABLE, "HealthCheckFailed", "health checks get no response"),
+    Phase.PENDING: (Phase.PENDING, "AwaitingProbe", "waiting for more health check results"),
 }
 
 
-# Without a healthCheck its metrics are what it is judged by.
+# Without a healthCheck, scrape results determine health.
 _BY_METRICS = {
     **_JUDGED,
     Phase.DEGRADED: (
         Phase.DEGRADED,
         "HealthCheckError",
-        "it has no healthCheck, and its metrics cannot be used or say that it fails",
+        "no healthCheck is set, and the metrics are unusable or report a failure",
     ),
     Phase.UNAVAILABLE: (
         Phase.UNAVAILABLE,
         "HealthCheckFailed",
-        "it has no healthCheck, and its metrics endpoint does not answer",
+        "no healthCheck is set, and the metrics endpoint does not respond",
     ),
 }
 
 
 def _healthy(provider: InferenceProvider, world: World) -> tuple[Phase, str, str]:
-    """What its probes say; until they do, what a former operator found of this very declaration."""
+    """Derive the phase from probes. Until they decide, reuse the stored status of the same generation."""
     if provider.spec.health_check is None and provider.spec.metrics_config is None:
         return _JUDGED[Phase.AVAILABLE]
     judged = _BY_METRICS if provider.spec.health_check is None else _JUDGED

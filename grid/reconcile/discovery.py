@@ -1,8 +1,8 @@
-"""GridSites from the mesh: a gateway's address as its own site gossips it, and sites nobody declared.
+"""Create, update and delete GridSites from gossip.
 
-A site is made up only where its network says so by label, and only named and placed: whom to trust is a
-person's decision, so it stays Connecting until somebody pins its certificate. Until then it is ours, and goes
-with the site it stands for. Of a declared site only the address is ours, and it is never taken away.
+Sites are auto-discovered only in networks with the opt-in label. Trust is never discovered: a new site stays
+Connecting until an administrator pins its certificate, and is deleted if it leaves before that. For a
+manually created GridSite, the operator only maintains the gateway endpoint.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ MANAGER = "grid-operator"
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
 _ADDRESS = re.compile(r"[A-Za-z0-9.\-:\[\]]{1,253}:[0-9]{1,5}", re.ASCII)
 _ROLES = {"provider", "edge", "combined"}
-# As long as the mesh remembers its dead (swim/tuning.py): who listened for less may not have heard of it.
+# The SWIM tombstone TTL. An operator that has run for less may not have heard of a site yet.
 FORGOTTEN_S = 3600.0
 
 
 def site_writes(world: World) -> Iterator[WriteSite]:
-    """What should be written of GridSites."""
+    """Yield writes for newly discovered sites and changed gateway addresses."""
     sites = {site.metadata.name: site for site in world.sites}
     yield from _own(sites.get(world.site), world.gateway)
     open_networks = {
@@ -52,7 +52,7 @@ def site_writes(world: World) -> Iterator[WriteSite]:
 
 
 def site_removals(world: World, now: float) -> Iterator[RemoveSite]:
-    """Sites we made up, that no person has pinned and that are gone."""
+    """Yield deletions for auto-discovered, unpinned sites that are gone."""
     networks = {network.metadata.name for network in world.networks}
     for site in world.sites:
         is_found = site.metadata.labels.get(LABEL_AUTO_DISCOVERED) == "true" and site.spec.trust is None
@@ -61,7 +61,7 @@ def site_removals(world: World, now: float) -> Iterator[RemoveSite]:
 
 
 def _is_gone(site: GridSite, networks: set[str], world: World, now: float) -> bool:
-    """Whether it said goodbye, the mesh has forgotten it, or its network is no more."""
+    """Check whether a site left, expired from the mesh, or belongs to a deleted network."""
     network = site.spec.grid_network_ref
     if network not in networks:
         return f"GridNetwork {network}" not in world.unreadable
@@ -73,7 +73,7 @@ def _is_gone(site: GridSite, networks: set[str], world: World, now: float) -> bo
 
 
 def _own(site: GridSite | None, address: str) -> Iterator[WriteSite]:
-    """Our own site's address is our gateway's Service's, unless somebody names another."""
+    """Copy the gateway Service's address to the local GridSite, unless `spec.egress` is set."""
     if site is None or site.spec.egress is not None or not _ADDRESS.fullmatch(address):
         return
     known = site.spec.gateway_endpoint.address if site.spec.gateway_endpoint else ""
@@ -82,8 +82,11 @@ def _own(site: GridSite | None, address: str) -> Iterator[WriteSite]:
 
 
 def _kept(site: GridSite, network: str, member: Member) -> Iterator[WriteSite]:
-    """A found site follows what it gossips; a declared one its address, unless somebody else names that,
-    and the name of its certificate, where nobody has said it. Whether it is that site, its pins decide."""
+    """Update an existing GridSite from gossip.
+
+    A discovered site takes all gossiped fields. A manual one takes the address unless `spec.egress` is set,
+    and the server name if it has none. Its pins still decide trust.
+    """
     if site.metadata.labels.get(LABEL_AUTO_DISCOVERED) == "true":
         wanted = _found(network, member)
         if not _holds(site, wanted):
@@ -93,7 +96,7 @@ def _kept(site: GridSite, network: str, member: Member) -> Iterator[WriteSite]:
         endpoint: dict[str, Any] = {"address": address}
         named = site.endpoint.tls.server_name if site.endpoint else None
         said = member.facts.server_name[:253]
-        # A name we gave is given again with each address, or it would be taken away with it.
+        # Repeat a server name that we set earlier, or server-side apply would remove it.
         if said and named in {None, said}:
             endpoint["tls"] = {"serverName": said}
         if not _holds(site, {"gatewayEndpoint": endpoint}):
@@ -119,7 +122,7 @@ def _address(member: Member) -> str:
 
 
 def _holds(site: GridSite, wanted: Mapping[str, Any]) -> bool:
-    """Whether the site says all that is wanted, whatever else it says."""
+    """Check whether the site's spec already contains all *wanted* fields."""
     return _within(wanted, site.spec.model_dump(by_alias=True))
 
 

@@ -1,12 +1,12 @@
-"""A Prometheus exposition to signals: known engines' names built in, a resource's own names before them.
+"""Extract load signals from Prometheus text. `signalNames` overrides the built-in metric names.
 
-    queue     a ratio as it is; a count only by `queueCapacity`, since a count says nothing without it
-    kv cache, prefix hits   ratios, or hits over lookups
+    queue                   a ratio, or a count divided by `queueCapacity`
+    KV cache, prefix hits   ratios, or hits divided by lookups
     errors, health          gauges
-    p99                     a gauge, or a histogram, whose buckets are handed on: a quantile needs two scrapes
+    P99 latency             a gauge, or histogram buckets for `latency` to compare across scrapes
 
-Only lines that begin with a name that is looked for are parsed, by the library's parser; the rest of a large
-exposition costs a scan. A value that is no number, or negative, is as good as none.
+Only lines with a relevant metric name are parsed, which keeps large pages cheap. Negative and non-finite
+values are ignored.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from grid.crd.provider import MetricsConfig
 from grid.reconcile.latency import Buckets, cumulative
 from grid.scoring.signals import Signals
 
-# vLLM's own is about 60 KiB; ten times that is a busy one.
+# A vLLM page is about 60 KiB, and ten times that on a busy server.
 MAX_BYTES = 1024 * 1024
-# Lines of the names looked for: a series a model or pod.
+# Maximum relevant lines per page. There is typically one series per model or pod.
 MAX_SERIES = 2_000
 
 _QUEUE_RATIOS = ("praxis_sim_queue_ratio",)
@@ -48,7 +48,7 @@ _PREFIX_COUNTS = (
     ("vllm:prefix_cache_hits", "vllm:prefix_cache_queries"),
 )
 _P99_MS = ("praxis_sim_latency_p99_milliseconds",)
-# Whole requests, the pool's before an engine's; the older names of one are written beside its newer one.
+# End-to-end request latency. Pool metrics take precedence over engine metrics, and new names over old.
 _DURATIONS = (
     "llm_d_epp_request_duration_seconds",
     "llm_d_router_epp_request_duration_seconds",
@@ -71,7 +71,7 @@ _BUILT_IN = (
 
 
 class ScrapeReason(StrEnum):
-    """Why an answer gave no reading; a closed set, for metrics and conditions."""
+    """Reasons why a metrics response is unusable, for metric labels and conditions."""
 
     REFUSED = "refused"
     OVERSIZED = "oversized"
@@ -80,7 +80,7 @@ class ScrapeReason(StrEnum):
 
 
 class ScrapeRejected(Exception):
-    """An answer is no exposition one can use; the last reading stands until it is stale."""
+    """A metrics response is unusable. The previous sample stays in use until it is stale."""
 
     def __init__(self, reason: ScrapeReason) -> None:
         super().__init__(reason)
@@ -89,10 +89,12 @@ class ScrapeRejected(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Scraped:
-    """signals: without the cost, which is not measured. healthy: None if it does not say.
+    """The values extracted from one metrics page.
 
-    buckets: of request durations in milliseconds, where no gauge says the P99; empty if there are none.
-    sampled_at: when the newest of it was measured, where the exposition says so; Unix seconds.
+    signals: everything except cost, which comes from the spec.
+    healthy: None if the page has no health signal.
+    buckets: the latency histogram in milliseconds, if there is no P99 gauge.
+    sampled_at: the newest sample timestamp in Unix seconds, if any.
     """
 
     signals: Signals
@@ -103,7 +105,7 @@ class Scraped:
 
 @dataclass(frozen=True, slots=True)
 class _Sample:
-    """at: Unix seconds, None if it does not say."""
+    """One Prometheus sample. `at` is its optional timestamp in Unix seconds."""
 
     name: str
     labels: Mapping[str, str]
@@ -115,7 +117,7 @@ _Values = Mapping[str, tuple[float, ...]]
 
 
 def read_exposition(data: bytes, config: MetricsConfig) -> Scraped:
-    """The signals in *data*. Raises ScrapeRejected."""
+    """Parse a metrics page into signals. Raises ScrapeRejected."""
     if len(data) > MAX_BYTES:
         raise ScrapeRejected(ScrapeReason.OVERSIZED)
     own = config.signal_names
@@ -133,7 +135,7 @@ def read_exposition(data: bytes, config: MetricsConfig) -> Scraped:
         p99_ms = _first(_values(samples, config.pool_name), own.latency_p99_ms, _P99_MS)
         counted = () if p99_ms is not None else _durations(text, own.latency_p99_ms, config.pool_name)
     except (ValueError, IndexError, KeyError):
-        # What the library's parser raises for lines that are no samples; UnicodeError is a ValueError.
+        # The parser raises these for malformed lines. UnicodeError is a ValueError.
         raise ScrapeRejected(ScrapeReason.MALFORMED) from None
     if config.pool_name is not None and all(each.labels.get("name") != config.pool_name for each in samples):
         raise ScrapeRejected(ScrapeReason.POOL_MISSING)
@@ -149,7 +151,7 @@ def read_exposition(data: bytes, config: MetricsConfig) -> Scraped:
 
 
 def _values(samples: Iterable[_Sample], pool: str | None) -> _Values:
-    """Sound values by name; of a pool, its series only."""
+    """Group finite, non-negative values by metric name, restricted to *pool* if given."""
     found: dict[str, list[float]] = {}
     for each in samples:
         if math.isfinite(each.value) and each.value >= 0 and pool in {None, each.labels.get("name")}:
@@ -158,9 +160,9 @@ def _values(samples: Iterable[_Sample], pool: str | None) -> _Values:
 
 
 def _durations(text: str, own: str | None, pool: str | None) -> Buckets:
-    """The first histogram there is, all its series as one, in milliseconds; the resource's own alone.
+    """Sum the series of the configured or first known latency histogram, in milliseconds.
 
-    Engines and pickers put no pool's name on it: a series that has none is the pool's.
+    Engines and endpoint pickers omit the pool label here, so unlabelled series count for the pool.
     """
     for name in (own,) if own else _DURATIONS:
         to_ms = 1000.0 if name.endswith("_seconds") else 1.0
@@ -187,7 +189,7 @@ def _samples(text: str, names: Iterable[str]) -> Iterator[_Sample]:
 def _first(
     values: _Values, own: str | None, built_in: Iterable[str], take: Callable[[Iterable[float]], float] = max
 ) -> float | None:
-    """The first name that has values; the resource's own alone, if it gives one. Of many series the worst."""
+    """Aggregate the configured metric, or else the first built-in one present. Defaults to the maximum."""
     for name in (own,) if own else built_in:
         if name in values:
             return take(values[name])
@@ -217,7 +219,7 @@ def _prefix(values: _Values, own: str | None) -> float | None:
 
 
 def _healthy(values: _Values, config: MetricsConfig) -> bool | None:
-    """A gauge that says so, else whether anything is ready behind it, else whether all requests fail."""
+    """Derive health from the health gauge, else the ready endpoint count, else the error rate."""
     own = config.signal_names
     for name, built_in in ((own.healthy, ()), (None, _READY)):
         found = _first(values, name, built_in)

@@ -1,9 +1,9 @@
-"""One gateway's overlay: whose view it is, what is rendered, how far it has come.
+"""Render one gateway's overlay and track its rollout.
 
     desired -> rendered -> distributed -> accepted -> serving
 
-The first three are ours to know; the last two a gateway says itself. A ConfigMap somebody edited is simply
-not what it should be, and is written again.
+The operator observes the first three steps, and the gateway reports the last two. A ConfigMap that drifts is
+rewritten.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from grid.scoring.offer import Freshness, Offer, Profile, View
 from grid.scoring.rank import Preference
 from grid.scoring.signals import LOCALITY, Category
 
-# RFC 1123 subdomain, as Kubernetes wants an object's name.
+# A Kubernetes object name (RFC 1123 subdomain).
 _IN_CLUSTER = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
-# A label is a count or `sha256:` and 64 digits.
+# A revision label is a number, or `sha256:` and 64 digits.
 _LONGEST_LABEL = 80
 
 Offers = Mapping[tuple[str, str], Sequence[Offer]]
@@ -42,12 +42,12 @@ Offers = Mapping[tuple[str, str], Sequence[Offer]]
 
 @dataclass(frozen=True, slots=True)
 class Desk:
-    """What is kept of one gateway between two decisions: the last overlay with its text, and rankings.
+    """One gateway's last overlay, text and rankings, kept between reconciles.
 
-    distributed: the revision its ConfigMap last held, "" if none is known.
-    counted: how far the revisions had come where the overlay itself is lost; 0 if it is not.
-    settled: its ConfigMap held the text, all of it, when it was last looked at.
-    retained: candidates of the overlay found at start-up that no report has confirmed yet.
+    distributed: the last revision seen in its ConfigMap, or "".
+    last_revision: the revision to continue from if the overlay was lost, else 0.
+    settled: the ConfigMap matched `text` at the last reconcile.
+    retained: candidates found at start-up that gossip has not confirmed yet.
     """
 
     overlay: Overlay | None = None
@@ -61,7 +61,7 @@ class Desk:
 
 @dataclass(frozen=True, slots=True)
 class Gateway:
-    """One of a network's gateways, with whose view it has."""
+    """A network's gatewayRef, resolved to an overlay target."""
 
     network: GridNetwork
     ref: GatewayRef
@@ -78,11 +78,14 @@ class Gateway:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """A gateway after a decision. write: its ConfigMap, if that is not right. phase: the last step proved.
+    """The result of reconciling one gateway's overlay.
 
-    failed: why the last attempt to write it came to nothing; "" if it did not.
-    desk: for the next decision. accepted, serving: revisions as the gateway calls them, "" if it says none.
-    refused: why it took nothing since, "" if it did or does not say.
+    overlay_state: carried to the next reconcile.
+    phase: the last confirmed rollout step.
+    write: the ConfigMap write, if one is needed.
+    failed: the error of the last write attempt, or "".
+    accepted, serving: the revisions that the gateway reports, or "".
+    refused: why the gateway rejected its latest document, or "".
     """
 
     gateway: Gateway
@@ -102,7 +105,7 @@ def place_of(site: GridSite) -> Place:
 
 
 def gateway_of(network: GridNetwork, ref: GatewayRef, sites: Mapping[str, GridSite]) -> Gateway:
-    """Whose overlay *ref* is. A site that does not exist is nowhere: neutral, never local."""
+    """Resolve a gatewayRef. If its GridSite is missing, its location is unknown and no provider is local."""
     name = ref.local_site_name or network.metadata.name
     site = sites.get(name)
     view = View(
@@ -122,7 +125,7 @@ def gateway_of(network: GridNetwork, ref: GatewayRef, sites: Mapping[str, GridSi
 
 
 def is_nameable(gateway: Gateway) -> bool:
-    """Whether it can be named in an overlay, and a ConfigMap after it."""
+    """Check that a gateway's names are valid in both an overlay and a ConfigMap."""
     target, (namespace, name) = gateway.target, gateway.configmap
     named = (target.grid_id, target.network, target.gateway, target.site)
     return all(map(is_identifier, named)) and all(map(_IN_CLUSTER.fullmatch, (namespace, name)))
@@ -139,7 +142,7 @@ def read_stored(stored: Stored | None, target: Target) -> Overlay | None:
 
 
 def take_over(gateway: Gateway, stored: Stored | None) -> Desk:
-    """The desk of a gateway not yet served by this process: it goes on from what is stored."""
+    """Initialise a gateway's overlay state from its stored ConfigMap."""
     overlay = read_stored(stored, gateway.target)
     if stored is None or overlay is None:
         return Desk(counted=max(stored.revision if stored else 0, _shown(gateway)))
@@ -149,7 +152,7 @@ def take_over(gateway: Gateway, stored: Stored | None) -> Desk:
 
 
 def _shown(gateway: Gateway) -> int:
-    """How far its revisions had come, as the network's status says; 0 if it does not."""
+    """Return the gateway's rendered revision from the GridNetwork status, or 0."""
     status = gateway.network.status
     counted = [
         int(each.rendered_revision)
@@ -168,7 +171,7 @@ def serve(
     status: GatewayStatus | None,
     now: float,
 ) -> Outcome:
-    """Renders for one gateway and says what is to be written."""
+    """Render a gateway's overlay and request a write if its ConfigMap differs."""
     rendered = render(
         gateway.target, offers, preference, desk.overlay, now, desk.memo, renew=not desk.retained.overdue
     )
@@ -178,10 +181,10 @@ def serve(
     overlay = rendered.overlay
     text = desk.text if desk.overlay is overlay else write(overlay, rendered.texts).decode()
     is_stored = stored is not None and stored.text == text
-    # Stamped anew the content is the same: it is on its way, and the one before it is there.
+    # A renewal changes only timestamps, so the content still counts as distributed.
     was_stored = stored is not None and stored.text == desk.text and _same_content(desk.overlay, overlay)
     if stored is not None and is_stored:
-        text = stored.text or ""  # one copy of it is enough
+        text = stored.text or ""  # share the equal string to save memory
     is_distributed = is_stored or was_stored
     is_fixed = stored is not None and stored.immutable
     is_changed = desk.settled and (stored is None or stored.text != desk.text or is_fixed)
@@ -217,7 +220,7 @@ def _configmap(gateway: Gateway, overlay: Overlay, text: str, *, restored: bool,
 
 
 def _refused(status: GatewayStatus) -> str:
-    """Both instants are by the gateway's own clock."""
+    """Return the gateway's rejection reason if, by its own clock, it is newer than the last acceptance."""
     last, accepted = status.last_rejection, status.accepted
     return last.reason if last and (accepted is None or last.at > accepted.accepted_at) else ""
 
@@ -247,10 +250,9 @@ def with_stored(
     view: View,
     routable: Container[str] | None = None,
 ) -> Offers:
-    """*offers* and, for each stored candidate nothing is known of yet, an offer made from it.
+    """Add offers for stored candidates whose providers have not reported since the operator started.
 
-    A new operator has not heard the mesh; what it has not heard of is not gone.
-    routable: the sites that pass the trust gate; None for all.
+    routable: the sites that pass the trust gate; None allows all.
     """
     known = {(offer.place.site, offer.cluster) for same in offers.values() for offer in same}
     found = {capability: list(same) for capability, same in offers.items()}

@@ -1,9 +1,9 @@
-"""One network's gossip as values: what others say as members and capacities, what we say as payloads by lane.
+"""Translate between one network's gossip and the operator's members and capacities. No I/O.
 
-    events of the node -> Listener -> members, capacities (the same objects as long as nothing is new)
-    capacities, place  -> Teller   -> (lane, payload), only what is due
+    SWIM events              -> GossipReceiver  -> members, capacities
+    capacities, local site   -> GossipPublisher -> (lane, payload) when due
 
-No I/O. Instants are Unix seconds by this host's clock; of other sites only ages are heard.
+Timestamps are Unix seconds on the local clock. Other sites send only ages.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ from grid.swim.messages import (
 from grid.swim.tuning import MAX_INLINE
 
 REFRESH_S: Final = 10.0
-"""An origin says its state again after so long, so that others know it to be young."""
+"""Interval for republishing unchanged state, so that peers see it as fresh."""
 SOON_S: Final = 1.0
-"""New readings alone are told no more often; whatever else changes is told at once."""
+"""Minimum interval between metrics-only updates. Other changes are published at once."""
 LARGE_SOON_S: Final = 5.0
-"""And of a state that fits no datagram, which every site has to fetch, not even that often."""
+"""Minimum interval between metrics-only updates that exceed a datagram, which every site must fetch."""
 TAKEN_FOR_S: Final = 60.0
-"""A name is held to be taken for so long after its other bearer was last heard of."""
+"""How long a site name conflict is reported after it was last detected."""
 
 _BECOMES = {
     MemberUp: Membership.ALIVE,
@@ -54,7 +54,11 @@ _BECOMES = {
 
 @dataclass(slots=True)
 class Listener:
-    """members: by site. refused: records that were none. taken: who else bears our name, and since when."""
+    """Builds a network's members and capacities from SWIM events.
+
+    refused: the number of invalid state payloads.
+    taken: the address of a node that uses our site name, and when it was seen.
+    """
 
     network: str
     heard: Heard = field(init=False)
@@ -68,7 +72,7 @@ class Listener:
         self.heard = Heard(self.network)
 
     def hear(self, event: Event, age_s: float, now: float) -> bool:
-        """Whether anybody should look again. age_s: of a fact, how long ago its origin said it."""
+        """Process an event and return whether to reconcile. *age_s* is the age of a received fact."""
         match event:
             case MemberUp() | MemberTrusted() | MemberSuspect() | MemberDown() | MemberLeft():
                 return self._became(event.site, _BECOMES[type(event)], now)
@@ -86,18 +90,18 @@ class Listener:
                 return False
 
     def taken_by(self, now: float) -> str:
-        """The address of another that lives under our name; empty where there is none."""
+        """Return the address of another live node with our site name, or ""."""
         return self.taken[0] if self.taken and now - self.taken[1] < TAKEN_FOR_S else ""
 
     def capacities(self) -> tuple[Capacity, ...]:
-        """Of all origins that have not left, by site; the same object as long as nothing is new."""
+        """Return the capacities of sites that have not left. The tuple is reused until something changes."""
         if self._all is None:
             offered = sorted(self._offered.items())
             self._all = tuple(each for site, same in offered if not self._has_left(site) for each in same)
         return self._all
 
     def reported(self) -> Iterable[str]:
-        """The sites whose list of providers has arrived, even an empty one."""
+        """Return the sites whose provider list has arrived, even if it is empty."""
         return self._offered.keys()
 
     def certificate(self, site: str) -> bytes:
@@ -130,7 +134,7 @@ class Listener:
         return changed
 
     def _offers(self, site: str, age_s: float, now: float) -> bool:
-        """What is no record leaves all of the site's as they were, until they are stale."""
+        """Decode a site's provider records. If any is invalid, keep the previous ones until they go stale."""
         try:
             found = tuple(self._records(site, age_s, now))
         except ToldRejected:
@@ -145,13 +149,13 @@ class Listener:
         for name, record in live[:MAX_RECORDS]:
             capacities = hear(record, self.network, site, age_s, now)
             if [each.provider for each in capacities] != [name]:
-                raise ToldRejected("a record under another's name")
+                raise ToldRejected("the record's provider name does not match its key")
             yield from capacities
 
 
 @dataclass(frozen=True, slots=True)
 class OwnPlace:
-    """What a site says of itself beside its state. gateway: `host:port`, or empty. certificate: its leaf."""
+    """The metadata, gateway address (`host:port` or empty) and leaf certificate that this site gossips."""
 
     said: SiteSaid = field(default_factory=SiteSaid)
     gateway: str = ""
@@ -167,7 +171,7 @@ class OwnPlace:
 
 @dataclass(slots=True)
 class Teller:
-    """What one run of our node has said, and so what is yet to be said. site: our own."""
+    """Tracks what the local site has published and decides when to publish again."""
 
     site: str
     _told: tuple[Capacity, ...] = ()
@@ -179,7 +183,7 @@ class Teller:
     def due(
         self, capacities: Iterable[Capacity], own: OwnPlace, revision: int, now: float
     ) -> Iterator[tuple[Lane, bytes]]:
-        """Payloads to publish now. revision: state's next."""
+        """Yield the payloads to publish now. *revision* is the state lane's next revision."""
         for lane, payload in own.lanes().items():
             if self._said.get(lane, b"") != payload:
                 self._said[lane] = payload
@@ -212,7 +216,7 @@ class Teller:
 
 
 def _lasting(capacity: Capacity) -> tuple[object, ...]:
-    """What is told at once when it changes: all but what every scrape brings."""
+    """Return the fields whose changes are published at once: everything except metric values."""
     return (
         capacity.provider,
         capacity.models,

@@ -1,8 +1,8 @@
-"""The networks hosted on one open mesh: each with its key, its memory and its node, as its resource wants it.
+"""Start, reconfigure and stop one SWIM node per GridNetwork on a shared transport.
 
-    Wanted -> keys (Secret) -> memory (ConfigMap) -> node on the shared socket -> how it stands (a condition)
+    config -> keys (Secret) -> checkpoint (ConfigMap) -> node -> status
 
-What failed is tried again with the next pass; what runs goes on meanwhile.
+A failed step is retried on the next pass while running nodes continue.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from grid.swim.tuning import DEFAULT, Tuning, tuned
 
 log = logging.getLogger(__name__)
 LOOK_S: Final = 10.0
-"""Between two looks at a Secret: the operator may read one by name, and watch none."""
+"""Poll interval for the key Secret. RBAC allows a get by name but no watch."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """One network's membership as its resource wants it."""
+    """The gossip settings from one GridNetwork's spec."""
 
     uid: str
     grid_id: str
@@ -46,7 +46,7 @@ class Wanted:
 
 @dataclass(slots=True)
 class Line:
-    """One network that is hosted: what was said and heard in it, and what it was hosted with."""
+    """A running network's SWIM node, configuration and gossip state."""
 
     wanted: Wanted
     keys: tuple[bytes, ...]
@@ -60,7 +60,7 @@ class Line:
 
     @property
     def has_met(self) -> bool:
-        """Whether another's state was taken in, or was found to be ours."""
+        """Whether the node has merged a peer's state or found it equal to its own."""
         view = self.node.view
         return view.agreed_at is not None or view.counts["merged"] > 0
 
@@ -76,20 +76,23 @@ def wanted_of(network: GridNetwork) -> Wanted:
 
 
 def running(wanted: Wanted) -> MeshStanding:
-    """As it should be; seeds that are none are said by name, and the others called."""
+    """Return the status of a running mesh, naming any malformed seeds."""
     none = [seed for seed in wanted.seeds if split(seed) is None]
     if not none:
         return MeshStanding(running=True, reason="Running")
-    message = f"no host:port: {', '.join(none)[:200]}"
+    message = f"seeds must be host:port: {', '.join(none)[:200]}"
     return MeshStanding(running=True, reason="SeedsUnusable", message=message)
 
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """Who hosts. name, namespace: of this site's operator. address: where it wants to be answered.
+    """The local site's identity and dependencies, shared by its SWIM nodes.
 
-    now: Unix seconds. chance: what each node's own is drawn from. nonce: 12 bytes, never the same twice.
-    wake: called when a standing is another.
+    address: the advertised address.
+    now: returns Unix seconds.
+    rng: seeds each node's random generator.
+    nonce: returns 12 unique bytes.
+    wake: called when a network's status changes.
     """
 
     name: str
@@ -103,7 +106,7 @@ class Site:
 
 @dataclass(slots=True)
 class Hosting:
-    """lines: by network, those that are hosted. standings: by network, as far as they are known."""
+    """Reconciles running SWIM nodes with their configs. Sessions and statuses are keyed by network."""
 
     kube: Kube
     mesh: Mesh
@@ -112,13 +115,13 @@ class Hosting:
     standings: dict[str, MeshStanding] = field(default_factory=dict)
 
     async def attend(self, wanted: Mapping[str, Wanted], unread: frozenset[str]) -> None:
-        """One pass. unread: networks that exist and cannot be read: they stay as they are."""
+        """Reconcile every network once. Networks in *unread* failed to parse and are left unchanged."""
         self._let_go(wanted, unread)
         for place, name in enumerate(sorted(wanted)):
             await self._attend(name, wanted[name], place)
 
     def _let_go(self, all_wanted: Mapping[str, Wanted], unread: frozenset[str]) -> None:
-        """Of a network that is gone we take leave; one without a key, or in another grid, is only dropped."""
+        """Leave deleted networks. Silently drop those whose key reference is gone or whose grid id changed."""
         for name, line in list(self.lines.items()):
             wanted = all_wanted.get(name)
             if wanted is None and name in unread:
@@ -149,9 +152,9 @@ class Hosting:
             self.site.wake()
 
     async def _standing(self, name: str, wanted: Wanted, place: int) -> MeshStanding | None:
-        """How the network's mesh stands, after what could be done for it."""
+        """Start or update one network's node and return its status."""
         if wanted.key is None:
-            missing = "seeds, and no tls.swimKeyRef: membership is never spoken in the clear"
+            missing = "spec.seeds requires spec.tls.swimKeyRef, because gossip is always encrypted"
             return (
                 MeshStanding(running=False, reason="SwimKeyMissing", message=missing)
                 if wanted.seeds
@@ -159,7 +162,9 @@ class Hosting:
             )
         if place >= MAX_NETWORKS:
             return MeshStanding(
-                running=False, reason="TooManyNetworks", message=f"{MAX_NETWORKS} share one socket at most"
+                running=False,
+                reason="TooManyNetworks",
+                message=f"an operator can join at most {MAX_NETWORKS} networks",
             )
         line = self.lines.get(name)
         if line is not None:
@@ -178,11 +183,11 @@ class Hosting:
         return running(wanted)
 
     def _keyless(self, line: Line | None, problem: NoKey) -> MeshStanding:
-        """A key that was good once goes on sealing; a run that never had one does not begin."""
+        """Report an unusable key. A running node keeps its last good key; a new node does not start."""
         if line is None:
             return MeshStanding(running=False, reason=problem.reason, message=problem.message)
         line.keys_at = self.site.now()
-        message = f"{problem.message}; still sealed with the key before it"
+        message = f"{problem.message}; still using the previous key"
         return MeshStanding(running=True, reason=problem.reason, message=message)
 
     async def _keys(self, ref: SecretRef) -> tuple[bytes, ...] | NoKey:
@@ -196,7 +201,7 @@ class Hosting:
     async def _host(self, name: str, wanted: Wanted, keys: tuple[bytes, ...], ring: Keyring) -> MeshStanding:
         for other, line in self.lines.items():
             if line.wanted.grid_id == wanted.grid_id and set(line.keys) & set(keys):
-                said = f"{other} has this gridId and key already"
+                said = f"GridNetwork {other} already uses this gridId and key"
                 return MeshStanding(running=False, reason="GridIdTaken", message=said)
         store = Remembered(self.kube, self.site.namespace, memory_name(name), (name, wanted.uid))
         memory = await store.load()
@@ -213,7 +218,7 @@ class Hosting:
         return running(wanted)
 
     def _node(self, wanted: Wanted, memory: Memory) -> SwimNode:
-        chance = random.Random(self.site.chance.getrandbits(128))  # noqa: S311 (whom to ask, not what to seal with)
+        chance = random.Random(self.site.chance.getrandbits(128))  # noqa: S311 (peer selection only)
         instance = self.site.chance.getrandbits(32)
         return SwimNode(self.site.name, self.site.address, instance, chance, wanted.tuning, memory)
 

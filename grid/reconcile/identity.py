@@ -1,11 +1,11 @@
-"""Our certificate, its key and the grid's CA, from a mounted Secret: held to what they must be, never made.
+"""Load and validate the site's TLS identity from a mounted Secret.
 
-    tls.crt   our leaf: common name our site, issued by ca.crt, in its time, one of our GridSite's pins
-    tls.key   the leaf's key, and only there
-    ca.crt    who issues the grid's leaves
+    tls.crt   the leaf: common name equal to the site, issued by ca.crt, unexpired, pinned in the GridSite
+    tls.key   the leaf's private key, which may appear in no other file
+    ca.crt    the grid's CA
 
-The operator makes neither a certificate nor a CA, whatever is missing: another CA would cut every site off.
-What is wrong is said by name, and mended by whoever keeps the Secret. No byte of a file is in what is said.
+The operator never generates missing material, because a new CA would cut off every site. Errors name the file
+and never quote its content.
 """
 
 from __future__ import annotations
@@ -23,22 +23,24 @@ from grid.reconcile.world import Identified, Trust
 from grid.seal.trust import Leaf, Refusal, leaf_of, verify
 
 CA, CERTIFICATE, KEY = "ca.crt", "tls.crt", "tls.key"
-# A bundle of sixteen large CAs; a key or a chain is a few KiB.
+# Fits a bundle of sixteen large CAs; a key or chain takes a few KiB.
 _MAX_BYTES = 256 * 1024
 _MAX_CHAIN = 4
 _SECRET = b"PRIVATE KEY"
 _REFUSED = {
     Refusal.TOO_LARGE: "is too large",
-    Refusal.PRIVATE_KEY: "holds a private key: give it a new key, and put the certificate here",
-    Refusal.UNREADABLE: "holds no certificate that can be read",
+    Refusal.PRIVATE_KEY: "contains a private key: rotate that key and store only certificates in this file",
+    Refusal.UNREADABLE: "contains no valid certificate",
 }
 _UNVERIFIED = {
     Refusal.WRONG_NAME: Identified(
-        Trust.IDENTITY_MISMATCH, "the common name of tls.crt is not our site's name"
+        Trust.IDENTITY_MISMATCH, "the common name of tls.crt does not match the site name"
     ),
-    Refusal.NO_PINS: Identified(Trust.TRUST_MATERIAL_MISSING, "our GridSite has no canonicalFingerprints"),
+    Refusal.NO_PINS: Identified(
+        Trust.TRUST_MATERIAL_MISSING, "the local GridSite has no trust.canonicalFingerprints"
+    ),
     Refusal.NOT_PINNED: Identified(
-        Trust.PIN_MISMATCH, "tls.crt is none of the certificates our GridSite pins"
+        Trust.PIN_MISMATCH, "tls.crt matches none of the local GridSite's trust.canonicalFingerprints"
     ),
 }
 
@@ -47,7 +49,7 @@ Stamp = tuple[tuple[int, int, int] | None, ...]
 
 @dataclass(slots=True)
 class Identity:
-    """The three files in *folder*; read again when one of them is another, as when a Secret is renewed."""
+    """The site's certificate, key and CA in `folder`, reloaded when a file changes."""
 
     folder: Path
     _stamp: Stamp = ()
@@ -55,9 +57,9 @@ class Identity:
     _contexts: dict[tuple[bool, bool], ssl.SSLContext] = field(default_factory=dict)
 
     def context(self, *, check_name: bool, show: bool = True) -> ssl.SSLContext:
-        """A context that trusts the grid's CA alone, and shows our certificate if *show*.
+        """Return a client TLS context that trusts only the grid's CA.
 
-        Raises OSError (SSLError is one) where the files make none.
+        Raises OSError, including SSLError, if the files are unusable.
         """
         self._refresh()
         made = self._contexts.get((check_name, show))
@@ -72,7 +74,7 @@ class Identity:
         return made
 
     def check(self, site: GridSite, now: float) -> Identified:
-        """Whether the files make us *site*: Unix seconds, since certificates have their time."""
+        """Verify the certificate against *site*'s name and pins, at wall-clock time *now*."""
         self._refresh()
         if not isinstance(self._read, Leaf):
             return self._read or Identified(Trust.TRUST_MATERIAL_MISSING)
@@ -83,7 +85,7 @@ class Identity:
         trust = site.spec.trust
         if trust is not None and trust.cert_fingerprint is not None:
             return Identified(
-                Trust.TRUST_MATERIAL_INVALID, "certFingerprint proves nothing: use canonicalFingerprints"
+                Trust.TRUST_MATERIAL_INVALID, "certFingerprint is not supported: use canonicalFingerprints"
             )
         pins = trust.canonical_fingerprints if trust else None
         refused = verify(site.metadata.name, self._read, pins or ())
@@ -97,7 +99,7 @@ class Identity:
 
 
 def read_identity(folder: Path) -> Leaf | Identified:
-    """Our leaf, if the three files fit together; else what is wrong with them."""
+    """Return the leaf certificate if the three files are consistent, or else the error."""
     texts: dict[str, bytes] = {}
     for name in (CA, CERTIFICATE, KEY):
         try:
@@ -116,7 +118,7 @@ def read_identity(folder: Path) -> Leaf | Identified:
 
 
 def _unfit(texts: dict[str, bytes]) -> Identified | None:
-    """What keeps three files, each sound by itself, from being one identity."""
+    """Check that the key matches the certificate and that the chain leads to the CA."""
     try:
         authorities = x509.load_pem_x509_certificates(texts[CA])
     except ValueError:
@@ -125,10 +127,10 @@ def _unfit(texts: dict[str, bytes]) -> Identified | None:
     try:
         key = load_pem_private_key(texts[KEY], None).public_key()
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        return _invalid(KEY, "holds no private key that can be read without a password")
+        return _invalid(KEY, "contains no valid unencrypted private key")
     whole = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     if key.public_bytes(*whole) != chain[0].public_key().public_bytes(*whole):
-        return _invalid(KEY, "is not the key of tls.crt")
+        return _invalid(KEY, "does not match tls.crt")
     for issuer in chain[1:]:
         if not _is_issued(chain[0], issuer):
             break
@@ -151,7 +153,7 @@ def _invalid(name: str, why: str) -> Identified:
 
 
 def _stamp(path: Path) -> tuple[int, int, int] | None:
-    """What is another as soon as the file is: links are followed, as a mounted Secret swaps one."""
+    """Return a file's inode, mtime and size, following the symlink that a Secret mount swaps."""
     try:
         found = path.stat()
     except OSError:

@@ -1,8 +1,7 @@
-"""P99 from a histogram's cumulative buckets, over the last minute rather than since the engine began.
+"""Estimate P99 latency over the last minute from cumulative histogram buckets.
 
-What is scraped counts from the engine's start, so a slow morning would be told for the rest of the day: two
-scrapes are subtracted. Where nobody asked meanwhile, the last answer stands. Within a bucket requests are
-taken as spread evenly; what lies beyond the last bound is as slow as it (Prometheus, `histogram_quantile`).
+Buckets count from the engine's start, so two scrapes are subtracted. Without new requests the last estimate
+is kept. Like Prometheus's `histogram_quantile`, it interpolates linearly and caps at the last finite bound.
 """
 
 from __future__ import annotations
@@ -14,34 +13,35 @@ from dataclasses import dataclass
 WINDOW_S = 60.0
 _SHARE = 0.99
 
-# Cumulative: (upper bound, how many at most that), ascending, the last bound infinite.
+# (upper bound, cumulative count), ascending and ending with +Inf.
 Buckets = tuple[tuple[float, float], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Latency:
-    """scrapes: (at, buckets), oldest first, those of the last minute and one before it.
+    """A sliding window of histogram scrapes.
 
-    p99: in the buckets' unit; None before any request.
+    scrapes: (time, buckets), oldest first, covering the last minute plus one earlier scrape.
+    p99: in the buckets' unit; None before the first request.
     """
 
     scrapes: tuple[tuple[float, Buckets], ...] = ()
     p99: float | None = None
 
     def seen(self, buckets: Buckets, now: float) -> Latency:
-        """With one more scrape. Buckets that went back are those of an engine that has begun again."""
+        """Return the window with one more scrape. A counter reset restarts the window."""
         fitting = self.scrapes and _follows(buckets, self.scrapes[-1][1])
         scrapes = (*(self.scrapes if fitting else ()), (now, buckets))
         while len(scrapes) > 1 and scrapes[1][0] <= now - WINDOW_S:
             scrapes = scrapes[1:]
-        # The first one has none to be compared with: all its requests are the best there is to go by.
+        # The first scrape has no baseline, so use its lifetime totals.
         asked = _since(buckets, scrapes[0][1]) if len(scrapes) > 1 else buckets
         found = quantile(asked, _SHARE)
         return Latency(scrapes, self.p99 if found is None else found)
 
 
 def cumulative(counted: Iterable[tuple[float, float]]) -> Buckets:
-    """The buckets of several series as one: counts added up by bound, never falling; empty without an end."""
+    """Sum several series into one monotonic histogram, or return () if there is no +Inf bucket."""
     found: dict[float, float] = {}
     for bound, count in counted:
         found[bound] = found.get(bound, 0.0) + count
@@ -55,7 +55,7 @@ def cumulative(counted: Iterable[tuple[float, float]]) -> Buckets:
 
 
 def quantile(buckets: Buckets, share: float) -> float | None:
-    """Below which *share* of them lies; None where there are none, or no finite bound."""
+    """Return the *share* quantile, or None without observations or a finite bound."""
     total = buckets[-1][1] if buckets else 0.0
     if total <= 0 or len(buckets) < 2:
         return None

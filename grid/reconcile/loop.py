@@ -1,7 +1,7 @@
-"""The operator's one loop: woken by anything, it looks at everything and does what is to be done.
+"""The level-triggered reconcile loop. Only the leader acts.
 
-An event says only *that* something changed. A burst of them is one turn; without any there is one each tick,
-since time alone ends hold-downs, ages facts and uses up validity. Only the leader's turns do anything.
+A burst of events causes one reconcile of the whole state. The loop also runs on a timer, because hold-downs,
+staleness and overlay validity depend on time alone.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ from grid.scoring.explain import explain
 
 log = logging.getLogger(__name__)
 TICK_S = 1.0
-# Long enough to take a burst of watch events as one, short against every promise about seconds.
+# Debounce delay: batches a burst of watch events without noticeably slowing convergence.
 SETTLE_S = 0.02
-# After a turn, a pause of thrice its length: however much changes, deciding takes a quarter of a core.
+# Pause for three times the last reconcile's duration, which caps deciding at a quarter of a core.
 _PAUSES = 3
 _NAMES_SHOWN = 20
-# A new leader says nothing narrower than the one before it said, until it knows; but not for ever.
+# A new leader delays gossip for up to this long, so it does not publish incomplete state.
 UNSETTLED_S = 10.0
 
 
 @dataclass(slots=True)
 class Loop:
-    """leads: whether this process may act. now: Unix seconds. last: the last decision, None before any."""
+    """Runs observe, decide and apply. `now` returns Unix seconds; `last` is the latest decision, if any."""
 
     observer: Observer
     actor: Actor
@@ -52,7 +52,7 @@ class Loop:
     _took_s: float = 0.0
 
     async def run(self) -> None:
-        """Turns until cancelled."""
+        """Reconcile until cancelled."""
         async with asyncio.TaskGroup() as group:
             self.observer.begin(group)
             while True:
@@ -85,21 +85,21 @@ class Loop:
             self.woken.set()
 
     def _rest(self) -> None:
-        """A follower remembers nothing: what it would need stands in the API."""
+        """Drop leader state and stop probing. A new leader restores its state from the API."""
         if self._leading:
             self._leading, self.memory, self.last = False, Memory(), None
         self.observer.rest()
 
     def not_ready(self) -> Iterator[str]:
-        """Why this process cannot be relied upon now. A follower is ready to take over."""
+        """Yield the reasons for failing /readyz. A follower is ready if it could take over."""
         if not self.observer.reads:
-            yield "the API has not been read yet"
+            yield "waiting for the first list from the Kubernetes API"
         yield from self.observer.lost()
         if self.leads() and self._leading and self.now() - self.turned_at > max(10.0, 5 * self.tick_s):
-            yield "the loop does not turn"
+            yield "the reconcile loop is stalled"
 
     def status(self) -> dict[str, object]:
-        """The /status document."""
+        """Build the /status response."""
         outcomes = (
             [] if self.last is None else [each for served in self.last.outcomes.values() for each in served]
         )
@@ -121,12 +121,12 @@ class Loop:
         }
 
     def gateways(self) -> Iterator[str]:
-        """Those that can be explained."""
+        """Yield the gateways that `explain` can be asked about."""
         for network, served in (self.last.outcomes if self.last else {}).items():
             yield from (f"{outcome.gateway.ref.name} of {network}" for outcome in served)
 
     def explained(self, network: str, gateway: str, model: str = "") -> Iterator[str]:
-        """Why each candidate of a gateway stands where it stands; of all models, or one."""
+        """Yield lines that explain a gateway's ranking for one model, or for all."""
         served = self.last.outcomes.get(network, ()) if self.last else ()
         for outcome in served:
             if outcome.gateway.ref.name != gateway:
@@ -138,7 +138,7 @@ class Loop:
             shelves = outcome.desk.memo.shelves
             offered = sorted({name for _, name in shelves})
             if model and model not in offered:
-                yield f"nobody offers {model}; there are: {', '.join(offered[:_NAMES_SHOWN]) or 'none'}"
+                yield f"no provider offers {model}; models: {', '.join(offered[:_NAMES_SHOWN]) or 'none'}"
             for (kind, name), shelf in shelves.items():
                 if model in {"", name}:
                     yield f"{kind} {name}"

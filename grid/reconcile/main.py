@@ -1,6 +1,6 @@
-"""Entry point of `grid-operator`: runs the operator, or asks a running one to explain itself.
+"""Entry point of `grid-operator` and its `explain` subcommand.
 
-Exit codes: 0 after a signal, 1 when it cannot begin (or nobody answers), 2 for wrong flags or environment.
+Exit codes: 0 after a signal, 1 if start-up or `explain` fails, 2 for invalid flags or environment.
 """
 
 from __future__ import annotations
@@ -53,8 +53,8 @@ environment:
   GRID_GATEWAY_SERVICE  namespace/name:port of the Service before this site's gateway
 """
 _INSIDE = (
-    "Only the pod that leads can say, inside the cluster's network: "
-    "kubectl exec -n grid-system deploy/grid-operator -- grid-operator explain ..."
+    "The leader Pod must be reachable, so run this inside the cluster: kubectl exec -n "
+    "grid-system deploy/grid-operator -- grid-operator explain ..."
 )
 
 
@@ -62,18 +62,17 @@ _BEGAN_AT = time.time() - time.monotonic()
 
 
 def steady() -> float:
-    """Unix seconds by the clock as it was when the process began: a clock that is set ages no reading, and
-    neither ends nor prolongs a pause."""
+    """Return Unix seconds that advance monotonically, so clock steps do not affect ages or delays."""
     return _BEGAN_AT + time.monotonic()
 
 
 def ahead() -> float:
-    """By how much the clock was set since then."""
+    """Return the seconds by which the wall clock has been stepped since start-up."""
     return time.time() - steady()
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Runs the command; returns its exit code."""
+    """Run the command and return its exit code."""
     given = parser().parse_args(sys.argv[1:] if argv is None else argv)
     if given.command == "explain":
         return asyncio.run(_explain(given))
@@ -87,27 +86,24 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def parser() -> argparse.ArgumentParser:
-    """The command line."""
     made = argparse.ArgumentParser(
         "grid-operator",
-        description="Runs the control plane of a grid: from its resources to one overlay a gateway.",
+        description="Run the Grid operator, which publishes a routing overlay for each gateway.",
         epilog=_ENVIRONMENT,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    made.add_argument(
-        "--context", default="", help="context of the kubeconfig; without it, the Pod's own account"
-    )
+    made.add_argument("--context", default="", help="kubeconfig context (default: the Pod's service account)")
     made.add_argument("--kubeconfig", default=os.environ.get("KUBECONFIG", ""), help="default: KUBECONFIG")
     made.add_argument("--version", action="version", version=f"%(prog)s {version()}")
     commands = made.add_subparsers(dest="command")
-    purpose = "why a gateway's candidates stand as they stand"
-    explain = commands.add_parser("explain", help=purpose, description=f"Says {purpose}. {_INSIDE}")
+    purpose = "how a gateway's routing candidates are ranked"
+    explain = commands.add_parser("explain", help=purpose, description=f"Show {purpose}. {_INSIDE}")
     explain.add_argument("--network", required=True, help="name of the GridNetwork")
-    explain.add_argument("--gateway", required=True, help="name in its spec.gatewayRefs")
-    explain.add_argument("--model", default="", help="of this model only")
+    explain.add_argument("--gateway", required=True, help="gateway name from the network's spec.gatewayRefs")
+    explain.add_argument("--model", default="", help="show only this model")
     explain.add_argument("--namespace", default=os.environ.get("GRID_NAMESPACE", "grid-system"))
     explain.add_argument(
-        "--url", default="", help="the leader's admin pages; default: looked up by its Lease"
+        "--url", default="", help="the leader's admin URL (default: found through the Lease)"
     )
     return made
 
@@ -157,7 +153,7 @@ async def _operate(settings: Settings, kube: Client, http: aiohttp.ClientSession
     except OSError as fault:
         where = f"{settings.admin_host}:{settings.admin_port}"
         return _failed(f"cannot listen on {where}: {os.strerror(fault.errno or 0)}")
-    # What is loaded by now lives as long as the process: the collector need not look at it again.
+    # Objects loaded so far live as long as the process, so exclude them from garbage collection.
     gc.collect()
     gc.freeze()
     log.info("operator started", extra={"site": settings.site, "instance": settings.instance})
@@ -179,7 +175,7 @@ def assemble(
     woken: asyncio.Event,
     mesh: Mesh,
 ) -> Loop:
-    """The parts of an operator, put together."""
+    """Wire up the observer, applier and reconcile loop."""
     identity = Identity(settings.tls)
     metrics = OperatorMetrics(lambda: candidacy.leads)
     prober = Prober(http, steady, woken.set, random.random, metrics.scrapes.add, identity, ahead)
@@ -213,13 +209,13 @@ def _pages(loop: Loop, candidacy: Candidacy) -> list[admin.Page]:
 
 
 def _severing(mesh: Meshing) -> admin.Page:
-    """For tests of partitions: a JSON list of advertised addresses that are neither heard nor spoken to."""
+    """Build the test-only route that blocks gossip with a JSON list of advertised addresses."""
 
     def sever(body: bytes) -> admin.Answer:
         try:
             mesh.sever(frozenset(str(address) for address in json.loads(body)))
         except (ValueError, TypeError):
-            return admin.text("a JSON list of addresses", 400)
+            return admin.text("expected a JSON list of addresses", 400)
         return admin.text("severed")
 
     return admin.Page("/mesh/sever", sever, "POST")
@@ -227,17 +223,19 @@ def _severing(mesh: Meshing) -> admin.Page:
 
 def _explained(loop: Loop, candidacy: Candidacy, body: bytes) -> admin.Answer:
     if not candidacy.leads:
-        return admin.text(f"this replica does not lead; {candidacy.holder or 'nobody'} does", 409)
+        return admin.text(
+            f"this replica is not the leader; current leader: {candidacy.holder or 'none'}", 409
+        )
     try:
         asked = json.loads(body)
         lines = list(
             loop.explained(str(asked["network"]), str(asked["gateway"]), str(asked.get("model", "")))
         )
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        return admin.text("a JSON object with network, gateway and perhaps model", 400)
+        return admin.text("expected a JSON object with network, gateway and optionally model", 400)
     known = ", ".join(loop.gateways()) or "none yet"
     return admin.text(
-        "\n".join(lines) if lines else f"no such gateway; there are: {known}", 200 if lines else 404
+        "\n".join(lines) if lines else f"no such gateway; known gateways: {known}", 200 if lines else 404
     )
 
 
@@ -253,7 +251,7 @@ async def _explain(given: argparse.Namespace) -> int:
 
 
 def _print(text: str) -> int:
-    """0, or 1 when it could not be written. A reader that wants no more has what it wanted."""
+    """Write to stdout and return the exit code. A closed pipe is not an error."""
     try:
         with open(1, "w", encoding="utf-8", errors="replace", closefd=False) as output:
             output.write(text)
@@ -268,7 +266,7 @@ async def _leader(context: str, kubeconfig: str, namespace: str) -> str:
     try:
         kube = await connect(context, kubeconfig)
     except KubeFault as fault:
-        raise NotAnswered(f"no cluster to find the leader in, and no --url: {fault.reason}") from None
+        raise NotAnswered(f"cannot find the leader without cluster access or --url: {fault.reason}") from None
     try:
         return await leader(kube, namespace)
     finally:

@@ -1,6 +1,6 @@
-"""The label by which the mesh's Service finds the leader's pod: on that one, and on no other.
+"""Label the leader's Pod so that the gossip Service selects it.
 
-A new leader takes it from the others first: for a moment nobody is found, and never two.
+A new leader unlabels other Pods first, so the Service never has two endpoints.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ LEADER: Final = "leader"
 
 @dataclass(slots=True)
 class Marking:
-    """pod: our own; empty where this process is no pod, and nothing is marked."""
+    """Maintains the leader label. `pod` is our Pod's name; if it is empty, nothing is labelled."""
 
     kube: Kube
     namespace: str
     pod: str
 
     async def hold(self) -> None:
-        """Our pod has the label, and no other. Raises KubeFault."""
+        """Ensure that only our Pod has the label. Raises KubeError."""
         if not self.pod:
             return
         marked = await self.kube.list(POD, self.namespace, {LABEL_MESH: LEADER})
@@ -38,7 +38,7 @@ class Marking:
             await self._mark(self.pod, {LABEL_MESH: LEADER})
 
     async def _mark(self, name: str, labels: dict[str, str]) -> None:
-        """By server-side apply: a label we own and do not state is taken away."""
+        """Set our labels on a Pod. Server-side apply removes any that we own and omit."""
         await self.kube.apply(
             POD, {"metadata": {"name": name, "namespace": self.namespace, "labels": labels}}
         )

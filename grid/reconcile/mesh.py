@@ -1,4 +1,4 @@
-"""What the operator needs of the mesh: what other sites say, and a way to tell them."""
+"""The interface between the reconcile loop and the gossip mesh."""
 
 from __future__ import annotations
 
@@ -12,64 +12,64 @@ from grid.reconcile.world import Capacity, Member, MeshStanding
 
 
 class Mesh(Protocol):
-    """A running mesh of all hosted networks."""
+    """Membership and gossip for all of the operator's networks."""
 
     def keep(
         self, group: asyncio.TaskGroup, networks: tuple[GridNetwork, ...], unread: frozenset[str]
     ) -> None:
-        """Be a member of these networks; take leave of those that are gone. Returns at once.
+        """Join *networks* and leave deleted ones, in the background.
 
-        unread: names of networks that exist and cannot be read: they stay as they are.
+        unread: networks that exist but failed to parse; they are left unchanged.
         """
         ...
 
     def rest(self) -> None:
-        """Another replica leads: be a member of none, without a goodbye."""
+        """Stop gossiping without announcing a leave, because another replica is the leader."""
         ...
 
     def standings(self) -> Mapping[str, MeshStanding]:
-        """How membership stands, by network; absent where that is not known yet, or none is wanted."""
+        """Return each network's mesh status, omitting networks that are starting or have no mesh."""
         ...
 
     def certificates(self) -> Mapping[tuple[str, str], bytes]:
-        """What sites announced as theirs, PEM without any key, by (network, site)."""
+        """Return the gossiped PEM certificates by (network, site)."""
         ...
 
     def described(self) -> list[dict[str, object]]:
-        """Its state for people, as JSON."""
+        """Return the mesh section of /status."""
         ...
 
     def capacities(self) -> tuple[Capacity, ...]:
-        """What other sites offer now; the same objects as long as nothing is new."""
+        """Return the providers of other sites. Unchanged ones keep their object identity."""
         ...
 
     def members(self) -> Mapping[tuple[str, str], Member]:
-        """By (network, site)."""
+        """Return the mesh members by (network, site)."""
         ...
 
     def reported(self) -> frozenset[tuple[str, str]]:
-        """Each (network, site) whose list of providers has arrived, even an empty one."""
+        """Return each (network, site) whose provider list has arrived, even if it is empty."""
         ...
 
     def heard(self) -> bool:
-        """Whether a first exchange with the grid has been made, or there is nobody to make it with."""
+        """Check whether every network has completed a first exchange or has no peers to contact."""
         ...
 
     def publish(self, capacities: tuple[Capacity, ...], own: OwnPlace) -> None:
-        """What this site offers and is, whole. Cheap to call with what was published before."""
+        """Publish the local site's full state. Cheap if nothing changed."""
         ...
 
 
 class Alone:
-    """No mesh: this cluster is the grid."""
+    """A no-op mesh for a single-cluster grid."""
 
     def keep(
         self, group: asyncio.TaskGroup, networks: tuple[GridNetwork, ...], unread: frozenset[str]
     ) -> None:
-        """Nobody to be a member with."""
+        """Join no networks."""
 
     def rest(self) -> None:
-        """Nothing runs."""
+        """Do nothing, since no gossip is running."""
 
     def standings(self) -> Mapping[str, MeshStanding]:
         return {}
@@ -93,4 +93,4 @@ class Alone:
         return True
 
     def publish(self, capacities: tuple[Capacity, ...], own: OwnPlace) -> None:
-        """Nobody to tell."""
+        """Discard the state, since there are no peers."""

@@ -1,11 +1,8 @@
-"""The mesh as the operator runs it: opened by the leader, one node a network, closed without a goodbye.
+"""Run the gossip mesh on the leader replica, with one SWIM node per network.
 
-    keep, rest        what is wanted, and that another leads
-    publish           what this site offers and is -> its tellers -> lanes
-    members, ...      what others say, as the World needs it
-
-`keep` says what is wanted and returns at once; one task makes it so, and tries again what failed. Only a
-network that is gone is left; a leader that ends hands its members over to the next one.
+`sync` records the desired networks, and a background task applies them with retries. A leave is announced
+only for a deleted network. A leader that stops does so silently, and its successor continues as the same
+member.
 """
 
 from __future__ import annotations
@@ -32,16 +29,20 @@ from grid.swim.messages import Event, FactHeard, Lane
 log = logging.getLogger(__name__)
 PASS_S: Final = 1.0
 ALONE_S: Final = 10.0
-"""Who has called others for so long, and hears none, says so; most often one key is not the others'."""
-_ALONE = "no other site answers: they are away, spec.seeds are others, or the keys or gridIds differ"
+"""Report NobodyAnswers after this long without a live peer. The usual cause is a key mismatch."""
+_ALONE = "no other site responds: check that the seeds are reachable and that keys and gridIds match"
 
 
 @dataclass(slots=True)
 class Meshing:
-    """site, namespace: our own. wake: called when anything was heard. now: Unix seconds. nonce: 12 bytes.
+    """The GossipMesh implementation.
 
-    chance: what each node's own chance is drawn from. opened: the mesh while it runs. cut: advertised
-    addresses that are neither heard nor spoken to, for tests.
+    wake: called when gossip changes anything.
+    now: returns Unix seconds.
+    chance: seeds each node's random generator.
+    nonce: returns 12 unique bytes.
+    opened: the transport while it runs.
+    cut: advertised addresses blocked for partition tests.
     """
 
     kube: Kube
@@ -63,7 +64,7 @@ class Meshing:
     _marked_at: float = 0.0
     _capacities: tuple[Capacity, ...] = ()
 
-    # What the loop calls
+    # Called by the reconcile loop
 
     def keep(
         self, group: asyncio.TaskGroup, networks: tuple[GridNetwork, ...], unread: frozenset[str]
@@ -76,16 +77,13 @@ class Meshing:
             self._task = group.create_task(self._run(group))
 
     def rest(self) -> None:
-        """Another replica leads: close without a goodbye, and forget.
-
-        Also how networks stood: while one has no standing, it is not known whom it would hear of.
-        """
+        """Stop without announcing a leave. Clear the statuses so that a later start counts as unsynced."""
         if self._task is not None:
             self._task.cancel()
         self._standings = {}
 
     def publish(self, capacities: tuple[Capacity, ...], own: OwnPlace) -> None:
-        """Only what is due goes out."""
+        """Publish the lanes that changed or are due for a refresh."""
         mesh, now = self.opened, self.now()
         if mesh is None:
             return
@@ -144,7 +142,6 @@ class Meshing:
         }
 
     def described(self) -> list[dict[str, object]]:
-        """For /status."""
         return [
             {
                 "network": name,
@@ -156,12 +153,12 @@ class Meshing:
         ]
 
     def sever(self, addresses: frozenset[str]) -> None:
-        """As if the network between were broken; for tests of partitions."""
+        """Block gossip to and from *addresses*, for partition tests."""
         self.cut = addresses
         if self.opened is not None:
             self.opened.cut = addresses
 
-    # The task
+    # Background task
 
     async def _run(self, group: asyncio.TaskGroup) -> None:
         settings, self._standings = self.settings, {}
@@ -209,7 +206,7 @@ class Meshing:
         host = f"[{self.settings.host}]" if ":" in self.settings.host else self.settings.host
         return self.settings.advertise or f"{host}:{mesh.port}"
 
-    # What the mesh reports
+    # Events and publishing
 
     def _report(self, network: str, event: Event) -> None:
         line, mesh = self._lines.get(network), self.opened
@@ -227,7 +224,7 @@ class Meshing:
 
 
 def _standing(found: MeshStanding, line: Line, now: float) -> MeshStanding:
-    """What is known of its keys and seeds, and what is heard."""
+    """Add isolation and name conflicts to a network's key and seed status."""
     there = (Membership.ALIVE, Membership.SUSPECT)
     is_alone = line.calls_somebody and all(m.state not in there for m in line.listener.members.values())
     if is_alone and found.reason == "Running" and now - line.hosted_at >= ALONE_S:

@@ -1,4 +1,4 @@
-"""What the operator counts; labels are closed sets, so no resource's name is a time series."""
+"""The operator's Prometheus metrics. Labels have fixed values and never contain resource names."""
 
 from __future__ import annotations
 
@@ -17,32 +17,35 @@ _STEPS = {"Rendered", "Distributed", "Accepted", "Serving"}
 
 
 class OperatorMetrics:
-    """Counters written by the loop and its parts; gauges of the last World and decision."""
+    """Counters for reconciles, writes and scrapes, and gauges for the latest decision."""
 
     def __init__(self, leads: Callable[[], bool]) -> None:
         self.metrics = made = Metrics()
         outcome = Label("outcome", {"done", "failed"})
-        self.turns = made.histogram("grid_reconcile_seconds", "One decision, from World to actions.")
+        self.turns = made.histogram("grid_reconcile_seconds", "Time to compute one reconcile's actions.")
         self.actions = made.counter(
-            "grid_actions_total", "Actions tried.", Label("verb", set(_VERBS)), outcome
+            "grid_actions_total",
+            "Kubernetes writes by action and outcome.",
+            Label("verb", set(_VERBS)),
+            outcome,
         )
         scraped = Label("outcome", {"ok", *UNREAD})
-        self.scrapes = made.counter("grid_scrapes_total", "Metric scrapes.", scraped)
-        made.gauge("grid_leader", "Whether this process leads.", read=lambda: {(): float(leads())})
+        self.scrapes = made.counter("grid_scrapes_total", "Provider metrics scrapes by outcome.", scraped)
+        made.gauge("grid_leader", "1 if this replica is the leader.", read=lambda: {(): float(leads())})
         self._sites = made.gauge("grid_sites", "Sites by phase.", Label("phase", set(_PHASES)))
         self._overlays = made.gauge(
-            "grid_overlays", "Overlays by the last step proved.", Label("phase", set(_STEPS))
+            "grid_overlays", "Overlays by rollout phase.", Label("phase", set(_STEPS))
         )
         self._admissions = made.gauge(
             "grid_providers", "Providers by admission reason.", Label("reason", set(Reason))
         )
         self.restored = made.counter(
-            "grid_overlays_restored_total", "Overlays put back after somebody else changed them."
+            "grid_overlays_restored_total", "Overlays rewritten after an external change."
         )
         self._candidates = made.gauge("grid_candidates", "Candidates in all overlays.")
 
     def turned(self, world: World, decision: Decision, seconds: float) -> None:
-        """One turn of the loop."""
+        """Update the metrics after a reconcile."""
         self.turns.observe(seconds)
         phases: Counter[str] = Counter(
             site.status.phase if site.status else "Pending" for site in world.sites

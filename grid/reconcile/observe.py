@@ -1,4 +1,4 @@
-"""Fills the World: mirrors of the API, probes, the mesh; reads what changed once, and decides nothing."""
+"""Collect API caches, probe results and gossip into an ObservedState."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ _IDENTITY = ("namespace", "name", "uid", "resourceVersion")
 
 @dataclass(slots=True)
 class Shelf:
-    """The views of one mirror, each read once a version. broken: problems by `Kind name`."""
+    """A reflector's objects, parsed once per resourceVersion. `broken` has parse errors by `Kind name`."""
 
     mirror: Mirror
     read: Callable[[Mapping[str, Any]], Any]
@@ -55,7 +55,7 @@ class Shelf:
     _read: dict[str, tuple[str, Any]] = field(default_factory=dict)
 
     def refresh(self) -> None:
-        """Reads what is new since the last time."""
+        """Parse the objects that changed since the last call."""
         if self._count == self.mirror.count:
             return
         self._count = self.mirror.count
@@ -77,9 +77,10 @@ class Shelf:
 
 @dataclass(slots=True)
 class Observer:
-    """site, namespace: our own. wake: called when anything changed. now: Unix seconds, counted steadily.
+    """Runs the operator's watches and probes, and takes snapshots of their results.
 
-    ahead: by how much the clock was set since the process began.
+    wake: called when anything changes.
+    now: monotonic Unix seconds; adding `clock_offset` gives wall-clock time.
     """
 
     kube: Kube
@@ -116,34 +117,34 @@ class Observer:
 
     @property
     def reads(self) -> bool:
-        """Whether the resources have been read once."""
+        """Whether all three custom resource kinds have been listed."""
         return all(shelf.mirror.synced for shelf in self._shelves)
 
     @property
     def synced(self) -> bool:
-        """Whether all that a decision needs has been read once; before that, absent is not gone."""
+        """Whether resources and ConfigMaps have been listed, so that a missing object really is absent."""
         mirrored = all(mirror.synced or mirror.refused for mirror in self.configmaps.values())
         return self.reads and mirrored and self.configmaps.keys() >= self._namespaces()
 
     def lost(self) -> Iterator[str]:
-        """What is not heard of now, and why."""
+        """Yield a message for each custom resource watch that is down."""
         for shelf in self._shelves:
             if shelf.mirror.lost:
-                yield f"{shelf.mirror.kind.name}s are not heard of: {shelf.mirror.lost}"
+                yield f"cannot watch {shelf.mirror.kind.name}s: {shelf.mirror.lost}"
 
     def begin(self, group: asyncio.TaskGroup) -> None:
-        """Starts the mirrors of the three resources."""
+        """Start watching the custom resources and the gateway Service."""
         for shelf in self._shelves:
             group.create_task(shelf.mirror.run())
         if self._services is not None:
             group.create_task(self._services.run())
 
     def follow(self, group: asyncio.TaskGroup) -> None:
-        """Brings probes and ConfigMap mirrors in step with the resources there are."""
+        """Start and stop probes and ConfigMap watches to match the current resources."""
         self._refresh()
         wanted = self._namespaces()
         for namespace in [name for name, mirror in self.configmaps.items() if mirror.refused]:
-            if namespace not in wanted:  # elsewhere there may be overlays of ours to take away
+            if namespace not in wanted:  # readable namespaces stay watched for orphaned overlays
                 del self.configmaps[namespace]
                 self._following.pop(namespace).cancel()
         for namespace in wanted - self.configmaps.keys():
@@ -157,25 +158,25 @@ class Observer:
         self.reacher.keep(group, doors(self.sites, self.networks, self.site))
 
     def rest(self) -> None:
-        """Asks nobody: another replica does."""
+        """Stop probes and gossip while another replica is the leader."""
         self.prober.stop()
         self.reacher.stop()
         self.mesh.rest()
 
     def keep_membership(self, group: asyncio.TaskGroup) -> None:
-        """Brings the mesh in step with the networks there are; only once they have been read."""
+        """Update the mesh to match the GridNetworks. Call only after they have been listed."""
         broken = (who.partition(" ")[2] for who in self._networks.broken)
         self.mesh.keep(group, self.networks, frozenset(broken))
 
     def own_place(self) -> OwnPlace:
-        """What this site says of itself beside its state."""
+        """Return the metadata, gateway address and certificate to gossip."""
         own = self._own_site()
         address = self._gateway_address() or (own.endpoint.address if own and own.endpoint else "")
         pem = self._certificate.pem()
         return OwnPlace(said_of(own, self._certificate.server_name), address, pem)
 
     def world(self, unwritten: Mapping[tuple[str, str], str]) -> World:
-        """All that is known now. unwritten: as `World` has it."""
+        """Return the current observed state, including the applier's overlay *write_errors*."""
         self._refresh()
         return World(
             site=self.site,
@@ -211,7 +212,7 @@ class Observer:
         )
 
     def mirror_of(self, kind: str, namespace: str = "") -> Mirror | None:
-        """Where an answer to a write of ours belongs."""
+        """Return the reflector that caches *kind* in *namespace*, if any."""
         if kind == CONFIG_MAP.name:
             return self.configmaps.get(namespace)
         return next((shelf.mirror for shelf in self._shelves if shelf.mirror.kind.name == kind), None)
@@ -237,7 +238,7 @@ class Observer:
             shelf.refresh()
 
     def _namespaces(self) -> set[str]:
-        """Where overlays are, or were when a status was last written: those are to be taken away."""
+        """Return the namespaces with overlays, including former ones in the status that need clean-up."""
         found = {self.namespace}
         for network in self.networks:
             found.update(ref.namespace for ref in network.spec.gateway_refs)
@@ -259,14 +260,14 @@ class Observer:
 
 
 def _shorten(document: Document) -> None:
-    """What was read is held once, as a view; the mirror needs only to tell it from a newer one."""
+    """Strip a parsed object to its identity and resourceVersion, to save memory."""
     metadata = document["metadata"]
     document.clear()
     document["metadata"] = {name: metadata[name] for name in _IDENTITY if name in metadata}
 
 
 def _is_overlay(document: Document) -> bool:
-    """Whether a ConfigMap is one of ours to keep or take away: by its name and what it says it is for."""
+    """Recognise an overlay ConfigMap by its name prefix and labels."""
     metadata = document["metadata"]
     named = str(metadata["name"]).startswith(OVERLAY_PREFIX)
     return named and metadata.get("labels", {}).keys() >= {LABEL_NETWORK, LABEL_GATEWAY}

@@ -1,4 +1,4 @@
-"""What this site says of itself: its place from its own GridSite, its gateway's address, its certificate."""
+"""Read the local site's metadata, gateway address and certificate for gossip."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from grid.seal.trust import Refusal, leaf_of
 
 
 def said_of(site: GridSite | None, server_name: str) -> SiteSaid:
-    """server_name: what our certificate says, where our resource says nothing."""
+    """Build gossip metadata from a GridSite. *server_name* is the fallback from the certificate."""
     if site is None:
         return SiteSaid(server_name=server_name)
     spec, tls = site.spec, site.endpoint.tls if site.endpoint else None
@@ -23,7 +23,7 @@ def said_of(site: GridSite | None, server_name: str) -> SiteSaid:
 
 
 def address_of(service: dict[str, Any], port: int) -> str:
-    """Where a Service of type LoadBalancer is reached from other clusters; empty while it has no address."""
+    """Return a LoadBalancer Service's external `host:port`, or "" until it has an address."""
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
     first = ingress[0] if ingress else {}
     host = str(first.get("ip") or first.get("hostname") or "")
@@ -32,7 +32,7 @@ def address_of(service: dict[str, Any], port: int) -> str:
 
 @dataclass(slots=True)
 class Certificate:
-    """`tls.crt` in *folder*, read again when it changes. server_name: what it is asked for by, once read."""
+    """The `tls.crt` in `folder`, reloaded on change. `pem` sets `server_name` to its DNS name."""
 
     folder: Path
     server_name: str = ""
@@ -40,7 +40,7 @@ class Certificate:
     _pem: bytes = b""
 
     def pem(self) -> bytes:
-        """As other sites may have it; empty where it is no certificate, or could be a key."""
+        """Return the PEM to gossip, or b"" if the file is invalid or may contain a private key."""
         file = self.folder / "tls.crt"
         try:
             stat = file.stat()
@@ -55,7 +55,7 @@ class Certificate:
 
 
 def _dns_name(pem: bytes) -> str:
-    """The first name of a certificate that a TLS client can ask for."""
+    """Return the certificate's first DNS subject alternative name that contains a dot."""
     if not pem:
         return ""
     try:

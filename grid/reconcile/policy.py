@@ -1,4 +1,4 @@
-"""A network's resource as the numbers that scoring and rendering work with; and what in it is no number."""
+"""Convert a GridNetwork's spec to admission and ranking settings, and warn about ignored fields."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _MISSING = {"existingOnly": Admission.EXISTING_ONLY, "excluded": Admission.NONE}
 
 
 def rules(network: GridNetwork) -> Rules:
-    """How *network* admits."""
+    """Return a network's admission settings, with defaults."""
     scoring = network.spec.scoring_policy
     return Rules(
         admission=_admission(network.spec.admission_policy),
@@ -32,14 +32,14 @@ def rules(network: GridNetwork) -> Rules:
 
 
 def preference(network: GridNetwork) -> Preference:
-    """How *network* orders."""
+    """Return a network's ranking settings, with defaults."""
     scoring = network.spec.scoring_policy
     order = Order(network.spec.routing_policy or Order.GEOGRAPHY_FIRST)
     return Preference(order, weights(network), scoring.dead_band) if scoring else Preference(order)
 
 
 def weights(network: GridNetwork) -> Weights:
-    """The six weights: those it gives, or its strategy's."""
+    """Return a network's explicit scoring weights, or the preset for its strategy."""
     scoring = network.spec.scoring_policy
     if scoring is None:
         return Weights()
@@ -53,37 +53,34 @@ def startup_grace_s(network: GridNetwork) -> float:
 
 
 def slips(network: GridNetwork, namespace: str) -> Iterator[str]:
-    """What the spec asks for that is not done: durations that are none, what this version leaves out.
-
-    namespace: the operator's own, where the Secret with its certificate is.
-    """
+    """Yield a warning for each invalid or ignored network setting. *namespace* is the operator's."""
     for name, text in (
         ("spec.swim.probeInterval", network.spec.swim.probe_interval),
         ("spec.swim.suspicionTimeout", network.spec.swim.suspicion_timeout),
     ):
         if not is_duration(text):
-            yield f"{name} is no duration"
+            yield f"{name} is not a valid duration"
     if seconds(network.spec.metrics_refresh_interval, MIN_EVERY_S) < MIN_EVERY_S:
-        yield "spec.metricsRefreshInterval is under 100ms, which is taken instead"
+        yield "spec.metricsRefreshInterval is below the minimum; using 100ms"
     tls = network.spec.tls
     for name, reference in (("caSecretRef", tls.ca_secret_ref), ("siteSecretRef", tls.site_secret_ref)):
         if reference and (reference.namespace, reference.name) != (namespace, SITE_SECRET):
-            yield f"spec.tls.{name} is not used: what is mounted is {namespace}/{SITE_SECRET}"
+            yield f"spec.tls.{name} is ignored: the operator uses the Secret {namespace}/{SITE_SECRET}"
     if network.spec.region or network.spec.zone:
-        yield "spec.region and spec.zone are not used: a gateway stands where its GridSite does"
+        yield "spec.region and spec.zone are ignored: set them on the gateway's GridSite"
     if network.spec.budget_policy and network.spec.budget_policy.tenants:
-        yield "budgetPolicy is shown, and spend is not gathered by this version"
+        yield "budgetPolicy is informational: this version does not track spend"
     if any(ref.consumer_config and ref.consumer_config.enabled for ref in network.spec.gateway_refs):
-        yield "consumerConfig is kept, and not rendered by this version"
+        yield "consumerConfig is ignored: this version does not generate gateway configuration"
     seen: set[tuple[str, str]] = set()
     for place, ref in enumerate(network.spec.gateway_refs):
         if (ref.namespace, ref.name) in seen:
-            yield f"spec.gatewayRefs[{place}] is {ref.namespace}/{ref.name} once more"
+            yield f"spec.gatewayRefs[{place}] duplicates {ref.namespace}/{ref.name}"
         seen.add((ref.namespace, ref.name))
         if ref.status_endpoint and split_url(ref.status_endpoint) is None:
-            yield f"spec.gatewayRefs[{place}].statusEndpoint is no https://host:port/path"
+            yield f"spec.gatewayRefs[{place}].statusEndpoint must have the form https://host:port/path"
         if seconds(ref.max_age, SHORTEST_MAX_AGE_S) < SHORTEST_MAX_AGE_S:
-            yield f"spec.gatewayRefs[{place}].maxAge is under 10s, which is taken instead"
+            yield f"spec.gatewayRefs[{place}].maxAge is below the minimum; using 10s"
 
 
 def _admission(policy: AdmissionPolicy | None) -> Policy:

@@ -1,7 +1,7 @@
-"""Who answers at a site's gateway: a TLS handshake with our certificate, the leaf held to the site's pins.
+"""Probe site gateways over mTLS to verify their identity and read their /status.
 
-The chain must end at the grid's own CA, the names be the site's, and the leaf one of its pins; each failure
-has its own reason, and not reaching it at all is none of them.
+The certificate must chain to the grid's CA, name the site and match one of its pins. Each failure has its own
+reason, distinct from being unreachable.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from grid.seal.trust import Leaf, leaf_of
 log = logging.getLogger(__name__)
 EVERY_S = 2.0
 TIMEOUT_S = 5.0
-# One success proves an identity; reachability is lost after three failures in a row.
+# One success verifies a site; three consecutive failures make it unreachable.
 _THRESHOLDS = Thresholds(failures=3, successes=1)
 # OpenSSL's X509_V_ERR codes (x509_vfy.h).
 _VERIFY = {9: Trust.CERTIFICATE_NOT_YET_VALID, 10: Trust.CERTIFICATE_EXPIRED, 62: Trust.IDENTITY_MISMATCH}
@@ -35,10 +35,11 @@ _VERIFY = {9: Trust.CERTIFICATE_NOT_YET_VALID, 10: Trust.CERTIFICATE_EXPIRED, 62
 
 @dataclass(frozen=True, slots=True)
 class Door:
-    """Where a site is asked who it is. name: what its certificate must cover; "" where it is an address.
+    """A gateway address to probe.
 
-    proves: whether what is found here is what is held of the site, of which a site has one door.
-    gateway: (namespace, name) whose /status is read at `path`; None for a handshake alone.
+    name: the expected DNS name; empty skips host name verification.
+    proves: the result determines the site's phase. At most one target per site does.
+    gateway: the (namespace, name) whose status is read at `path`; None for a handshake only.
     """
 
     site: str
@@ -51,14 +52,14 @@ class Door:
     gateway: tuple[str, str] | None = None
 
 
-# A site and one of its gateways; the gateway is ("", "") at the site's own endpoint.
+# (site, gateway). The gateway is ("", "") for the site's gatewayEndpoint.
 DoorKey = tuple[str, tuple[str, str]]
 
 
 def doors(sites: Iterable[GridSite], networks: Iterable[GridNetwork], own: str) -> dict[DoorKey, Door]:
-    """Each site's gateway address, and each gateway's status endpoint. Our own address is not asked.
+    """List the gateway endpoints of remote sites and the status endpoints of all gateways.
 
-    A site without an address of its own is proved at the first of its gateways.
+    A site without a gateway endpoint is verified at its first status endpoint.
     """
     found: dict[DoorKey, Door] = {}
     pins: dict[str, tuple[str, ...]] = {}
@@ -89,7 +90,7 @@ def doors(sites: Iterable[GridSite], networks: Iterable[GridNetwork], own: str) 
 
 @dataclass(slots=True)
 class Reacher:
-    """reached: by site. gateways: last status by (namespace, gateway). changed: called when one is new."""
+    """Probes gateways periodically. Results are keyed by site, and statuses by (namespace, gateway)."""
 
     identity: Identity
     now: Callable[[], float]
@@ -104,7 +105,7 @@ class Reacher:
         self._rounds = Rounds(self._round, lambda door: self.every_s, self.random)  # noqa: ARG005
 
     def keep(self, group: asyncio.TaskGroup, wanted: Mapping[DoorKey, Door]) -> None:
-        """Asks at these doors from now on; forgets what is not among them."""
+        """Probe exactly the *wanted* targets, and discard the results of others."""
         self._rounds.keep(group, wanted)
         for site in self.reached.keys() - {door.site for door in wanted.values() if door.proves}:
             del self.reached[site]
@@ -132,7 +133,7 @@ class Reacher:
             self.changed()
 
     def _known(self, door: Door) -> tuple[object, ...]:
-        """What others act on: ages and streaks are no news."""
+        """Return the parts of a result whose change triggers a reconcile, excluding ages and counters."""
         reach = self.reached.get(door.site) if door.proves else None
         status = self.gateways.get(door.gateway) if door.gateway else None
         loaded = (status.accepted, status.serving) if status else ()
@@ -143,7 +144,7 @@ class Reacher:
 
 
 async def ask(door: Door, identity: Identity) -> tuple[Trust, GatewayStatus | None]:
-    """What a handshake at *door* proves, and the status read there, if one was asked for and sound."""
+    """Perform one TLS handshake and return its result, with the gateway's status if requested and valid."""
     try:
         context = identity.context(check_name=bool(door.name))
     except (OSError, ValueError):
@@ -182,7 +183,7 @@ async def _verify(
 async def _status(
     door: Door, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> GatewayStatus | None:
-    """One GET over the very connection whose certificate was verified."""
+    """GET the status over the connection whose certificate was just verified."""
     writer.write(f"GET {door.path} HTTP/1.0\r\nHost: {door.host}:{door.port}\r\n\r\n".encode())
     try:
         head = await reader.readuntil(b"\r\n\r\n")
@@ -196,7 +197,7 @@ async def _status(
 
 @functools.lru_cache(maxsize=4096)
 def _common_name(der: bytes) -> str:
-    """A site's leaf names the site, so that one certificate is not two sites. Asked again at every probe."""
+    """Return a certificate's common name, which ties it to one site. Cached: every probe calls it."""
     leaf = leaf_of(ssl.DER_cert_to_PEM_cert(der).encode())
     return leaf.common_name if isinstance(leaf, Leaf) else ""
 

@@ -1,10 +1,7 @@
-"""What our node should know in its next run, kept in a ConfigMap: peers and how far its counts have come.
+"""Persist SWIM peers and revision counters in a ConfigMap across restarts.
 
-Written with compare-and-swap: of two replicas that each take themselves for the leader none undoes the
-other's counting, since who is refused reads, takes the higher of both, and writes again.
-
-Counts are written ahead: a run that ends without a word has never used one that its next run could use again,
-and a quiet grid writes nothing for hours.
+Writes use compare-and-swap. On a conflict between two leaders, the loser retries with the maximum of each
+counter. Revisions are reserved in advance, so a crash never causes reuse and an idle grid rarely writes.
 """
 
 from __future__ import annotations
@@ -20,13 +17,13 @@ from grid.swim.codec import MAX_COUNT
 from grid.swim.node import NOTHING, Memory
 
 AHEAD: Final = 1000
-"""Revisions written ahead: nearly three hours at one in ten seconds."""
+"""Revisions reserved per write: nearly three hours at one every ten seconds."""
 EVERY_S: Final = 10.0
 
 
 @dataclass(slots=True)
 class Remembered:
-    """The ConfigMap `name` of one network, owned by it. owner: the network's name and uid."""
+    """One network's checkpoint ConfigMap. `owner` is the GridNetwork's (name, uid)."""
 
     kube: Kube
     namespace: str
@@ -38,7 +35,7 @@ class Remembered:
     _read: bool = field(default=False)
 
     async def load(self) -> Memory:
-        """What was kept; nothing where there is nothing, or it is none of ours. Raises KubeFault."""
+        """Read the checkpoint, or an empty one if it is missing or invalid. Raises KubeError."""
         try:
             found = await self.kube.get(CONFIG_MAP, self.name, self.namespace)
         except KubeFault as fault:
@@ -51,7 +48,7 @@ class Remembered:
         return self._saved
 
     async def keep(self, memory: Memory, now: float) -> None:
-        """Writes what is new, at most every ten seconds. Raises KubeFault; nothing is lost then but time."""
+        """Save a changed checkpoint, at most every ten seconds. Raises KubeError, and is safe to retry."""
         if self._holds(memory) or (self._saved_at and now - self._saved_at < EVERY_S):
             return
         wanted = ahead(memory)
@@ -93,7 +90,7 @@ class Remembered:
 
 
 def memory_name(network: str) -> str:
-    """Of the ConfigMap; at most 63 characters, as `overlay_configmap` shortens them."""
+    """Return a network's checkpoint ConfigMap name, shortened with a hash to fit 63 characters."""
     whole = f"grid-mesh-{network}"
     if len(whole) <= MAX_NAME:
         return whole
@@ -101,13 +98,13 @@ def memory_name(network: str) -> str:
 
 
 def ahead(memory: Memory) -> Memory:
-    """With counts that this run has yet to use."""
+    """Advance each lane's revision by the reserved amount."""
     revisions = {lane: min(count + AHEAD, MAX_COUNT) for lane, count in memory.revisions.items()}
     return Memory(memory.incarnation, revisions, memory.peers)
 
 
 def higher(mine: Memory, theirs: Memory) -> Memory:
-    """The higher of each count; the peers of the first."""
+    """Take the maximum of each counter, and the peers of *mine*."""
     lanes = {**theirs.revisions, **mine.revisions}
     revisions = {lane: max(mine.revisions.get(lane, 0), theirs.revisions.get(lane, 0)) for lane in lanes}
     return Memory(max(mine.incarnation, theirs.incarnation), revisions, mine.peers)

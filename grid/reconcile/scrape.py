@@ -1,7 +1,6 @@
-"""Probes and scrapes of this cluster's providers, each on its own, with a deadline and a bound on its body.
+"""Scrape metrics from local providers and run their health checks.
 
-A provider that hangs, lies or sends a gigabyte costs its own round and nobody else's. What was found becomes
-Health and Readings, which the World holds; what they mean is decided elsewhere.
+Each probe is a separate task with a timeout and a body size limit, so one bad provider cannot delay others.
 """
 
 from __future__ import annotations
@@ -33,20 +32,20 @@ HEALTH_EVERY_S = 5.0
 HEALTH_TIMEOUT_S = 5.0
 SCRAPE_EVERY_S = 15.0
 SCRAPE_TIMEOUT_S = 2.0
-# What is parsed off the event loop: below it, handing over costs more than parsing.
+# Larger pages are parsed in a thread. For smaller ones the hand-off costs more than parsing.
 _LARGE = 64 * 1024
 _REDIRECTS = 300
-# So many scrapes in a row that failed are a condition of their provider.
+# Consecutive scrape failures before the provider's status reports them.
 _OF_LATE = 3
 _UNANSWERED = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
 
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """url is asked every every_s, for at most timeout_s. config: of a scrape, None of a health probe.
+    """The settings of one periodic health check or scrape.
 
-    tls: the endpoint is held to the grid's CA, and shown our certificate if it says so. None: the resource
-    asks for neither, and this machine's own CAs count.
+    config: set for a scrape, None for a health check.
+    tls: trust only the grid's CA and optionally present the site certificate. None uses the system CAs.
     """
 
     url: str
@@ -61,7 +60,7 @@ class Probe:
 def plans(
     providers: Iterable[InferenceProvider], networks: Mapping[str, GridNetwork]
 ) -> dict[tuple[str, str], Probe]:
-    """What is to be asked, by (provider, `health` or `metrics`)."""
+    """Build the probe settings, keyed by (provider, "health" or "metrics")."""
     found: dict[tuple[str, str], Probe] = {}
     for provider in providers:
         name, check, config = provider.metadata.name, provider.spec.health_check, provider.spec.metrics_config
@@ -88,7 +87,7 @@ def plans(
 
 
 def session() -> aiohttp.ClientSession:
-    """What providers are asked with: many connections, no cookies, no proxies, bodies as they come."""
+    """Create the HTTP session for probes, without cookies, proxies or decompression."""
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=256),
         cookie_jar=aiohttp.DummyCookieJar(),
@@ -107,20 +106,20 @@ def _url(base: str, path: str) -> str:
 
 @dataclass(slots=True)
 class Prober:
-    """health, readings, latencies: by provider. now: Unix seconds, counted steadily.
+    """Runs health checks and scrapes, and stores their results by provider name.
 
-    changed: called when something new is known.
-    scraped: called with each scrape's outcome, for counting.
-    failing: why a provider's scrapes fail, and how many have in a row; by provider.
-    identity: what probes over the grid's TLS use; one that needs it and has none does not answer.
-    ahead: by how much the clock was set since the process began.
+    now: monotonic Unix seconds; adding `clock_offset` gives wall-clock time.
+    on_change: called when a result changes.
+    on_scrape: called with each scrape's outcome, for metrics.
+    identity: the site's TLS material. Without it, probes that need it fail.
+    failing: each provider's last scrape error and consecutive failure count.
     """
 
     http: aiohttp.ClientSession
     now: Callable[[], float]
     changed: Callable[[], None]
     random: Callable[[], float]
-    scraped: Callable[[str], None] = lambda outcome: None  # noqa: ARG005 (nobody counts)
+    scraped: Callable[[str], None] = lambda outcome: None  # noqa: ARG005
     identity: Identity | None = None
     ahead: Callable[[], float] = lambda: 0.0
     failing: dict[str, tuple[str, int]] = field(default_factory=dict)
@@ -134,7 +133,7 @@ class Prober:
         self._rounds = Rounds(self._round, lambda probe: probe.every_s, self.random)
 
     def keep(self, group: asyncio.TaskGroup, wanted: Mapping[tuple[str, str], Probe]) -> None:
-        """Asks what *wanted* says from now on; forgets providers that are not in it."""
+        """Run exactly the *wanted* probes, and discard the results of other providers."""
         self._rounds.keep(group, wanted)
         names = {name for name, _ in wanted}
         for known in (self.health, self.readings, self.latencies, self.failing):
@@ -146,7 +145,7 @@ class Prober:
         self._rounds.stop()
 
     def heard(self) -> bool:
-        """Whether everything that is to be asked has been asked once."""
+        """Check whether every probe has run at least once."""
         return self._asked.issuperset(self._rounds.keys())
 
     async def _round(self, key: tuple[str, str], probe: Probe) -> None:
@@ -161,11 +160,11 @@ class Prober:
             self.changed()
 
     def unread(self) -> dict[str, str]:
-        """Why nothing was read of late, by provider; one scrape that fails is nobody's news."""
+        """Return the scrape error of each provider that has failed several times in a row."""
         return {name: why for name, (why, times) in self.failing.items() if times >= _OF_LATE}
 
     def _known(self, name: str) -> tuple[Phase | None, int, bool]:
-        """What others act on: a streak that goes on is no news."""
+        """Return the parts of a provider's results whose change triggers a reconcile."""
         health, reading = self.health.get(name), self.readings.get(name)
         failed = self.failing.get(name, ("", 0))[1] >= _OF_LATE
         return health.phase if health else None, reading.number if reading else 0, failed
@@ -200,7 +199,7 @@ class Prober:
         self.failing[name] = (why, self.failing.get(name, ("", 0))[1] + 1)
 
     def _read_off(self, name: str, found: Scraped) -> None:
-        """The reading of a scrape. What the exporter measured before counts from then, and once."""
+        """Store a scrape's sample. One with an exporter timestamp ages from that time and counts only once."""
         before, now, signals = self.readings.get(name), self.now(), found.signals
         if found.buckets:
             latency = self.latencies.get(name, Latency()).seen(found.buckets, now)
@@ -224,15 +223,15 @@ class Prober:
         return read_exposition(bytes(body), config)
 
     def _ask(self, probe: Probe) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
-        """Never where a redirect points: a provider does not choose what this process asks."""
+        """GET without following redirects, so a provider cannot point the operator at another URL."""
         return self.http.get(probe.url, allow_redirects=False, ssl=self._context(probe.tls))
 
     def _context(self, tls: EndpointTls | None) -> ssl.SSLContext | bool:
-        """Raises OSError where the grid's TLS is asked for and our files make none."""
+        """Return a probe's TLS context. Raises OSError if it needs site TLS files that are unusable."""
         if tls is None:
             return True
         if self.identity is None:
-            raise FileNotFoundError("no identity")
+            raise FileNotFoundError("the site has no TLS identity")
         return self.identity.context(check_name=True, show=tls.client_certificate_secret_ref is not None)
 
     def _judge(self, name: str, verdict: Verdict, probe: Probe) -> None:

@@ -1,7 +1,4 @@
-"""One sentence for people to each reason a condition gives; what is well needs none.
-
-A reason is a word to look up and to alert on; what is wrong and where to mend it is said here.
-"""
+"""Human-readable messages for condition reasons. Healthy states have no message."""
 
 from __future__ import annotations
 
@@ -14,46 +11,46 @@ from grid.scoring.admission import Reason
 
 ADMISSION: Final[Mapping[Reason, str]] = {
     Reason.OPEN: "",
-    Reason.AWAITING_SAMPLE: "its metrics have not been read yet",
-    Reason.OVERLOADED: "its queue or KV cache is over the network's enterThreshold",
+    Reason.AWAITING_SAMPLE: "waiting for the first metrics scrape",
+    Reason.OVERLOADED: "queue or KV cache usage reached the network's enterThreshold",
     Reason.METRICS_MISSING: (
-        "its metrics hold no number for its queue or KV cache: see metricsConfig.signalNames, and "
-        "queueCapacity where the queue is a count"
+        "the metrics have no queue or KV cache value: set metricsConfig.signalNames, and "
+        "queueCapacity if the queue metric is a count"
     ),
-    Reason.RECOVERING: "it was closed, and opens again after the network's recoveryHoldDown",
-    Reason.PENDING: "not enough probes yet",
-    Reason.DEGRADED: "it answers its probes with an error or a redirect",
-    Reason.UNHEALTHY: "it does not answer its probes",
-    Reason.STALE: "what is known of it is too old",
-    Reason.EXPIRED: "what is known of it is older than the network's staleCandidateTtlSeconds",
+    Reason.RECOVERING: "the provider reopens after the network's recoveryHoldDown",
+    Reason.PENDING: "waiting for more health check results",
+    Reason.DEGRADED: "health checks return an error or a redirect",
+    Reason.UNHEALTHY: "health checks get no response",
+    Reason.STALE: "the provider's last report is stale",
+    Reason.EXPIRED: "the last report has been stale for longer than staleCandidateTtlSeconds",
     Reason.DRAINING: "trafficPolicy.drain is existingOnly",
     Reason.DRAINED: "trafficPolicy.drain is all",
 }
 
 NO_ANSWER: Final = "no_answer"
 UNTRUSTED: Final = "untrusted"
-NO_TLS: Final = "no TLS with it: its certificate is not one that is trusted here, or it speaks none"
+NO_TLS: Final = "TLS handshake failed: the provider's certificate is untrusted, or it does not serve TLS"
 UNREAD: Final[Mapping[str, str]] = {
     UNTRUSTED: NO_TLS,
-    NO_ANSWER: "its metrics endpoint does not answer in time",
-    ScrapeReason.REFUSED: "its metrics endpoint answers with a redirect or an error",
-    ScrapeReason.OVERSIZED: "its metrics are larger than 1 MiB",
-    ScrapeReason.MALFORMED: "what its metrics endpoint answers is no Prometheus text",
-    ScrapeReason.POOL_MISSING: "none of its metrics has metricsConfig.poolName as its label name",
+    NO_ANSWER: "the metrics endpoint is unreachable or timed out",
+    ScrapeReason.REFUSED: "the metrics endpoint returned a redirect or an error",
+    ScrapeReason.OVERSIZED: "the metrics response exceeds 1 MiB",
+    ScrapeReason.MALFORMED: "the metrics response is not in Prometheus text format",
+    ScrapeReason.POOL_MISSING: "no metric has a name label equal to metricsConfig.poolName",
 }
 
-UNHEARD: Final = "its operator is not heard: it is away, or seals with another key"
+UNHEARD: Final = "no gossip from the site's operator: it is unreachable or uses a different key"
 
 UNPROVED: Final[Mapping[Trust, str]] = {
-    Trust.PIN_MISMATCH: "its certificate is none of those that trust.canonicalFingerprints pins",
-    Trust.UNTRUSTED_ISSUER: "its certificate was not issued by the grid's CA",
+    Trust.PIN_MISMATCH: "the gateway's certificate matches none of trust.canonicalFingerprints",
+    Trust.UNTRUSTED_ISSUER: "the gateway's certificate was not issued by the grid's CA",
     Trust.IDENTITY_MISMATCH: (
-        "its certificate is another's: its common name must be the site's, its names hold tls.serverName"
+        "the gateway's certificate must have the site name as common name and tls.serverName as a DNS name"
     ),
-    Trust.CERTIFICATE_EXPIRED: "its certificate has expired",
-    Trust.CERTIFICATE_NOT_YET_VALID: "its certificate is not valid yet",
-    Trust.TRUST_MATERIAL_INVALID: "it shows no certificate that can be read",
-    Trust.TLS_PROTOCOL_ERROR: "what answers at its gateway speaks no TLS, or refuses our certificate",
-    Trust.CONNECTION_FAILED: "nothing answers at its gateway's address",
-    Trust.CONNECT_TIMEOUT: "its gateway does not answer in time",
+    Trust.CERTIFICATE_EXPIRED: "the gateway's certificate has expired",
+    Trust.CERTIFICATE_NOT_YET_VALID: "the gateway's certificate is not valid yet",
+    Trust.TRUST_MATERIAL_INVALID: "the gateway presented no valid certificate",
+    Trust.TLS_PROTOCOL_ERROR: "the gateway does not serve TLS or rejected the operator's certificate",
+    Trust.CONNECTION_FAILED: "cannot connect to the site's gateway",
+    Trust.CONNECT_TIMEOUT: "the connection to the site's gateway timed out",
 }

@@ -1,4 +1,4 @@
-"""Where one operator process is and runs: its environment. What it should do is in the resources."""
+"""Read the operator's process settings from environment variables. Policy comes from the CRDs."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from grid.telemetry.admin import may_bind
 
 
 class SettingsInvalid(Exception):
-    """The environment does not make a process that could run."""
+    """An environment variable is missing or invalid."""
 
 
 @dataclass(frozen=True, slots=True)
 class GatewayService:
-    """The Service before this site's own gateway, and the port of it that other sites use."""
+    """The Service and port through which other sites reach the local gateway."""
 
     namespace: str
     name: str
@@ -27,10 +27,12 @@ class GatewayService:
 
 @dataclass(frozen=True, slots=True)
 class MeshSettings:
-    """Where membership is heard, and where it is to be answered; "" is where it is heard.
+    """The gossip bind address and related settings.
 
-    gateway: None at a site that has none. pod: this process's own, "" outside a cluster.
-    faults: whether tests may break it over the admin port.
+    advertise: the address given to peers; empty uses the bind address.
+    gateway: None if the site has no gateway.
+    pod: our Pod's name; empty outside a cluster.
+    faults: enable fault injection on the admin port, for tests.
     """
 
     host: str = "127.0.0.1"
@@ -43,9 +45,11 @@ class MeshSettings:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """site: GRID_SITE, also the name in its certificate. tls: where tls.crt, tls.key and ca.crt are.
+    """The operator's process settings.
 
-    lease: in seconds, of GRID_LEASE_S; its renewal and retry follow from it.
+    site: GRID_SITE, which is also the certificate's common name.
+    tls: the directory with tls.crt, tls.key and ca.crt.
+    lease: derived from GRID_LEASE_S.
     """
 
     site: str
@@ -60,7 +64,7 @@ class Settings:
 
 
 def read_settings(env: Mapping[str, str], instance: str) -> Settings:
-    """*instance*: what tells this process from other replicas. Raises SettingsInvalid."""
+    """Parse the environment. *instance* identifies this replica. Raises SettingsInvalid."""
     site = env.get("GRID_SITE", "")
     if not is_identifier(site):
         raise SettingsInvalid("GRID_SITE must name this operator's site")

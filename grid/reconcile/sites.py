@@ -1,14 +1,14 @@
-"""A site's phase, from what is known of it now: its pins, its probes, its place in the mesh.
+"""Derive each GridSite's phase from its pins, probes and mesh membership.
 
-    Pending      nothing is known of it yet
-    Discovered   the mesh knows it, its gateway's address is not known
-    Connecting   it can be asked who it is, and has not proved it
-    Active       its certificate is the pinned one
-    Unreachable  it was Active, and has not answered for three probes
-    Left         it said goodbye
+    Pending      not seen yet
+    Discovered   a mesh member without a known gateway address
+    Connecting   identity not verified
+    Active       presented a pinned certificate
+    Unreachable  was Active, then failed three probes
+    Left         announced that it left
 
-What proves nothing never makes a site Active; a probe that fails to *reach* it, once or twice, does not take
-that away, nor one that fails by our own certificate; a certificate that is the wrong one does, at once.
+Only a verified certificate makes a site Active. A wrong certificate revokes that at once. One or two
+connection failures do not, nor does a problem with our own certificate.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from grid.reconcile.world import UNREACHED, Identified, Member, Membership, Reac
 from grid.scoring.health import Phase
 
 ACTIVE = "Active"
-# Where each phase may go. From any, what proves itself is Active, and who says goodbye has Left.
+# Allowed phase transitions. Active and Left are reachable from every phase.
 MOVES: dict[str, frozenset[str]] = {
     "Pending": frozenset({"Discovered", "Connecting", "Active", "Left"}),
     "Discovered": frozenset({"Connecting", "Active", "Left"}),
@@ -35,10 +35,7 @@ MOVES: dict[str, frozenset[str]] = {
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """A site's phase with the reason for it. verified: it has proved who it is, and may be routed to.
-
-    message: what is wrong; one that is verified may have something wrong too.
-    """
+    """A site's phase and reason. Only verified sites get traffic; they may still have an error message."""
 
     phase: str
     reason: str
@@ -50,11 +47,11 @@ class Standing:
 
 
 def standing(site: GridSite, world: World) -> Standing:
-    """What *site* is, in *world*."""
+    """Derive a site's phase from its spec, probe results and membership."""
     before = site.status.phase if site.status else "Pending"
     member = world.members.get((site.spec.grid_network_ref, site.metadata.name))
     if _has_left(site, member, world):
-        return Standing("Left", "Left", "it left the grid")
+        return Standing("Left", "Left", "the site left the grid")
     if site.metadata.name == world.site:
         return _own(site, before, world.identity)
     unproved = _unproved(site, member)
@@ -67,20 +64,19 @@ def standing(site: GridSite, world: World) -> Standing:
 
 
 def _has_left(site: GridSite, member: Member | None, world: World) -> bool:
-    """A goodbye stands until the site is a member again, also for an operator that did not hear it. Without a
-    mesh, nobody could come back."""
+    """Check whether a site has left. Left persists across restarts if there is a mesh to rejoin through."""
     if member is not None:
         return member.state is Membership.LEFT
     left = site.status is not None and site.status.phase == "Left"
     return left and world.has_mesh(site.spec.grid_network_ref) and site.metadata.name != world.site
 
 
-# Files that hold no certificate, rather than the wrong one.
+# The local certificate is unreadable, as opposed to wrong.
 _UNREADABLE = frozenset({Trust.TRUST_MATERIAL_MISSING, Trust.TRUST_MATERIAL_INVALID})
 
 
 def _own(site: GridSite, before: str, identity: Identified | None) -> Standing:
-    """Our own site is verified by our own certificate being the pinned one; it waits for no peer."""
+    """Verify the local site from its mounted certificate, without needing any peer."""
     if identity is None:
         return Standing(before, "AwaitingIdentityCheck")
     if identity.found is Trust.VERIFIED:
@@ -91,45 +87,49 @@ def _own(site: GridSite, before: str, identity: Identified | None) -> Standing:
 
 
 def _unproved(site: GridSite, member: Member | None) -> Standing | None:
-    """What keeps a site from being asked who it is; None if it can be."""
+    """Return the state of a site whose spec does not allow a probe, or None if it does."""
     trust = site.spec.trust
     endpoint = site.endpoint
     if endpoint is None and site.spec.role != "edge":
         if member is None:
             return Standing("Pending", "AwaitingDiscovery")
-        return Standing("Discovered", "GatewayAddressMissing", "its gateway's address is not known yet")
+        return Standing("Discovered", "GatewayAddressMissing", "the site's gateway address is not known yet")
     if endpoint is not None and split(endpoint.address) is None:
-        return Standing("Connecting", "GatewayAddressInvalid", "gatewayEndpoint.address is no host:port")
+        return Standing("Connecting", "GatewayAddressInvalid", "gatewayEndpoint.address must be host:port")
     if endpoint is not None and endpoint.tls.mode == "Plaintext":
-        return Standing("Connecting", "IdentityVerificationRequired", "plaintext proves nobody's identity")
+        return Standing(
+            "Connecting",
+            "IdentityVerificationRequired",
+            "tls.mode Plaintext cannot verify identity: use Mutual",
+        )
     if trust is not None and trust.cert_fingerprint is not None:
         return Standing(
             "Connecting",
             Trust.TRUST_MATERIAL_INVALID,
-            "certFingerprint proves nothing: use canonicalFingerprints",
+            "certFingerprint is not supported: use canonicalFingerprints",
         )
     if trust is None or trust.canonical_fingerprints is None:
         return Standing(
-            "Connecting", Trust.TRUST_MATERIAL_MISSING, "no canonicalFingerprints to verify it by"
+            "Connecting", Trust.TRUST_MATERIAL_MISSING, "set trust.canonicalFingerprints to verify the site"
         )
     if endpoint is not None and endpoint.tls.server_name is None:
-        return Standing("Connecting", Trust.TRUST_MATERIAL_MISSING, "no tls.serverName to verify it by")
+        return Standing("Connecting", Trust.TRUST_MATERIAL_MISSING, "set tls.serverName to verify the site")
     return None
 
 
-# What a wrong certificate or CA of ours looks like from here.
+# Probe results that a bad local certificate or CA can also cause.
 _DOUBTFUL = frozenset({Trust.UNTRUSTED_ISSUER, Trust.TLS_PROTOCOL_ERROR})
 
 
 def _is_ours(reach: Reach, identity: Identified | None) -> bool:
-    """Whether it is we who could not ask: a Secret of ours that breaks must not close every other site."""
+    """Check whether our own TLS material failed the probe. A broken Secret must not close other sites."""
     is_broken = identity is not None and identity.found is not Trust.VERIFIED
     return reach.found is Trust.TRUST_MATERIAL_MISSING or (is_broken and reach.found in _DOUBTFUL)
 
 
 def _unasked(site: GridSite, before: str, member: Member | None, own: str) -> Standing:
-    """What was proved stands."""
-    why = f"our own certificate cannot be used to ask it: see GridSite {own}"
+    """Keep a site's earlier verification while the local certificate is unusable."""
+    why = f"cannot probe the site because the local certificate is unusable: see GridSite {own}"
     if before == "Unreachable" or (before == ACTIVE and _is_dead(member)):
         return Standing("Unreachable", "OwnIdentityUnusable", why)
     if before == ACTIVE and _is_as_proved(site):
@@ -138,13 +138,13 @@ def _unasked(site: GridSite, before: str, member: Member | None, own: str) -> St
 
 
 def _is_as_proved(site: GridSite) -> bool:
-    """Whether its spec is the one its status was written for: other pins were never held to anything."""
+    """Check that the status is for the current generation, since edited pins have not been verified."""
     return site.status is not None and site.status.observed_generation == site.metadata.generation
 
 
 def _probed(before: str, reach: Reach | None, member: Member | None) -> Standing:
     if reach is None:
-        # A restarted operator has not probed yet; what was proved stands until then.
+        # A restarted operator keeps the stored phase until its first probe.
         if before == "Unreachable":
             return Standing(before, "AwaitingProbe")
         return (

@@ -1,6 +1,6 @@
-"""The status of each resource, from what was decided; written only where it says something new.
+"""Build resource statuses and Events, writing a status only when it changes.
 
-No age, count of probes or time of day is in a status: a grid in which nothing happens writes nothing.
+Statuses contain no ages or probe counts, so an idle grid causes no writes.
 """
 
 from __future__ import annotations
@@ -31,11 +31,12 @@ _MESH_TYPES = frozenset({"MeshRunning", "SiteNameUnique"})
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """What a site's status says beside its standing.
+    """The gossip-derived inputs to a GridSite's status.
 
-    member: its place in the mesh, None outside it. heard: whether the mesh has been heard; before that, what
-    was said of its place stands. certificate: PEM as it announced it, empty if it did not.
-    offers: whether any provider of models is known there; None while that is not known, and what was stays.
+    member: None if the site is not in the mesh.
+    synced: the mesh has synced; until then the stored MemberAlive condition is kept.
+    certificate: the gossiped PEM, or empty.
+    offers: the site has inference providers; None keeps the stored value.
     """
 
     member: Member | None = None
@@ -45,7 +46,7 @@ class Said:
 
 
 def site_status(site: GridSite, standing: Standing, said: Said, now: float) -> Iterator[WriteStatus | Emit]:
-    """The site's status, and an event when its phase or reason is new."""
+    """Yield a changed GridSite status, and an Event if its phase or reason changed."""
     before = site.status or SiteStatus()
     pem = said.certificate.decode("ascii", "replace") or before.public_cert_pem
     ready = standing.verified and not standing.message
@@ -77,8 +78,7 @@ def site_status(site: GridSite, standing: Standing, said: Said, now: float) -> I
 
 
 def _membership(standing: Standing, said: Said, before: SiteStatus) -> Iterator[Fact]:
-    """Its place in the mesh. A run that begins keeps what the one before it said, until it has heard others;
-    of who has left, that is never undone by silence."""
+    """Yield the MemberAlive condition. Keep the stored one until the mesh syncs, or if the site has left."""
     if said.member is not None:
         alive = said.member.state in {Membership.ALIVE, Membership.SUSPECT}
         why = sentences.UNHEARD if said.member.state is Membership.DEAD else ""
@@ -90,7 +90,7 @@ def _membership(standing: Standing, said: Said, before: SiteStatus) -> Iterator[
 def provider_status(
     declared: Declared, admitted: Admitted | None, now: float
 ) -> Iterator[WriteStatus | Emit]:
-    """The provider's status, and an event when its phase or reason is new."""
+    """Yield a changed InferenceProvider status, and an Event if its phase or reason changed."""
     provider, before = declared.provider, declared.provider.status or ProviderStatus()
     generation = provider.metadata.generation
     facts = [
@@ -127,11 +127,13 @@ def provider_status(
 
 @dataclass(frozen=True, slots=True)
 class Around:
-    """What a network's status says beside its overlays.
+    """The inputs to a GridNetwork's status, apart from its overlays.
 
-    standings: of its provider sites. told: capacities other sites gave. unserved: gateways that get no
-    overlay, each with why. problems: what in its spec is not honoured, and objects that could not be read.
-    mesh: None is not known yet, or not wanted.
+    site_states: the states of its provider sites.
+    remote: the number of providers at other sites.
+    unserved: a message for each gateway that gets no overlay.
+    problems: spec warnings and parse errors.
+    mesh: None if the mesh is starting or not configured.
     """
 
     standings: Mapping[str, Standing] = field(default_factory=dict)
@@ -142,7 +144,7 @@ class Around:
 
 
 def _metrics_read(declared: Declared, before: ProviderStatus) -> Fact:
-    """Until an operator that begins has scraped, what the one before it found stands."""
+    """Build the MetricsRead condition, keeping the stored one until the first scrape."""
     if declared.read is not None:
         why = sentences.UNREAD.get(declared.unread, "")
         return Fact("MetricsRead", declared.read, _camel(declared.unread) or "Read", why)
@@ -156,7 +158,7 @@ def network_status(
     around: Around,
     now: float,
 ) -> Iterator[WriteStatus | Emit]:
-    """The network's status, and events: its phase is new, or somebody else changed an overlay."""
+    """Yield a changed GridNetwork status, and Events for phase changes and restored overlays."""
     before = network.status or NetworkStatus()
     standings = around.standings
     phase = network_phase(standings)
@@ -183,12 +185,12 @@ def network_status(
             yield _event(network, "GridNetwork", phase, note, warning=phase == "Degraded")
     for outcome in outcomes:
         if outcome.write is not None and outcome.write.restored:
-            note = f"{outcome.write.namespace}/{outcome.write.name} was changed by somebody else"
+            note = f"restored {outcome.write.namespace}/{outcome.write.name} after an external change"
             yield _event(network, "GridNetwork", "OverlayRestored", note, warning=True)
 
 
 def network_phase(standings: Mapping[str, Standing]) -> str:
-    """Pending without sites, Initializing until one is Active, Degraded while one is Unreachable."""
+    """Derive the phase: Pending without sites, Initializing until one is Active, Degraded if one is lost."""
     phases = {standing.phase for standing in standings.values()}
     if not phases:
         return "Pending"
@@ -198,7 +200,7 @@ def network_phase(standings: Mapping[str, Standing]) -> str:
 
 
 def network_facts(phase: str, outcomes: Sequence[Outcome], around: Around) -> Iterator[Fact]:
-    """Each condition says what is wrong where, or that nothing is."""
+    """Yield a GridNetwork's conditions for readiness, gateways, candidates and spec warnings."""
     waiting = [
         outcome.gateway.ref.name + (f": {outcome.failed}" if outcome.failed else "")
         for outcome in outcomes
@@ -212,36 +214,40 @@ def network_facts(phase: str, outcomes: Sequence[Outcome], around: Around) -> It
         "GatewaysServed", not unserved, "GatewaysNotServed" if unserved else "AllServed", _names(unserved)
     )
     gateways = [outcome.gateway for outcome in outcomes if not outcome.gateway.site_known]
-    lost = [f"{gateway.ref.name}: there is no GridSite {gateway.target.site}" for gateway in gateways]
+    lost = [f"{gateway.ref.name}: GridSite {gateway.target.site} does not exist" for gateway in gateways]
     yield Fact("ConsumerSitesKnown", not lost, "GridSiteMissing" if lost else "AllKnown", _names(lost))
-    full = [f"{o.gateway.ref.name} left out {o.rendered.dropped}" for o in outcomes if o.rendered.dropped]
+    full = [
+        f"{o.gateway.ref.name}: {o.rendered.dropped} candidates dropped"
+        for o in outcomes
+        if o.rendered.dropped
+    ]
     yield Fact("CandidatesBounded", not full, "TooManyCandidates" if full else "WithinBounds", _names(full))
     twins = sorted({name for outcome in outcomes for name in outcome.rendered.duplicates})
-    same = "left out, since another has the same model, site and routingClusterRef: " if twins else ""
+    same = "omitted as duplicates of the same model, site and routingClusterRef: " if twins else ""
     reason = "DuplicateProviders" if twins else "AllDistinct"
     yield Fact("CandidatesDistinct", not twins, reason, same + _names(twins))
     yield Fact("SpecHonoured", not problems, "SpecInvalid" if problems else "AllHonoured", _names(problems))
 
 
 def _amiss(phase: str, standings: Mapping[str, Standing]) -> str:
-    """What keeps the phase from being Active."""
+    """Explain why a network is not Active."""
     if phase == "Pending":
-        return "no provider site names it in gridNetworkRef"
+        return "no provider GridSite references this network in gridNetworkRef"
     if phase == "Initializing":
         return f"no provider site is Active yet: see GridSite {_names(standings)}"
     lost = _names(name for name, standing in standings.items() if standing.phase == "Unreachable")
-    return f"not reached: {lost}" if lost else ""
+    return f"unreachable sites: {lost}" if lost else ""
 
 
 def mesh_facts(network: GridNetwork, before: NetworkStatus, mesh: MeshStanding | None) -> Iterator[Fact]:
-    """Whether this site is a member, and the only one of its name. What is not known yet stays as it was."""
+    """Yield MeshRunning and SiteNameUnique, keeping the stored conditions while the mesh starts."""
     if mesh is None:
         if network.spec.tls.swim_key_ref is not None:
             yield from (_kept(each) for each in before.conditions if each.type in _MESH_TYPES)
         return
     yield Fact("MeshRunning", mesh.running, mesh.reason, mesh.message)
     if mesh.running:
-        said = f"another of this name is at {mesh.taken_by}" if mesh.taken_by else ""
+        said = f"another node uses this site name at {mesh.taken_by}" if mesh.taken_by else ""
         yield Fact("SiteNameUnique", not said, "NameTaken" if said else "OnlyOne", said)
 
 
@@ -255,7 +261,7 @@ def _overlay_status(outcome: Outcome) -> dict[str, Any]:
     namespace, name = gateway.configmap
     reason, message = "" if gateway.site_known else "GridSiteMissing", ""
     if outcome.refused:
-        reason, message = "RefusedByGateway", f"the last document it was given: {outcome.refused}"
+        reason, message = "RefusedByGateway", f"the gateway rejected the last overlay: {outcome.refused}"
     if outcome.failed:
         reason, message = "OverlayApplyFailed", outcome.failed
     return {
@@ -278,7 +284,7 @@ def _overlay_status(outcome: Outcome) -> dict[str, Any]:
 
 
 def _budgets(network: GridNetwork) -> list[dict[str, Any]]:
-    """Spend is not gathered by this version; what it would be compared with is shown."""
+    """List the tenants' caps. Spend is zero because this version does not track it."""
     policy = network.spec.budget_policy
     tenants = sorted(policy.tenants, key=lambda tenant: tenant.tenant_id) if policy else []
     return [
@@ -294,7 +300,7 @@ def _event(
 
 
 def _waits(reason: str) -> bool:
-    """Whether it is only too early to say: nobody need look into that."""
+    """Check whether a reason only means "not known yet", which needs no Warning event."""
     return reason.startswith("Awaiting")
 
 

@@ -1,7 +1,7 @@
-"""The keys that seal a network's membership: a Secret as a ring, or why it is none. Never shows a byte of it.
+"""Read gossip encryption keys from a Secret. Errors never contain key material.
 
-data.key        32 raw bytes; seals, and opens          (swimKeyRef.key names another)
-data.previous   32 raw bytes, optional; opens only, while keys are rotated
+data.key        32 raw bytes; encrypts and decrypts (swimKeyRef.key overrides the name)
+data.previous   32 raw bytes, optional; only decrypts, during rotation
 """
 
 from __future__ import annotations
@@ -21,30 +21,30 @@ PREVIOUS: Final = "previous"
 
 @dataclass(frozen=True, slots=True)
 class NoKey:
-    """reason: a condition's. message: where and why, and nothing of the key."""
+    """The condition reason and message for an unusable gossip key."""
 
     reason: str
     message: str
 
 
 def keys_of(secret: Mapping[str, Any], ref: SecretRef) -> tuple[bytes, ...] | NoKey:
-    """The keys of a Secret's document, the sealing one first."""
+    """Decode a Secret's keys, with the encryption key first."""
     where = f"Secret {ref.namespace}/{ref.name}"
     data = secret.get("data") or {}
     name = ref.key or KEY
     if name not in data:
-        return NoKey("SwimKeyMalformed", f"{where} has no {name}")
+        return NoKey("SwimKeyMalformed", f"{where} has no data.{name}")
     try:
         keys = [base64.b64decode(data[each], validate=True) for each in (name, PREVIOUS) if each in data]
     except (binascii.Error, ValueError, TypeError):
-        return NoKey("SwimKeyMalformed", f"{where} is not base64")
+        return NoKey("SwimKeyMalformed", f"{where} contains invalid base64")
     return tuple(dict.fromkeys(keys))
 
 
 def ring_of(
     keys: tuple[bytes, ...], grid_id: str, ref: SecretRef, nonce: Callable[[], bytes]
 ) -> Keyring | NoKey:
-    """A ring of these keys, or which of them is none."""
+    """Build a keyring, or report which key is invalid."""
     try:
         return Keyring(grid_id, keys, nonce)
     except KeyUnusable as fault:

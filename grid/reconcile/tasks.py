@@ -1,7 +1,4 @@
-"""One task a thing, kept in step with the things there are.
-
-What is new begins, what changed begins again, what is gone ends. Each is a loop round one check, at its pace.
-"""
+"""Run one periodic task per key, restarting it when its settings change."""
 
 from __future__ import annotations
 
@@ -16,9 +13,11 @@ P = TypeVar("P")
 
 @dataclass(slots=True)
 class Rounds(Generic[K, P]):
-    """check: one round for a key, as a plan says; it raises nothing. every_s: the pause after it.
+    """A keyed set of periodic tasks.
 
-    random: 0..1; a round begins after a random part of its first pause, so that many do not begin as one.
+    check: runs one iteration and must not raise.
+    every_s: returns the pause between iterations.
+    random: returns 0..1, to stagger the first iterations.
     """
 
     check: Callable[[K, P], Awaitable[None]]
@@ -27,7 +26,7 @@ class Rounds(Generic[K, P]):
     _running: dict[K, tuple[P, asyncio.Task[None]]] = field(default_factory=dict)
 
     def keep(self, group: asyncio.TaskGroup, plans: Mapping[K, P]) -> None:
-        """Makes the running rounds those of *plans*."""
+        """Start, restart and cancel tasks to match *plans*."""
         for key in [key for key, (plan, _) in self._running.items() if plans.get(key) != plan]:
             self._running.pop(key)[1].cancel()
         for key, plan in plans.items():

@@ -1,8 +1,7 @@
-"""What one site tells the others of its capacity: the bytes of the mesh's state lane, both ways.
+"""Encode and decode the provider records in the gossip state lane.
 
-A record is a list of values in a fixed order: short on the wire, and a later version may add at the end. Ages
-travel, instants do not. What a site says of itself is believed only as far as its shape: names, bounds and
-numbers are held here, and a credential has no place in it.
+A record is a compact positional array that later versions may extend. It carries ages instead of timestamps,
+and never credentials. Decoding validates names, sizes and numbers.
 """
 
 from __future__ import annotations
@@ -19,11 +18,11 @@ from grid.reconcile.world import Capacity, Drain
 from grid.scoring.health import Phase
 from grid.scoring.signals import Category, Signals
 
-# A site with more would fill a gateway's whole overlay by itself.
+# A site with more providers would fill an entire overlay.
 MAX_RECORDS = 1024
 _Names = Annotated[list[str], msgspec.Meta(max_length=256)]
 _Measure = Annotated[float, msgspec.Meta(ge=0)] | None
-# Two digits rank as well as all of them, and make fewer different messages.
+# Two decimals are enough for ranking and make updates less frequent.
 _DIGITS = 2
 
 
@@ -51,23 +50,23 @@ _decoder = msgspec.msgpack.Decoder(_Records)
 
 
 class ToldRejected(Exception):
-    """Bytes are not what a site tells; what it told before stands until it is stale."""
+    """A gossiped provider record is invalid. The site's previous records stay in use until stale."""
 
 
 def tell(capacities: Iterable[Capacity], now: float) -> bytes:
-    """This site's capacity for one network, by provider name."""
+    """Encode one network's local capacities, sorted by provider name."""
     records = [_record(each, now) for each in sorted(capacities, key=lambda each: each.provider)]
     return msgspec.msgpack.encode(records[:MAX_RECORDS])
 
 
 def hear(data: bytes, network: str, site: str, age_s: float, now: float) -> tuple[Capacity, ...]:
-    """What *site* told of *network*, *age_s* ago. Raises ToldRejected for anything else."""
+    """Decode the capacities that *site* published *age_s* ago. Raises InvalidProviderRecord."""
     try:
         records = _decoder.decode(data)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as fault:
         raise ToldRejected(type(fault).__name__) from None
     if len({record.provider for record in records}) != len(records):
-        raise ToldRejected("a provider twice")
+        raise ToldRejected("duplicate provider name")
     return tuple(_capacity(record, network, site, age_s, now) for record in records)
 
 
@@ -102,13 +101,13 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
     labels = [text for pair in record.access for text in pair if text]
     names = (record.provider, record.cluster, *record.models, *labels)
     if not all(map(is_identifier, names)):
-        raise ToldRejected("a name beyond its bounds")
+        raise ToldRejected("a name is empty, too long or contains control characters")
     signals = Signals(record.queue, record.kv_cache, record.prefix_hit, record.p99_ms, record.cost_usd_per_1k)
     numbers = (signals.queue, signals.kv_cache, signals.prefix_hit, signals.p99_ms, signals.cost_usd_per_1k)
     if not all(
         number is None or math.isfinite(number) for number in (*numbers, record.age_s, record.fresh_for_s)
     ):
-        raise ToldRejected("a number that is none")
+        raise ToldRejected("a number is not finite")
     return Capacity(
         network=network,
         site=site,

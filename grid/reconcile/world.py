@@ -1,11 +1,6 @@
-"""The World: all that was observed, at one instant, as values. `decide` reads nothing else.
+"""The immutable snapshot that `observe` produces and `decide` consumes.
 
-    resources (as the API holds them) ── what was measured here (probes, scrapes)
-    what other sites say (the mesh)   ── what gateways say of themselves
-    the overlays that are stored      ── when this process began
-
-Whoever observes fills it; whoever decides never asks for more. Instants are Unix seconds by this host's
-clock; no instant of another site's clock is in it, only ages.
+Timestamps are Unix seconds on the local clock. Other sites contribute only ages.
 """
 
 from __future__ import annotations
@@ -22,7 +17,7 @@ from grid.crd.site import GridSite
 from grid.scoring.health import Health, Phase
 from grid.scoring.signals import Category, Signals
 
-# The Secret with an operator's certificate, in its own namespace, and the key the grid's CA is under.
+# The Secret with the site's certificate, in the operator's namespace, and its CA key.
 SITE_SECRET, CA_KEY = "site-tls", "ca.crt"
 # How long a report on a provider stays fresh by default.
 FRESH_FOR_S = 30.0
@@ -30,7 +25,7 @@ FRESH_FOR_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """One scrape. number: counts this provider's scrapes. at: when its answer came."""
+    """One scrape's signals, with a per-provider sequence number and the sample time."""
 
     number: int
     at: float
@@ -38,7 +33,7 @@ class Reading:
 
 
 class Drain(StrEnum):
-    """How far a provider is taken out by hand; the resource's values."""
+    """The values of an InferenceProvider's `trafficPolicy.drain`."""
 
     NONE = "none"
     EXISTING_ONLY = "existingOnly"
@@ -47,12 +42,15 @@ class Drain(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """A provider at one site, wherever it was declared: what gossip carries and what scoring needs.
+    """A provider at one site, as gossiped and scored.
 
-    models: by name. cluster: what gateways call the way to it. access: labels a gateway's site must carry.
-    phase: its health as its own site judges it. measured: whether it should have readings.
-    reading: the number of the newest, None before the first. signals: what it held, and the cost.
-    age_s: how old what is known was when it reached us, at `at`. It is fresh for fresh_for_s in all.
+    cluster: the gateways' upstream cluster for it.
+    access: labels that a gateway's site must have.
+    phase: its health according to its own site.
+    measured: it has a metricsConfig.
+    reading: the latest sample's sequence number; None before the first.
+    signals: the latest sample, plus cost.
+    age_s: the report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
 
     network: str
@@ -74,7 +72,7 @@ class Capacity:
 
 
 class Membership(StrEnum):
-    """What the mesh holds of a site."""
+    """A site's SWIM membership state."""
 
     ALIVE = "alive"
     SUSPECT = "suspect"
@@ -84,7 +82,7 @@ class Membership(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SiteFacts:
-    """What a site gossips of itself beside its state; "" is not said."""
+    """The role and location that a site gossips. Unset fields are empty."""
 
     role: str = ""
     region: str = ""
@@ -95,7 +93,7 @@ class SiteFacts:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A site as the mesh sees it. since: when it came to be so, here. address: its gateway, as it gossips."""
+    """A site's membership state, the local time it began, and its gossiped gateway address and metadata."""
 
     state: Membership
     since: float
@@ -105,9 +103,9 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class MeshStanding:
-    """How a network's membership stands here. running: whether this site is a member.
+    """The local site's membership status in one network.
 
-    taken_by: the address of another that lives under our name; empty where there is none.
+    taken_by: the address of another live node with our site name, or "".
     """
 
     running: bool
@@ -117,7 +115,7 @@ class MeshStanding:
 
 
 class Trust(StrEnum):
-    """What a TLS probe of a site found. The first is proof; the last two say nothing about trust."""
+    """The result of verifying a certificate. Connection failures and timeouts say nothing about trust."""
 
     VERIFIED = "TlsVerified"
     PIN_MISMATCH = "PinMismatch"
@@ -134,7 +132,7 @@ class Trust(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Identified:
-    """What the check of a certificate found. detail: what is wrong, for people; "" if nothing is."""
+    """The result of checking the local certificate, with an error message if it failed."""
 
     found: Trust
     detail: str = ""
@@ -145,7 +143,7 @@ UNREACHED = frozenset({Trust.CONNECTION_FAILED, Trust.CONNECT_TIMEOUT})
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """The last probe of a site, and its run of consecutive results, where OK is VERIFIED."""
+    """A site's latest probe result and its count of consecutive successes or failures."""
 
     found: Trust
     health: Health
@@ -153,10 +151,12 @@ class Reach:
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """An overlay's ConfigMap as it is. text: None if the key is not there.
+    """An overlay ConfigMap as observed.
 
-    revision: as its annotation says, 0 if that says nothing; for when the text is lost.
-    immutable: whether somebody made it so; the API changes it no more.
+    text: None if the data key is missing.
+    revision: from the annotation, or 0; used if the text is lost.
+    immutable: the API server rejects updates to it.
+    overlay: the parsed text; None if it is invalid or this process already tracks the gateway.
     """
 
     namespace: str
@@ -170,22 +170,25 @@ class Stored:
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """site, namespace: this operator's own. networks, sites, providers: in the API, by name.
+    """Everything that one reconcile reads.
 
-    unreadable: problems of objects that are not what they say, by `Kind name`.
-    health, readings: of this cluster's providers, by name; absent before the first.
-    unread: why this cluster's providers gave no reading of late, by name; absent where they do.
-    capacities: what other sites offer. members: by (network, site). reached: by site, absent if never probed.
-    reported: each (network, site) whose list of providers has arrived, even an empty one.
-    identity: what the check of our own certificate found; None while there is no GridSite to check it for.
-    gateway: where our own is to be reached, `host:port`; empty where that is not known. meshes: by network.
-    certificates: what sites announced as theirs, PEM, by (network, site).
-    gateways: last status by (namespace, gateway); absent if none was read.
-    closed: namespaces whose ConfigMaps cannot be read, and why. stored: all other overlay ConfigMaps.
-    unwritten: overlays the API would not take when last tried, by (namespace, name), and why.
-    settled: the mesh and the scrapes have been heard once.
-    ahead_s: by how much this host's clock was set since the process began. Instants here go on steadily, so
-    that nothing ages when it is set; what is stamped for others goes by the clock.
+    site, namespace: the operator's own.
+    networks, sites, providers: the custom resources, sorted by name.
+    unreadable: parse errors by `Kind name`.
+    health, readings, scrape_errors: probe results of local providers, by name.
+    capacities: the providers of other sites.
+    members, certificates: gossiped membership and PEM, by (network, site).
+    site_probes: gateway probe results by site.
+    identity: the local certificate check; None without a local GridSite.
+    gateways: the last /status by (namespace, gateway).
+    stored: the overlay ConfigMaps in readable namespaces.
+    forbidden_namespaces: the error for each namespace whose ConfigMaps are unreadable.
+    write_errors: the errors of failed overlay writes, by (namespace, name).
+    gateway: the local gateway's `host:port`, or "".
+    meshes: mesh status by network.
+    settled: the mesh has synced and every provider probe has run once.
+    clock_offset_s: wall-clock minus monotonic time. Ages use the latter, published timestamps the former.
+    reported: each (network, site) whose provider list has arrived, even if it is empty.
     """
 
     site: str
@@ -214,7 +217,7 @@ class World:
     reported: frozenset[tuple[str, str]] = frozenset()
 
     def has_mesh(self, network: str) -> bool:
-        """Whether *network* wants a mesh; whether one runs, its standing says."""
+        """Check whether *network* is configured for gossip, whether or not its mesh is running."""
         return any(
             each.metadata.name == network and each.spec.tls.swim_key_ref is not None for each in self.networks
         )

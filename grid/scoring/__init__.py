@@ -1,1 +1,1 @@
-"""From measurements to an order: signals, distance, admission, hard gates, the one sort key. Pure."""
+"""Rank providers by health, admission, hard gates, locality and load. No I/O."""

@@ -1,4 +1,4 @@
-"""Whether a provider takes work: a state machine over its pressure, with hysteresis and limits above it.
+"""The admission state machine: close and reopen a provider by load, with hysteresis.
 
     state              sample                                        next
     new_and_existing   pressure >= 0.85, or none, 2 samples in a     existing_only
@@ -6,13 +6,11 @@
     existing_only      recovered: 3 samples in a row, 30 s since     new_and_existing
                        the first of them, and 10 s in this state
 
-Recovered is pressure <= 0.70 after an overload, and merely below 0.85 after anything else. Between the two
-thresholds nothing changes. So one sample, whatever it says, moves nothing.
+These are the defaults of `admissionPolicy`. Recovery needs pressure <= 0.70 after an overload and < 0.85
+otherwise, so a single outlier changes nothing.
 
-A limit (drained, unhealthy, expired) holds at once and for as long as it lasts; leaving `none` goes by
-existing_only and its hold-down, so a provider that comes back is not given everything in one moment.
-
-Source: the enter and exit thresholds and their names are the resource's `admissionPolicy`.
+A limit (drained, unhealthy, expired) applies immediately. When it ends, the provider passes through
+existing_only and the hold-down before it gets new sessions.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ from grid.contract.overlay import Admission
 
 
 class Reason(StrEnum):
-    """Why a provider is admitted as it is; a closed set, used in status and `explain`."""
+    """The reason for a provider's admission state, shown in its status and by `explain`."""
 
     OPEN = "open"
     AWAITING_SAMPLE = "awaiting_sample"
@@ -40,20 +38,20 @@ class Reason(StrEnum):
     DRAINED = "drained"
 
 
-# Reasons that say nothing is known, rather than that something is wrong.
+# Reasons that indicate missing data rather than a failure.
 UNKNOWN = frozenset({Reason.AWAITING_SAMPLE, Reason.METRICS_MISSING, Reason.PENDING})
-# What samples closed, samples must open.
+# States that only healthy samples can end.
 _CLOSED_BY_SAMPLES = frozenset({Reason.OVERLOADED, Reason.METRICS_MISSING, Reason.RECOVERING})
-# Members by name: looking one up through its class costs more than all that is done with it here.
+# Module-level aliases avoid slow enum attribute lookups in the hot path.
 _OPEN, _AWAITING, _OVERLOADED = Reason.OPEN, Reason.AWAITING_SAMPLE, Reason.OVERLOADED
 _NEW_AND_EXISTING, _EXISTING_ONLY = Admission.NEW_AND_EXISTING, Admission.EXISTING_ONLY
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """Thresholds are shares 0..1, exit below enter; durations are seconds.
+    """Hysteresis settings. Thresholds are in 0..1 with `exit` below `enter`; durations are seconds.
 
-    missing: what a provider that should be measured and is not may take.
+    missing: the admission state of a provider whose metrics have no load signal.
     """
 
     enter: float = 0.85
@@ -66,15 +64,16 @@ class Policy:
 
 
 def instantaneous(policy: Policy) -> Policy:
-    """The same thresholds without memory: each sample decides alone."""
+    """Return *policy* without hysteresis, so that each sample takes effect at once."""
     return replace(policy, exit=policy.enter, failures=1, successes=1, minimum_state_s=0.0, hold_down_s=0.0)
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One reading. number: tells samples apart; the same one seen again counts once.
+    """One load measurement.
 
-    pressure: the fullest of the signals looked at, 0..1; None if the sample held none of them.
+    number: a sequence number, so that a repeated sample counts once.
+    pressure: the highest load signal in 0..1, or None if all are missing.
     """
 
     number: int
@@ -83,7 +82,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """What is allowed at most, whatever the pressure."""
+    """A cap on admission that applies regardless of load."""
 
     state: Admission
     reason: Reason
@@ -91,11 +90,12 @@ class Limit:
 
 @dataclass(frozen=True, slots=True)
 class Admitted:
-    """The machine's memory. since: when this state began, Unix seconds.
+    """A provider's admission state and sample counters.
 
-    bad, absent, good: consecutive samples against, without pressure, and for.
-    good_since: when the good ones began.
-    sample: the last one's number, None before the first.
+    since: when the state began, in Unix seconds.
+    bad, absent, good: consecutive samples that were overloaded or empty, empty, and healthy.
+    good_since: when the healthy streak began.
+    sample: the last sample's number, or None.
     """
 
     state: Admission
@@ -109,17 +109,14 @@ class Admitted:
 
 
 def unseen(now: float) -> Admitted:
-    """A provider nothing is known of: closed to new work."""
+    """Return the state of a new provider, which is closed to new sessions until its first sample."""
     return Admitted(_EXISTING_ONLY, _AWAITING, now)
 
 
 def admit(
     admitted: Admitted, sample: Sample | None, limit: Limit | None, policy: Policy, now: float
 ) -> Admitted:
-    """The state after *sample* under *limit*.
-
-    sample: the newest one; None if there never was any. Called again with the same sample, only time passes.
-    """
+    """Advance the state machine with the latest *sample*, if any. Repeating a sample only advances time."""
     if sample is not None and sample.number != admitted.sample:
         admitted = _counted(admitted, sample, policy, now)
     if limit is not None:
@@ -136,7 +133,7 @@ def admit(
 def _counted(admitted: Admitted, sample: Sample, policy: Policy, now: float) -> Admitted:
     bad = absent = good = 0
     good_since = admitted.good_since
-    # After an overload the pressure must have gone; after anything else it is enough that there is none.
+    # Only recovery from an overload has to reach the lower exit threshold.
     recovered = policy.exit if admitted.reason is _OVERLOADED else policy.enter
     if sample.pressure is None:
         bad, absent = admitted.bad + 1, admitted.absent + 1
@@ -150,14 +147,14 @@ def _counted(admitted: Admitted, sample: Sample, policy: Policy, now: float) -> 
 
 
 def is_at_rest(admitted: Admitted, policy: Policy) -> bool:
-    """Whether neither time nor the end of a limit can change it: only another sample, or a limit, can."""
+    """Check that only a new sample or limit, and not time alone, can change the state."""
     return admitted.reason is _OPEN and admitted.bad < policy.failures
 
 
 def _limited(admitted: Admitted, limit: Limit, now: float) -> Admitted:
-    """Samples under a limit do not count towards recovery: the hold-down begins when it ends.
+    """Apply a limit and reset recovery, so that the hold-down starts when the limit ends.
 
-    A provider never seen stays so under a limit that allows it no less, so that its first sample counts.
+    A new provider stays in AWAITING_SAMPLE under an existing_only limit, so its first sample still opens it.
     """
     if admitted.reason is _AWAITING and limit.state is admitted.state:
         return admitted
@@ -165,7 +162,7 @@ def _limited(admitted: Admitted, limit: Limit, now: float) -> Admitted:
 
 
 def _first(admitted: Admitted, sample: Sample, policy: Policy, now: float) -> Admitted:
-    """The first sample is believed: there is no state yet that it could make oscillate."""
+    """Apply the first sample without hysteresis, since there is no earlier state to flap from."""
     if sample.pressure is None:
         return _moved(admitted, policy.missing, Reason.METRICS_MISSING, now)
     if sample.pressure >= policy.enter:
@@ -180,7 +177,7 @@ def _fallen(admitted: Admitted, policy: Policy, now: float) -> Admitted:
 
 
 def _released(admitted: Admitted, now: float) -> Admitted:
-    """The limit is gone. What the samples themselves closed waits for the samples to open it."""
+    """Start recovery after a limit ends, unless the provider is already waiting for healthy samples."""
     if admitted.reason in _CLOSED_BY_SAMPLES:
         return admitted
     released = _moved(admitted, _EXISTING_ONLY, Reason.RECOVERING, now)

@@ -1,9 +1,9 @@
-"""How far a provider's site is from a gateway, by what both sites say of where they stand.
+"""Compute the locality tier between a gateway's site and a provider's site.
 
     same_site < same_zone < same_region < cross_region < unknown
 
-A perspective is a property of where a gateway is deployed; nothing of a request enters it. What a site does
-not say is unknown, never assumed near.
+The tier depends on where the gateway is deployed, never on the request. A missing region is unknown, not
+near.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from grid.contract.overlay import Tier
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a site stands. "" is not said. A zone counts within its region only."""
+    """A site's location. Unset fields are empty, and zones are compared only within a region."""
 
     site: str
     region: str = ""
@@ -23,12 +23,12 @@ class Place:
     sovereignty_zone: str = ""
 
 
-# Of a gateway whose site is not known: everything is unknown to it, and nothing local.
+# The location of a gateway without a GridSite. Every provider is in the unknown tier from here.
 NOWHERE = Place("")
 
 
 def distance(perspective: Place, provider: Place) -> Tier:
-    """The tier *provider* is in, seen from *perspective*."""
+    """Return the locality tier of *provider* relative to *perspective*."""
     if not perspective.site:
         return Tier.UNKNOWN
     if perspective.site == provider.site:
@@ -44,10 +44,7 @@ def distance(perspective: Place, provider: Place) -> Tier:
 
 @dataclass(slots=True)
 class Sight:
-    """`distance` from one perspective, worked out once a site: providers are many, places fewer.
-
-    A site that has moved is another Place, and looked at anew.
-    """
+    """Caches each site's locality tier for one gateway, until the site's location changes."""
 
     perspective: Place
     _seen: dict[str, tuple[Place, Tier]] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""Why each candidate stands where it stands, in words: for `explain`, not for machines to act on."""
+"""Format a ranking as human-readable text for `grid-operator explain`."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from grid.scoring.signals import Score, score
 
 
 def parts(placed: Placed, preference: Preference) -> Score:
-    """The weighted contributions that make a candidate's score."""
+    """Return each signal's weighted contribution to a candidate's score."""
     return score(placed.offer.signals, placed.offer.category, placed.tier, preference.weights)
 
 
 def explain(ranking: Ranking, preference: Preference) -> Iterator[str]:
-    """One line a candidate, best first, then one line an offer that was refused or is a duplicate."""
+    """Yield one line per candidate in rank order, then one per rejected or duplicate offer."""
     for place, placed in enumerate(ranking.ranked):
         freshness = "fresh" if placed.fresh else "stale"
         yield (

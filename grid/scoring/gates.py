@@ -1,9 +1,8 @@
-"""Hard gates: what keeps a provider out of a gateway's overlay before anything is preferred.
+"""Hard gates that exclude a provider from a gateway's overlay regardless of its score.
 
     access policy -> residency -> trust -> lifecycle -> freshness -> admission
 
-The order is the document's; the first gate that refuses is the reason given. No score, however good, passes a
-gate.
+The first gate that rejects an offer supplies the reason.
 """
 
 from __future__ import annotations
@@ -15,13 +14,13 @@ from grid.scoring.admission import UNKNOWN
 from grid.scoring.health import Phase
 from grid.scoring.offer import Freshness, Offer, Profile, View
 
-# Asked some 50,000 times a decision; a member looked up through its class costs four times one held by name.
+# Gates run about 50,000 times per reconcile, and these aliases are four times faster than enum lookups.
 _UNAVAILABLE, _EXPIRED, _NONE = Phase.UNAVAILABLE, Freshness.EXPIRED, Admission.NONE
 _WORKLOAD = Profile.WORKLOAD
 
 
 class Refusal(StrEnum):
-    """Which gate refused, and why; a closed set, for `explain` and conditions."""
+    """The gate that rejected an offer, shown by `explain` and in conditions."""
 
     ACCESS_POLICY = "access_policy"
     RESIDENCY = "residency"
@@ -32,7 +31,7 @@ class Refusal(StrEnum):
 
 
 def access_policy(offer: Offer, view: View) -> Refusal | None:
-    """The provider's selector is matched against the labels of the gateway's site, all of them."""
+    """Require the gateway's site to have every label in the provider's access policy."""
     for label, value in offer.access:
         if view.labels.get(label) != value:
             return Refusal.ACCESS_POLICY
@@ -40,23 +39,23 @@ def access_policy(offer: Offer, view: View) -> Refusal | None:
 
 
 def residency(offer: Offer, view: View) -> Refusal | None:
-    """A gateway in a sovereignty zone uses providers of that zone only; a zone not said is another zone."""
+    """Restrict a gateway in a sovereignty zone to providers that declare the same zone."""
     zone = view.place.sovereignty_zone
     return Refusal.RESIDENCY if zone and zone != offer.place.sovereignty_zone else None
 
 
-def trust(offer: Offer, view: View) -> Refusal | None:  # noqa: ARG001 (gates have one shape)
-    """Only a site whose certificate has been verified is routed to."""
+def trust(offer: Offer, view: View) -> Refusal | None:  # noqa: ARG001 (common gate signature)
+    """Reject providers at sites whose certificate is not verified."""
     return None if offer.trusted else Refusal.SITE_NOT_ACTIVE
 
 
 def lifecycle(offer: Offer, view: View) -> Refusal | None:  # noqa: ARG001
-    """A provider that does not answer its probes takes nothing."""
+    """Reject providers that do not respond to health checks."""
     return Refusal.PROVIDER_UNAVAILABLE if offer.phase is _UNAVAILABLE else None
 
 
 def freshness(offer: Offer, view: View) -> Refusal | None:  # noqa: ARG001
-    """Stale is admission's matter until the stale candidate's time is over."""
+    """Reject providers whose report has expired. Admission handles those that are only stale."""
     return Refusal.STATE_EXPIRED if offer.freshness is _EXPIRED else None
 
 
@@ -65,9 +64,9 @@ def admission(offer: Offer, view: View) -> Refusal | None:
 
 
 def refuse(offer: Offer, view: View) -> Refusal | None:
-    """The first gate that refuses; None if all let the offer through."""
+    """Return the first gate's rejection, or None if the offer passes all gates."""
     if not offer.access and not view.place.sovereignty_zone and _is_open(offer):
-        return None  # what the gates below would say of nearly all: there are 50,000 to ask for
+        return None  # fast path for the common case
     return (
         access_policy(offer, view)
         or residency(offer, view)
@@ -79,7 +78,7 @@ def refuse(offer: Offer, view: View) -> Refusal | None:
 
 
 def _is_open(offer: Offer) -> bool:
-    """Whether the gates that look at the offer alone let it through, whatever the profile."""
+    """Check the gates that do not depend on the gateway."""
     return (
         offer.trusted
         and offer.phase is not _UNAVAILABLE
@@ -89,7 +88,7 @@ def _is_open(offer: Offer) -> bool:
 
 
 def admitted(offer: Offer, view: View) -> Admission:
-    """The admission a gateway is told. Where nothing is known, a workload gateway goes on as before."""
+    """Return the admission state to publish. Workload gateways treat missing data as open."""
     if view.profile is _WORKLOAD and offer.reason in UNKNOWN:
         return Admission.NEW_AND_EXISTING
     return offer.admission

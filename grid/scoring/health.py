@@ -1,11 +1,10 @@
-"""A provider's health from its probes: consecutive results decide, one never does.
+"""Derive a provider's health from consecutive probe results.
 
               3 not OK in a row                        2 OK in a row
     any state ─────────────────► degraded | unavailable ────────────► available
 
-`degraded` answers, but not with success; `unavailable` does not answer. The last result of the streak says
-which, and from one to the other it takes a streak of that one's own. Before anything is known a provider is
-pending.
+A degraded provider responds with errors; an unavailable one does not respond. The streak's last result
+selects which, and switching between the two takes another full streak. Providers start as pending.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from enum import StrEnum
 
 
 class Verdict(StrEnum):
-    """What one probe found. The last: there was no TLS to ask over."""
+    """The result of one health probe. UNTRUSTED means that the TLS handshake failed."""
 
     OK = "ok"
     ERROR = "error"
@@ -24,7 +23,7 @@ class Verdict(StrEnum):
 
 
 class Phase(StrEnum):
-    """Whether a provider can be used; the values are the resource's status.phase."""
+    """The values of an InferenceProvider's `status.phase`."""
 
     PENDING = "Pending"
     AVAILABLE = "Available"
@@ -41,7 +40,7 @@ _FAILED = {
 
 @dataclass(frozen=True, slots=True)
 class Thresholds:
-    """Consecutive results needed to fall, and to rise."""
+    """Consecutive probe results needed to become unhealthy and healthy."""
 
     failures: int = 3
     successes: int = 2
@@ -49,9 +48,11 @@ class Thresholds:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """phase: as decided. since: when it was, in Unix seconds.
+    """A health phase with its probe counters.
 
-    failures, successes: the running streak. alike: how many of its last results were `last`.
+    since: when the phase began, in Unix seconds.
+    failures, successes: the current streak.
+    repeats: consecutive results equal to `last`.
     """
 
     phase: Phase
@@ -63,12 +64,12 @@ class Health:
 
 
 def unknown(now: float) -> Health:
-    """Nothing was probed yet."""
+    """Return the pending state used before the first probe."""
     return Health(Phase.PENDING, now)
 
 
 def probed(health: Health, verdict: Verdict, thresholds: Thresholds, now: float) -> Health:
-    """The health after one more probe."""
+    """Return the health state after one more probe result."""
     health = replace(health, last=verdict, alike=health.alike + 1 if verdict is health.last else 1)
     if verdict is Verdict.OK:
         health = replace(health, successes=health.successes + 1, failures=0)

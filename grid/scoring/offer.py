@@ -1,4 +1,4 @@
-"""One provider's capability as Grid knows it, before any perspective; and a gateway's view of it."""
+"""The inputs to ranking: a provider's offer and a gateway's view."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from grid.scoring.signals import Category, Signals
 
 
 class Freshness(StrEnum):
-    """How old what is known is: within its bound, past it, or past the time a stale candidate may stay."""
+    """The age class of a provider's report. Stale becomes expired after `staleCandidateTtlSeconds`."""
 
     FRESH = "fresh"
     STALE = "stale"
@@ -22,7 +22,7 @@ class Freshness(StrEnum):
 
 
 class Profile(StrEnum):
-    """What a gateway does about what is not known: `external` stays closed, `workload` goes on."""
+    """How a gateway treats providers with missing data: `external` fails closed, `workload` fails open."""
 
     EXTERNAL = "external"
     WORKLOAD = "workload"
@@ -30,14 +30,14 @@ class Profile(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """A capability (kind, name) at a site.
+    """One capability (kind, name) of one provider, independent of any gateway.
 
-    place: of the provider's site. cluster: what gateways call the way to it.
-    provider: the resource it comes from; tells duplicates apart and names them to people.
-    access: labels a gateway's site must carry; empty allows every site.
-    trusted: the site is Active: its certificate is the pinned one.
-    admission, reason: the admission machine's answer.
-    base: the part of the score that no perspective changes.
+    place: the location of the provider's site.
+    cluster: the gateways' upstream cluster for it.
+    provider: the InferenceProvider's name, used to resolve and report duplicates.
+    access: labels that a gateway's site must have; empty allows all.
+    trusted: the provider's site is Active.
+    base: the score without locality.
     """
 
     kind: str
@@ -60,10 +60,7 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """From where a gateway looks: its site's place and labels, and its profile.
-
-    A gateway whose site is not known has a place without a name: nothing is near it, and no label matches.
-    """
+    """A gateway's location, site labels and profile. Without a GridSite, location and labels are empty."""
 
     place: Place
     labels: Mapping[str, str] = field(default_factory=dict)

@@ -1,10 +1,10 @@
-"""The one order of a capability's candidates, as one gateway sees them; and why each stands where it stands.
+"""Rank the offers of one capability for one gateway.
 
     geographyFirst   admission, tier, score, freshness, stable_id
     scoreFirst       admission, freshness, score, tier, stable_id
 
-The order is total: stable ids differ. It is also steady: two candidates whose scores differ by less than the
-dead-band keep the order they had, so metrics that wiggle make no new revision.
+Stable ids make the order total. Candidates whose scores are within the dead band keep their previous order,
+so metric noise causes no new revision.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from grid.scoring.gates import Refusal, admitted, refuse
 from grid.scoring.offer import Freshness, Offer, View
 from grid.scoring.signals import LOCALITY, Weights
 
-# About two per cent of the largest score: what a scrape changes without anybody having done anything.
+# About 2% of the maximum score, which is typical noise between scrapes.
 DEAD_BAND = 0.25
 
 
 class Order(StrEnum):
-    """Which comes first among candidates that are admitted alike: how near they are, or how good."""
+    """Whether locality or score ranks first among candidates with the same admission state."""
 
     GEOGRAPHY_FIRST = "geographyFirst"
     SCORE_FIRST = "scoreFirst"
@@ -34,7 +34,7 @@ class Order(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Preference:
-    """What a network prefers; `dead_band` is in score units."""
+    """A network's ranking settings. `dead_band` is in score units."""
 
     order: Order = Order.GEOGRAPHY_FIRST
     weights: Weights = field(default_factory=Weights)
@@ -42,7 +42,7 @@ class Preference:
 
 
 class Placed(NamedTuple):
-    """A candidate that passed the gates, with the parts of its sort key."""
+    """An offer that passed the gates, with the components of its sort key."""
 
     offer: Offer
     admission: Admission
@@ -52,27 +52,27 @@ class Placed(NamedTuple):
 
 
 class Refused(NamedTuple):
-    """An offer a gate kept out."""
+    """An offer and the gate that rejected it."""
 
     offer: Offer
     refusal: Refusal
 
 
-# The sort key and the offer; a bare tuple, since there are 50,000 for a moment. Stable ids differ, so no two
-# offers are ever compared. Admission first, minus the score third, in either order.
+# The sort key, then the offer; a plain tuple because a reconcile builds 50,000. Stable ids are unique, so
+# offers are never compared. Both orders have admission first and the negated score third.
 Row = tuple[int, int, float, int, str, Offer]
 
 
 @dataclass(frozen=True, slots=True)
 class Vantage:
-    """From where an order is made, and by what preference. sight: from the view's place."""
+    """A gateway's view, ranking policy and cached locality tiers."""
 
     view: View
     preference: Preference
     sight: Sight = field(compare=False)
 
     def placed(self, offer: Offer) -> Placed:
-        """*offer* in words, as its row had it."""
+        """Compute an offer's admission, tier, score and freshness for this gateway."""
         tier = self.sight.tier(offer.place)
         score = offer.base + self.preference.weights.locality * LOCALITY[offer.category][tier]
         return Placed(offer, admitted(offer, self.view), tier, score, offer.freshness is _FRESH)
@@ -80,10 +80,12 @@ class Vantage:
 
 @dataclass(frozen=True, slots=True)
 class Ranking:
-    """offers: what passed, best first. refused: by stable id.
+    """One capability's eligible offers, best first, and the excluded ones.
 
-    duplicates: offers that are the same candidate as a ranked one; the first provider by name is kept.
-    The rows they were sorted by are not kept: ten gateways' would be a tenth of the operator's memory.
+    refused: offers rejected by a gate, sorted by stable id.
+    duplicates: offers with the same stable id as a ranked one. The first provider by name wins.
+
+    Sort keys are not stored: for ten gateways they would take a tenth of the operator's memory.
     """
 
     vantage: Vantage
@@ -93,11 +95,11 @@ class Ranking:
 
     @property
     def ranked(self) -> tuple[Placed, ...]:
-        """All that passed, best first, in words."""
+        """The eligible offers with their scores, best first."""
         return tuple(map(self.vantage.placed, self.offers))
 
     def placed(self, place: int) -> Placed:
-        """The candidate at *place*, 0 being the best."""
+        """Return the scored offer at a rank, where 0 is the best."""
         return self.vantage.placed(self.offers[place])
 
 
@@ -112,10 +114,10 @@ def rank(
     previous: Mapping[str, int] | None = None,
     vantage: Vantage | None = None,
 ) -> Ranking:
-    """The order of *offers*, all of one capability.
+    """Filter and rank the offers of one capability.
 
-    previous: stable id -> rank in the last overlay of this gateway; None or empty if there was none.
-    vantage: of this view and preference, kept by whoever ranks more than once.
+    previous: ranks by stable id from the gateway's last overlay, if any.
+    context: a reusable context for the same view and preference.
     """
     vantage = vantage or Vantage(view, preference, Sight(view.place))
     passed: dict[str, Offer] = {}
@@ -137,7 +139,7 @@ def rank(
 
 
 def _rows(passed: Mapping[str, Offer], vantage: Vantage) -> list[Row]:
-    """The sort key of each, smaller standing first, and the offer behind it."""
+    """Build an ascending sort key for each offer."""
     view, preference, sight = vantage.view, vantage.preference, vantage.sight
     locality, by_geography = preference.weights.locality, preference.order is Order.GEOGRAPHY_FIRST
     rows: list[Row] = []
@@ -161,10 +163,10 @@ def _ordered(rows: list[Row], preference: Preference, previous: Mapping[str, int
 
 
 def _steadied(rows: list[Row], dead_band: float, previous: Mapping[str, int]) -> list[Row]:
-    """Insertion in the order that was, newcomers last: each walks forward past what it beats.
+    """Insertion-sort from the previous order, with new candidates last.
 
-    The first two parts of a key are hard; behind them stands the score. Of two that were there before, one
-    beats the other only by more than the dead-band; a newcomer beats and is beaten by any difference.
+    The first two key fields always decide. Within them, an existing candidate overtakes another only by more
+    than the dead band, while comparisons with a new candidate are exact.
     """
     first = len(previous)
     order: list[Row] = []

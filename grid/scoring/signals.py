@@ -1,9 +1,9 @@
-"""What is measured of a provider, each brought to 0..1 where 1 is best, and their weighted sum.
+"""Normalise provider signals to 0..1, where 1 is best, and compute their weighted sum.
 
     locality 3.0 · queue depth 3.0 · KV cache 2.0 · prefix cache 2.0 · latency 2.0 · cost 1.0
 
-What was not measured counts 0.5: neither a reason to go there nor one to stay away. Locality is the one
-signal that depends on who asks; the other five are summed once a provider and shared by all gateways.
+A missing signal scores a neutral 0.5. Only locality depends on the gateway, so the other five are summed once
+per provider.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from enum import StrEnum
 from grid.contract.overlay import Tier
 
 NEUTRAL = 0.5
-# A P99 of five seconds is as slow as counts; a tenth of a dollar per 1,000 input tokens is as dear.
+# The P99 latency and the price per 1,000 input tokens that score zero.
 SLOWEST_MS = 5000.0
 DEAREST_USD_PER_1K = 0.1
 
 
 class Category(StrEnum):
-    """Whose capacity it is: our own (local, remote) before a cloud's before a third party's API."""
+    """A provider's `backendKind`. Owned capacity scores above managed cloud, then third-party APIs."""
 
     LOCAL = "local"
     REMOTE = "remote"
@@ -47,9 +47,10 @@ LOCALITY: dict[Category, dict[Tier, float]] = {
 
 @dataclass(frozen=True, slots=True)
 class Signals:
-    """One sample. queue, kv_cache: used share, 0..1. prefix_hit: hit share, 0..1. None: not measured.
+    """A provider's load, latency and cost. None means not measured.
 
-    cost_usd_per_1k: per 1,000 input tokens; 0 is free, None unknown.
+    queue, kv_cache, prefix_hit: ratios in 0..1.
+    cost_usd_per_1k: the price of 1,000 input tokens; 0 is free.
     """
 
     queue: float | None = None
@@ -61,7 +62,7 @@ class Signals:
 
 @dataclass(frozen=True, slots=True)
 class Weights:
-    """How much each signal counts; all at least 0."""
+    """The non-negative weight of each signal in the score."""
 
     locality: float = 3.0
     queue_depth: float = 3.0
@@ -97,7 +98,7 @@ class Score:
 
 
 def score(signals: Signals, category: Category, tier: Tier, weights: Weights) -> Score:
-    """The score with its parts, for one provider as one gateway sees it."""
+    """Score a provider at a locality tier, broken down by signal."""
     return Score(
         locality=weights.locality * LOCALITY[category][tier],
         queue_depth=weights.queue_depth * _free(signals.queue),
@@ -109,7 +110,7 @@ def score(signals: Signals, category: Category, tier: Tier, weights: Weights) ->
 
 
 def score_anywhere(signals: Signals, weights: Weights) -> float:
-    """The part of the score that is the same for every gateway: all but locality."""
+    """Return the score without locality, which is the same for every gateway."""
     return (
         weights.queue_depth * _free(signals.queue)
         + weights.kv_cache * _free(signals.kv_cache)

@@ -1,8 +1,7 @@
-"""Who a site is: the fingerprint of its certificate, against the ones that are pinned for it.
+"""Verify a site's certificate against its pinned SHA-256 fingerprints.
 
-A GridSite becomes Active only when the SHA-256 of its leaf's DER is one of the one or two pinned
-fingerprints (two, so that a certificate can be renewed without a gap). Certificates travel between
-sites as PEM; anything that could be a private key is discarded before it is looked at.
+Two pins are allowed, so that a certificate can be rotated without a gap. PEM that may contain a private key
+is rejected before parsing.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _FORBIDDEN: Final = b"PRIVATE KEY"
 
 
 class Refusal(StrEnum):
-    """Why a certificate is not taken; also a condition's reason."""
+    """Reasons for rejecting a site certificate."""
 
     TOO_LARGE = "TooLarge"
     PRIVATE_KEY = "PrivateKey"
@@ -40,7 +39,7 @@ class Refusal(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Leaf:
-    """common_name: of the subject, empty where there is none. Instants in Unix seconds."""
+    """A leaf certificate's fingerprint, subject common name (or "") and validity in Unix seconds."""
 
     fingerprint: Fingerprint
     common_name: str
@@ -53,14 +52,13 @@ def fingerprint(der: bytes) -> Fingerprint:
 
 
 def parse_fingerprint(text: str) -> Fingerprint | None:
-    """A pin as people write it: hex digits in either case, `:` between pairs or not, `sha256:` before
-    them or not. None for anything else."""
+    """Normalise a hex pin in either case, with optional colons and `sha256:` prefix. None if invalid."""
     plain = text.strip().lower().removeprefix("sha256:").replace(":", "")
     return Fingerprint(plain) if re.fullmatch(r"[0-9a-f]{64}", plain) else None
 
 
 def leaf_of(pem: bytes) -> Leaf | Refusal:
-    """The first certificate of a PEM text. Never raises, whatever the bytes."""
+    """Parse the first certificate in *pem*. Never raises."""
     if len(pem) > MAX_PEM:
         return Refusal.TOO_LARGE
     if _FORBIDDEN in pem.upper():
@@ -74,18 +72,18 @@ def leaf_of(pem: bytes) -> Leaf | Refusal:
             certificate.not_valid_before_utc.timestamp(),
             certificate.not_valid_after_utc.timestamp(),
         )
-    except Exception:  # noqa: BLE001 - a parser of foreign bytes; whatever it says, they are no certificate
+    except Exception:  # noqa: BLE001 - any parser failure on untrusted bytes means an invalid certificate
         return Refusal.UNREADABLE
 
 
 def is_pinned(found: Fingerprint, pins: Iterable[str]) -> bool:
-    """Whether the fingerprint is one of the pins. Malformed pins match nothing."""
+    """Check a fingerprint against the pins, ignoring malformed ones."""
     parsed = [pin for text in pins if (pin := parse_fingerprint(text)) is not None]
     return any(hmac.compare_digest(found, pin) for pin in parsed[:MAX_PINS])
 
 
 def verify(site: str, leaf: Leaf, pins: Iterable[str]) -> Refusal | None:
-    """None where the leaf is this site's: its common name is the site, and it is pinned."""
+    """Return None if the certificate names *site* and is pinned, or else the reason to reject it."""
     pins = tuple(pins)
     if not pins:
         return Refusal.NO_PINS

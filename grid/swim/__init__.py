@@ -1,1 +1,1 @@
-"""Membership by SWIM, sans I/O: bytes and instants in, outputs out. No socket, clock or thread."""
+"""A sans-I/O implementation of the SWIM membership protocol, without sockets, clocks or threads."""

@@ -1,11 +1,9 @@
-"""News to be passed on: claims and four lanes of facts, each told so often, the least told first.
+"""SWIM's dissemination component: choose the updates to piggyback, least transmitted first.
 
-A message's room is shared so that nobody starves: claims have the first quarter, then the lane whose turn it
-is has all that is left, then the others in order, and claims what remains. Turns go round by message, so that
-a fact that fits at all is told after at most four messages, however much waits in the other lanes.
-
-Only keys and sizes are kept; what is said under a key is looked up when it is said, so it is never old.
-Source: SWIM 2002, 4.1, and memberlist's TransmitLimitedQueue for the order.
+Membership updates get the first quarter of a message, then the four lanes in rotating order, then membership
+updates again. Each lane therefore goes first once in four messages and cannot starve. Queues store only keys
+and sizes, so the value sent is always current.
+Sources: SWIM 2002, 4.1, and memberlist's TransmitLimitedQueue.
 """
 
 from __future__ import annotations
@@ -17,12 +15,12 @@ from grid.swim.messages import Lane
 LANES = tuple(Lane)
 CLAIMS_SHARE = 4
 SMALLEST = 16
-"""Less room than this holds nothing; and so many that do not fit are passed over before a search ends."""
+"""Stop filling a message with fewer free bytes than this, or after skipping this many oversized updates."""
 
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """How often news is told. own: of this site, by itself: until somebody has it, nobody else tells it."""
+    """Transmissions per update. `own` applies to updates about `site`, which at first only this node has."""
 
     each: int
     site: str = ""
@@ -33,10 +31,7 @@ class Budget:
 
 
 class Queue:
-    """Keys by how often they were told: `tiers[2]` holds what was told twice, in order of coming.
-
-    told: how often, by key.
-    """
+    """Pending updates ordered by transmit count, then by arrival. `_tiers[n]` has those sent n times."""
 
     __slots__ = ("_tiers", "told")
 
@@ -48,7 +43,7 @@ class Queue:
         return len(self.told)
 
     def put(self, key: str, size: int) -> None:
-        """News under this key, of so many bytes: what was told of it before counts no more."""
+        """Queue an update of *size* bytes, resetting its transmit count."""
         self.drop(key)
         self._enter(key, size, 0)
 
@@ -58,7 +53,7 @@ class Queue:
             del self._tiers[told][key]
 
     def take(self, room: int, budget: Budget) -> tuple[list[str], int]:
-        """Keys that fit, and the room they leave. Each counts as told once more, and leaves with the last."""
+        """Return the keys that fit and the bytes left, dequeuing those that reach the retransmit limit."""
         taken = self._fitting(room)
         for key, size, told in taken:
             room -= size
@@ -89,7 +84,7 @@ class Queue:
 
 
 class Outbox:
-    """claims: by site. lanes: by origin."""
+    """The broadcast queues: membership updates keyed by site, and lane facts keyed by origin."""
 
     __slots__ = ("_turn", "_waiting", "claims", "lanes")
 
@@ -104,7 +99,7 @@ class Outbox:
         return not any(self._waiting)
 
     def take(self, room: int, budget: Budget) -> tuple[list[str], list[tuple[Lane, str]]]:
-        """Sites, and (lane, origin) pairs, to fill one message with."""
+        """Select the sites and (lane, origin) pairs to piggyback on one message."""
         claims, unused = self.claims.take(room // CLAIMS_SHARE, budget)
         room -= room // CLAIMS_SHARE - unused
         facts: list[tuple[Lane, str]] = []

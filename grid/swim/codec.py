@@ -1,4 +1,4 @@
-"""Messages as bytes: fixed heads, length-prefixed names, and sections a reader may skip.
+"""The binary wire format of SWIM messages.
 
     version 1 (1) | kind (1) | digest (4) | seq (4) | sender | about | at | sections
     section   type (1) | bytes (4) | content          1: claims   2: facts
@@ -6,11 +6,9 @@
     fact      bytes (4) | lane (1) | flags (1) | revision (8) | age in ms (4) | digest (8) | origin | payload
     name      bytes (1) | UTF-8
 
-What a reader of version 1 does with what it does not know: an unknown kind is read for its claims and facts
-only; unknown sections, bytes after a claim's address, claims of unknown state, facts of an unknown lane or
-flag are skipped. Another version is dropped whole: it is the only thing that may change the layout.
-
-`decode` takes any bytes and never raises.
+For forward compatibility, a message of unknown kind is read for its updates and facts only. Unknown sections,
+states, lanes, flags and bytes after an address are skipped. Only a new version may change the layout, so
+other versions are dropped.
 """
 
 from __future__ import annotations
@@ -26,11 +24,11 @@ from grid.swim.tuning import MAX_EXCHANGE, MAX_PAYLOAD, MAX_TEXT
 
 VERSION: Final = 1
 MAX_SITE: Final = 128
-"""Bytes of a name; a Kubernetes object that serves as a site has at most 63 by our own names."""
+"""Maximum bytes in a site name. Names that Grid generates have at most 63."""
 MAX_ADDRESS: Final = 100
-"""Bytes of `host:port`. With the name it keeps a claim's length in one byte."""
+"""Maximum bytes in `host:port`. With MAX_SITE, it keeps a membership update's length within one byte."""
 MAX_COUNT: Final = 2**63 - 1
-"""Of incarnations and revisions: one more is still a number on the wire."""
+"""Maximum incarnation or revision. Adding one still fits the wire field."""
 DIGEST_BYTES: Final = 8
 
 _HEAD = struct.Struct(">BBII")
@@ -48,24 +46,24 @@ MAX_AGE_MS: Final = 2**32 - 1
 
 
 class Unspeakable(ValueError):
-    """Something this node was asked to say does not fit its field. Nothing was changed."""
+    """A value does not fit its wire field. The node's state is unchanged."""
 
 
 class _Broken(Exception):
-    """The bytes are no message."""
+    """The input is not a valid SWIM message."""
 
 
 def encode_name(text: str, limit: int) -> bytes:
-    """Raises Unspeakable for a name that is empty or over the limit."""
+    """Encode a length-prefixed name. Raises EncodeError if it is empty or exceeds *limit*."""
     raw = text.encode()
     if not 0 < len(raw) <= limit:
-        raise Unspeakable(f"a name of {len(raw)} bytes; 1 to {limit} are allowed")
+        raise Unspeakable(f"a site name or address must have 1 to {limit} bytes, got {len(raw)}")
     return bytes((len(raw),)) + raw
 
 
 @lru_cache(maxsize=4096)
 def encode_claim(claim: Claim) -> bytes:
-    """Raises Unspeakable."""
+    """Encode a membership update. Raises EncodeError."""
     body = (
         _CLAIM.pack(claim.state, claim.incarnation, claim.instance)
         + encode_name(claim.site, MAX_SITE)
@@ -85,7 +83,7 @@ def encode_fact(fact: Fact) -> bytes:
 
 
 def fact_tail(origin: str, digest: bytes, payload: bytes | None) -> bytes:
-    """The part of a fact that does not change as it ages."""
+    """Encode a fact's digest, origin and payload, which do not change as it ages."""
     return digest + encode_name(origin, MAX_SITE) + (payload or b"")
 
 
@@ -95,7 +93,7 @@ def fact_bytes(tail: bytes, lane: int, revision: int, age_s: float, inline: bool
 
 
 def head(kind: Kind, seq: int, digest: int, sender: bytes, about: str = "", at: str = "") -> bytes:
-    """A message before its sections. sender: an encoded claim. about, at: at most their limits, or empty."""
+    """Encode a message header. *sender* is already encoded; the caller limits *about* and *at*."""
     return _HEAD.pack(VERSION, kind, digest, seq) + sender + _spoken(about) + _spoken(at)
 
 
@@ -106,7 +104,7 @@ def _spoken(name: str) -> bytes:
 
 
 def sections(claims: Iterable[bytes], facts: Iterable[bytes]) -> bytes:
-    """Encoded claims and facts as sections; nothing for none."""
+    """Wrap encoded updates and facts in sections, omitting empty ones."""
     parts = []
     for number, items in ((_CLAIMS, b"".join(claims)), (_FACTS, b"".join(facts))):
         if items:
@@ -115,9 +113,9 @@ def sections(claims: Iterable[bytes], facts: Iterable[bytes]) -> bytes:
 
 
 def encode(message: Message) -> bytes:
-    """The whole of a message of a known kind; what a node does in parts, for others. Raises Unspeakable."""
+    """Encode a complete message; nodes assemble theirs from cached parts instead. Raises EncodeError."""
     if message.kind is None:
-        raise Unspeakable("a message of no known kind")
+        raise Unspeakable("cannot encode a message of unknown kind")
     start = head(
         message.kind, message.seq, message.digest, encode_claim(message.sender), message.about, message.at
     )
@@ -125,7 +123,7 @@ def encode(message: Message) -> bytes:
 
 
 def decode(text: bytes, limit: int = MAX_TEXT) -> Message | Malformed:
-    """The message, or why there is none. Never raises, whatever the bytes."""
+    """Decode a message, or return the reason it is invalid. Never raises."""
     if len(text) > limit:
         return Malformed.TOO_LARGE
     if text and text[0] != VERSION:
@@ -175,7 +173,7 @@ def _claims(content: bytes) -> Iterable[Claim]:
 
 @lru_cache(maxsize=8192)
 def _claim(raw: bytes) -> Claim | None:
-    """Remembered, since the same few thousand claims pass by all day."""
+    """Decode a membership update. Cached, because the same few thousand recur constantly."""
     state, incarnation, instance = _CLAIM.unpack_from(raw)
     site, at = _name(raw, _CLAIM.size, MAX_SITE)
     address, _ = _name(raw, at, MAX_ADDRESS)

@@ -1,4 +1,4 @@
-"""The one source of chance a node has: handed in, so that one seed gives one history."""
+"""Random sampling from an injected generator, so that seeded runs are reproducible."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ T = TypeVar("T")
 
 
 class Chance(Protocol):
-    """`random.Random` is one."""
+    """The subset of `random.Random` that SWIM uses."""
 
     def random(self) -> float:
-        """In [0, 1)."""
+        """Return a float in [0, 1)."""
         ...
 
     def randrange(self, stop: int, /) -> int:
-        """In 0 .. stop-1."""
+        """Return an integer in [0, stop)."""
         ...
 
 
 def draw(chance: Chance, items: Sequence[T], count: int) -> list[T]:
-    """So many different ones, in random order; all of them where there are no more."""
+    """Return up to *count* distinct items in random order."""
     if count * 3 >= len(items):
         return shuffled(chance, items)[:count]
     places: dict[int, None] = {}
@@ -31,7 +31,7 @@ def draw(chance: Chance, items: Sequence[T], count: int) -> list[T]:
 
 
 def shuffled(chance: Chance, items: Sequence[T]) -> list[T]:
-    """A new list, in random order (Fisher and Yates)."""
+    """Return a shuffled copy (Fisher-Yates)."""
     deck = list(items)
     for last in range(len(deck) - 1, 0, -1):
         other = chance.randrange(last + 1)
@@ -40,5 +40,5 @@ def shuffled(chance: Chance, items: Sequence[T]) -> list[T]:
 
 
 def spread(chance: Chance, around_s: float) -> float:
-    """A time from three to five quarters of it, so that nodes do not march in step."""
+    """Vary a delay by up to 25% either way, so that nodes do not synchronise."""
     return around_s * (0.75 + 0.5 * chance.random())

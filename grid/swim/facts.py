@@ -1,13 +1,12 @@
-"""What origins say in the four lanes, as one node holds it: the highest revision of each, and its age.
+"""Store facts: the latest versioned payload that each origin published on each lane.
 
-A fact too large for a datagram is announced by its digest. Who does not hold those bytes wants them, and
-fetches them by push/pull from whoever announced: that one has them. A refresh of bytes one holds already
-needs no fetch, whatever their size.
+A fact too large for a datagram is announced by digest, and fetched from the announcer by push/pull unless the
+payload is already stored.
 
-An origin uses a revision once; one that lost its memory may not know. Of two facts under one revision the
-greater digest stands, everywhere, until the origin hears of it and goes beyond both.
+An origin that lost its checkpoint may reuse a revision. The greater digest then wins everywhere until the
+origin notices and publishes a higher revision.
 
-Ages count from the origin's saying, by each holder's own clock; no clock is compared with another site's.
+Each node adds to a fact's age with its own clock, so clocks are never compared across sites.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ from grid.swim.messages import Fact, Lane
 from grid.swim.tuning import MAX_INLINE, MAX_PAYLOAD
 
 Key = tuple[Lane, str]
-"""(lane, origin)."""
+"""Identifies a fact as (lane, origin)."""
 
 FETCH_TRIES = 5
-"""After these the regular push/pull has to bring it."""
+"""Fetch attempts before leaving a fact to the periodic push/pull."""
 
 
 def digest_of(payload: bytes) -> bytes:
@@ -34,7 +33,7 @@ def digest_of(payload: bytes) -> bytes:
 
 @dataclass(slots=True)
 class Held:
-    """said_at: when its origin said so, on this node's clock."""
+    """A fact with its payload. `published_at` is on the local clock."""
 
     lane: Lane
     origin: str
@@ -52,11 +51,11 @@ class Held:
         return len(self.payload) <= MAX_INLINE
 
     def spoken(self, now: float, *, whole: bool) -> bytes:
-        """As it is sent. whole: by stream, with its bytes whatever their size."""
+        """Encode the fact. The payload is included if it is small or *whole* is set, as for TCP."""
         return self._as_bytes(now, inline=whole or self.is_inline)
 
     def announced(self, now: float) -> bytes:
-        """By its digest alone."""
+        """Encode the fact without its payload."""
         return self._as_bytes(now, inline=False)
 
     def _as_bytes(self, now: float, *, inline: bool) -> bytes:
@@ -69,7 +68,7 @@ class Held:
 
 @dataclass(slots=True)
 class Want:
-    """Bytes announced and not held. address: of who announced them."""
+    """An announced payload that is still to be fetched from `address`."""
 
     revision: int
     address: str
@@ -78,7 +77,7 @@ class Want:
 
 
 class Facts:
-    """limit: how many are held. digest: of all of them."""
+    """Stores up to `limit` facts and maintains a digest over all of them."""
 
     __slots__ = ("_held", "digest", "limit", "wants")
 
@@ -98,13 +97,13 @@ class Facts:
         return {h.lane: h.revision for h in self._held.values() if h.origin == origin}
 
     def say(self, lane: Lane, origin: str, revision: int, payload: bytes, now: float) -> Held:
-        """The node's own. Raises Unspeakable for a payload over the bound; nothing is changed then."""
+        """Store a local fact. Raises EncodeError, changing nothing, if the payload is too large."""
         if len(payload) > MAX_PAYLOAD:
-            raise Unspeakable(f"a fact of {len(payload)} bytes; {MAX_PAYLOAD} are allowed")
+            raise Unspeakable(f"a payload of {len(payload)} bytes exceeds the limit of {MAX_PAYLOAD}")
         return self._keep(Held(lane, origin, revision, digest_of(payload), payload, now))
 
     def hear(self, fact: Fact, holder: str, now: float) -> Held | None:
-        """The fact as it is held now, or None where it is no news or its bytes are yet to be fetched."""
+        """Store and return a received fact. Return None if it is not newer or its payload must be fetched."""
         key = (fact.lane, fact.origin)
         held = self._held.get(key)
         if held is not None and (fact.revision, fact.digest) <= (held.revision, held.digest):
@@ -127,15 +126,15 @@ class Facts:
                 self.digest ^= held.mark()
 
     def strangers(self, known: Mapping[str, object], said_before: float) -> list[str]:
-        """Origins that are no members and have said nothing since."""
+        """Return the non-member origins that have facts older than the given time."""
         return [h.origin for h in self._held.values() if h.origin not in known and h.said_at < said_before]
 
     def next_want(self, resting: Mapping[str, float]) -> float:
-        """When a want is due. resting: address -> until when nothing is fetched there."""
+        """Return the time of the next fetch. *cooldowns* has the earliest allowed time per address."""
         return min(max(want.next_at, resting.get(want.address, 0.0)) for want in self.wants.values())
 
     def due_wants(self, now: float, again_s: float, resting: Mapping[str, float]) -> list[str]:
-        """Addresses to fetch from now; each want is due again after a while, until its tries are used up."""
+        """Return the addresses to fetch from now, and schedule retries up to FETCH_TRIES."""
         addresses: dict[str, None] = {}
         for key, want in list(self.wants.items()):
             if max(want.next_at, resting.get(want.address, 0.0)) > now:

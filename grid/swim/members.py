@@ -1,12 +1,10 @@
-"""What is claimed of a member, which claim beats which, and the bounded table of those that stand.
+"""Membership updates, their precedence, and the bounded membership list.
 
-    (incarnation, state, instance, address): the greater stands      ALIVE < SUSPECT < DEAD < LEFT
+    the greatest (incarnation, state, instance, address) wins      ALIVE < SUSPECT < DEAD < LEFT
 
-Claims of one member are totally ordered, so that nodes which heard the same claims in any order hold the
-same. Only the member itself raises its incarnation: that is how it refutes (SWIM 2002, 4.2). One departure
-from the paper: a death does not beat every incarnation, so that who was thought dead can say otherwise.
-
-The gone keep their place as tombstones for a while, so that an old claim does not bring them back.
+The order is total, so nodes converge whatever the delivery order. Only a member increments its own
+incarnation, to refute a suspicion (SWIM 2002, 4.2). Unlike in the paper, it can also refute its death. Dead
+and departed members remain as tombstones, so that old updates cannot revive them.
 """
 
 from __future__ import annotations
@@ -19,7 +17,7 @@ from zlib import crc32
 
 
 class State(IntEnum):
-    """In the order in which claims of one incarnation beat each other."""
+    """Membership states, in order of precedence within one incarnation."""
 
     ALIVE = 0
     SUSPECT = 1
@@ -33,8 +31,12 @@ class State(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """site: the member's name. address: where it wants to be answered, `host:port`. instance: drawn at random
-    by each run of a node, so that two of one name are told apart. incarnation: raised by the member alone."""
+    """An Alive, Suspect, Dead or Left update about one member.
+
+    address: its advertised `host:port`.
+    instance: random per process, to distinguish nodes with the same name.
+    incarnation: incremented only by the member itself.
+    """
 
     site: str
     address: str
@@ -54,8 +56,12 @@ class Claim:
 
 @dataclass(slots=True, eq=False)
 class Member:
-    """claim: what stands. encoded: the claim as it is sent. since: when it came to stand, here. rtt_s: of the
-    last probe it answered directly; None before."""
+    """An entry in the membership list.
+
+    update, encoded: the winning update and its wire form.
+    since: the local time of the last state change.
+    rtt_s: the round-trip time of the last direct probe, if any.
+    """
 
     claim: Claim
     encoded: bytes
@@ -76,10 +82,10 @@ class Member:
 
 
 class Table:
-    """Members by name, without the node itself; the living also as a list, to draw from.
+    """The other members by name, with a list of the live ones for sampling.
 
-    limit: places, the node's own included; who puts a new one looks at is_full first. digest: of the living
-    and their incarnations; nodes that hold the same have the same.
+    limit: the capacity, including this node. Check `is_full` before adding a member.
+    digest: covers the live members and their incarnations.
     """
 
     __slots__ = ("_tombstones", "digest", "limit", "living", "members")
@@ -89,7 +95,7 @@ class Table:
         self.members: dict[str, Member] = {}
         self.living: list[Member] = []
         self.digest = 0
-        self._tombstones: dict[str, float] = {}  # site -> when it was put, oldest first
+        self._tombstones: dict[str, float] = {}  # site -> creation time, oldest first
 
     def __iter__(self) -> Iterator[Member]:
         return iter(self.members.values())
@@ -102,7 +108,7 @@ class Table:
         return len(self.members) + 1 >= self.limit
 
     def put(self, claim: Claim, encoded: bytes, now: float) -> None:
-        """The claim stands from now on."""
+        """Store *update* as the member's current state."""
         member = self.members.get(claim.site)
         if member is None:
             self._enter(self.members.setdefault(claim.site, Member(claim, encoded, now)), now)
@@ -123,18 +129,18 @@ class Table:
             self.digest ^= crc32(encoded)
 
     def oldest_gone(self, before: float = inf) -> str | None:
-        """The site of the oldest tombstone, if it was put by then."""
+        """Return the site with the oldest tombstone, if it was created by *before*."""
         for site, put_at in self._tombstones.items():
             return site if put_at <= before else None
         return None
 
     def forget(self, site: str) -> None:
-        """A tombstone's time is over."""
+        """Remove a member's tombstone."""
         del self._tombstones[site]
         del self.members[site]
 
     def dead(self) -> list[Member]:
-        """The dead that may come back; who left said that it will not."""
+        """Return the failed members, which may come back, excluding those that left."""
         return [m for m in map(self.members.__getitem__, self._tombstones) if m.state is State.DEAD]
 
     def _enter(self, member: Member, now: float) -> None:

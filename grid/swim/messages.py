@@ -1,8 +1,4 @@
-"""What nodes say to each other, and what a node tells its shell to do: values only.
-
-A node returns outputs from every call. The shell sends, reports, sets one timer and makes exchanges; it
-decides nothing, and the node does none of it.
-"""
+"""SWIM wire messages, membership events, and the I/O requests that a node returns to its transport."""
 
 from __future__ import annotations
 
@@ -13,20 +9,20 @@ from grid.swim.members import Claim
 
 
 class Kind(IntEnum):
-    """What a message is for. Every kind carries claims and facts in the room it leaves."""
+    """SWIM message types. All of them piggyback updates and facts in their spare space."""
 
-    PING = 1  # are you there? (SWIM 2002, 3.1)
+    PING = 1  # direct probe (SWIM 2002, 3.1)
     ACK = 2
-    PING_REQ = 3  # ask `about` at `at` for me
-    RELAYED_ACK = 4  # `about` answered me
-    JOIN = 5  # sent to an address whose owner is not known
-    WELCOME = 6  # to who joins: as many members as fit
-    GOSSIP = 7  # news only
-    EXCHANGE = 8  # one side of a push/pull: everything, by stream
+    PING_REQ = 3  # request an indirect probe of site `about` at address `at`
+    RELAYED_ACK = 4  # site `about` acknowledged the indirect probe
+    JOIN = 5  # sent to an address whose site name is unknown
+    WELCOME = 6  # response to JOIN, with as many members as fit
+    GOSSIP = 7  # piggybacked data only
+    EXCHANGE = 8  # one half of a push/pull over TCP
 
 
 class Lane(IntEnum):
-    """Kinds of facts that never wait for each other."""
+    """Independent gossip channels, each with its own queue and revisions."""
 
     STATE = 1
     GATEWAY = 2
@@ -36,10 +32,11 @@ class Lane(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """What one origin says in one lane. payload: None where only its digest is told, to be fetched.
+    """A versioned payload that one origin published on one lane.
 
-    revision: counts the origin's writes in that lane. age_s: since the origin said so, by the clocks of those
-    who held it and without the time between them; clocks of two sites are never compared.
+    revision: counts the origin's writes to the lane.
+    age_s: the sum of the times that nodes have stored it, excluding transit.
+    payload: None if only the digest is announced.
     """
 
     lane: Lane
@@ -52,10 +49,12 @@ class Fact:
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """kind: None for one this version does not know; its claims and facts are good all the same.
+    """A decoded SWIM message.
 
-    seq: which probe, for those that probe. digest: of all the sender holds. sender: what it claims of itself.
-    about: the site meant, empty for whoever receives. at: its address.
+    kind: None if unknown to this version; the updates and facts still apply.
+    seq: the probe sequence number.
+    digest: covers the sender's members and facts.
+    about, at: the target's site name and address; empty means any receiver.
     """
 
     kind: Kind | None
@@ -69,7 +68,7 @@ class Message:
 
 
 class Malformed(StrEnum):
-    """Why a text was dropped; also a metric's label."""
+    """Reasons why a decrypted message cannot be decoded, used as metric labels."""
 
     TOO_LARGE = "text_too_large"
     VERSION = "text_version"
@@ -78,7 +77,7 @@ class Malformed(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SendTo:
-    """text: to be sealed and sent as one datagram."""
+    """Request to encrypt `text` and send it as one datagram."""
 
     address: str
     text: bytes
@@ -86,22 +85,21 @@ class SendTo:
 
 @dataclass(frozen=True, slots=True)
 class WakeAt:
-    """Call tick then, and no sooner than anything else said; replaces the instant said before."""
+    """Request to call `tick` at `instant`, replacing the previous timer."""
 
     instant: float
 
 
 @dataclass(frozen=True, slots=True)
 class Exchange:
-    """Make a push/pull with whoever answers there: send `offer`, give what comes back to `merge`.
-    Who is asked gives the offer to `answer`."""
+    """Request for a push/pull: send the node's `offer` and pass the peer's `answer` to `merge`."""
 
     address: str
 
 
 @dataclass(frozen=True, slots=True)
 class MemberUp:
-    """New, or back from the gone."""
+    """A member joined, or came back after failing or leaving."""
 
     site: str
     address: str
@@ -109,14 +107,14 @@ class MemberUp:
 
 @dataclass(frozen=True, slots=True)
 class MemberSuspect:
-    """Did not answer, and has not said otherwise yet."""
+    """A member missed a probe and has not refuted the suspicion yet."""
 
     site: str
 
 
 @dataclass(frozen=True, slots=True)
 class MemberTrusted:
-    """Was suspected, and refuted it."""
+    """A suspected member refuted the suspicion."""
 
     site: str
 
@@ -128,14 +126,14 @@ class MemberDown:
 
 @dataclass(frozen=True, slots=True)
 class MemberLeft:
-    """Said goodbye."""
+    """A member left voluntarily."""
 
     site: str
 
 
 @dataclass(frozen=True, slots=True)
 class MemberChanged:
-    """Is now to be found at another address, or is another run of the same name."""
+    """A member restarted or changed its address."""
 
     site: str
     address: str
@@ -143,14 +141,14 @@ class MemberChanged:
 
 @dataclass(frozen=True, slots=True)
 class MemberForgotten:
-    """Gone for so long that nothing is known of it any more, its facts included."""
+    """A member's tombstone expired, and its facts were dropped."""
 
     site: str
 
 
 @dataclass(frozen=True, slots=True)
 class FactHeard:
-    """A newer revision from another origin; payload as it is held now. changed: whether it is other bytes."""
+    """A newer revision of another site's fact arrived. `changed` is False for a refresh of the same bytes."""
 
     lane: Lane
     origin: str
@@ -161,14 +159,14 @@ class FactHeard:
 
 @dataclass(frozen=True, slots=True)
 class Refuted:
-    """This node was thought suspect or gone, and says with a new incarnation that it is not."""
+    """This node incremented its incarnation to refute an update about itself."""
 
     incarnation: int
 
 
 @dataclass(frozen=True, slots=True)
 class NameTaken:
-    """Another living node goes by this node's name, and answers what this one says."""
+    """Another live node uses this node's site name."""
 
     address: str
 

@@ -1,15 +1,8 @@
-"""A member of a grid, sans I/O: bytes and instants in, outputs out.
+"""A sans-I/O SWIM node.
 
-    receive(text, now)  an opened datagram came          join(seeds, now)    call these addresses
-    tick(now)           the instant asked for has come   leave(now)          say goodbye; the node is done
-    publish(...)        a fact of this node's own        offer, answer, merge   a push/pull
-
-Every call returns outputs: datagrams to send, an instant to be woken at, exchanges to make, events to report.
-No call blocks, reads a clock or draws chance that was not handed in: one seed and one history give one
-transcript. A member is who its sealed message says, and is answered at the address it says.
-
-    node    what comes in, and when          view    what is believed, and reported    speak   what goes out
-    probe   who does not answer              upkeep  push/pull, and coming back
+Methods take input and the current time, and return outputs for the transport: datagrams, a timer, push/pull
+requests and events. Time and randomness are injected, so runs are reproducible. A sender's name and reply
+address come from its authenticated message, not from the packet's source.
 """
 
 from __future__ import annotations
@@ -30,12 +23,12 @@ from grid.swim.upkeep import Upkeep
 from grid.swim.view import View
 
 LEAVE_COPIES = 8
-"""Members told of a goodbye, at least: all of them lost is one in 10**10 at 5 % loss."""
+"""Minimum recipients of a leave. At 5% packet loss, all copies are lost once in 10**10 times."""
 
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """What a node's next run should know. incarnation: its last. peers: addresses, the most useful first."""
+    """The counters and peer addresses, most useful first, that a node needs after a restart."""
 
     incarnation: int
     revisions: Mapping[Lane, int]
@@ -46,9 +39,9 @@ NOTHING = Memory(0, {}, ())
 
 
 class SwimNode:
-    """One run of one site. instance: random 32 bits, drawn anew for each run. wake_at: as last asked for.
+    """One site's SWIM node. `instance` is 32 random bits per process; `wake_at` is the requested timer.
 
-    Raises Unspeakable for a site or address that cannot be sent.
+    Raises EncodeError if the site name or address cannot be encoded.
     """
 
     def __init__(
@@ -68,10 +61,10 @@ class SwimNode:
         self._deck: list[Member] = []
         self.wake_at: float | None = None
 
-    # What the shell calls
+    # Called by the transport
 
     def join(self, seeds: Iterable[str], now: float) -> list[Output]:
-        """Call these addresses, now and until one answers. Without seeds, wait to be called."""
+        """Contact *seeds* until one responds. Without seeds, wait for peers to join."""
         self._enter(now)
         self._upkeep.callback.seeds = tuple(dict.fromkeys(seeds))[:MAX_ADDRESSES]
         self._upkeep.callback.reset()
@@ -79,7 +72,7 @@ class SwimNode:
         return self._finish(now)
 
     def receive(self, text: bytes, now: float) -> list[Output]:
-        """One opened datagram. What is malformed is counted and changes nothing."""
+        """Process a decrypted datagram. Malformed ones are counted and ignored."""
         if self.has_left:
             return []
         self._enter(now)
@@ -91,7 +84,7 @@ class SwimNode:
         return self._finish(now)
 
     def tick(self, now: float) -> list[Output]:
-        """The instant of the last WakeAt has come; at any other it does no harm."""
+        """Run the timers that are due. Safe to call at any time."""
         if self.has_left:
             return []
         round_at = self._enter(now)
@@ -104,11 +97,11 @@ class SwimNode:
         else:
             self._prober.ask_others(now)
         self._upkeep.fetch(now)
-        self.wake_at = None  # the timer is used up, even if it went off early: ask for another in any case
+        self.wake_at = None  # always request a new timer, even if this one fired early
         return self._finish(now)
 
     def leave(self, now: float) -> list[Output]:
-        """Say goodbye to enough members that all will hear. After it every call returns nothing."""
+        """Announce a voluntary leave. Later calls produce no output."""
         if self.has_left:
             return []
         me = self.view.me
@@ -119,21 +112,21 @@ class SwimNode:
         return self._take()
 
     def retune(self, tuning: Tuning) -> None:
-        """Go on by other numbers, from the next round. What is under way ends by the old ones."""
+        """Use new protocol parameters from the next period. Running timers are unaffected."""
         self._tuning = tuning
         self.view.tuning = self._prober.tuning = self._upkeep.tuning = self._upkeep.callback.tuning = tuning
 
     def readvertise(self, address: str, now: float) -> list[Output]:
-        """Be answered at another address from now on. Raises Unspeakable for one that cannot be sent."""
+        """Change the advertised address. Raises EncodeError if it cannot be encoded."""
         if address == self.view.me.address or self.has_left:
             return []
         self.view.become(address, min(self.view.me.incarnation + 1, MAX_COUNT), now)
         return self._finish(now)
 
     def publish(self, lane: Lane, payload: bytes, now: float) -> list[Output]:
-        """Say so to all, at once. Also the refresh of what was said before: the same payload, a new age.
+        """Gossip a payload immediately. Republishing the same payload resets its age.
 
-        Raises Unspeakable for a payload over the bound; nothing is changed then.
+        Raises EncodeError, changing nothing, if the payload is too large.
         """
         if self.has_left:
             return []
@@ -142,18 +135,18 @@ class SwimNode:
         return self._finish(now)
 
     def offer(self, now: float) -> bytes:
-        """The first half of a push/pull: what this node holds, the large facts by their digests."""
+        """Build a push/pull request from the members and fact digests."""
         return self._speaker.offer(now)
 
     def answer(self, text: bytes, now: float) -> tuple[bytes, list[Output]]:
-        """The second half, for who sent the first: what it lacks. And what its own brings to do."""
+        """Merge a push/pull request, and return the response and the resulting outputs."""
         outputs, asked = self.merge(text, now), decode_exchange(text)
         if isinstance(asked, Malformed):
             return self._speaker.offer(now), outputs
         return self._speaker.reply(asked, now), outputs
 
     def merge(self, text: bytes, now: float) -> list[Output]:
-        """The other's half of a push/pull."""
+        """Merge a peer's push/pull request or response."""
         if self.has_left:
             return []
         self._enter(now)
@@ -170,12 +163,12 @@ class SwimNode:
         return self._finish(now)
 
     def memory(self) -> Memory:
-        """What to keep for the next run; the living are the best peers."""
+        """Return the checkpoint to persist, with live peers first."""
         living = [member.address for member in self.view.table.living]
         peers = tuple(dict.fromkeys((*living, *self._upkeep.callback.peers)))[:MAX_ADDRESSES]
         return Memory(self.view.me.incarnation, dict(self.view.revisions), peers)
 
-    # What others say
+    # Incoming messages
 
     def _hear(self, message: Message, now: float) -> None:
         view, sender = self.view, message.sender
@@ -199,7 +192,7 @@ class SwimNode:
         self._upkeep.fetch(now)
 
     def _answer(self, message: Message, now: float) -> None:
-        """Every answer tells its receiver what is held against it; where none is due, that alone is one."""
+        """Handle a message by type, and inform a sender that we consider suspect or dead so it can refute."""
         kind = message.kind
         if kind is Kind.PING:
             self._prober.on_ping(message, now)
@@ -219,10 +212,10 @@ class SwimNode:
         if self.view.contradicts(message.sender):
             self._speaker.answer(Kind.GOSSIP, message.sender, now)
 
-    # Time
+    # Timers
 
     def _enter(self, now: float) -> float:
-        """When the next round begins. The first call sets them going, each node's at its own moment."""
+        """Return the start of the next protocol period. The first call picks a random phase."""
         if self._round_at is None:
             self._round_at = now + self._tuning.probe_interval_s * self._chance.random()
             self._upkeep.start(now)
@@ -233,9 +226,11 @@ class SwimNode:
         return self._round_at
 
     def _slept(self, late_s: float, now: float) -> None:
-        """A node woken more than a round late slept itself: what it did not hear meanwhile proves nothing.
-        (In the spirit of Lifeguard 2018, Self-Awareness.) Its rounds go on from now, so that the messages
-        that waited for it are not a sleep each."""
+        """Recover from a local pause of more than one period, during which missed acks prove nothing.
+
+        This follows Lifeguard 2018, Self-Awareness. Periods restart now, so queued messages do not each count
+        as another pause.
+        """
         self.view.counts["slept"] += 1
         self.view.forgive(late_s + self._tuning.probe_interval_s)
         self._prober.round = None
@@ -251,7 +246,7 @@ class SwimNode:
         return self._take()
 
     def _gossip(self, now: float) -> None:
-        """News goes out at once, and then no more often than the interval, until it was told enough."""
+        """Send pending updates to random members, at most once per gossip interval."""
         view = self.view
         if now < self._gossip_at or view.outbox.is_empty or not view.table.living:
             return
@@ -261,8 +256,9 @@ class SwimNode:
                 self._speaker.to_member(Kind.GOSSIP, member, now)
 
     def _hand(self, count: int) -> list[Member]:
-        """Living members in a random order, each once before one comes again: news is not told to one twice
-        while another has not heard it."""
+        """Pick live members in shuffled round-robin order, so that all get an update before any gets it
+        twice.
+        """
         hand: dict[str, Member] = {}
         for _ in range(2):
             while self._deck and len(hand) < count:

@@ -1,9 +1,7 @@
-"""Finding out who does not answer: one member a round, and asking others before it is suspected.
+"""SWIM's failure detector (SWIM 2002, 3.1).
 
-    round   ping, and at the timeout k others are asked to; unanswered at its end, the member is suspect
-    ring    every member once in an order shuffled anew each time round, newcomers put in at a random place
-
-Sources: SWIM 2002, 3.1 (the round) and 4.3 (the ring, which bounds how long one member waits for its turn).
+Each protocol period pings one member. After the timeout, k others get a ping-req for it. Without an ack by
+the end of the period, the member becomes suspect.
 """
 
 from __future__ import annotations
@@ -21,7 +19,7 @@ SEQ_MASK = 2**32 - 1
 
 @dataclass(slots=True)
 class Round:
-    """One member's probe. ask_at: when others are asked; None once they were, or need not be."""
+    """The current period's probe. `ping_req_at` is None once ping-reqs are sent or unnecessary."""
 
     site: str
     address: str
@@ -33,7 +31,7 @@ class Round:
 
 @dataclass(frozen=True, slots=True)
 class Relay:
-    """A probe made for another: whom to tell, under which number, and of whom."""
+    """An indirect probe of site `about`, with the requester's address and sequence number."""
 
     address: str
     seq: int
@@ -42,7 +40,7 @@ class Relay:
 
 
 class Prober:
-    """round: the one that is on; None where there is nobody to probe."""
+    """Sends pings and ping-reqs and handles acks. `round` is the probe in progress, if any."""
 
     def __init__(self, view: View, speaker: Speaker, chance: Chance, tuning: Tuning) -> None:
         self._view = view
@@ -54,7 +52,7 @@ class Prober:
         self.round: Round | None = None
 
     def judge(self, now: float) -> None:
-        """The round is over: who has not answered is suspected."""
+        """End the protocol period, suspecting the target if no ack arrived."""
         if self.round is not None and not self.round.is_answered:
             self._view.counts["probes_failed"] += 1
             self._view.suspect(self.round.site, now)
@@ -70,7 +68,7 @@ class Prober:
         self._speaker.to_member(Kind.PING, member, now, seq=seq)
 
     def ask_others(self, now: float) -> None:
-        """If it is time, k others are asked to probe whom this node hears nothing of."""
+        """Ask k members to probe the target indirectly, once the direct ping has timed out."""
         asked = self.round
         if asked is None or asked.ask_at is None or now < asked.ask_at:
             return
@@ -99,7 +97,7 @@ class Prober:
             self._speaker.say(Saying(Kind.PING, message.at, seq, message.about), now)
 
     def on_ack(self, message: Message, now: float) -> bool:
-        """Whether it answers this node's own probe."""
+        """Handle or relay an ack, and return whether it completes this node's own probe."""
         site = message.sender.site
         if asked := self._answered(message.seq, site):
             member = self._view.table.get(site)
@@ -124,7 +122,7 @@ class Prober:
         return asked
 
     def _clear_relays(self, now: float) -> None:
-        """The oldest come first; those whose time is over go, and others where there are too many."""
+        """Drop expired indirect probes, and the oldest ones if there are too many."""
         for seq, relay in list(self._relays.items()):
             if now < relay.until and len(self._relays) < MAX_RELAYS:
                 return

@@ -1,7 +1,7 @@
-"""How a node that sees nobody calls: in bursts, further and further apart, never in step with others.
+"""Schedule join attempts for an isolated node, with exponential backoff and jitter.
 
-Whom it calls: its seeds, the dead it remembers, and the peers that were kept from earlier days. A grid whose
-every site comes back at once is thus not stormed, and one that was alone for a night is back in a minute.
+The targets are seeds, dead members and persisted peers. Jitter avoids a storm when all sites restart
+together, and the backoff cap lets a long-isolated node rejoin within about a minute.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from grid.swim.tuning import MAX_ADDRESSES, Tuning
 
 
 class Callback:
-    """seeds: as configured, always kept. peers: addresses that answered once, the latest last."""
+    """Tracks the configured seeds, previously seen peers (newest last) and the join backoff."""
 
     __slots__ = ("_chance", "_delay_s", "_next_at", "peers", "seeds", "tuning")
 
@@ -32,11 +32,11 @@ class Callback:
             del self.peers[next(iter(self.peers))]
 
     def reset(self) -> None:
-        """Somebody is there: the next isolation starts with short waits again."""
+        """Reset the backoff after contact with a live member."""
         self._delay_s, self._next_at = self.tuning.rejoin_first_s, None
 
     def burst(self, dead: Iterable[str], own: str, now: float) -> list[str]:
-        """Addresses to call now; none between bursts. Seeds are in every burst, up to its size."""
+        """Return the addresses to contact if an attempt is due. Every attempt includes seeds."""
         if self._next_at is not None and now < self._next_at:
             return []
         self._next_at = now + spread(self._chance, self._delay_s)

@@ -1,7 +1,6 @@
-"""The order of probing: every member once, in an order shuffled anew each time round.
+"""Round-robin probe target selection, reshuffled after each pass (SWIM 2002, 4.3).
 
-Newcomers are put in at a random place, so that all start at different ones; no member waits longer than two
-times round (SWIM 2002, 4.3).
+New members are inserted at a random position. No member waits more than two passes.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from grid.swim.members import Member, Table
 
 
 class Ring:
-    """Names only; the table says who still lives."""
+    """A shuffled cycle of the member names to probe."""
 
     __slots__ = ("_chance", "_next", "_order")
 
@@ -27,7 +26,7 @@ class Ring:
             self._next += 1
 
     def turn(self, table: Table) -> Member | None:
-        """Whose turn it is; None where nobody lives."""
+        """Return the next live member to probe, or None if there is none."""
         while self._next < len(self._order):
             member = table.get(self._order[self._next])
             self._next += 1

@@ -1,8 +1,7 @@
-"""Puts messages together: a head, then as much news as the room left holds.
+"""Build outgoing SWIM messages, piggybacking as many updates as fit.
 
-Who is addressed is told first what this node holds of it, if that is not simply that it lives: a suspect thus
-learns of it by the very next ping, whoever sends it (Lifeguard 2018, Buddy System), and one thought dead by
-the first answer to whatever it says.
+A message to a suspect or dead member starts with that update, so the member can refute it at once (Lifeguard
+2018, Buddy System).
 """
 
 from __future__ import annotations
@@ -19,12 +18,12 @@ from grid.swim.tuning import MAX_EXCHANGE, MAX_TEXT
 from grid.swim.view import View
 
 WELCOME_MEMBERS = 64
-"""More never fit a datagram."""
+"""An upper bound on the members that fit in one datagram."""
 
 
 @dataclass(frozen=True, slots=True)
 class Saying:
-    """One message to be sent. first: the claim its receiver is told before any news. Others as in Message."""
+    """The destination and header of a message. `first` is an encoded update to put before all others."""
 
     kind: Kind
     address: str
@@ -35,7 +34,7 @@ class Saying:
 
 
 class Speaker:
-    """Puts datagrams into the view's outputs."""
+    """Appends outgoing datagrams to the node's outputs."""
 
     __slots__ = ("_chance", "_view")
 
@@ -44,7 +43,7 @@ class Speaker:
         self._chance = chance
 
     def say(self, saying: Saying, now: float) -> None:
-        """With news in all the room left."""
+        """Send a message, filling its spare space with pending updates."""
         view = self._view
         start = self._start(saying)
         if saying.first is None and view.outbox.is_empty:
@@ -60,11 +59,11 @@ class Speaker:
         self.say(Saying(kind, member.address, seq, about or member.site, at, first), now)
 
     def answer(self, kind: Kind, sender: Claim, now: float, *, seq: int = 0) -> None:
-        """To where the sender says it is."""
+        """Reply to the sender's advertised address."""
         self.say(Saying(kind, sender.address, seq, sender.site, first=self._view.contradicts(sender)), now)
 
     def welcome(self, sender: Claim, now: float) -> None:
-        """With members too, drawn at random: who asks several seeds learns of more."""
+        """Respond to a join with random members, so that different seeds reveal different ones."""
         view = self._view
         saying = Saying(Kind.WELCOME, sender.address, 0, sender.site, first=view.contradicts(sender))
         start = self._start(saying)
@@ -76,8 +75,10 @@ class Speaker:
         view.out.append(SendTo(saying.address, start + sections(claims, facts)))
 
     def offer(self, now: float) -> bytes:
-        """The first half of a push/pull: all members, this node's facts, and others' by their digests. Within
-        MAX_OFFER whatever is held: who is asked reads it before knowing who asks."""
+        """Build a push/pull request with all members, our own facts and the digests of the others.
+
+        It always fits MAX_OFFER, which limits what a receiver reads before authentication.
+        """
         site = self._view.me.site
         return self._exchange(
             held.spoken(now, whole=False) if held.origin == site else held.announced(now)
@@ -85,7 +86,7 @@ class Speaker:
         )
 
     def reply(self, asked: Message, now: float) -> bytes:
-        """The second half: all members, and of the facts what who asked does not hold."""
+        """Build a push/pull response with all members and the facts that the requester lacks."""
         known = {(fact.lane, fact.origin): (fact.revision, fact.digest) for fact in asked.facts}
         return self._exchange(
             held.spoken(now, whole=known.get(held.key, (0, b""))[1] != held.digest)
@@ -97,7 +98,7 @@ class Speaker:
         return sorted(self._view.facts, key=lambda held: held.origin != self._view.me.site)
 
     def _exchange(self, spoken: Iterable[bytes]) -> bytes:
-        """All members, and the facts that fit."""
+        """Encode a push/pull message with all members and as many facts as fit."""
         view = self._view
         start = head(Kind.EXCHANGE, 0, view.digest, view.encoded_me)
         claims = [member.encoded for member in view.table]
@@ -114,7 +115,7 @@ class Speaker:
         return head(saying.kind, saying.seq, view.digest, view.encoded_me, saying.about, saying.at)
 
     def _news(self, saying: Saying, room: int, now: float) -> tuple[list[bytes], list[bytes], int]:
-        """Claims, facts, and the room they leave."""
+        """Return the encoded updates and facts to piggyback, and the bytes left."""
         view = self._view
         claims = [saying.first] if saying.first else []
         room -= 2 * SECTION_BYTES + sum(map(len, claims))

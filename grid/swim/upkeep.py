@@ -1,11 +1,9 @@
-"""The slow business beside probing: calling when alone, finding the lost again, push/pulls.
+"""Background repair: rejoin, heal partitions and synchronise state by push/pull.
 
-nobody lives        bursts to seeds, the dead and remembered peers, further and further apart
-somebody is suspect asked each round: news of its refutation passes a few by, and they shall not outlive it
-somebody is dead    now and then one of them is called, or a seed nobody here has the address of: so that
-                    the halves of a healed partition find each other
-a while has passed  a push/pull with a random member; sooner where facts were announced and not held, and
-                    where two that had no news for long hold different things
+no live members   contact seeds, dead members and persisted peers, with backoff
+suspects          ping them each period, in case their refutation missed this node
+dead members      occasionally contact one, or an unknown seed, to heal a partition
+digest mismatch   push/pull periodically, and sooner once gossip is idle or a payload is missing
 """
 
 from __future__ import annotations
@@ -18,14 +16,14 @@ from grid.swim.tuning import Tuning, dissemination_rounds, exchange_interval
 from grid.swim.view import View
 
 REMEMBERED_AT_ONCE = 4
-"""Addresses taken note of at a time: a fair sample of a large grid, and soon all of a small one."""
+"""Peer addresses saved per reconnect interval: a sample of a large grid, and soon all of a small one."""
 
 SUSPECTS_AT_ONCE = 8
-"""Asked a round; of a whole region that is lost, others ask the rest."""
+"""Suspects pinged per period. If a whole region fails, other nodes cover the rest."""
 
 
 class Upkeep:
-    """callback: whom to call when alone."""
+    """Schedules join attempts, suspect pings and push/pull exchanges."""
 
     def __init__(
         self, view: View, speaker: Speaker, chance: Chance, tuning: Tuning, callback: Callback
@@ -55,15 +53,17 @@ class Upkeep:
                 self.callback.remember(member.address)
 
     def _ask_suspects(self, now: float) -> None:
-        """Gossip reaches all but e**-budget of the members. Without this, who missed a refutation would hold
-        the living for dead: twice in 10**5 node-rounds at 32 members and 5 % loss."""
+        """Ping suspects directly, because gossip misses a fraction e**-budget of the members.
+
+        Otherwise missed refutations cause two false deaths per 10**5 node-periods at 32 members and 5% loss.
+        """
         for site in draw(self._chance, list(self._view.suspects), SUSPECTS_AT_ONCE):
             member = self._view.table.get(site)
             if member is not None:
                 self._speaker.to_member(Kind.PING, member, now)
 
     def call_out(self, now: float) -> None:
-        """Where nobody lives, call whoever might."""
+        """Send join requests if there are no live members."""
         if self._view.table.living:
             self.callback.reset()
             return
@@ -72,8 +72,7 @@ class Upkeep:
             self._speaker.say(Saying(Kind.JOIN, address), now)
 
     def fetch(self, now: float) -> None:
-        """Facts that were announced and are not held, at once; the same address again only after a moment, so
-        that what it announces meanwhile comes together. Only what is lacked is carried."""
+        """Fetch announced payloads by push/pull. A short per-address cooldown batches the requests."""
         if not self._view.facts.wants:
             return
         self._resting = {a: until for a, until in self._resting.items() if until > now}
@@ -83,13 +82,12 @@ class Upkeep:
 
     @property
     def fetch_at(self) -> float | None:
-        """When something is to be fetched; None where nothing is."""
+        """The time of the next payload fetch, or None if none is pending."""
         facts = self._view.facts
         return facts.next_want(self._resting) if facts.wants else None
 
     def compare(self, message: Message, now: float) -> None:
-        """Two that hold different things long after anything was news have missed some of it; while there is
-        always news, nobody can tell, and a push/pull at every interval makes sure. Equals need none."""
+        """Push/pull on a digest mismatch: at once if gossip has settled, otherwise once per interval."""
         if message.digest == self._view.digest:
             self._view.agreed_at = now
             return
@@ -101,8 +99,7 @@ class Upkeep:
             self.exchange(message.sender.address, now)
 
     def meet(self, message: Message, now: float) -> None:
-        """Somebody answers who was called: all it holds, unless that is what this node holds already. The
-        first time all the same, since who is gone is in no digest."""
+        """Push/pull after a join if digests differ, and always the first time, as digests omit tombstones."""
         if message.digest == self._view.digest:
             self._view.agreed_at = now
             if self._view.counts["merged"]:
@@ -110,7 +107,7 @@ class Upkeep:
         self.exchange(message.sender.address, now)
 
     def exchange(self, address: str, now: float) -> None:
-        """At most once in a while with the same address."""
+        """Start a push/pull, rate-limited per address."""
         gap_s = self.tuning.exchange_gap_s
         if address in self._exchanged and now - self._exchanged[address] < gap_s:
             return
@@ -122,7 +119,7 @@ class Upkeep:
         self._view.out.append(Exchange(address))
 
     def exchanged(self, address: str, now: float) -> None:
-        """One was made, whoever began it."""
+        """Record a push/pull started by either side, for rate limiting."""
         gap_s = self.tuning.exchange_gap_s
         self._exchanged = {a: at for a, at in self._exchanged.items() if now - at < gap_s}
         self._exchanged[address] = now

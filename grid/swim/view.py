@@ -1,10 +1,8 @@
-"""What one node believes: of others, of itself, and of the facts; and what it passes on of it.
+"""A node's local view of the group, including SWIM's suspicion mechanism.
 
-    hear(claim)   the claim stands if it beats what stood; then it is news, reported and passed on
-    hear of me    whatever would beat this node's own claim is answered by a higher incarnation
-    suspects      each has until its deadline to be heard of with a higher incarnation
-
-Nothing here knows of messages: `node.py` speaks, this judges.
+An update that overrides the stored one is applied, reported and queued for dissemination. An update that
+would override this node's own is refuted with a higher incarnation. A suspect that does not refute before its
+deadline is declared dead.
 """
 
 from __future__ import annotations
@@ -40,15 +38,20 @@ from grid.swim.ring import Ring
 from grid.swim.tuning import Tuning, own_budget, retransmit_budget, suspicion_timeout
 
 STRIKES = 2
-"""So often must another run of this name outbid this node's answers before it is held to be alive: a run
-that is dead can do it once, with a claim that was on its way, and never again."""
+"""Counter-refutations that prove a name conflict. A stopped process can cause one, by a late packet."""
 
 
 class View:
-    """me: this node's own claim. suspects: site -> deadline. out: outputs since they were last taken.
-    changed_at: when anything was news. agreed_at: when a probed member held the same as this node; None
-    before. revisions: this node's last in each lane. counts: what happened so far, by name. young_until: a
-    node this young has forgotten nobody yet, so that one it never heard of, and who is gone, is news to it.
+    """The members, facts and suspicions known to one node.
+
+    me: this node's own Alive update.
+    suspects: the suspicion deadline by site.
+    out: outputs not yet returned to the transport.
+    changed_at: when the view last changed.
+    agreed_at: when a peer's digest last matched ours, if ever.
+    revisions: this node's last revision on each lane.
+    counts: event counters for metrics.
+    young_until: until then no tombstone can have expired, so those of unknown members are accepted.
     """
 
     def __init__(self, me: Claim, chance: Chance, tuning: Tuning, revisions: Mapping[Lane, int]) -> None:
@@ -72,12 +75,12 @@ class View:
 
     @property
     def size(self) -> int:
-        """Living members, this node included."""
+        """The number of live members, including this node."""
         return len(self.table.living) + 1
 
     @property
     def digest(self) -> int:
-        """Equal on nodes that hold the same living members and facts."""
+        """A checksum of the live members and facts, for comparing views between nodes."""
         return self.table.digest ^ self.facts.digest ^ crc32(self.encoded_me)
 
     def notify(self, event: Event) -> None:
@@ -90,14 +93,14 @@ class View:
         return member.encoded if member else None
 
     def contradicts(self, claim: Claim) -> bytes | None:
-        """What its sender should be told: that it is held suspect or gone, or another under its name."""
+        """Return the encoded update that a sender must refute: suspect, gone, or another instance."""
         member = self.table.get(claim.site)
         if member is None or member.claim is claim or not member.claim.beats(claim):
             return None
         of_another = member.claim.instance != claim.instance
         return member.encoded if of_another or member.state is not State.ALIVE else None
 
-    # What is heard of members
+    # Updates about other members
 
     def hear(self, claim: Claim, now: float) -> None:
         if claim.site == self.me.site:
@@ -113,15 +116,17 @@ class View:
             self._replace(member.claim, claim, now)
 
     def hear_softly(self, claim: Claim, now: float) -> None:
-        """As hear, but a death is only a suspicion. For what comes from far: after a partition each side
-        holds the other's dead, and those are there to refute it. As memberlist does in its state merge."""
+        """Apply an update from a push/pull, downgrading Dead to Suspect as memberlist does.
+
+        After a partition each side considers the other dead, and those members need time to refute.
+        """
         member = self.table.members.get(claim.site)
         lives_here = member is not None and not member.state.is_gone
         doubted = claim.state is State.DEAD and (lives_here or claim.site == self.me.site)
         self.hear(claim.as_state(State.SUSPECT) if doubted else claim, now)
 
     def suspect(self, site: str, now: float) -> None:
-        """This node's own probe went unanswered."""
+        """Mark a live member as suspect after a failed probe."""
         member = self.table.get(site)
         if member is not None and member.state is State.ALIVE:
             self.hear(member.claim.as_state(State.SUSPECT), now)
@@ -134,12 +139,12 @@ class View:
                 self.hear(member.claim.as_state(State.DEAD), now)
 
     def forgive(self, late_s: float) -> None:
-        """This node was asleep, and nobody could refute to it: every suspect gets that time again."""
+        """Extend all suspicion deadlines after a local pause, during which no refutation could arrive."""
         for site in self.suspects:
             self.suspects[site] += late_s
 
     def bury(self, now: float) -> None:
-        """Forget the long gone with all they said, and what strangers said long ago."""
+        """Drop expired tombstones with their facts, and old facts from non-members."""
         ttl_s = self.tuning.tombstone_ttl_s
         while (oldest := self.table.oldest_gone(before=now - ttl_s)) is not None:
             self._forget(oldest)
@@ -148,7 +153,7 @@ class View:
             self._forget_facts(origin)
 
     def _enter(self, claim: Claim, now: float) -> None:
-        """For a new member the oldest tombstone gives way: it has done most of its work."""
+        """Add a member, evicting the oldest tombstone if the list is full."""
         if self.table.is_full:
             oldest = self.table.oldest_gone()
             if oldest is None:
@@ -162,8 +167,10 @@ class View:
         self._settle(claim, is_new=True, now=now)
 
     def _entomb(self, claim: Claim, now: float) -> None:
-        """One of whom nothing was heard while it lived: a run that ended before this one began may have told
-        people of it. An older node does not listen, or two would remind each other of the gone for ever."""
+        """Record a member that failed or left before this node started, since statuses may still show it.
+
+        Only young nodes do this, or two nodes would keep restoring each other's expired tombstones.
+        """
         self.table.put(claim, encode_claim(claim), now)
         self.notify(MemberDown(claim.site) if claim.state is State.DEAD else MemberLeft(claim.site))
         self._settle(claim, is_new=True, now=now)
@@ -198,7 +205,7 @@ class View:
         self.outbox.forget(origin)
         self.facts.forget(origin)
 
-    # What is heard of this node
+    # Updates about this node
 
     def _hear_of_me(self, claim: Claim, now: float) -> None:
         if self.me.state is State.LEFT or not claim.beats(self.me) or claim.incarnation >= MAX_COUNT:
@@ -210,8 +217,11 @@ class View:
         self.notify(Refuted(self.me.incarnation))
 
     def _may_outbid(self, claim: Claim, now: float) -> bool:
-        """Whether to answer another run of this name. Two living ones would outbid each other for ever: once
-        that is seen, each is told so and answers no more than once a suspicion's time."""
+        """Decide whether to refute another instance with our name.
+
+        Two live instances would refute each other forever, so report the conflict and pause for one suspicion
+        timeout.
+        """
         if now < self._silent_until:
             return False
         bid, strikes = self._bids.get(claim.instance, (claim.incarnation, 0))
@@ -227,7 +237,7 @@ class View:
         return False
 
     def become(self, address: str, incarnation: int, now: float, state: State = State.ALIVE) -> None:
-        """This node's own claim from now on. Raises Unspeakable for an address that cannot be one."""
+        """Set and broadcast this node's own state. Raises EncodeError for an invalid address."""
         me = Claim(self.me.site, address, self.me.instance, incarnation, state)
         self.encoded_me = encode_claim(me)
         self.me = me
@@ -236,13 +246,13 @@ class View:
     # Facts
 
     def say(self, lane: Lane, payload: bytes, revision: int, now: float) -> None:
-        """Raises Unspeakable for a payload over the bound; nothing is changed then."""
+        """Store and broadcast a local fact. Raises EncodeError, changing nothing, if it is too large."""
         held = self.facts.say(lane, self.me.site, revision, payload, now)
         self.revisions[lane] = revision
         self._pass_on(lane, self.me.site, len(held.spoken(now, whole=False)), now)
 
     def hear_fact(self, fact: Fact, holder: str, now: float) -> None:
-        """holder: whose message it came in; to be asked for the bytes if they are not in it."""
+        """Apply a received fact. *holder* is the sender's address, for fetching a missing payload."""
         if fact.origin == self.me.site:
             self._hear_my_fact(fact, holder, now)
             return
@@ -255,8 +265,7 @@ class View:
         self.notify(FactHeard(held.lane, held.origin, held.revision, held.payload, held.digest != old))
 
     def _hear_my_fact(self, fact: Fact, holder: str, now: float) -> None:
-        """An earlier run's. It stands until this run says something; then this run goes beyond it, so that it
-        is heard."""
+        """Adopt a fact that this site published before a restart, or supersede it if we have our own."""
         held = self.facts.get(fact.lane, self.me.site)
         self.revisions[fact.lane] = max(self.revisions.get(fact.lane, 0), fact.revision)
         if held is None:
@@ -270,7 +279,7 @@ class View:
 
 
 def transition(old: Claim, new: Claim) -> Iterator[Event]:
-    """What a claim that beat another means to those who watch."""
+    """Yield the membership events caused by replacing *old* with *new*."""
     if new.state.is_gone:
         if old.state is not new.state:
             yield MemberDown(new.site) if new.state is State.DEAD else MemberLeft(new.site)

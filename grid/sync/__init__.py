@@ -1,1 +1,1 @@
-"""grid-overlay-sync: brings one overlay from its ConfigMap to a file, whole or not at all."""
+"""grid-overlay-sync: validates an overlay from a ConfigMap and writes it to a file atomically."""

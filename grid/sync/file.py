@@ -1,4 +1,4 @@
-"""The output file: read bounded, replaced whole. A reader sees the old document or the new, never a part."""
+"""Read the overlay file with a size limit, and replace it atomically."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from grid.contract.strict_json import MAX_BYTES
 
 
 def read(path: Path) -> bytes | None:
-    """The file's bytes, at most one over the bound; None if there is no such file. Raises OSError."""
+    """Read up to MAX_BYTES + 1 bytes, or return None if the file is missing. Raises OSError."""
     _must_be_file(path)
     try:
         with path.open("rb") as file:
@@ -22,9 +22,9 @@ def read(path: Path) -> bytes | None:
 
 
 def replace(path: Path, data: bytes) -> None:
-    """Makes *data* the file's content: written beside it, flushed to the disk, renamed, the folder flushed.
+    """Replace the file atomically and durably: write a temporary file, fsync, rename, fsync the directory.
 
-    Raises OSError, and then the file is as it was.
+    Raises OSError. A failed write leaves the old content.
     """
     _must_be_file(path)
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -34,7 +34,7 @@ def replace(path: Path, data: bytes) -> None:
             file.write(data)
             file.flush()
             os.fsync(file.fileno())
-        # A gateway runs as another user; there is nothing secret in an overlay.
+        # The gateway runs as another user, and overlays contain no secrets.
         Path(temporary).chmod(0o644)
         Path(temporary).rename(path)
     except BaseException:
@@ -45,7 +45,7 @@ def replace(path: Path, data: bytes) -> None:
 
 
 def sweep(path: Path, now: float) -> None:
-    """Takes away what killed processes left beside the file; what is younger than a minute may be in use."""
+    """Delete temporary files left by killed processes. Those under a minute old may still be in use."""
     for left in path.parent.glob(f".{path.name}.*"):
         with contextlib.suppress(OSError):
             if left.stat().st_mtime < now - 60:
@@ -53,10 +53,10 @@ def sweep(path: Path, now: float) -> None:
 
 
 def _must_be_file(path: Path) -> None:
-    """A rename would put a file in the place of whatever has the name: a pipe, a device, /dev/stdout."""
+    """Reject pipes, devices and /dev/stdout, which the rename would replace with a regular file."""
     is_special = path.exists() and not path.is_file() and not path.is_dir()
     if is_special or path.parent == Path("/dev"):
-        raise OSError(errno.EINVAL, "it is no regular file", str(path))
+        raise OSError(errno.EINVAL, "not a regular file", str(path))
 
 
 def _flush_folder(folder: Path) -> None:

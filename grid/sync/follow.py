@@ -1,7 +1,7 @@
-"""What overlay-sync makes of a text it is shown: write it, leave it, or keep the last good one and say why.
+"""The overlay-sync state machine: accept a document, or keep the last known good one. No I/O.
 
-The file is only ever replaced by a document that passed the same `parse` as the gateway's. What was written
-stays the reference: a file somebody changed is put back, a document that goes back in history is refused.
+Documents must pass the same `parse` as in the gateway. The last one written is the baseline for detecting
+rollbacks and file drift.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from grid.contract.reasons import OverlayRejected, RejectReason
 
 
 class Outcome(StrEnum):
-    """What became of a text; a closed set, used as a metric label."""
+    """The result of a sync step, used as a metric label."""
 
     ACCEPTED = "accepted"
     UNCHANGED = "unchanged"
@@ -26,10 +26,12 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Following:
-    """good: the bytes that should be in the file, None before the first. overlay: the same, read.
+    """The last known good overlay.
 
-    accepted_at: when good came. refreshed_at: when a source last confirmed it.
-    problem: what is wrong with the source now, "" if nothing.
+    good, overlay: its bytes and parsed form; None before the first.
+    accepted_at: when it was accepted.
+    refreshed_at: when the ConfigMap last confirmed it.
+    problem: the current error with the ConfigMap, or "".
     """
 
     good: bytes | None = None
@@ -41,7 +43,7 @@ class Following:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """following: from now on. write: bytes for the file, None to leave it. detail: a reject reason, or ""."""
+    """The next state, with the bytes to write and the rejection reason (`detail`), if any."""
 
     following: Following
     outcome: Outcome
@@ -50,7 +52,7 @@ class Step:
 
 
 def began(existing: bytes | None, expected: Scope, now: float) -> Following:
-    """What an earlier process left in the file is the reference for history, if it is good."""
+    """Use an existing output file as the rollback baseline, if it is valid."""
     if existing is None:
         return Following()
     try:
@@ -60,7 +62,7 @@ def began(existing: bytes | None, expected: Scope, now: float) -> Following:
 
 
 def shown(following: Following, text: str | None, expected: Scope, now: float) -> Step:
-    """The step for *text*, as the ConfigMap holds it; None if it has no such key."""
+    """Validate the ConfigMap's *text*, which is None if the data key is missing."""
     try:
         if text is None:
             raise OverlayRejected(RejectReason.MISSING_KEY)
@@ -74,12 +76,12 @@ def shown(following: Following, text: str | None, expected: Scope, now: float) -
 
 
 def deleted(following: Following) -> Step:
-    """The ConfigMap is gone: the last good document stays, and says so."""
+    """Keep the last good overlay and report that the ConfigMap was deleted."""
     return Step(replace(following, problem=Outcome.DELETED), Outcome.DELETED)
 
 
 def looked(following: Following, on_disk: bytes | None) -> Step | None:
-    """The step when the file is not what was written; None if it is, or nothing was written yet."""
+    """Return a step that restores the file if it differs from the last good overlay."""
     if following.good is None or on_disk == following.good:
         return None
     return Step(following, Outcome.RESTORED, following.good)

@@ -1,6 +1,7 @@
-"""Entry point of `grid-overlay-sync`: flags, clock, signals; one follower until SIGTERM or SIGINT.
+"""Entry point of `grid-overlay-sync`, which runs until SIGTERM or SIGINT.
 
-Exit codes: 0 after a signal or a good `--once`, 1 without a valid overlay at the start, 2 for wrong flags.
+Exit codes: 0 after a signal or a successful `--once`, 1 without a valid overlay at start-up, 2 for invalid
+flags.
 """
 
 from __future__ import annotations
@@ -31,33 +32,32 @@ log = logging.getLogger(__name__)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Runs the command; returns its exit code."""
+    """Run the command and return its exit code."""
     given = parser().parse_args(sys.argv[1:] if argv is None else argv)
     place = split(given.health_addr)
     if given.health_addr and (place is None or not admin.may_bind(place[0])):
-        parser().error("--health-addr: host:port on a loopback or private address, never a wildcard")
+        parser().error("--health-addr must be host:port on a loopback or private address, not a wildcard")
     logs.configure(aside.stdout())
     return asyncio.run(_run(given, place))
 
 
 def parser() -> argparse.ArgumentParser:
-    """The command line."""
     made = argparse.ArgumentParser(
-        "grid-overlay-sync", description="Follows one overlay from its ConfigMap to a file."
+        "grid-overlay-sync", description="Keep a file in sync with the routing overlay in a ConfigMap."
     )
     add = made.add_argument
-    add("--context", default="", help="context of the kubeconfig; without it, a Pod's own account")
+    add("--context", default="", help="kubeconfig context (default: the Pod's service account)")
     add("--kubeconfig", default=os.environ.get("KUBECONFIG", ""), help="default: KUBECONFIG")
     add("--namespace", default="grid-system")
     add("--configmap", required=True)
     add("--key", default=OVERLAY_KEY)
-    add("--output", required=True, type=Path, help="the file that is kept")
-    add("--expect-network", default="", help="refuse an overlay of another network")
-    add("--expect-gateway", default="", help="refuse an overlay of another gateway")
-    add("--expect-site", default="", help="refuse an overlay for another site")
-    add("--health-addr", default="", help="host:port of /livez /readyz /status /metrics")
+    add("--output", required=True, type=Path, help="file to write the overlay to")
+    add("--expect-network", default="", help="reject overlays for any other network")
+    add("--expect-gateway", default="", help="reject overlays for any other gateway")
+    add("--expect-site", default="", help="reject overlays for any other site")
+    add("--health-addr", default="", help="serve /livez, /readyz, /status and /metrics on this host:port")
     add("--version", action="version", version=f"%(prog)s {version()}")
-    add("--once", action="store_true", help="write it once and end")
+    add("--once", action="store_true", help="write the overlay once and exit")
     return made
 
 
@@ -94,7 +94,7 @@ async def _with(kube: Client, given: argparse.Namespace, place: Place | None) ->
 
 
 async def _serve(syncer: Syncer, place: Place | None) -> int:
-    """Follows until a signal comes, with the admin pages at *place* if there is one; then all is joined."""
+    """Run the syncer and the optional admin server until a signal arrives."""
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)

@@ -1,4 +1,4 @@
-"""What overlay-sync counts, and what it says of itself at /readyz and /status."""
+"""Metrics, readiness and /status for overlay-sync."""
 
 from __future__ import annotations
 
@@ -13,27 +13,35 @@ Read = Callable[[], Following]
 
 
 class SyncMetrics:
-    """Counters written by the shell; gauges read from *following* at the scrape."""
+    """The syncer's counters, and gauges read from its state at scrape time."""
 
     def __init__(self, following: Read, now: Callable[[], float]) -> None:
         self.metrics = made = Metrics()
         prefix = "grid_overlay_sync"
         self.events = made.counter(
-            f"{prefix}_events_total", "Texts seen, by what became of them.", Label("outcome", set(Outcome))
+            f"{prefix}_events_total", "Sync events by outcome.", Label("outcome", set(Outcome))
         )
         self.rejections = made.counter(
-            f"{prefix}_rejections_total", "Documents refused.", Label("reason", set(RejectReason))
+            f"{prefix}_rejections_total", "Rejected overlays by reason.", Label("reason", set(RejectReason))
         )
         self.writes = made.counter(
-            f"{prefix}_writes_total", "Replacements of the file.", Label("outcome", {"success", "failure"})
+            f"{prefix}_writes_total",
+            "Writes of the output file by outcome.",
+            Label("outcome", {"success", "failure"}),
         )
         self.reconnects = made.counter(
-            f"{prefix}_reconnects_total", "Watches that ended.", Label("outcome", {"ended", "gone", "fault"})
+            f"{prefix}_reconnects_total",
+            "Watch reconnects by cause.",
+            Label("outcome", {"ended", "gone", "fault"}),
         )
-        made.gauge(f"{prefix}_revision", "Of the document in the file.", read=lambda: _revision(following()))
+        made.gauge(
+            f"{prefix}_revision",
+            "Revision of the overlay in the output file.",
+            read=lambda: _revision(following()),
+        )
         made.gauge(
             f"{prefix}_age_seconds",
-            "Since the source last confirmed it.",
+            "Seconds since the ConfigMap last confirmed the overlay.",
             read=lambda: _age(following(), now()),
         )
 
@@ -48,7 +56,7 @@ def _age(following: Following, now: float) -> dict[tuple[str, ...], float]:
 
 
 def not_ready(following: Following, unwritten: str) -> Iterator[str]:
-    """Why the file cannot be relied upon. A source that is away does not make it less good."""
+    """Yield the reasons for failing /readyz. An API outage is not one, since the file stays valid."""
     if following.good is None:
         yield "no valid overlay has been written"
     if unwritten:
@@ -56,7 +64,7 @@ def not_ready(following: Following, unwritten: str) -> Iterator[str]:
 
 
 def status(following: Following, now: float) -> dict[str, object]:
-    """The /status document."""
+    """Build the /status response."""
     overlay = following.overlay
     return {
         "revision": overlay.label if overlay else None,

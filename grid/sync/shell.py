@@ -1,6 +1,6 @@
-"""Runs `follow` over a ConfigMap and a file: get, watch, write, look again; and reconnect for ever.
+"""Watch an overlay ConfigMap and write accepted documents to a file, reconnecting indefinitely.
 
-Every text goes through one lock to the file, so two of them never cross. Nothing here judges a document.
+A lock serialises the writes. Validation is in `state`.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from grid.sync.metrics import SyncMetrics
 
 log = logging.getLogger(__name__)
 LOOK_AGAIN_S = 2.0
-# A stream that lived this long was a good one, however it ended.
+# A watch that lasts this long resets the backoff, however it ends.
 _GOOD_STREAM_S = 30.0
-# One that ended sooner is not asked for again at once.
+# A watch that ends sooner than this triggers backoff.
 _SHORT_STREAM_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Which ConfigMap's key is followed, and whose overlay it must be."""
+    """The ConfigMap key to watch and the scope that its overlay must have."""
 
     namespace: str
     configmap: str
@@ -38,7 +38,7 @@ class Source:
 
 @dataclass(slots=True)
 class Syncer:
-    """now: Unix seconds. random: 0..1, for jitter. unwritten: why the last write failed; "" if it did not."""
+    """Syncs one overlay to a file. `now` returns Unix seconds; `write_error` is empty after a good write."""
 
     kube: Kube
     source: Source
@@ -53,17 +53,17 @@ class Syncer:
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def begin(self) -> None:
-        """Takes what an earlier process left in the file as the reference. Raises OSError."""
+        """Load the existing output file and delete stale temporary files. Raises OSError."""
         self.following = began(file.read(self.output), self.source.expected, self.now())
         file.sweep(self.output, self.now())
 
     async def first(self) -> Step:
-        """One get, and its document in the file if it is good. Raises KubeFault, OSError."""
+        """Fetch the ConfigMap once and write its overlay if valid. Raises KubeError or OSError."""
         document = await self.kube.get(CONFIG_MAP, self.source.configmap, self.source.namespace)
         return await self._show(document)
 
     async def run(self) -> None:
-        """Follows until cancelled."""
+        """Watch the ConfigMap and check the file until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow())
             group.create_task(self._look_again())
@@ -88,7 +88,7 @@ class Syncer:
                 await asyncio.sleep(backoff.failed(asked_s))
 
     async def _one_stream(self) -> None:
-        """Get, then changes from there on, until the stream ends."""
+        """Fetch the ConfigMap, then process watch events until the stream ends."""
         source = self.source
         version = await self._get()
         async for change in self.kube.watch(CONFIG_MAP, version, source.namespace, name=source.configmap):
@@ -98,7 +98,7 @@ class Syncer:
                 await self._show(change.document)
 
     async def _get(self) -> str:
-        """Shows the object as it is, and the version to watch from; a missing one is a deleted one."""
+        """Process the current ConfigMap, or its absence, and return the resourceVersion to watch from."""
         source = self.source
         try:
             document = await self.kube.get(CONFIG_MAP, source.configmap, source.namespace)
@@ -111,8 +111,7 @@ class Syncer:
         return str(document["metadata"]["resourceVersion"])
 
     async def _look_again(self) -> None:
-        """A file somebody changed is put back, and what could not be written is tried again, whether or not
-        the source says anything."""
+        """Periodically retry a failed write and revert external changes to the file."""
         while True:
             await asyncio.sleep(self.look_again_s)
             async with self._lock:
@@ -124,7 +123,7 @@ class Syncer:
         try:
             found = await asyncio.to_thread(file.read, self.output)
         except OSError:
-            found = b""  # what cannot be read is not what was written; putting it back says why
+            found = b""  # treat an unreadable file as drift; the rewrite reports the error
         step = looked(self.following, found)
         if step is not None:
             await self._do(step)
@@ -137,7 +136,7 @@ class Syncer:
         return step
 
     async def _do(self, step: Step) -> None:
-        """Counted, done and told."""
+        """Commit a step and record it in metrics and logs."""
         async with self._lock:
             self.metrics.events.add(step.outcome)
             if step.outcome is Outcome.REJECTED:
@@ -154,7 +153,7 @@ class Syncer:
             log.info("overlay seen", extra=facts)
 
     async def _take(self, step: Step) -> bool:
-        """The file first: what could not be written is not followed, and owed until something newer came."""
+        """Write the file, then advance the state. A failed write stays pending until it is superseded."""
         if step.write is not None and not await self._write(step.write):
             self._owed = step if step.outcome is Outcome.ACCEPTED else self._owed
             return False

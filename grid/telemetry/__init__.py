@@ -1,1 +1,1 @@
-"""Log lines, metrics and admin endpoints with bounded names and labels, for Grid and the gateway."""
+"""Structured logs, metrics and admin endpoints, shared by Grid and the gateway."""

@@ -1,9 +1,7 @@
-"""The admin pages of a process: `/livez /readyz /metrics /status` and its own, as plain functions behind one
-server.
+"""Serve admin endpoints such as /livez, /readyz, /metrics and /status with aiohttp.
 
-A Page answers from memory, synchronously; this file only carries it over HTTP. Where the pages may be bound
-is `may_bind`: loopback or a private address by name, never a wildcard, since `/drain` and `/config` are
-behind it.
+Handlers are synchronous and respond from memory. `may_bind` restricts listeners to loopback and private
+addresses, because they also expose /drain and /config.
 """
 
 from __future__ import annotations
@@ -20,13 +18,13 @@ from grid.telemetry.metrics import CONTENT_TYPE, Metrics
 
 _JSON = "application/json"
 _TEXT = "text/plain; charset=utf-8"
-_CLOSE_S = 2.0  # a scraper that holds its connection does not hold up a shutdown
+_CLOSE_S = 2.0  # keeps an open scraper connection from delaying shutdown
 _INDEX = web.AppKey("index", str)
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """status, body and its type; sent with `Cache-Control: no-store`."""
+    """An admin endpoint's response, sent with `Cache-Control: no-store`."""
 
     status: int = 200
     body: bytes = b""
@@ -35,7 +33,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """path -> answer(body). *answer* is given the request's body, empty on GET; it does no I/O."""
+    """An admin endpoint. `answer` receives the request body, which is empty for GET, and must do no I/O."""
 
     path: str
     answer: Callable[[bytes], Answer]
@@ -51,12 +49,12 @@ def as_json(value: object, status: int = 200) -> Answer:
 
 
 def livez() -> Page:
-    """200 while the event loop answers at all."""
+    """Build /livez, which returns 200 while the event loop is responsive."""
     return Page("/livez", lambda _: text("ok"))
 
 
 def readyz(reasons: Callable[[], Iterable[str]]) -> Page:
-    """200, or 503 with the reasons the process is not ready, one a line."""
+    """Build /readyz, which returns 200, or 503 with one reason per line."""
 
     def answer(_: bytes) -> Answer:
         against = tuple(reasons())
@@ -74,9 +72,9 @@ def status(read: Callable[[], object]) -> Page:
 
 
 def may_bind(host: str) -> bool:
-    """Whether admin pages may listen on *host*: a loopback or private address, literally written.
+    """Check that *host* is a literal loopback or private address.
 
-    Pods of some clusters have shared addresses (RFC 6598), which are neither private nor anybody's out there.
+    Shared address space (RFC 6598) is allowed too, because some clusters use it for Pods.
     """
     try:
         address = ipaddress.ip_address(host)
@@ -89,7 +87,7 @@ def may_bind(host: str) -> bool:
 
 @dataclass(slots=True)
 class AdminServer:
-    """A running server. port: the one bound, also where 0 was asked for."""
+    """A running admin server and the port that it actually bound."""
 
     port: int
     _runner: web.AppRunner = field(repr=False)
@@ -101,10 +99,10 @@ class AdminServer:
 async def serve(
     pages: Iterable[Page], host: str, port: int, tls: ssl.SSLContext | None = None
 ) -> AdminServer:
-    """Starts serving *pages* on host:port, to HEAD as to GET; 404 for other paths, with a list of those there
-    are, 405 for other methods, 421 for a foreign name.
+    """Start the admin server. The caller checks `may_bind`. Raises OSError if binding fails.
 
-    Raises OSError when the address cannot be bound; whether it should be is for the caller (`may_bind`).
+    GET routes also accept HEAD. Unknown paths get 404 with a list of routes, wrong methods 405, and
+    cross-site writes 421.
     """
     app = web.Application(client_max_size=64 * 1024, middlewares=[_guard])
     known = tuple(pages)
@@ -137,18 +135,18 @@ def _handler(page: Page) -> Callable[[web.Request], Awaitable[web.StreamResponse
 async def _guard(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
-    """A browser page elsewhere cannot act here: changes need a literal address as Host and no Origin."""
+    """Block CSRF and DNS rebinding: writes need a literal address as Host and no Origin header."""
     changes = request.method not in {"GET", "HEAD"}
     if changes and ("Origin" in request.headers or not _is_literal(request.host)):
         return web.Response(status=421, text="misdirected request\n")
     try:
         return await handler(request)
     except web.HTTPNotFound:
-        return web.Response(status=404, text=f"not found; there are:\n{request.app[_INDEX]}")
+        return web.Response(status=404, text=f"not found; available endpoints:\n{request.app[_INDEX]}")
 
 
 def _is_literal(authority: str) -> bool:
-    """Whether a Host field names this machine by address (or as localhost), its port left aside."""
+    """Check whether a Host header is an IP address or localhost, ignoring the port."""
     host = authority.partition("]")[0][1:] if authority.startswith("[") else authority.partition(":")[0]
     if host == "localhost":
         return True

@@ -1,6 +1,6 @@
-"""A stream for logs that nobody waits for: lines go to a thread, and a reader that hangs costs lines alone.
+"""Write logs from a background thread, dropping lines if the reader stalls.
 
-A log driver that is stuck or a pipe that is full would else hold up the event loop, and with it the lease.
+Otherwise a stuck log driver or a full pipe would block the event loop, and with it Lease renewal.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from io import FileIO
 from typing import Final
 
 MOST_LINES: Final = 4096
-"""A few megabytes; what comes when so many wait is dropped."""
+"""Queue capacity, a few megabytes. Further lines are dropped."""
 LAST_S: Final = 1.0
-"""How long the last lines may take when the process ends."""
+"""Timeout for flushing the queue at exit."""
 
 
 class Aside:
-    """Takes lines as `grid.telemetry.logs.Stream` does. dropped: how many were not written."""
+    """A non-blocking log stream. `dropped` counts the lines that were not written."""
 
     def __init__(self, output: FileIO, most: int = MOST_LINES) -> None:
         self.dropped = 0
@@ -38,7 +38,7 @@ class Aside:
             self.dropped += 1
 
     def close(self) -> None:
-        """Writes what waits, for a second at most."""
+        """Flush queued lines, waiting at most one second."""
         with contextlib.suppress(queue.Full):
             self._lines.put_nowait(None)
             self._writer.join(LAST_S)
@@ -49,18 +49,20 @@ class Aside:
             try:
                 while left:
                     left = left[self._output.write(left) or len(left) :]
-            except OSError:  # nobody reads any more, or a full disk
+            except OSError:  # closed pipe or full disk
                 self.dropped += 1
 
 
 def stdout() -> Aside:
-    """For lines to standard output."""
+    """Return a non-blocking log stream for standard output."""
     return Aside(raw_stdout())
 
 
 def raw_stdout() -> FileIO:
-    """Standard output, or nowhere where it is closed; without Python's buffer, whose lock a writer that hangs
-    would keep when the process ends."""
+    """Return unbuffered stdout, or /dev/null if it is closed.
+
+    With Python's buffer, a blocked writer thread would hold its lock and hang the process at exit.
+    """
     if sys.stdout is None:
         return FileIO(os.devnull, "wb")
     return FileIO(sys.stdout.fileno(), "wb", closefd=False)

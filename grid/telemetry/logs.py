@@ -1,9 +1,8 @@
-"""One JSON object a line, with fields from an allow-list only.
+"""JSON Lines logging with an allow-list of fields.
 
-Code logs a constant message and facts as `extra`: `log.info("overlay accepted", extra={"revision": 42})`. A
-fact whose name is not in FIELDS is left out and its *name* is listed under `dropped`, so a prompt, a token or
-a raw tenant cannot reach a log by being handy. Exceptions are logged as type and places, never by their
-message: messages quote what they choked on.
+Log a constant message and pass values as `extra`. A field that is not in FIELDS is omitted and its name
+listed under `dropped`, so prompts, tokens and tenant ids cannot leak by accident. Exceptions are logged as a
+type and stack frames, because their messages may quote input.
 """
 
 from __future__ import annotations
@@ -15,19 +14,19 @@ from datetime import UTC, datetime
 from types import TracebackType
 from typing import Protocol
 
-# Grown by hand, on purpose: a new name here is a decision that its values may be kept for a year.
+# Add a field only if its values are safe to retain in logs for a year.
 FIELDS = frozenset(
     {
-        # who and where, bounded by configuration
+        # identity and location, bounded by configuration
         "site", "region", "zone", "network", "gateway", "provider", "instance", "cluster",
         "listener", "member", "address", "chain", "filter", "namespace", "option", "kind",
         "path_class", "file", "pid", "peer", "lane", "port", "context",
-        # one request
+        # requests
         "request_id", "trace_id", "method", "path", "route", "model", "status", "outcome", "reason",
         "client", "tenant_class", "candidate", "tier", "rank", "admission", "binding", "upstream",
         "bytes_in", "bytes_out", "duration_ms", "connect_ms", "first_token_ms", "stream_ms",
         "tokens_in", "tokens_out", "tls", "attempts",
-        # one decision of the control plane
+        # control plane
         "revision", "previous_revision", "digest", "generated_at", "valid_until", "age_s", "state",
         "previous_state", "phase", "previous_phase", "score", "candidates", "incarnation",
         "generation", "resource", "verb", "count", "attempt", "wait_s", "error", "fault", "places",
@@ -35,13 +34,13 @@ FIELDS = frozenset(
     }
 )  # fmt: skip
 
-_MAX_TEXT = 512  # characters of one value: a line stays well under a pipe's atomic 4 KiB
+_MAX_TEXT = 512  # characters per value, to keep lines under a pipe's 4 KiB atomic write
 _MAX_ITEMS = 32
 _RECORD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 
 class JsonLines(logging.Formatter):
-    """Formats a record as one line: at, level, log, msg, then its allowed facts in the order given."""
+    """Formats a record as one JSON line: at, level, log, msg, then the allowed extra fields."""
 
     def format(self, record: logging.LogRecord) -> str:
         line: dict[str, object] = {
@@ -67,7 +66,7 @@ class JsonLines(logging.Formatter):
 
 
 def bounded(value: object) -> object:
-    """*value* as JSON of bounded size: text cut at 512 characters, 32 items, anything else as text."""
+    """Truncate a log value to 512 characters or 32 items. Non-JSON values become strings."""
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, list | tuple | set | frozenset):
@@ -77,7 +76,7 @@ def bounded(value: object) -> object:
 
 
 def places(trace: TracebackType | None) -> list[str]:
-    """The innermost frames of a traceback as `file:line function`, innermost last. No values."""
+    """Return the last eight traceback frames as `file:line function`, without any values."""
     found: list[str] = []
     while trace is not None:
         code = trace.tb_frame.f_code
@@ -87,16 +86,15 @@ def places(trace: TracebackType | None) -> list[str]:
 
 
 class Stream(Protocol):
-    """Takes lines; also flushed after each, where it can be."""
+    """A log destination. If it has a `flush` method, that is called after each line."""
 
     def write(self, line: str, /) -> object: ...
 
 
 def configure(stream: Stream | None = None, level: str = "INFO") -> logging.Handler:
-    """Makes JsonLines on *stream* (stdout when None) the only output of the root logger; gives back its
-    handler.
+    """Send all logs as JSON to *stream* (default stdout) and return the handler.
 
-    Libraries are heard from WARNING on, whatever our own level: their debug lines print headers and bodies.
+    Libraries stay at WARNING regardless of *level*, because their debug logs contain headers and bodies.
     """
     handler = logging.StreamHandler(stream if stream is not None else sys.stdout)
     handler.setFormatter(JsonLines())

@@ -1,11 +1,9 @@
-"""Counters, gauges and histograms with closed label sets, cheap enough for the request path.
+"""Prometheus counters, gauges and histograms that are cheap enough for the request path.
 
-Adding to a metric is a dictionary lookup and an integer addition; only a scrape builds prometheus-client
-families. Every process here has one event loop and one thread that writes, so nothing is locked.
+An update is a dict lookup and an addition; prometheus-client is used only at scrape time. There are no locks,
+because only the event loop's thread writes.
 
-A label is a Label with the values it may take, known when the process or its configuration is loaded;
-anything else counts as `other`. That is the whole defence against a client that writes our time series for
-us.
+Each Label lists its allowed values and maps the rest to `other`, so clients cannot inflate cardinality.
 """
 
 from __future__ import annotations
@@ -22,8 +20,7 @@ from prometheus_client.metrics_core import Metric
 OTHER = "other"
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
-# Seconds. Inference has answers of 5 ms (errors) and of minutes; two buckets a decade are enough to see
-# either.
+# Latency buckets in seconds. Inference responses take from 5 ms (errors) to minutes.
 SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
 
 Reading = Callable[[], Mapping[tuple[str, ...], float]]
@@ -31,19 +28,18 @@ Reading = Callable[[], Mapping[tuple[str, ...], float]]
 
 @dataclass(slots=True)
 class Label:
-    """name: as it is scraped. values: those it may take beside `other`; grows with the configuration only."""
+    """A metric label and its allowed values, which only configuration can extend."""
 
     name: str
     values: set[str] = field(default_factory=set)
 
     def admit(self, values: Iterable[str]) -> None:
-        """Adds values a new configuration brought. Old ones stay: their series must not vanish under a
-        graph."""
+        """Allow more label values after a reload. Old values stay, so their series do not vanish."""
         self.values.update(values)
 
 
 class Cell:
-    """One number of a metric, to be added to where a look-up is too slow."""
+    """The value of one counter series, which hot paths increment directly."""
 
     __slots__ = ("value",)
 
@@ -52,7 +48,7 @@ class Cell:
 
 
 class Counter:
-    """Counts up. `add("GET", "2xx")` takes its labels in the order they were declared."""
+    """A Prometheus counter. `add("GET", "2xx")` takes label values in declaration order."""
 
     def __init__(self, name: str, help_: str, *labels: Label) -> None:
         self.name, self.help, self.labels = name, help_, labels
@@ -62,7 +58,7 @@ class Counter:
         (self._cells.get(labels) or self.cell(*labels)).value += by
 
     def cell(self, *labels: str) -> Cell:
-        """The one number for *labels*, to be kept and added to where even `add` is too slow."""
+        """Return the cell for *labels*, which a hot path can keep to skip the lookup in `add`."""
         return self._cells.setdefault(closed(self.labels, labels), Cell())
 
     def value(self, *labels: str) -> float:
@@ -79,7 +75,7 @@ class Counter:
 
 
 class Gauge:
-    """A present value, set or read at the scrape from *read* (label values -> value)."""
+    """A Prometheus gauge, either set directly or computed by *read* at scrape time."""
 
     def __init__(self, name: str, help_: str, *labels: Label, read: Reading | None = None) -> None:
         self.name, self.help, self.labels = name, help_, labels
@@ -98,8 +94,7 @@ class Gauge:
 
 
 class Tally:
-    """values: appended to, and counted all at once by `fold`: by whoever appends, once they are many, and by
-    each scrape."""
+    """A buffer of histogram observations. Writers call `fold` when it grows, and so does each scrape."""
 
     __slots__ = ("_bounds", "_row", "values")
 
@@ -108,7 +103,7 @@ class Tally:
         self._row, self._bounds = row, bounds
 
     def fold(self) -> None:
-        """As if each value had been observed when it came."""
+        """Move the buffered values into the histogram's buckets."""
         values, row = self.values, self._row
         if not values:
             return
@@ -126,7 +121,7 @@ class Tally:
 
 
 class Histogram:
-    """A distribution over *bounds* (upper, inclusive, ascending) and +Inf."""
+    """A Prometheus histogram with ascending, inclusive upper *bounds* and a +Inf bucket."""
 
     def __init__(self, name: str, help_: str, *labels: Label, bounds: tuple[float, ...] = SECONDS) -> None:
         self.name, self.help, self.labels, self.bounds = name, help_, labels, bounds
@@ -139,7 +134,7 @@ class Histogram:
         row[-1] += value
 
     def cell(self, *labels: str) -> Callable[[float], None]:
-        """`observe` for *labels* alone, to be kept where the look-up is too slow."""
+        """Return an `observe` function bound to *labels*, which skips the lookup."""
         row, bounds = self._row(labels), self.bounds
 
         def observe(value: float) -> None:
@@ -149,7 +144,7 @@ class Histogram:
         return observe
 
     def tally(self, *labels: str) -> Tally:
-        """The values of *labels*, where even `observe` is too slow."""
+        """Return the observation buffer for *labels*, for paths where `observe` is too slow."""
         key = closed(self.labels, labels)
         if key not in self._tallies:
             self._tallies[key] = Tally(self._row(key), self.bounds)
@@ -177,7 +172,7 @@ M = TypeVar("M", Counter, Gauge, Histogram)
 
 
 class Metrics:
-    """All metrics of one process, in the order they were declared; `scrape()` is the exposition as bytes."""
+    """A process's metric registry. `scrape` returns Prometheus text in declaration order."""
 
     def __init__(self) -> None:
         self._all: dict[str, Counter | Gauge | Histogram] = {}
@@ -210,7 +205,7 @@ class Metrics:
 
 
 def closed(labels: tuple[Label, ...], values: tuple[str, ...]) -> tuple[str, ...]:
-    """*values* with those a label may not take replaced by `other`. Raises ValueError on a wrong count."""
+    """Replace disallowed label values with `other`. Raises ValueError if the count is wrong."""
     return tuple(
         value if value in label.values else OTHER for label, value in zip(labels, values, strict=True)
     )

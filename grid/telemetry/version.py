@@ -1,4 +1,4 @@
-"""Which version of the grid a command is."""
+"""The package version for `--version`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from importlib import metadata
 
 
 def version() -> str:
-    """Of the installed package; `unknown` where its sources run without one."""
+    """Return the installed version, or `unknown` when running from an uninstalled checkout."""
     try:
         return metadata.version("praxis-grid")
     except metadata.PackageNotFoundError:

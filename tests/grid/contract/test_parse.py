@@ -66,7 +66,11 @@ def test_a_sound_document_is_accepted(made: dict[str, object]) -> None:
     [
         pytest.param([], R.MALFORMED_STRUCTURE, id="a list"),
         pytest.param("x", R.MALFORMED_STRUCTURE, id="a string"),
-        pytest.param(document(schema_version="1.0.0"), R.MALFORMED_STRUCTURE, id="two formats at once"),
+        pytest.param(
+            document(schema_version="1.0.0"),
+            R.MALFORMED_STRUCTURE,
+            id="both api_version and schema_version are set",
+        ),
         pytest.param(document(api_version="v1"), R.UNSUPPORTED_SCHEMA_VERSION, id="an unknown version"),
         pytest.param(document(api_version=2), R.UNSUPPORTED_SCHEMA_VERSION, id="a version that is no string"),
         pytest.param(document(api_version=None), R.MISSING_SCHEMA_VERSION, id="an envelope without version"),

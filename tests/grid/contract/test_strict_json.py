@@ -27,7 +27,7 @@ from grid.contract.strict_json import MAX_BYTES, MAX_CONTAINERS, MAX_DEPTH, _out
         pytest.param(b'"\xed\xa0\x80"', RejectReason.MALFORMED_JSON, id="a lone surrogate, encoded"),
         pytest.param(b"NaN", RejectReason.MALFORMED_JSON, id="NaN"),
         pytest.param(b"-Infinity", RejectReason.MALFORMED_JSON, id="infinity"),
-        pytest.param(b"1e999", RejectReason.MALFORMED_JSON, id="a number beyond any double"),
+        pytest.param(b"1e999", RejectReason.MALFORMED_JSON, id="number is out of range for a double"),
         pytest.param(b"9" * 400, RejectReason.MALFORMED_JSON, id="an integer beyond any double"),
         pytest.param(b"9" * 5000, RejectReason.MALFORMED_JSON, id="an integer of 5,000 digits"),
         pytest.param(b'"\n"', RejectReason.MALFORMED_JSON, id="a bare line feed in a string"),

@@ -61,7 +61,9 @@ def streamed(*lines: bytes) -> bytes:
     ("answer", "status", "reason", "retry_after_s"),
     [
         pytest.param(said("200 OK", b"{"), 0, "DecodeError", None, id="cut short"),
-        pytest.param(said("200 OK"), 0, "an answer that is no object", None, id="an empty answer"),
+        pytest.param(
+            said("200 OK"), 0, "the response is not a Kubernetes object", None, id="an empty answer"
+        ),
         pytest.param(b"rubbish\r\n\r\n", 0, None, None, id="no HTTP"),
         pytest.param(said("500 Oops", b"<html>"), 500, "Oops", None, id="an error that is no Status"),
         pytest.param(said("500 Oops", b"[]"), 500, "Oops", None, id="an error that is a list"),
@@ -122,7 +124,7 @@ async def test_a_long_list_is_read_page_by_page(tmp_path: Path) -> None:
 async def test_what_is_no_list_is_not_an_empty_one(tmp_path: Path, answer: bytes) -> None:
     """Who took it for one would take every overlay away."""
     async with answering(tmp_path, said("200 OK", answer)) as (client, _):
-        with pytest.raises(KubeFault, match="an answer that is no list"):
+        with pytest.raises(KubeFault, match="the response is not a Kubernetes list"):
             await client.list(CONFIG_MAP, "ns")
 
 

@@ -163,7 +163,7 @@ async def test_while_a_short_stream_is_not_asked_for_again_nothing_is_heard() ->
         await eventually(lambda: watches(kube) == 1, "it watches")
         await kube.end_streams()
         await eventually(lambda: watches(kube) == 2, "it watches again")
-        assert (said, mirror.lost) == (["its watch ends at once"], "")
+        assert (said, mirror.lost) == (["the server closes the watch immediately"], "")
         task.cancel()
 
 

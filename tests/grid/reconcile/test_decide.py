@@ -364,7 +364,11 @@ def test_an_edge_nobody_can_ask_is_not_said_to_wait_for_a_probe() -> None:
 @pytest.mark.parametrize(
     ("sites", "said"),
     [
-        pytest.param((), ("False", "Pending", "no provider site names it in gridNetworkRef"), id="none"),
+        pytest.param(
+            (),
+            ("False", "Pending", "no provider GridSite references this network in gridNetworkRef"),
+            id="none",
+        ),
         pytest.param(
             (provider_site(EAST, "us-east"),),
             ("False", "Initializing", "no provider site is Active yet: see GridSite provider-east"),
@@ -681,7 +685,7 @@ def test_a_site_that_changes_is_an_event() -> None:
             EAST,
             f"uid-{EAST}",
             "ConnectionFailed",
-            "nothing answers at its gateway's address",
+            "cannot connect to the site's gateway",
             warning=True,
         )
     ]

@@ -125,7 +125,7 @@ def test_a_provider_whose_certificate_is_not_trusted_says_so() -> None:
     found = judged(dataclasses.replace(World(site="here"), health={"sim": seen}), healthCheck={})
     assert (found.reason, found.message) == (
         "HealthCheckFailed",
-        "no TLS with it: its certificate is not one that is trusted here, or it speaks none",
+        "TLS handshake failed: the provider's certificate is untrusted, or it does not serve TLS",
     )
 
 
@@ -221,7 +221,7 @@ def test_what_is_asked_for_and_not_done_is_named() -> None:
         ),
         pytest.param(
             {"healthCheck": {"interval": "5ms"}},
-            ["healthCheck.interval is under 100ms, which is taken instead"],
+            ["healthCheck.interval is below the minimum; using 100ms"],
             id="a unit too small",
         ),
     ],

@@ -75,7 +75,7 @@ def test_slips_are_named() -> None:
     )
     rendering = read_network(network("n", gateway("a", consumerConfig={"enabled": True})))
     assert list(policy.slips(rendering, "grid-system")) == [
-        "consumerConfig is kept, and not rendered by this version"
+        "consumerConfig is ignored: this version does not generate gateway configuration"
     ]
     assert list(policy.slips(bad, "grid-system")) == [
         "spec.swim.suspicionTimeout is no duration",
@@ -101,12 +101,12 @@ def test_slips_are_named() -> None:
         ),
         pytest.param(
             {"region": "us-east"},
-            ["spec.region and spec.zone are not used: a gateway stands where its GridSite does"],
+            ["spec.region and spec.zone are ignored: set them on the gateway's GridSite"],
             id="a place for the network",
         ),
         pytest.param(
             {"budgetPolicy": {"tenants": [{"tenantId": "a", "capUsd": 1}]}},
-            ["budgetPolicy is shown, and spend is not gathered by this version"],
+            ["budgetPolicy is informational: this version does not track spend"],
             id="a budget",
         ),
         pytest.param(
@@ -117,7 +117,7 @@ def test_slips_are_named() -> None:
         pytest.param(
             {"gatewayRefs": [{**gateway("a"), "maxAge": "300ms"}], "metricsRefreshInterval": "15ms"},
             [
-                "spec.metricsRefreshInterval is under 100ms, which is taken instead",
+                "spec.metricsRefreshInterval is below the minimum; using 100ms",
                 "spec.gatewayRefs[0].maxAge is under 10s, which is taken instead",
             ],
             id="units too small",

@@ -290,7 +290,9 @@ def test_a_certificate_that_is_the_wrong_one_is_that_whatever_ours_is(found: Tru
 
 
 def test_pins_that_were_taken_away_take_our_proof_with_them() -> None:
-    missing = Identified(Trust.TRUST_MATERIAL_MISSING, "our GridSite has no canonicalFingerprints")
+    missing = Identified(
+        Trust.TRUST_MATERIAL_MISSING, "the local GridSite has no trust.canonicalFingerprints"
+    )
     here = dataclasses.replace(WORLD, site="east", identity=missing)
     assert standing(east("Active", trust=None, generation=2), here).phase == "Connecting"
 

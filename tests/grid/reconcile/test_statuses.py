@@ -164,7 +164,9 @@ def test_a_provider_that_offers_nothing_says_nothing_of_admission() -> None:
     [
         pytest.param(Around({"a": ACTIVE}), ("True", "Active", ""), id="all is well"),
         pytest.param(
-            Around(), ("False", "Pending", "no provider site names it in gridNetworkRef"), id="no site"
+            Around(),
+            ("False", "Pending", "no provider GridSite references this network in gridNetworkRef"),
+            id="no site",
         ),
         pytest.param(
             Around({"a": ACTIVE}, unserved=("edge: forbidden",)),
