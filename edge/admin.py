@@ -23,7 +23,7 @@ from edge.status import status
 from edge.version import BUILD, version
 from grid.contract.status import write_status
 from grid.telemetry import admin
-from grid.telemetry.admin import Answer, Page
+from grid.telemetry.admin import AdminResponse, AdminRoute
 
 
 class Serving(Protocol):
@@ -66,26 +66,26 @@ class Shown:
     readiness: Readiness
     metrics: EdgeMetrics
 
-    def pages(self) -> Iterator[Page]:
+    def pages(self) -> Iterator[AdminRoute]:
         yield admin.livez()
         yield self.readyz()
         yield admin.scrape(self.metrics.metrics)
         yield self.status()
-        yield Page("/details", lambda _: admin.as_json(details(self.server, self.reloader)))
-        yield Page("/config", lambda _: admin.as_json(shown(self.server)))
-        yield Page("/drain", lambda _: self.drain(wanted=True), "POST")
-        yield Page("/drain", lambda _: self.drain(wanted=False), "DELETE")
+        yield AdminRoute("/details", lambda _: admin.as_json(details(self.server, self.reloader)))
+        yield AdminRoute("/config", lambda _: admin.as_json(shown(self.server)))
+        yield AdminRoute("/drain", lambda _: self.drain(wanted=True), "POST")
+        yield AdminRoute("/drain", lambda _: self.drain(wanted=False), "DELETE")
 
-    def readyz(self) -> Page:
+    def readyz(self) -> AdminRoute:
         return admin.readyz(lambda: map(str, self.readiness.reasons()))
 
-    def status(self) -> Page:
-        def answer(_: bytes) -> Answer:
-            return Answer(200, write_status(status(self.readiness)) + b"\n", "application/json")
+    def status(self) -> AdminRoute:
+        def answer(_: bytes) -> AdminResponse:
+            return AdminResponse(200, write_status(status(self.readiness)) + b"\n", "application/json")
 
-        return Page("/status", answer)
+        return AdminRoute("/status", answer)
 
-    def drain(self, *, wanted: bool) -> Answer:
+    def drain(self, *, wanted: bool) -> AdminResponse:
         self.server.draining = wanted
         self.readiness.say()
         return admin.text("draining" if wanted else "serving", 202)
@@ -142,7 +142,7 @@ async def serve(stack: AsyncExitStack, built: Built, what: Shown) -> Ports:
 
 
 async def _serve(
-    stack: AsyncExitStack, address: str, pages: tuple[Page, ...], tls: ssl.SSLContext | None = None
+    stack: AsyncExitStack, address: str, pages: tuple[AdminRoute, ...], tls: ssl.SSLContext | None = None
 ) -> int:
     """The port."""
     opened = await admin.serve(pages, *split_address(address), tls)

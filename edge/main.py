@@ -42,7 +42,7 @@ from edge.tls import ListenerTls, TlsUnusable
 from edge.version import BUILD, version, why_interpreted
 from edge.wire.engine import Engine
 from grid.telemetry import logs
-from grid.telemetry.aside import raw_stdout
+from grid.telemetry.log_writer import raw_stdout
 
 log = logging.getLogger("edge.main")
 

@@ -14,13 +14,13 @@ from edge.simulator.bearer import Bearer
 from edge.simulator.process import Process
 from edge.simulator.server import Simulator
 from edge.simulator.settings import Settings, parse
-from grid.telemetry import aside, logs
+from grid.telemetry import log_writer, logs
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """0 after a signal; 1 when an address cannot be bound or the bearer file cannot be read."""
     settings = parse(sys.argv[1:] if argv is None else argv, os.environ)
-    logs.configure(aside.stdout())
+    logs.configure(log_writer.stdout())
     try:
         bearer = Bearer(settings.bearer, Path(settings.bearer_file) if settings.bearer_file else None)
         if bearer.expected() == b"":

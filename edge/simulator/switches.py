@@ -17,7 +17,7 @@ from edge.simulator.faults import KINDS, UnknownFault
 from edge.simulator.load import Pins
 from edge.simulator.server import Simulator
 from grid.telemetry import admin
-from grid.telemetry.admin import Answer, Page
+from grid.telemetry.admin import AdminResponse, AdminRoute
 
 
 class _Pins(msgspec.Struct, forbid_unknown_fields=True):
@@ -32,22 +32,22 @@ class Switches:
     simulator: Simulator
     changed: Callable[[], None]
 
-    def pages(self) -> Iterator[Page]:
+    def pages(self) -> Iterator[AdminRoute]:
         yield admin.livez()
         yield admin.scrape(self.simulator.metrics.metrics)
-        yield Page("/status", self.status)
-        yield Page("/load", self.pin, "PUT")
-        yield Page("/load", self.unpin, "DELETE")
-        yield Page("/faults", self.shown)
-        yield Page("/faults", partial(self.off, None), "DELETE")
+        yield AdminRoute("/status", self.status)
+        yield AdminRoute("/load", self.pin, "PUT")
+        yield AdminRoute("/load", self.unpin, "DELETE")
+        yield AdminRoute("/faults", self.shown)
+        yield AdminRoute("/faults", partial(self.off, None), "DELETE")
         for kind in KINDS:
-            yield Page(f"/faults/{kind}", partial(self.on, kind), "PUT")
-            yield Page(f"/faults/{kind}", partial(self.off, kind), "DELETE")
+            yield AdminRoute(f"/faults/{kind}", partial(self.on, kind), "PUT")
+            yield AdminRoute(f"/faults/{kind}", partial(self.off, kind), "DELETE")
 
-    def shown(self, _: bytes = b"") -> Answer:
+    def shown(self, _: bytes = b"") -> AdminResponse:
         return admin.as_json(self.simulator.faults.shown(self.simulator.now()))
 
-    def on(self, kind: str, body: bytes) -> Answer:
+    def on(self, kind: str, body: bytes) -> AdminResponse:
         try:
             self.simulator.faults.switch_on(kind, body, self.simulator.now())
         except UnknownFault as error:
@@ -55,12 +55,12 @@ class Switches:
         self.changed()
         return self.shown()
 
-    def off(self, kind: str | None, _: bytes) -> Answer:
+    def off(self, kind: str | None, _: bytes) -> AdminResponse:
         self.simulator.faults.switch_off(kind)
         self.changed()
         return self.shown()
 
-    def pin(self, body: bytes) -> Answer:
+    def pin(self, body: bytes) -> AdminResponse:
         try:
             asked = msgspec.json.decode(body or b"{}", type=_Pins)
         except msgspec.DecodeError as error:
@@ -70,11 +70,11 @@ class Switches:
         self.simulator.load.pins = Pins(asked.queue, asked.kv)
         return self.status()
 
-    def unpin(self, _: bytes) -> Answer:
+    def unpin(self, _: bytes) -> AdminResponse:
         self.simulator.load.pins = Pins()
         return self.status()
 
-    def status(self, _: bytes = b"") -> Answer:
+    def status(self, _: bytes = b"") -> AdminResponse:
         simulator, load = self.simulator, self.simulator.load
         return admin.as_json(
             {

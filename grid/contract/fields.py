@@ -94,8 +94,8 @@ def credential(owner: Json) -> Credential | None:
     """Parse a credential reference. Unknown fields are rejected because they might contain a token."""
     if owner.get("credential") is None:
         return None
-    reference = _closed(owner["credential"], _CREDENTIAL, "credential")
-    secret = _closed(required(reference, "secretRef"), _SECRET_REF, "secretRef")
+    reference = _strict_mapping(owner["credential"], _CREDENTIAL, "credential")
+    secret = _strict_mapping(required(reference, "secretRef"), _SECRET_REF, "secretRef")
     return Credential(
         strategy=identifier(reference, "strategy"),
         namespace=identifier(secret, "namespace"),
@@ -104,7 +104,7 @@ def credential(owner: Json) -> Credential | None:
     )
 
 
-def _closed(value: object, known: set[str], field: str) -> Json:
+def _strict_mapping(value: object, known: set[str], field: str) -> Json:
     found = mapping(value, field)
     if found.keys() - known:
         raise OverlayRejected(RejectReason.INVALID_CREDENTIAL, f"{field} has unknown fields")

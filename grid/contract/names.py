@@ -24,7 +24,7 @@ ANNOTATION_DIGEST = f"{GROUP}/overlay-content-digest"
 
 # Maximum length of a label value or DNS label (RFC 1123, 2.1; apimachinery's validation.go).
 MAX_NAME = 63
-_KEPT = 20
+_PART_LENGTH = 20
 
 
 def overlay_configmap(network: str, gateway: str) -> str:
@@ -35,20 +35,21 @@ def overlay_configmap(network: str, gateway: str) -> str:
     whole = f"{OVERLAY_PREFIX}{network}-{gateway}"
     if len(whole) <= MAX_NAME:
         return whole
-    return f"{OVERLAY_PREFIX}{_start(network, _KEPT)}-{_start(gateway, _KEPT)}-{_tag(f'{network}/{gateway}')}"
+    suffix = _short_hash(f"{network}/{gateway}")
+    return f"{OVERLAY_PREFIX}{_truncate(network, _PART_LENGTH)}-{_truncate(gateway, _PART_LENGTH)}-{suffix}"
 
 
 def label_value(name: str) -> str:
     """Fit *name* into a 63-character label value, truncating it and appending a hash if needed."""
     if len(name) <= MAX_NAME:
         return name
-    return f"{_start(name, MAX_NAME - 9)}-{_tag(name)}"
+    return f"{_truncate(name, MAX_NAME - 9)}-{_short_hash(name)}"
 
 
-def _start(name: str, length: int) -> str:
+def _truncate(name: str, length: int) -> str:
     """Truncate *name* without leaving a trailing `-` or `.`, which DNS labels forbid."""
     return name[:length].rstrip("-.")
 
 
-def _tag(text: str) -> str:
+def _short_hash(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:8]

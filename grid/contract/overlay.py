@@ -139,3 +139,14 @@ class Scope:
     network: str = ""
     gateway: str = ""
     site: str = ""
+
+    def mismatch(self, overlay: Overlay) -> str:
+        """Return the first field in which *overlay* differs, or "". Fields that its format omits match."""
+        for part, actual, expected in (
+            ("network", overlay.network, self.network),
+            ("gateway", overlay.gateway, self.gateway),
+            ("site", overlay.site, self.site),
+        ):
+            if actual and expected and actual != expected:
+                return part
+        return ""

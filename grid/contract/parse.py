@@ -35,7 +35,8 @@ def parse(
     now: the reader's clock in Unix seconds; None skips the clock skew check.
     """
     overlay = _read(fields.mapping(decode(data), "document"))
-    _check_scope(overlay, expected)
+    if part := expected.mismatch(overlay):
+        raise OverlayRejected(RejectReason.SCOPE_MISMATCH, f"the overlay is for a different {part}")
     _check_clock(overlay, now)
     _check_history(overlay, previous)
     return overlay
@@ -51,17 +52,6 @@ def _read(document: fields.Json) -> Overlay:
     if document.keys() & _ENVELOPE_FIELDS or isinstance(document.get("revision"), dict):
         raise OverlayRejected(RejectReason.MISSING_SCHEMA_VERSION)
     return read_flat(document)
-
-
-def _check_scope(overlay: Overlay, expected: Scope) -> None:
-    """Compare the overlay's scope with the expected one, skipping fields that its format omits."""
-    for part, found, wanted in (
-        ("network", overlay.network, expected.network),
-        ("gateway", overlay.gateway, expected.gateway),
-        ("site", overlay.site, expected.site),
-    ):
-        if found and wanted and found != wanted:
-            raise OverlayRejected(RejectReason.SCOPE_MISMATCH, f"the overlay is for a different {part}")
 
 
 def _check_clock(overlay: Overlay, now: float | None) -> None:

@@ -112,8 +112,8 @@ def read_status(data: bytes) -> GatewayStatus:
         raise StatusRejected(f"{len(data)} bytes exceed the limit of {MAX_STATUS_BYTES}")
     try:
         return msgspec.json.decode(data, type=GatewayStatus)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as fault:
-        raise StatusRejected(str(fault)) from None
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise StatusRejected(str(error)) from None
 
 
 def write_status(status: GatewayStatus) -> bytes:

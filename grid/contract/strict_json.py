@@ -30,16 +30,16 @@ def decode(data: bytes) -> object:
     try:
         value: object = json.loads(
             data.decode(),
-            object_pairs_hook=_unique,
-            parse_int=_whole,
-            parse_float=_finite,
-            parse_constant=_no_constant,
+            object_pairs_hook=_reject_duplicate_keys,
+            parse_int=_parse_int,
+            parse_float=_parse_float,
+            parse_constant=_reject_constant,
         )
         if _SURROGATE_ESCAPE.search(data):
             json.dumps(value, ensure_ascii=False).encode()
-    except ValueError as fault:
+    except ValueError as error:
         # Covers JSONDecodeError, UnicodeError and Python's limit on integer digits.
-        raise OverlayRejected(RejectReason.MALFORMED_JSON, type(fault).__name__) from None
+        raise OverlayRejected(RejectReason.MALFORMED_JSON, type(error).__name__) from None
     return value
 
 
@@ -78,24 +78,24 @@ def _outside_strings(data: bytes) -> bytes:
     return b"".join(unescaped.split(b'"')[::2])
 
 
-def _unique(pairs: list[tuple[str, object]]) -> dict[str, object]:
+def _reject_duplicate_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found = dict(pairs)
     if len(found) != len(pairs):
         raise OverlayRejected(RejectReason.DUPLICATE_KEY)
     return found
 
 
-def _whole(text: str) -> int:
-    _finite(text)
+def _parse_int(text: str) -> int:
+    _parse_float(text)
     return int(text)
 
 
-def _finite(text: str) -> float:
+def _parse_float(text: str) -> float:
     value = float(text)
     if not math.isfinite(value):
         raise ValueError("number is out of range for a double")
     return value
 
 
-def _no_constant(text: str) -> float:
+def _reject_constant(text: str) -> float:
     raise ValueError(f"{text} is not JSON")

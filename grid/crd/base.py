@@ -16,16 +16,16 @@ from grid.crd.durations import DURATION
 
 Duration = Annotated[str, Field(pattern=DURATION)]
 Count = Annotated[int, Field(ge=0, le=2**32 - 1)]
-Share = Annotated[float, Field(ge=0, le=1)]
+Ratio = Annotated[float, Field(ge=0, le=1)]
 Name = Annotated[str, Field(min_length=1)]
 
 
 # Interned `model_fields_set` values: thousands of instances share a few combinations.
-_GIVEN: dict[frozenset[str], set[str]] = {}
-_MOST_GIVEN = 4096
+_FIELD_SETS: dict[frozenset[str], set[str]] = {}
+_MAX_FIELD_SETS = 4096
 
 
-class View(BaseModel):
+class ResourceModel(BaseModel):
     """Immutable base model for a custom resource or one of its fields.
 
     Instances share their `model_fields_set`, which would otherwise double their size. Copy the set before
@@ -37,12 +37,14 @@ class View(BaseModel):
     )
 
     def model_post_init(self, _: Any) -> None:
-        given = self.__pydantic_fields_set__
-        if len(_GIVEN) < _MOST_GIVEN:
-            object.__setattr__(self, "__pydantic_fields_set__", _GIVEN.setdefault(frozenset(given), given))
+        fields_set = self.__pydantic_fields_set__
+        if len(_FIELD_SETS) < _MAX_FIELD_SETS:
+            object.__setattr__(
+                self, "__pydantic_fields_set__", _FIELD_SETS.setdefault(frozenset(fields_set), fields_set)
+            )
 
 
-class Metadata(View):
+class Metadata(ResourceModel):
     """The subset of Kubernetes ObjectMeta that Grid uses."""
 
     name: Name
@@ -54,14 +56,14 @@ class Metadata(View):
     finalizers: tuple[str, ...] = ()
 
     @property
-    def held(self) -> str:
+    def deletion_message(self) -> str:
         """A status message naming the finalizers that block deletion; empty if not being deleted."""
         if not self.deletion_timestamp:
             return ""
         return f"deletion is waiting for finalizers: {', '.join(self.finalizers)}"
 
 
-class Condition(View):
+class Condition(ResourceModel):
     """A standard Kubernetes status condition (meta/v1 Condition)."""
 
     type: Annotated[str, Field(min_length=1, max_length=316)]
@@ -74,7 +76,7 @@ class Condition(View):
     last_transition_time: str
 
 
-class SecretRef(View):
+class SecretRef(ResourceModel):
     """A reference to one key of a Secret. The default key depends on the referring field."""
 
     namespace: Name
@@ -82,7 +84,7 @@ class SecretRef(View):
     key: Name | None = None
 
 
-class ClientCertificateRef(View):
+class ClientCertificateRef(ResourceModel):
     """A reference to a Secret with a client certificate and its private key."""
 
     namespace: Name
@@ -91,14 +93,14 @@ class ClientCertificateRef(View):
     private_key_key: Name = "tls.key"
 
 
-class EndpointTls(View):
+class EndpointTls(ResourceModel):
     """TLS settings for an https endpoint: the CA to trust and an optional client certificate."""
 
     ca_secret_ref: SecretRef
     client_certificate_secret_ref: ClientCertificateRef | None = None
 
 
-class SiteSelector(View):
+class SiteSelector(ResourceModel):
     """Selects GridSites that have all the given labels. The parent field defines the empty selector."""
 
     match_labels: Mapping[str, str] = Field(default_factory=dict)
@@ -117,15 +119,15 @@ class ResourceInvalid(Exception):
         self.problems = problems
 
 
-V = TypeVar("V", bound=View)
+V = TypeVar("V", bound=ResourceModel)
 
 
-def read(view: type[V], kind: str, document: Mapping[str, Any]) -> V:
+def read(model: type[V], kind: str, document: Mapping[str, Any]) -> V:
     """Parse *document* with the given model. Raises ResourceInvalid listing every error."""
     try:
-        return view.model_validate(document)
-    except ValidationError as fault:
-        problems = tuple(f"{_path(error['loc'])}: {error['msg']}" for error in fault.errors())
+        return model.model_validate(document)
+    except ValidationError as invalid:
+        problems = tuple(f"{_path(error['loc'])}: {error['msg']}" for error in invalid.errors())
         raise ResourceInvalid(kind, _name(document), problems) from None
 
 

@@ -13,7 +13,7 @@ MAX_MESSAGE = 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Fact:
+class ConditionUpdate:
     """The desired value of a condition. `holds` is None for Unknown, and `reason` is CamelCase."""
 
     type: str
@@ -26,33 +26,35 @@ _STATUS = {True: "True", False: "False", None: "Unknown"}
 
 
 def conditions(
-    facts: Iterable[Fact], before: Iterable[Condition], generation: int, now: float
+    updates: Iterable[ConditionUpdate], before: Iterable[Condition], generation: int, now: float
 ) -> list[dict[str, object]]:
     """Render *updates* as status conditions, dropping previous conditions of other types."""
     known = {condition.type: condition for condition in before}
-    return [_condition(fact, known.get(fact.type), generation, now) for fact in facts]
+    return [_condition(update, known.get(update.type), generation, now) for update in updates]
 
 
-def hold(facts: Sequence[Fact], before: Sequence[Condition], generation: int) -> bool:
+def are_current(updates: Sequence[ConditionUpdate], before: Sequence[Condition], generation: int) -> bool:
     """Check whether the existing conditions match *updates* exactly and in order."""
-    return len(facts) == len(before) and all(
-        condition.type == fact.type
-        and condition.status == _STATUS[fact.holds]
-        and condition.reason == fact.reason
-        and condition.message == fact.message[:MAX_MESSAGE]
+    return len(updates) == len(before) and all(
+        condition.type == update.type
+        and condition.status == _STATUS[update.holds]
+        and condition.reason == update.reason
+        and condition.message == update.message[:MAX_MESSAGE]
         and condition.observed_generation == generation
-        for fact, condition in zip(facts, before, strict=True)
+        for update, condition in zip(updates, before, strict=True)
     )
 
 
-def _condition(fact: Fact, before: Condition | None, generation: int, now: float) -> dict[str, object]:
-    status = _STATUS[fact.holds]
+def _condition(
+    update: ConditionUpdate, before: Condition | None, generation: int, now: float
+) -> dict[str, object]:
+    status = _STATUS[update.holds]
     same = before is not None and before.status == status
     return {
-        "type": fact.type,
+        "type": update.type,
         "status": status,
-        "reason": fact.reason,
-        "message": fact.message[:MAX_MESSAGE],
+        "reason": update.reason,
+        "message": update.message[:MAX_MESSAGE],
         "observedGeneration": generation,
         "lastTransitionTime": before.last_transition_time if before and same else write_instant(int(now)),
     }

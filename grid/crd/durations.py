@@ -6,6 +6,8 @@ import re
 
 DURATION = r"^[1-9][0-9]*(ms|s|m|h)$"
 
+# Shortest probe interval. Guards against `5ms` for `5s`, which would send 200 requests per second.
+MIN_INTERVAL_S = 0.1
 # Cap durations at about 30 years so that timestamp arithmetic stays finite.
 _LONGEST_S = 1e9
 

@@ -7,18 +7,18 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from grid.crd.base import Condition, Count, Duration, Metadata, SecretRef, Share, View, read
+from grid.crd.base import Condition, Count, Duration, Metadata, Ratio, ResourceModel, SecretRef, read
 
 KIND = "GridNetwork"
 Weight = Annotated[float, Field(ge=0, le=1000)]
 Threshold = Annotated[int, Field(ge=1, le=100)]
 
 
-class Pressure(View):
+class PressurePolicy(ResourceModel):
     """Load thresholds and delays for closing a provider to new sessions and reopening it."""
 
-    enter_threshold: Share = 0.85
-    exit_threshold: Share = 0.70
+    enter_threshold: Ratio = 0.85
+    exit_threshold: Ratio = 0.70
     failure_threshold: Threshold = 2
     success_threshold: Threshold = 3
     minimum_state_duration: Duration = "10s"
@@ -29,15 +29,15 @@ class Pressure(View):
         return {"self.exitThreshold < self.enterThreshold": "exitThreshold must be less than enterThreshold"}
 
 
-class AdmissionPolicy(View):
-    """Load-based admission control. missing_metrics applies to providers whose metrics show no load signal."""
+class AdmissionPolicy(ResourceModel):
+    """Load-based admission. missing_metrics applies to providers whose metrics show no load signal."""
 
     mode: Literal["instantaneous", "stabilized"] = "stabilized"
     missing_metrics: Literal["existingOnly", "excluded"] = "existingOnly"
-    pressure: Pressure = Field(default_factory=Pressure)
+    pressure: PressurePolicy = Field(default_factory=PressurePolicy)
 
 
-class ScoringWeights(View):
+class ScoringWeights(ResourceModel):
     """The weight of each signal in a provider's score. Requires strategy `combined`."""
 
     locality: Weight = 3.0
@@ -48,7 +48,7 @@ class ScoringWeights(View):
     cost: Weight = 1.0
 
 
-class ScoringPolicy(View):
+class ScoringPolicy(ResourceModel):
     """Provider scoring. Two candidates swap ranks only if their scores differ by more than dead_band."""
 
     strategy: Literal["combined", "noMetrics", "queueDepth", "kvCachePressure"] = "combined"
@@ -62,27 +62,27 @@ class ScoringPolicy(View):
         }
 
 
-class TenantBudget(View):
+class TenantBudget(ResourceModel):
     """A tenant's spending cap in USD. Informational only."""
 
     tenant_id: str
     cap_usd: Annotated[float, Field(ge=0)]
 
 
-class BudgetPolicy(View):
+class BudgetPolicy(ResourceModel):
     """Tenant budgets. They appear in the status but are not enforced."""
 
     tenants: tuple[TenantBudget, ...] = ()
 
 
-class EndpointTransport(View):
+class EndpointTransport(ResourceModel):
     """Transport security from a gateway to an upstream cluster."""
 
     mode: Literal["mutual_tls", "plaintext"]
     sni: str | None = None
 
 
-class ClusterEndpoint(View):
+class ClusterEndpoint(ResourceModel):
     """The address of one of a gateway's upstream clusters."""
 
     cluster: str
@@ -90,7 +90,7 @@ class ClusterEndpoint(View):
     transport: EndpointTransport | None = None
 
 
-class ConsumerConfig(View):
+class ConsumerConfig(ResourceModel):
     """Settings for a generated gateway configuration. Stored but not acted on by this version."""
 
     enabled: bool = False
@@ -101,7 +101,7 @@ class ConsumerConfig(View):
     tls_cert_mount_path: str = "/etc/praxis/tls"
 
 
-class GatewayRef(View):
+class GatewayRef(ResourceModel):
     """A gateway that receives a routing overlay.
 
     namespace: the namespace of its overlay ConfigMap.
@@ -120,7 +120,7 @@ class GatewayRef(View):
     consumer_config: ConsumerConfig | None = None
 
 
-class Swim(View):
+class SwimSpec(ResourceModel):
     """SWIM membership settings. An invalid duration falls back to its default."""
 
     probe_interval: str = "5s"
@@ -128,7 +128,7 @@ class Swim(View):
     gossip_nodes: Count = 3
 
 
-class NetworkTls(View):
+class NetworkTls(ResourceModel):
     """Secrets for site-to-site mTLS and for gossip encryption. swim_key_ref must contain 32 raw bytes."""
 
     ca_secret_ref: SecretRef | None = None
@@ -136,7 +136,7 @@ class NetworkTls(View):
     swim_key_ref: SecretRef | None = None
 
 
-class NetworkSpec(View):
+class NetworkSpec(ResourceModel):
     """Desired state of a GridNetwork.
 
     grid_id: authenticated in every gossip message; defaults to the network's name.
@@ -155,11 +155,11 @@ class NetworkSpec(View):
     metrics_refresh_interval: Duration | None = None
     stale_candidate_ttl_seconds: Annotated[int, Field(ge=1, le=2**32 - 1)] | None = None
     startup_grace: Duration = "10s"
-    swim: Swim = Field(default_factory=Swim)
+    swim: SwimSpec = Field(default_factory=SwimSpec)
     tls: NetworkTls = Field(default_factory=NetworkTls)
 
 
-class OverlayStatus(View):
+class OverlayStatus(ResourceModel):
     """Rollout status of one gateway's overlay.
 
     phase: the last confirmed step of Desired, Rendered, Distributed, Accepted and Serving. Pending, Error and
@@ -187,7 +187,7 @@ class OverlayStatus(View):
     observed_generation: int = 0
 
 
-class ConsumerConfigStatus(View):
+class ConsumerConfigStatus(ResourceModel):
     """Status of one gateway's generated configuration."""
 
     gateway_name: str
@@ -199,7 +199,7 @@ class ConsumerConfigStatus(View):
     observed_generation: int = 0
 
 
-class BudgetStatus(View):
+class BudgetStatus(ResourceModel):
     """One tenant's cap and spend. This version always reports zero spend."""
 
     tenant_id: str
@@ -208,7 +208,7 @@ class BudgetStatus(View):
     spend_ratio: float
 
 
-class NetworkStatus(View):
+class NetworkStatus(ResourceModel):
     """Observed state of a GridNetwork.
 
     connected_sites: the number of Active provider sites.
@@ -226,8 +226,8 @@ class NetworkStatus(View):
     observed_generation: int = 0
 
 
-class GridNetwork(View):
-    """A grid of sites, with the gateways that receive routing overlays and the policy for ranking providers."""
+class GridNetwork(ResourceModel):
+    """A grid of sites, with the gateways that receive routing overlays and the ranking policy."""
 
     metadata: Metadata
     spec: NetworkSpec

@@ -7,19 +7,29 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from grid.crd.base import Condition, Count, EndpointTls, Metadata, Name, SecretRef, SiteSelector, View, read
+from grid.crd.base import (
+    Condition,
+    Count,
+    EndpointTls,
+    Metadata,
+    Name,
+    ResourceModel,
+    SecretRef,
+    SiteSelector,
+    read,
+)
 
 KIND = "InferenceProvider"
 Threshold = Annotated[int, Field(ge=1, le=100)]
 
 
-class AccessPolicy(View):
+class AccessPolicy(ResourceModel):
     """Restricts the provider to gateways whose site matches site_selector. An empty selector allows all."""
 
     site_selector: SiteSelector = Field(default_factory=SiteSelector)
 
 
-class Auth(View):
+class Auth(ResourceModel):
     """The credential that the final hop sends to the provider. The operator never reads the Secret."""
 
     strategy: Literal["api_key", "bearer_token", "custom", "mtls_only", "oauth2", "service_account", "sigv4"]
@@ -27,14 +37,14 @@ class Auth(View):
     secret_ref: SecretRef | None = None
 
 
-class Cost(View):
+class Cost(ResourceModel):
     """The provider's price in USD per million tokens."""
 
     per_million_input_tokens: float = 0.0
     per_million_output_tokens: float = 0.0
 
 
-class HealthCheck(View):
+class HealthCheck(ResourceModel):
     """HTTP health check of `path` on `endpoint`, which defaults to the provider's endpoint.
 
     The thresholds count consecutive results. An invalid interval or timeout falls back to its default.
@@ -49,7 +59,7 @@ class HealthCheck(View):
     tls: EndpointTls | None = None
 
 
-class SignalNames(View):
+class SignalNames(ResourceModel):
     """Prometheus metric names that override the built-in names for known engines."""
 
     queue_depth: str | None = None
@@ -60,7 +70,7 @@ class SignalNames(View):
     healthy: str | None = None
 
 
-class MetricsConfig(View):
+class MetricsConfig(ResourceModel):
     """Prometheus scrape of `path` on `metrics_endpoint`, which defaults to the provider's endpoint.
 
     pool_name: use only series whose `name` label has this value.
@@ -78,7 +88,7 @@ class MetricsConfig(View):
     tls: EndpointTls | None = None
 
 
-class Model(View):
+class Model(ResourceModel):
     """A model that the provider serves, named as in requests."""
 
     name: str
@@ -86,13 +96,13 @@ class Model(View):
     context_window: Count | None = None
 
 
-class TrafficPolicy(View):
+class TrafficPolicy(ResourceModel):
     """Manual drain. `existingOnly` lets bound sessions finish; `all` stops all traffic."""
 
     drain: Literal["none", "existingOnly", "all"] = "none"
 
 
-class ProviderSpec(View):
+class ProviderSpec(ResourceModel):
     """Desired state of an InferenceProvider.
 
     site_selector: the sites that host the provider; empty means the operator's own site.
@@ -115,14 +125,14 @@ class ProviderSpec(View):
     traffic_policy: TrafficPolicy | None = None
 
 
-class AdmissionStatus(View):
+class AdmissionStatus(ResourceModel):
     """The sessions that the provider accepts, and why. A restarted operator resumes from this state."""
 
     state: Literal["new_and_existing", "existing_only", "none"]
     reason: str = ""
 
 
-class ProviderStatus(View):
+class ProviderStatus(ResourceModel):
     """Observed state of an InferenceProvider. matching_sites lists the sites that host it."""
 
     phase: Literal["Pending", "Available", "Degraded", "Unavailable"] = "Pending"
@@ -133,7 +143,7 @@ class ProviderStatus(View):
     observed_generation: int = 0
 
 
-class InferenceProvider(View):
+class InferenceProvider(ResourceModel):
     """An inference backend that a site offers to the grid."""
 
     metadata: Metadata

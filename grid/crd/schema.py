@@ -14,7 +14,7 @@ import yaml
 from pydantic.alias_generators import to_snake
 
 from grid.contract.names import CRD_VERSION, GROUP
-from grid.crd.base import View
+from grid.crd.base import ResourceModel
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider
 from grid.crd.site import GridSite
@@ -67,25 +67,25 @@ def definitions() -> tuple[Json, ...]:
 
 def text(definition: Json) -> str:
     """Serialise a CRD as YAML."""
-    return yaml.dump(definition, Dumper=_Plain, sort_keys=False, width=110, allow_unicode=True)
+    return yaml.dump(definition, Dumper=_NoAliasDumper, sort_keys=False, width=110, allow_unicode=True)
 
 
-class _Plain(yaml.SafeDumper):
+class _NoAliasDumper(yaml.SafeDumper):
     """A YAML dumper that writes repeated values in full instead of using anchors."""
 
     def ignore_aliases(self, data: object) -> bool:  # noqa: ARG002 (PyYAML's signature)
         return True
 
 
-def _definition(view: type[View], plural: str, short: str, *columns: Json) -> Json:
-    kind = view.__name__
+def _definition(model: type[ResourceModel], plural: str, short: str, *columns: Json) -> Json:
+    kind = model.__name__
     version = {
         "name": CRD_VERSION,
         "served": True,
         "storage": True,
         "additionalPrinterColumns": [*columns, _READY, _AGE],
         "subresources": {"status": {}},
-        "schema": {"openAPIV3Schema": schema(view)},
+        "schema": {"openAPIV3Schema": schema(model)},
     }
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -107,10 +107,10 @@ def _definition(view: type[View], plural: str, short: str, *columns: Json) -> Js
     }
 
 
-def schema(view: type[View]) -> Json:
+def schema(model: type[ResourceModel]) -> Json:
     """Build a resource's structural schema. Metadata validation is left to the API server."""
-    made = view.model_json_schema(by_alias=True)
-    whole = _structural(made, made.get("$defs", {}), dict(_rules()))
+    source = model.model_json_schema(by_alias=True)
+    whole = _structural(source, source.get("$defs", {}), dict(_rules()))
     properties = {
         "apiVersion": {"type": "string"},
         "kind": {"type": "string"},
@@ -128,35 +128,35 @@ def schema(view: type[View]) -> Json:
 
 def _rules() -> Iterator[tuple[str, Mapping[str, str]]]:
     """Yield the class name and CEL rules of each model that has rules."""
-    for each in View.__subclasses__():
+    for each in ResourceModel.__subclasses__():
         rules = getattr(each, "rules", None)
         if rules is not None:
             yield each.__name__, rules()
 
 
-def _structural(made: Json, shared: Mapping[str, Json], rules: Mapping[str, Mapping[str, str]]) -> Json:
-    if "$ref" in made:
-        referred = shared[made["$ref"].rsplit("/", 1)[1]]
-        beside = {name: value for name, value in made.items() if name != "$ref"}
-        return _structural({**referred, **beside}, shared, rules)
-    if "anyOf" in made:
-        (inner,) = [option for option in made["anyOf"] if option.get("type") != "null"]
-        beside = {name: value for name, value in made.items() if name not in {"anyOf", "default"}}
-        return {**_structural({**inner, **beside}, shared, rules), "nullable": True}
-    plain = {name: made[name] for name in _KEPT if name in made}
-    if "description" in made:
-        plain["description"] = _described(made["description"], made.get("properties", ()))
-    return {**plain, **_nested(made, shared, rules)}
+def _structural(source: Json, shared: Mapping[str, Json], rules: Mapping[str, Mapping[str, str]]) -> Json:
+    if "$ref" in source:
+        referred = shared[source["$ref"].rsplit("/", 1)[1]]
+        siblings = {name: value for name, value in source.items() if name != "$ref"}
+        return _structural({**referred, **siblings}, shared, rules)
+    if "anyOf" in source:
+        (inner,) = [option for option in source["anyOf"] if option.get("type") != "null"]
+        siblings = {name: value for name, value in source.items() if name not in {"anyOf", "default"}}
+        return {**_structural({**inner, **siblings}, shared, rules), "nullable": True}
+    plain = {name: source[name] for name in _COPIED_KEYWORDS if name in source}
+    if "description" in source:
+        plain["description"] = _description(source["description"], source.get("properties", ()))
+    return {**plain, **_nested(source, shared, rules)}
 
 
-def _described(description: str, fields: Iterable[str]) -> str:
+def _description(description: str, fields: Iterable[str]) -> str:
     """Convert a docstring to a one-line description with camelCase field names."""
     for name in fields:
         description = re.sub(rf"\b{to_snake(name)}\b", name, description)
     return " ".join(description.split())
 
 
-_KEPT = (
+_COPIED_KEYWORDS = (
     "description",
     "type",
     "enum",
@@ -172,25 +172,25 @@ _KEPT = (
 )
 
 
-def _nested(made: Json, shared: Mapping[str, Json], rules: Mapping[str, Mapping[str, str]]) -> Json:
+def _nested(source: Json, shared: Mapping[str, Json], rules: Mapping[str, Mapping[str, str]]) -> Json:
     found: Json = {}
-    if "properties" in made:
+    if "properties" in source:
         found["properties"] = {
-            name: _structural(inner, shared, rules) for name, inner in made["properties"].items()
+            name: _structural(inner, shared, rules) for name, inner in source["properties"].items()
         }
-    if isinstance(made.get("additionalProperties"), dict):
-        found["additionalProperties"] = _structural(made["additionalProperties"], shared, rules)
-    if "items" in made:
-        found["items"] = _structural(made["items"], shared, rules)
-    if _holds_conditions(made):
+    if isinstance(source.get("additionalProperties"), dict):
+        found["additionalProperties"] = _structural(source["additionalProperties"], shared, rules)
+    if "items" in source:
+        found["items"] = _structural(source["items"], shared, rules)
+    if _is_condition_list(source):
         found["x-kubernetes-list-type"] = "map"
         found["x-kubernetes-list-map-keys"] = ["type"]
-    if made.get("title") in rules:
+    if source.get("title") in rules:
         found["x-kubernetes-validations"] = [
-            {"rule": rule, "message": message} for rule, message in rules[made["title"]].items()
+            {"rule": rule, "message": message} for rule, message in rules[source["title"]].items()
         ]
     return found
 
 
-def _holds_conditions(made: Json) -> bool:
-    return str(made.get("items", {}).get("$ref")).endswith("/Condition")
+def _is_condition_list(source: Json) -> bool:
+    return str(source.get("items", {}).get("$ref")).endswith("/Condition")

@@ -7,27 +7,27 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from grid.crd.base import Condition, Metadata, View, read
+from grid.crd.base import Condition, Metadata, ResourceModel, read
 
 KIND = "GridSite"
 Fingerprint = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 
 
-class EgressTls(View):
+class EgressTls(ResourceModel):
     """TLS settings for a site's gateway. server_name is sent as SNI and must appear in the certificate."""
 
     mode: Literal["Mutual", "Plaintext"] = "Mutual"
     server_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
 
 
-class Endpoint(View):
+class GatewayEndpoint(ResourceModel):
     """The address (`host:port`) and TLS settings of the site's gateway."""
 
     address: str
     tls: EgressTls = Field(default_factory=EgressTls)
 
 
-class Trust(View):
+class SiteTrust(ResourceModel):
     """The site's pinned certificates.
 
     canonical_fingerprints: hex SHA-256 of the DER leaf certificate; list two during rotation.
@@ -40,7 +40,7 @@ class Trust(View):
     cert_fingerprint: str | None = None
 
 
-class SiteSpec(View):
+class SiteSpec(ResourceModel):
     """Desired state of a GridSite.
 
     role: an edge only consumes capacity and needs no peers; a provider gets traffic once verified.
@@ -52,9 +52,9 @@ class SiteSpec(View):
     region: str | None = None
     zone: str | None = None
     sovereignty_zone: str | None = None
-    gateway_endpoint: Endpoint | None = None
-    egress: Endpoint | None = None
-    trust: Trust | None = None
+    gateway_endpoint: GatewayEndpoint | None = None
+    egress: GatewayEndpoint | None = None
+    trust: SiteTrust | None = None
 
     @classmethod
     def rules(cls) -> Mapping[str, str]:
@@ -66,7 +66,7 @@ class SiteSpec(View):
         }
 
 
-class Capabilities(View):
+class Capabilities(ResourceModel):
     """The kinds of service that the site offers."""
 
     inference: bool = False
@@ -74,7 +74,7 @@ class Capabilities(View):
     agent_to_agent: bool = False
 
 
-class SiteStatus(View):
+class SiteStatus(ResourceModel):
     """Observed state of a GridSite. public_cert_pem is the certificate that the site gossips."""
 
     phase: Literal["Pending", "Discovered", "Connecting", "Active", "Unreachable", "Left"] = "Pending"
@@ -88,7 +88,7 @@ class SiteStatus(View):
     observed_generation: int = 0
 
 
-class GridSite(View):
+class GridSite(ResourceModel):
     """A participating site: a provider of capacity, an edge that consumes it, or both."""
 
     metadata: Metadata
@@ -96,7 +96,7 @@ class GridSite(View):
     status: SiteStatus | None = None
 
     @property
-    def endpoint(self) -> Endpoint | None:
+    def endpoint(self) -> GatewayEndpoint | None:
         return self.spec.gateway_endpoint or self.spec.egress
 
 

@@ -21,11 +21,11 @@ class Backoff:
     cap_s: float = CAP_S
     _failures: int = field(default=0, init=False)
 
-    def failed(self, asked_s: float | None = None) -> float:
+    def next_delay(self, retry_after_s: float | None = None) -> float:
         """Record a failure and return the seconds to wait, honouring Retry-After up to the cap."""
         ceiling = min(self.cap_s, self.first_s * float(2 ** min(self._failures, 16)))
         self._failures += 1
-        return max(ceiling * self.random(), min(asked_s or 0.0, self.cap_s))
+        return max(ceiling * self.random(), min(retry_after_s or 0.0, self.cap_s))
 
-    def calm(self) -> None:
+    def reset(self) -> None:
         self._failures = 0

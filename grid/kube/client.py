@@ -16,7 +16,7 @@ import msgspec
 import yaml
 from kubernetes.aio import client, config
 
-from grid.kube.port import FIELD_MANAGER, Change, Document, Kind, KubeFault, Listed
+from grid.kube.api import FIELD_MANAGER, Document, KubeError, ObjectList, ResourceKind, WatchEvent
 
 # Unlike `json`, msgspec shares repeated keys between documents, which saves memory.
 _document = msgspec.json.Decoder(dict[str, Any]).decode
@@ -31,7 +31,7 @@ _JSON = "application/json"
 _APPLY = "application/apply-patch+yaml"
 
 
-class Client:
+class KubeClient:
     """A connection to one API server. Call `close` when done."""
 
     def __init__(self, api: Any) -> None:
@@ -40,37 +40,41 @@ class Client:
     async def close(self) -> None:
         await self._api.close()
 
-    async def get(self, kind: Kind, name: str, namespace: str = "") -> Document:
+    async def get(self, kind: ResourceKind, name: str, namespace: str = "") -> Document:
         return _object(await self._call("GET", kind.path(namespace, name)))
 
     async def list(
-        self, kind: Kind, namespace: str = "", selector: Mapping[str, str] | None = None
-    ) -> Listed:
+        self, kind: ResourceKind, namespace: str = "", selector: Mapping[str, str] | None = None
+    ) -> ObjectList:
         items: list[Document] = []
         token = ""
         while True:
-            query = {**_selected(selector), "limit": str(_PAGE), **({"continue": token} if token else {})}
+            query = {
+                **_selector_query(selector),
+                "limit": str(_PAGE),
+                **({"continue": token} if token else {}),
+            }
             page = await self._call("GET", kind.path(namespace), query)
             metadata = page.get("metadata") or {}
             if "items" not in page or not metadata.get("resourceVersion"):
-                raise KubeFault(0, "the response is not a Kubernetes list")
+                raise KubeError(0, "the response is not a Kubernetes list")
             items += page["items"] or ()
             token = metadata.get("continue") or ""
             if not token:
                 if not all(map(_is_object, items)):
-                    raise KubeFault(0, "the response is not a Kubernetes list")
-                return Listed(tuple(items), str(metadata["resourceVersion"]))
+                    raise KubeError(0, "the response is not a Kubernetes list")
+                return ObjectList(tuple(items), str(metadata["resourceVersion"]))
 
     async def watch(
         self,
-        kind: Kind,
+        kind: ResourceKind,
         resource_version: str,
         namespace: str = "",
         selector: Mapping[str, str] | None = None,
         name: str = "",
-    ) -> AsyncIterator[Change]:
+    ) -> AsyncIterator[WatchEvent]:
         query = {
-            **_selected(selector),
+            **_selector_query(selector),
             "watch": "true",
             "allowWatchBookmarks": "true",
             "resourceVersion": resource_version,
@@ -81,33 +85,33 @@ class Client:
         response = await self._open("GET", kind.path(namespace), query, limits=limits)
         try:
             async for line in _lines(response):
-                yield _change(line)
+                yield _parse_event(line)
         finally:
             response.close()
 
-    async def apply(self, kind: Kind, document: Document, subresource: str = "") -> Document:
+    async def apply(self, kind: ResourceKind, document: Document, subresource: str = "") -> Document:
         metadata = document["metadata"]
         whole = {"apiVersion": kind.api_version, "kind": kind.name, **document}
         query = {"fieldManager": FIELD_MANAGER, "force": "true"}
         path = kind.path(metadata.get("namespace", ""), metadata["name"], subresource)
         return _object(await self._call("PATCH", path, query, whole, _APPLY))
 
-    async def create(self, kind: Kind, document: Document) -> Document:
+    async def create(self, kind: ResourceKind, document: Document) -> Document:
         whole = {"apiVersion": kind.api_version, "kind": kind.name, **document}
         path = kind.path(document["metadata"].get("namespace", ""))
         return _object(await self._call("POST", path, {"fieldManager": FIELD_MANAGER}, whole))
 
-    async def replace(self, kind: Kind, document: Document) -> Document:
+    async def replace(self, kind: ResourceKind, document: Document) -> Document:
         metadata = document["metadata"]
         whole = {"apiVersion": kind.api_version, "kind": kind.name, **document}
         path = kind.path(metadata.get("namespace", ""), metadata["name"])
         return _object(await self._call("PUT", path, {"fieldManager": FIELD_MANAGER}, whole))
 
-    async def delete(self, kind: Kind, name: str, namespace: str = "") -> None:
+    async def delete(self, kind: ResourceKind, name: str, namespace: str = "") -> None:
         try:
             await self._call("DELETE", kind.path(namespace, name))
-        except KubeFault as fault:
-            if not fault.is_missing:
+        except KubeError as error:
+            if not error.is_missing:
                 raise
 
     async def _call(
@@ -122,8 +126,8 @@ class Client:
         response = await self._open(method, path, query or {}, body, content_type, limits=limits)
         try:
             found: Document = _document(await response.read())
-        except (aiohttp.ClientError, TimeoutError, msgspec.MsgspecError) as fault:
-            raise KubeFault(0, type(fault).__name__) from None
+        except (aiohttp.ClientError, TimeoutError, msgspec.MsgspecError) as error:
+            raise KubeError(0, type(error).__name__) from None
         finally:
             response.release()
         return found
@@ -140,7 +144,7 @@ class Client:
     ) -> aiohttp.ClientResponse:
         """Send a request and return the response with its body unread. Raises KubeError on failure."""
         headers = {"Accept": _JSON, "Content-Type": content_type}
-        made = await self._api.param_serialize(
+        request = await self._api.param_serialize(
             method,
             path,
             query_params=list(query.items()),
@@ -149,18 +153,20 @@ class Client:
             auth_settings=["BearerToken"],
         )
         try:
-            answer = await self._api.rest_client.request(*made[:3], body=made[3], _request_timeout=limits)
-        except client.ApiException as fault:
-            raise KubeFault(int(fault.status or 0), str(fault.reason)) from None
-        except (aiohttp.ClientError, TimeoutError, OSError) as fault:
-            raise KubeFault(0, type(fault).__name__) from None
-        response: aiohttp.ClientResponse = answer.response
+            reply = await self._api.rest_client.request(
+                *request[:3], body=request[3], _request_timeout=limits
+            )
+        except client.ApiException as error:
+            raise KubeError(int(error.status or 0), str(error.reason)) from None
+        except (aiohttp.ClientError, TimeoutError, OSError) as error:
+            raise KubeError(0, type(error).__name__) from None
+        response: aiohttp.ClientResponse = reply.response
         if response.status >= 400:
-            raise await _refused(response)
+            raise await _api_error(response)
         return response
 
 
-async def connect(context: str = "", kubeconfig: str = "") -> Client:
+async def connect(context: str = "", kubeconfig: str = "") -> KubeClient:
     """Connect with a kubeconfig or context, or else the Pod's service account.
 
     Raises KubeError if the configuration is missing or invalid.
@@ -173,20 +179,20 @@ async def connect(context: str = "", kubeconfig: str = "") -> Client:
         elif "KUBERNETES_SERVICE_HOST" in os.environ:
             config.load_incluster_config(settings)
         else:
-            raise KubeFault(0, "not running in a Pod: pass --kubeconfig or --context")
-        return Client(client.ApiClient(configuration=settings))
-    except ssl.SSLError as fault:
-        raise KubeFault(
-            0, f"invalid certificates in {kubeconfig or 'the kubeconfig'}: {fault.reason}"
+            raise KubeError(0, "not running in a Pod: pass --kubeconfig or --context")
+        return KubeClient(client.ApiClient(configuration=settings))
+    except ssl.SSLError as error:
+        raise KubeError(
+            0, f"invalid certificates in {kubeconfig or 'the kubeconfig'}: {error.reason}"
         ) from None
-    except (config.ConfigException, OSError) as fault:
-        raise KubeFault(0, str(fault)) from None
+    except (config.ConfigException, OSError) as error:
+        raise KubeError(0, str(error)) from None
     except (yaml.YAMLError, TypeError, KeyError, ValueError, AttributeError):
         # The file is malformed. Omit the library's message, which may quote secrets.
-        raise KubeFault(0, f"{kubeconfig or '$KUBECONFIG'} is not a valid kubeconfig") from None
+        raise KubeError(0, f"{kubeconfig or '$KUBECONFIG'} is not a valid kubeconfig") from None
 
 
-async def _refused(response: aiohttp.ClientResponse) -> KubeFault:
+async def _api_error(response: aiohttp.ClientResponse) -> KubeError:
     """Build a KubeError from the Status body, falling back to the HTTP reason."""
     reason, message = str(response.reason), ""
     try:
@@ -197,45 +203,45 @@ async def _refused(response: aiohttp.ClientResponse) -> KubeFault:
     finally:
         response.release()
     wait = response.headers.get("Retry-After", "")
-    return KubeFault(response.status, reason, float(wait) if wait.isdigit() else None, message)
+    return KubeError(response.status, reason, float(wait) if wait.isdigit() else None, message)
 
 
 async def _lines(response: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
     """Yield the lines of a watch stream, which may exceed aiohttp's line buffer."""
-    held = bytearray()
+    buffer = bytearray()
     try:
         async for chunk in response.content.iter_any():
-            held += chunk
-            *whole, rest = held.split(b"\n")
-            held = bytearray(rest)
+            buffer += chunk
+            *whole, rest = buffer.split(b"\n")
+            buffer = bytearray(rest)
             for line in whole:
                 if line.strip():
                     yield bytes(line)
-            if len(held) > _MAX_LINE:
-                raise KubeFault(0, "watch event is too large")
-    except (aiohttp.ClientError, TimeoutError, asyncio.IncompleteReadError) as fault:
-        raise KubeFault(0, type(fault).__name__) from None
+            if len(buffer) > _MAX_LINE:
+                raise KubeError(0, "watch event is too large")
+    except (aiohttp.ClientError, TimeoutError, asyncio.IncompleteReadError) as error:
+        raise KubeError(0, type(error).__name__) from None
 
 
-def _change(line: bytes) -> Change:
+def _parse_event(line: bytes) -> WatchEvent:
     try:
         event = _document(line)
         verb, document = str(event["type"]), event["object"]
     except (msgspec.MsgspecError, KeyError):
-        raise KubeFault(0, "malformed watch event") from None
+        raise KubeError(0, "malformed watch event") from None
     if not isinstance(document, dict):
-        raise KubeFault(0, "malformed watch event")
+        raise KubeError(0, "malformed watch event")
     if verb == "ERROR":
-        raise KubeFault(int(document.get("code") or 0), str(document.get("reason") or "Error"))
+        raise KubeError(int(document.get("code") or 0), str(document.get("reason") or "Error"))
     if verb != "BOOKMARK" and not _is_object(document):
-        raise KubeFault(0, "malformed watch event")
-    return Change(verb, document)
+        raise KubeError(0, "malformed watch event")
+    return WatchEvent(verb, document)
 
 
 def _object(document: Document) -> Document:
     """Check that *document* is a Kubernetes object, since a proxy may return 200 with other JSON."""
     if not _is_object(document):
-        raise KubeFault(0, "the response is not a Kubernetes object")
+        raise KubeError(0, "the response is not a Kubernetes object")
     return document
 
 
@@ -244,7 +250,7 @@ def _is_object(document: Any) -> bool:
     return isinstance(metadata, dict) and "name" in metadata
 
 
-def _selected(selector: Mapping[str, str] | None) -> dict[str, str]:
+def _selector_query(selector: Mapping[str, str] | None) -> dict[str, str]:
     if not selector:
         return {}
     return {"labelSelector": ",".join(f"{label}={value}" for label, value in sorted(selector.items()))}

@@ -25,8 +25,9 @@ from grid.crdt.lww import Lww
 from grid.crdt.orset import Context, OrSet
 from grid.crdt.snapshot import MAX_PROVIDERS, MAX_TENANTS, Capability, Share, Snapshot
 from grid.mesh.addresses import split
-from grid.seal.trust import Refusal, leaf_of
-from grid.swim.messages import FactHeard, Lane
+from grid.mesh.model import SiteMetadata
+from grid.seal.trust import CertificateRejection, parse_leaf
+from grid.swim.messages import FactReceived, Lane
 
 _T = TypeVar("_T")
 
@@ -44,23 +45,12 @@ Record = Annotated[bytes, msgspec.Meta(max_length=MAX_RECORD)]
 Dots = Annotated[list[tuple[Name, Count]], msgspec.Meta(max_length=MAX_DOTS)]
 
 
-class Refused(StrEnum):
+class LaneRejection(StrEnum):
     """Reasons for rejecting a lane payload, usable as metric labels."""
 
     VERSION = "lane_version"
     MALFORMED = "lane_malformed"
     CERTIFICATE = "lane_certificate"
-
-
-@dataclass(frozen=True, slots=True)
-class SiteSaid:
-    """The role and location that a site gossips. Unset fields are empty."""
-
-    role: str = ""
-    region: str = ""
-    zone: str = ""
-    sovereignty_zone: str = ""
-    server_name: str = ""
 
 
 class _Provider(msgspec.Struct, array_like=True):
@@ -113,75 +103,79 @@ def write_state(share: Share[bytes], origin: str) -> bytes:
     )
 
 
-def read_state(payload: bytes, origin: str) -> Share[bytes] | Refused:
+def read_state(payload: bytes, origin: str) -> Share[bytes] | LaneRejection:
     """Decode a state payload, attributing all spend to *origin*. Never raises."""
     try:
         if _versioned.decode(payload).version != VERSION:
-            return Refused.VERSION
-        said = _state.decode(payload)
+            return LaneRejection.VERSION
+        decoded = _state.decode(payload)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        return Refused.MALFORMED
+        return LaneRejection.MALFORMED
     return Share(
-        {p.name: Lww(p.record, p.revision, p.writer) for p in said.providers},
+        {p.name: Lww(p.record, p.revision, p.writer) for p in decoded.providers},
         OrSet(
-            {Capability(kind, name): frozenset(dots) for kind, name, dots in said.capabilities if dots},
-            Context(said.upto, frozenset(said.beyond)),
+            {Capability(kind, name): frozenset(dots) for kind, name, dots in decoded.capabilities if dots},
+            Context(decoded.upto, frozenset(decoded.beyond)),
         ),
-        {tenant: GCounter({origin: count}) for tenant, count in said.spend.items()},
+        {tenant: GCounter({origin: count}) for tenant, count in decoded.spend.items()},
     )
 
 
-def write_metadata(said: SiteSaid) -> bytes:
+def write_metadata(decoded: SiteMetadata) -> bytes:
     return msgspec.msgpack.encode(
-        _Metadata(VERSION, said.role, said.region, said.zone, said.sovereignty_zone, said.server_name)
+        _Metadata(
+            VERSION, decoded.role, decoded.region, decoded.zone, decoded.sovereignty_zone, decoded.server_name
+        )
     )
 
 
-def read_metadata(payload: bytes) -> SiteSaid | Refused:
+def read_metadata(payload: bytes) -> SiteMetadata | LaneRejection:
     """Decode a metadata payload. Never raises."""
     try:
         if _versioned.decode(payload).version != VERSION:
-            return Refused.VERSION
-        said = _metadata.decode(payload)
+            return LaneRejection.VERSION
+        decoded = _metadata.decode(payload)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        return Refused.MALFORMED
-    return SiteSaid(said.role, said.region, said.zone, said.sovereignty_zone, said.server_name)
+        return LaneRejection.MALFORMED
+    return SiteMetadata(
+        decoded.role, decoded.region, decoded.zone, decoded.sovereignty_zone, decoded.server_name
+    )
 
 
-def read_gateway(payload: bytes) -> str | Refused:
+def read_gateway(payload: bytes) -> str | LaneRejection:
     """Decode a gateway address, which is empty if the site no longer has a gateway. Never raises."""
     try:
         address = payload.decode()
     except UnicodeDecodeError:
-        return Refused.MALFORMED
+        return LaneRejection.MALFORMED
     if len(address) > MAX_NAME or not address.isprintable() or (address and split(address) is None):
-        return Refused.MALFORMED
+        return LaneRejection.MALFORMED
     return address
 
 
 @dataclass(slots=True)
-class Heard:
+class LaneStore:
     """The latest lane values of a network's other sites, by origin. `refused` counts rejections by reason."""
 
     network: str
     snapshot: Snapshot[bytes] = field(default_factory=Snapshot)
     gateways: dict[str, str] = field(default_factory=dict)
     certs: dict[str, bytes] = field(default_factory=dict)
-    sites: dict[str, SiteSaid] = field(default_factory=dict)
+    sites: dict[str, SiteMetadata] = field(default_factory=dict)
     refused: Counter[str] = field(default_factory=Counter)
     _revisions: dict[str, int] = field(default_factory=dict)
 
-    def hear(self, fact: FactHeard) -> bool:
+    def handle(self, fact: FactReceived) -> bool:
         """Store a received fact, unless it is invalid, and return whether anything changed."""
         match fact.lane:
             case Lane.STATE:
-                return self._hear_state(fact)
+                return self._handle_state(fact)
             case Lane.GATEWAY:
-                return self._keep(self.gateways, fact.origin, read_gateway(fact.payload))
+                return self._store(self.gateways, fact.origin, read_gateway(fact.payload))
             case Lane.CERT:
-                return self._hear_cert(fact)
+                return self._handle_cert(fact)
             case Lane.METADATA:
-                return self._keep(self.sites, fact.origin, read_metadata(fact.payload))
+                return self._store(self.sites, fact.origin, read_metadata(fact.payload))
             case _:
                 assert_never(fact.lane)
 
@@ -189,16 +183,16 @@ class Heard:
         """Drop all values of a site whose tombstone has expired."""
         self.snapshot = self.snapshot.without([origin])
         self._revisions.pop(origin, None)
-        for held in (self.gateways, self.certs, self.sites):
-            held.pop(origin, None)
+        for values in (self.gateways, self.certs, self.sites):
+            values.pop(origin, None)
 
     def providers(self, origin: str) -> Mapping[str, bytes]:
         """Return an origin's current provider records by name."""
         return self.snapshot.share(self.network, origin).live
 
-    def _hear_state(self, fact: FactHeard) -> bool:
+    def _handle_state(self, fact: FactReceived) -> bool:
         share = read_state(fact.payload, fact.origin)
-        if isinstance(share, Refused):
+        if isinstance(share, LaneRejection):
             self.refused[share] += 1
             return False
         before = self.snapshot.share(self.network, fact.origin)
@@ -209,18 +203,18 @@ class Heard:
         self.snapshot = self.snapshot.with_instead(self.network, fact.origin, after)
         return after != before
 
-    def _hear_cert(self, fact: FactHeard) -> bool:
+    def _handle_cert(self, fact: FactReceived) -> bool:
         """Store a certificate, discarding any payload that may contain a private key."""
-        if isinstance(leaf_of(fact.payload), Refusal):
-            self.refused[Refused.CERTIFICATE] += 1
+        if isinstance(parse_leaf(fact.payload), CertificateRejection):
+            self.refused[LaneRejection.CERTIFICATE] += 1
             return False
-        return self._keep(self.certs, fact.origin, fact.payload)
+        return self._store(self.certs, fact.origin, fact.payload)
 
-    def _keep(self, held: dict[str, _T], origin: str, value: _T | Refused) -> bool:
-        if isinstance(value, Refused):
+    def _store(self, values: dict[str, _T], origin: str, value: _T | LaneRejection) -> bool:
+        if isinstance(value, LaneRejection):
             self.refused[value] += 1
             return False
-        if held.get(origin) == value:
+        if values.get(origin) == value:
             return False
-        held[origin] = value
+        values[origin] = value
         return True

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from statistics import median
 
-from grid.mesh.udp import Hosted, Mesh
-from grid.seal.aead import Drop
-from grid.swim.members import State
-from grid.swim.messages import Lane, Malformed
+from grid.mesh.udp import HostedNetwork, MeshTransport
+from grid.seal.aead import DropReason
+from grid.swim.members import MemberState
+from grid.swim.messages import DecodeFailure, Lane
 from grid.telemetry.metrics import Label, Metrics
 
-HAPPENED = (
+EVENTS = (
     "probes",
     "probes_failed",
     "suspicions",
@@ -24,11 +24,11 @@ HAPPENED = (
     "digest_mismatches",
     "rekeyed",
 )
-REFUSED = ("misdirected", "own_name", "name_taken", "table_full", *Malformed)
+REFUSED = ("misdirected", "own_name", "name_taken", "table_full", *DecodeFailure)
 OUTCOMES = (
     *("sent", "received", "send_error", "receive_error", "unknown_address", "cut", "too_busy"),
     *("exchanged", "exchange_broken", "exchange_unreachable", "exchange_no_place"),
-    *Drop,
+    *DropReason,
 )
 LANES = tuple(lane.name.lower() for lane in Lane)
 
@@ -38,10 +38,10 @@ Reading = Mapping[tuple[str, ...], float]
 class MeshMetrics:
     """Registers the mesh gauges. `current` returns the open transport, or None on a follower."""
 
-    def __init__(self, metrics: Metrics, current: Callable[[], Mesh | None]) -> None:
+    def __init__(self, metrics: Metrics, current: Callable[[], MeshTransport | None]) -> None:
         self.networks = Label("network")
         self._current = current
-        states = Label("state", {state.name.lower() for state in State})
+        states = Label("state", {state.name.lower() for state in MemberState})
         lanes = Label("lane", set(LANES))
         metrics.gauge(
             "grid_mesh_members",
@@ -62,7 +62,7 @@ class MeshMetrics:
             self.networks,
             read=lambda: self._each(lambda hosted: hosted.agreed_s),
         )
-        self._count(metrics, "grid_mesh_events", "Cumulative SWIM protocol events.", "event", HAPPENED)
+        self._count(metrics, "grid_mesh_events", "Cumulative SWIM protocol events.", "event", EVENTS)
         self._count(
             metrics,
             "grid_mesh_refused",
@@ -89,7 +89,7 @@ class MeshMetrics:
             name, help_, self.networks, Label(label, set(values)), read=lambda: self._counts(values, "{}")
         )
 
-    def _hosted(self) -> list[Hosted]:
+    def _hosted(self) -> list[HostedNetwork]:
         mesh = self._current()
         hosted = [] if mesh is None else list(mesh.hosted.values())
         self.networks.admit(each.network for each in hosted)
@@ -109,16 +109,16 @@ class MeshMetrics:
     def _members(self) -> Reading:
         found: dict[tuple[str, ...], float] = {}
         for hosted in self._hosted():
-            found.update({(hosted.network, state.name.lower()): 0.0 for state in State})
+            found.update({(hosted.network, state.name.lower()): 0.0 for state in MemberState})
             for member in hosted.node.view.table:
                 found[hosted.network, member.state.name.lower()] += 1
         return found
 
-    def _each(self, read: Callable[[Hosted], float | None]) -> Reading:
+    def _each(self, read: Callable[[HostedNetwork], float | None]) -> Reading:
         found = {(hosted.network,): read(hosted) for hosted in self._hosted()}
         return {network: value for network, value in found.items() if value is not None}
 
 
-def _rtt(hosted: Hosted) -> float | None:
+def _rtt(hosted: HostedNetwork) -> float | None:
     known = [member.rtt_s for member in hosted.node.view.table.living if member.rtt_s is not None]
     return median(known) if known else None

@@ -13,15 +13,15 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-from grid.mesh.addresses import Place
+from grid.mesh.addresses import HostPort
 from grid.seal.aead import OVERHEAD
 from grid.swim.tuning import MAX_EXCHANGE, MAX_OFFER
 
-MAX_ASKED: Final = MAX_OFFER + OVERHEAD
+MAX_REQUEST: Final = MAX_OFFER + OVERHEAD
 MAX_FRAME: Final = MAX_EXCHANGE + OVERHEAD
-WITHIN_S: Final = 10.0
+TIMEOUT_S: Final = 10.0
 """Timeout for a whole exchange: enough for 8 MB at 10 Mbit/s."""
-MAX_SERVED: Final = 16
+MAX_CONNECTIONS: Final = 16
 """Maximum concurrent connections. Exchanges are rare even with a thousand members."""
 
 _TURNS_TO_SERVE: Final = 6
@@ -29,21 +29,21 @@ _TURNS_TO_SERVE: Final = 6
 
 _SIZE = struct.Struct(">I")
 
-Answer = Callable[[bytes], bytes | None]
+FrameHandler = Callable[[bytes], bytes | None]
 """Maps an encrypted request frame to the response frame, or to None to drop it."""
 
 
-class FrameRefused(Exception):
+class FrameTooLarge(Exception):
     """A frame's length prefix exceeds the limit. The body was not read."""
 
 
-async def ask(place: Place, frame: bytes) -> bytes:
+async def push_pull(destination: HostPort, frame: bytes) -> bytes:
     """Send an encrypted frame from an unbound socket and return the response frame.
 
     Raises OSError, TimeoutError, EOFError or FrameTooLarge.
     """
-    async with asyncio.timeout(WITHIN_S):
-        reader, writer = await asyncio.open_connection(*place)
+    async with asyncio.timeout(TIMEOUT_S):
+        reader, writer = await asyncio.open_connection(*destination)
         try:
             await _write(writer, frame)
             return await _read(reader, MAX_FRAME)
@@ -52,46 +52,46 @@ async def ask(place: Place, frame: bytes) -> bytes:
             writer.transport.abort()
 
 
-class Served:
+class PushPullServer:
     """Serves push/pull connections. `answer` must never raise; `counts` records failures."""
 
-    def __init__(self, answer: Answer, counts: Counter[str]) -> None:
+    def __init__(self, answer: FrameHandler, counts: Counter[str]) -> None:
         self._answer = answer
         self._counts = counts
         self._writers: set[asyncio.StreamWriter] = set()
-        self._is_over = False
+        self._closed = False
         self._idle = asyncio.Event()
         self._idle.set()
 
     @property
-    def held(self) -> int:
+    def connections(self) -> int:
         return len(self._writers)
 
     async def close(self) -> None:
         """Abort all connections, including those just accepted, and refuse new ones."""
         for _ in range(_TURNS_TO_SERVE):
             await asyncio.sleep(0)
-        self._is_over = True
+        self._closed = True
         for writer in self._writers:
             writer.transport.abort()
         await self._idle.wait()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Handle one connection. This is the callback for `asyncio.start_server`."""
-        if self._is_over or self.held >= MAX_SERVED:
+        if self._closed or self.connections >= MAX_CONNECTIONS:
             self._counts["exchange_no_place"] += 1
             writer.close()
             return
         self._writers.add(writer)
         self._idle.clear()
         try:
-            async with asyncio.timeout(WITHIN_S):
-                answer = self._answer(await _read(reader, MAX_ASKED))
+            async with asyncio.timeout(TIMEOUT_S):
+                answer = self._answer(await _read(reader, MAX_REQUEST))
                 if answer is not None:
                     await _write(writer, answer)
                 writer.close()
                 await writer.wait_closed()
-        except (OSError, TimeoutError, EOFError, FrameRefused):
+        except (OSError, TimeoutError, EOFError, FrameTooLarge):
             self._counts["exchange_broken"] += 1
         finally:
             writer.transport.abort()
@@ -109,5 +109,5 @@ async def _write(writer: asyncio.StreamWriter, frame: bytes) -> None:
 async def _read(reader: asyncio.StreamReader, limit: int) -> bytes:
     (size,) = _SIZE.unpack(await reader.readexactly(_SIZE.size))
     if size > limit:
-        raise FrameRefused
+        raise FrameTooLarge
     return await reader.readexactly(size)

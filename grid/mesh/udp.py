@@ -15,11 +15,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Final, assert_never
 
-from grid.mesh.addresses import Addresses, Place
-from grid.mesh.pushpull import MAX_FRAME, FrameRefused, Served, ask
-from grid.seal.aead import MAX_DATAGRAM, Drop, Keyring, Opened
+from grid.mesh.addresses import AddressResolver, HostPort
+from grid.mesh.pushpull import MAX_FRAME, FrameTooLarge, PushPullServer, push_pull
+from grid.seal.aead import MAX_DATAGRAM, DecryptedMessage, DropReason, Keyring
 from grid.swim.codec import decode_exchange
-from grid.swim.messages import Event, Exchange, Lane, Malformed, Notify, Output, SendTo, WakeAt
+from grid.swim.messages import DecodeFailure, Event, Lane, Notify, Output, SendTo, StartPushPull, WakeAt
 from grid.swim.node import SwimNode
 
 MAX_NETWORKS: Final = 16
@@ -37,7 +37,7 @@ class TooManyNetworks(ValueError):
 
 
 @dataclass(slots=True, eq=False)
-class Hosted:
+class HostedNetwork:
     """One network's SWIM node, keyring and pending timer."""
 
     network: str
@@ -52,7 +52,7 @@ class Hosted:
         return None if agreed_at is None else asyncio.get_running_loop().time() - agreed_at
 
 
-class Mesh(asyncio.DatagramProtocol):
+class MeshTransport(asyncio.DatagramProtocol):
     """Runs the SWIM nodes of several networks on shared sockets.
 
     counts: datagrams and exchanges by outcome.
@@ -64,12 +64,12 @@ class Mesh(asyncio.DatagramProtocol):
         self.counts: Counter[str] = Counter()
         self.cut: frozenset[str] = frozenset()
         self.port = port
-        self.hosted: dict[str, Hosted] = {}
+        self.hosted: dict[str, HostedNetwork] = {}
         self.closed = asyncio.Event()
         self._group = group
         self._report = report
         self._loop = asyncio.get_running_loop()
-        self._addresses = Addresses(self._loop.time)
+        self._addresses = AddressResolver(self._loop.time)
         self._tasks: set[asyncio.Task[None]] = set()
         self._senders: dict[int, socket.socket] = {}
 
@@ -80,7 +80,7 @@ class Mesh(asyncio.DatagramProtocol):
         if network not in self.hosted and len(self.hosted) >= MAX_NETWORKS:
             raise TooManyNetworks(f"cannot host {network}: the limit is {MAX_NETWORKS} networks")
         self.drop(network)
-        hosted = self.hosted[network] = Hosted(network, node, keyring)
+        hosted = self.hosted[network] = HostedNetwork(network, node, keyring)
         self._perform(hosted, node.join(seeds, self._loop.time()))
 
     def drop(self, network: str) -> None:
@@ -119,7 +119,7 @@ class Mesh(asyncio.DatagramProtocol):
     def age_s(self, network: str, lane: Lane, origin: str) -> float | None:
         """Return the estimated seconds since *origin* published its current value on *lane*."""
         held = self.hosted[network].node.view.facts.get(lane, origin)
-        return None if held is None else max(0.0, self._loop.time() - held.said_at)
+        return None if held is None else max(0.0, self._loop.time() - held.published_at)
 
     # Inbound
 
@@ -153,25 +153,25 @@ class Mesh(asyncio.DatagramProtocol):
         self._perform(hosted, outputs)
         return hosted.keyring.seal_frame(reply)
 
-    def _open(self, sealed: bytes, limit: int) -> tuple[Hosted, bytes] | None:
-        reason = Drop.NOT_AUTHENTIC
+    def _open(self, sealed: bytes, limit: int) -> tuple[HostedNetwork, bytes] | None:
+        reason = DropReason.NOT_AUTHENTIC
         for hosted in self.hosted.values():
             opened = hosted.keyring.open(sealed, limit=limit)
-            if isinstance(opened, Opened):
+            if isinstance(opened, DecryptedMessage):
                 return hosted, opened.text
             reason = opened
-            if reason is not Drop.NOT_AUTHENTIC:
+            if reason is not DropReason.NOT_AUTHENTIC:
                 break
         self.counts[reason] += 1
         return None
 
     def _is_cut(self, text: bytes) -> bool:
         message = decode_exchange(text)
-        return not isinstance(message, Malformed) and message.sender.address in self.cut
+        return not isinstance(message, DecodeFailure) and message.sender.address in self.cut
 
     # Outbound
 
-    def _perform(self, hosted: Hosted, outputs: list[Output]) -> None:
+    def _perform(self, hosted: HostedNetwork, outputs: list[Output]) -> None:
         for output in outputs:
             match output:
                 case SendTo():
@@ -180,59 +180,61 @@ class Mesh(asyncio.DatagramProtocol):
                     self._set_timer(hosted, output.instant)
                 case Notify():
                     self._report(hosted.network, output.event)
-                case Exchange():
+                case StartPushPull():
                     self._spawn(self._exchange(hosted, output.address))
                 case _:
                     assert_never(output)
 
-    def _set_timer(self, hosted: Hosted, instant: float) -> None:
+    def _set_timer(self, hosted: HostedNetwork, instant: float) -> None:
         if hosted.timer is not None:
             hosted.timer.cancel()
         hosted.timer = self._loop.call_at(instant, self._tick, hosted)
 
-    def _tick(self, hosted: Hosted) -> None:
+    def _tick(self, hosted: HostedNetwork) -> None:
         hosted.timer = None
         self._perform(hosted, hosted.node.tick(self._loop.time()))
 
-    def _send(self, hosted: Hosted, output: SendTo) -> None:
+    def _send(self, hosted: HostedNetwork, output: SendTo) -> None:
         if output.address in self.cut:
             self.counts["cut"] += 1
             return
         sealed = hosted.keyring.seal(output.text)
-        place = self._addresses.known(output.address)
-        if place is not None:
-            self._send_sealed(sealed, place)
+        destination = self._addresses.cached(output.address)
+        if destination is not None:
+            self._send_sealed(sealed, destination)
         else:
             self._spawn(self._find_and_send(sealed, output.address))
 
     async def _find_and_send(self, sealed: bytes, address: str) -> None:
-        place = await self._addresses.find(address)
-        if place is None:
+        destination = await self._addresses.resolve(address)
+        if destination is None:
             self.counts["unknown_address"] += 1
         else:
-            self._send_sealed(sealed, place)
+            self._send_sealed(sealed, destination)
 
-    def _send_sealed(self, sealed: bytes, place: Place) -> None:
+    def _send_sealed(self, sealed: bytes, destination: HostPort) -> None:
         """Send a datagram without blocking. Errors are counted and treated as packet loss."""
-        family = socket.AF_INET6 if ":" in place[0] else socket.AF_INET
+        family = socket.AF_INET6 if ":" in destination[0] else socket.AF_INET
         try:
             if family not in self._senders:
                 self._senders[family] = socket.socket(family, socket.SOCK_DGRAM)
                 self._senders[family].settimeout(0)
-            self._senders[family].sendto(sealed, place)
+            self._senders[family].sendto(sealed, destination)
         except OSError:
             self.counts["send_error"] += 1
         else:
             self.counts["sent"] += 1
 
-    async def _exchange(self, hosted: Hosted, address: str) -> None:
-        place = await self._addresses.find(address)
-        if place is None or address in self.cut:
+    async def _exchange(self, hosted: HostedNetwork, address: str) -> None:
+        destination = await self._addresses.resolve(address)
+        if destination is None or address in self.cut:
             self.counts["exchange_unreachable"] += 1
             return
         try:
-            frame = await ask(place, hosted.keyring.seal_frame(hosted.node.offer(self._loop.time())))
-        except (OSError, TimeoutError, EOFError, FrameRefused):
+            frame = await push_pull(
+                destination, hosted.keyring.seal_frame(hosted.node.offer(self._loop.time()))
+            )
+        except (OSError, TimeoutError, EOFError, FrameTooLarge):
             self.counts["exchange_broken"] += 1
             return
         opened = self._open(frame, MAX_FRAME)
@@ -260,15 +262,17 @@ class Mesh(asyncio.DatagramProtocol):
 
 
 @asynccontextmanager
-async def open_mesh(group: asyncio.TaskGroup, host: str, port: int, report: Report) -> AsyncIterator[Mesh]:
+async def open_mesh(
+    group: asyncio.TaskGroup, host: str, port: int, report: Report
+) -> AsyncIterator[MeshTransport]:
     """Listen on one port for UDP and TCP; port 0 picks a free one. Raises OSError if binding fails.
 
     *group* runs the exchanges and must outlive the transport.
     """
     tcp, udp = _bind(host, port)
-    mesh = Mesh(group, udp.getsockname()[1], report)
+    mesh = MeshTransport(group, udp.getsockname()[1], report)
     transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(lambda: mesh, sock=udp)
-    served = Served(mesh.answer, mesh.counts)
+    served = PushPullServer(mesh.answer, mesh.counts)
     server = await asyncio.start_server(served.serve, sock=tcp)
     try:
         yield mesh
@@ -297,3 +301,8 @@ def _bind(host: str, port: int) -> tuple[socket.socket, socket.socket]:
         else:
             return tcp, udp
     raise AssertionError  # the last try returned or raised
+
+
+# Aliases for released names.
+Mesh = MeshTransport
+Hosted = HostedNetwork

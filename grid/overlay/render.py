@@ -18,15 +18,15 @@ from operator import attrgetter, is_
 
 from grid.contract.overlay import MAX_CANDIDATES, Candidate, Format, Overlay
 from grid.contract.write import digest_of, routed_text
-from grid.overlay.target import Rendered, Target
-from grid.scoring.distance import Sight
+from grid.overlay.target import OverlayTarget, RenderedOverlay
+from grid.scoring.distance import TierCache
 from grid.scoring.offer import Offer
-from grid.scoring.rank import Placed, Preference, Ranking, Vantage, rank
+from grid.scoring.rank import Ranking, RankingContext, RankingPolicy, ScoredOffer, rank
 
 Capability = tuple[str, str]
 Offers = Mapping[Capability, Sequence[Offer]]
 # Stable ids in the previous overlay's rank order.
-Past = tuple[str, ...]
+PreviousOrder = tuple[str, ...]
 
 # Leaves room for metadata within a ConfigMap's 1 MiB limit.
 MAX_ROUTED_BYTES = 900_000
@@ -34,29 +34,29 @@ _RANK = attrgetter("rank")
 
 
 @dataclass(slots=True)
-class Shelf:
+class CachedRanking:
     """One capability's cached ranking, its inputs, and its lazily serialised candidates."""
 
     offers: tuple[Offer, ...]
-    past: Past
+    order: PreviousOrder
     ranking: Ranking
     candidates: list[Candidate] = field(default_factory=list)
     texts: list[str] = field(default_factory=list)
 
-    def lay_out(self, count: int) -> None:
+    def serialise(self, count: int) -> None:
         """Build and serialise the best *count* candidates, reusing those already built."""
         for place in range(len(self.candidates), count):
-            candidate = _candidate(self.ranking.placed(place), place)
+            candidate = _candidate(self.ranking.score(place), place)
             self.candidates.append(candidate)
             # Gateways in similar locations produce identical lines, so share them.
             self.texts.append(sys.intern(routed_text(candidate)))
 
 
 @dataclass(slots=True)
-class Laid:
+class OverlayContent:
     """The candidates that fit in an overlay, with their JSON lines, digest and exclusions."""
 
-    shelves: list[Shelf]
+    rankings: list[CachedRanking]
     candidates: tuple[Candidate, ...]
     texts: tuple[str, ...]
     digest: str
@@ -65,51 +65,51 @@ class Laid:
 
 
 @dataclass(slots=True)
-class Memo:
+class RenderCache:
     """One gateway's previous rankings, so that only changed capabilities are ranked again.
 
     Entries are reused only for equal inputs, so the cache never affects the result.
     """
 
-    target: Target | None = None
-    preference: Preference | None = None
-    vantage: Vantage | None = None
-    shelves: dict[Capability, Shelf] = field(default_factory=dict)
+    target: OverlayTarget | None = None
+    preference: RankingPolicy | None = None
+    context: RankingContext | None = None
+    rankings: dict[Capability, CachedRanking] = field(default_factory=dict)
     previous: Overlay | None = None
-    pasts: dict[Capability, Past] = field(default_factory=dict)
-    laid: Laid | None = None
+    orders: dict[Capability, PreviousOrder] = field(default_factory=dict)
+    content: OverlayContent | None = None
 
 
 def render(
-    target: Target,
+    target: OverlayTarget,
     offers: Offers,
-    preference: Preference,
+    preference: RankingPolicy,
     previous: Overlay | None,
     now: float,
-    memo: Memo | None = None,
+    cache: RenderCache | None = None,
     *,
     renew: bool = True,
-) -> Rendered:
+) -> RenderedOverlay:
     """Render the overlay for *target*.
 
     offers: keyed by (kind, name).
     previous: the gateway's last overlay, which supplies the prior order and revision.
     renew: extend the validity of unchanged content once half of it has passed.
     """
-    memo = Memo() if memo is None else memo
-    if memo.target != target or memo.preference != preference:
-        memo.target, memo.preference, memo.shelves, memo.laid = target, preference, {}, None
-        memo.vantage = Vantage(target.view, preference, Sight(target.view.place))
-    shelves = _rank_all(target, offers, preference, previous, memo)
-    if memo.laid is None or not _are_one(memo.laid.shelves, shelves):
-        memo.laid = _lay(target, shelves)
-    laid, digest = memo.laid, memo.laid.digest
+    cache = RenderCache() if cache is None else cache
+    if cache.target != target or cache.preference != preference:
+        cache.target, cache.preference, cache.rankings, cache.content = target, preference, {}, None
+        cache.context = RankingContext(target.view, preference, TierCache(target.view.place))
+    rankings = _rank_all(target, offers, preference, previous, cache)
+    if cache.content is None or not _are_identical(cache.content.rankings, rankings):
+        cache.content = _build_content(target, rankings)
+    content, digest = cache.content, cache.content.digest
     if (
         previous is not None
         and previous.digest == digest
-        and not (renew and _is_aged(previous, target.max_age_s, now))
+        and not (renew and _needs_renewal(previous, target.max_age_s, now))
     ):
-        return Rendered(previous, due=False, dropped=laid.dropped, duplicates=laid.duplicates)
+        return RenderedOverlay(previous, due=False, dropped=content.dropped, duplicates=content.duplicates)
     overlay = Overlay(
         format=Format.V1ALPHA2,
         grid_id=target.grid_id,
@@ -117,29 +117,33 @@ def render(
         gateway=target.gateway,
         site=target.site,
         digest=digest,
-        candidates=laid.candidates,
+        candidates=content.candidates,
         revision=next_revision(previous, digest),
         generated_at=now,
         valid_until=now + target.max_age_s,
     )
-    return Rendered(overlay, due=True, dropped=laid.dropped, duplicates=laid.duplicates, texts=laid.texts)
-
-
-def _lay(target: Target, shelves: list[Shelf]) -> Laid:
-    candidates, texts = _bounded(shelves)
-    return Laid(
-        shelves=shelves,
-        candidates=candidates,
-        texts=texts,
-        digest=digest_of(target.grid_id, target.network, target.gateway, target.site, texts),
-        dropped=sum([len(shelf.ranking.offers) for shelf in shelves]) - len(candidates),
-        duplicates=tuple(sorted({twin.provider for shelf in shelves for twin in shelf.ranking.duplicates})),
+    return RenderedOverlay(
+        overlay, due=True, dropped=content.dropped, duplicates=content.duplicates, texts=content.texts
     )
 
 
-def _are_one(before: Sequence[Shelf], shelves: Sequence[Shelf]) -> bool:
+def _build_content(target: OverlayTarget, rankings: list[CachedRanking]) -> OverlayContent:
+    candidates, texts = _apply_limits(rankings)
+    return OverlayContent(
+        rankings=rankings,
+        candidates=candidates,
+        texts=texts,
+        digest=digest_of(target.grid_id, target.network, target.gateway, target.site, texts),
+        dropped=sum([len(cached.ranking.offers) for cached in rankings]) - len(candidates),
+        duplicates=tuple(
+            sorted({twin.provider for cached in rankings for twin in cached.ranking.duplicates})
+        ),
+    )
+
+
+def _are_identical(before: Sequence[CachedRanking], rankings: Sequence[CachedRanking]) -> bool:
     """Compare two sequences of rankings by object identity."""
-    return len(before) == len(shelves) and all(map(is_, before, shelves))
+    return len(before) == len(rankings) and all(map(is_, before, rankings))
 
 
 def next_revision(previous: Overlay | None, digest: str) -> int:
@@ -149,32 +153,38 @@ def next_revision(previous: Overlay | None, digest: str) -> int:
     return previous.revision if previous.digest == digest else previous.revision + 1
 
 
-def _is_aged(previous: Overlay, max_age_s: float, now: float) -> bool:
+def _needs_renewal(previous: Overlay, max_age_s: float, now: float) -> bool:
     """Check whether an overlay is past half its validity, has another max age, or is dated in the future."""
     generated_at = previous.generated_at or 0.0
     return not generated_at <= now < generated_at + max_age_s / 2 or previous.max_age_s != max_age_s
 
 
 def _rank_all(
-    target: Target, offers: Offers, preference: Preference, previous: Overlay | None, memo: Memo
-) -> list[Shelf]:
+    target: OverlayTarget,
+    offers: Offers,
+    preference: RankingPolicy,
+    previous: Overlay | None,
+    cache: RenderCache,
+) -> list[CachedRanking]:
     """Rank the offers of every capability, sorted by (kind, name)."""
-    if memo.previous is not previous:
-        memo.previous, memo.pasts = previous, _pasts(previous)
-    kept, memo.shelves = memo.shelves, {}
+    if cache.previous is not previous:
+        cache.previous, cache.orders = previous, _previous_orders(previous)
+    kept, cache.rankings = cache.rankings, {}
     for capability in sorted(offers):
-        offered, past = tuple(offers[capability]), memo.pasts.get(capability, ())
-        shelf = kept.get(capability)
-        if shelf is None or shelf.offers != offered or shelf.past != past:
-            places = {stable_id: place for place, stable_id in enumerate(past)}
-            shelf = Shelf(offered, past, rank(offered, target.view, preference, places, memo.vantage))
-        elif past:
-            memo.pasts[capability] = shelf.past  # share the equal tuple to save memory
-        memo.shelves[capability] = shelf
-    return list(memo.shelves.values())
+        offered, order = tuple(offers[capability]), cache.orders.get(capability, ())
+        cached = kept.get(capability)
+        if cached is None or cached.offers != offered or cached.order != order:
+            places = {stable_id: place for place, stable_id in enumerate(order)}
+            cached = CachedRanking(
+                offered, order, rank(offered, target.view, preference, places, cache.context)
+            )
+        elif order:
+            cache.orders[capability] = cached.order  # share the equal tuple to save memory
+        cache.rankings[capability] = cached
+    return list(cache.rankings.values())
 
 
-def _pasts(previous: Overlay | None) -> dict[Capability, Past]:
+def _previous_orders(previous: Overlay | None) -> dict[Capability, PreviousOrder]:
     """Return each capability's stable ids in *previous*, sorted by rank."""
     found: dict[Capability, list[Candidate]] = {}
     for candidate in () if previous is None else previous.candidates:
@@ -185,39 +195,39 @@ def _pasts(previous: Overlay | None) -> dict[Capability, Past]:
     }
 
 
-def _candidate(placed: Placed, place: int) -> Candidate:
-    offer = placed.offer
+def _candidate(scored: ScoredOffer, place: int) -> Candidate:
+    offer = scored.offer
     return Candidate(
         kind=offer.kind,
         name=offer.name,
         site=offer.place.site,
         cluster=offer.cluster,
         stable_id=offer.stable_id,
-        admission=placed.admission,
-        tier=placed.tier,
+        admission=scored.admission,
+        tier=scored.tier,
         rank=place,
-        fresh=placed.fresh,
-        score=round(placed.score, 4),
+        fresh=scored.fresh,
+        score=round(scored.score, 4),
         credential=offer.credential,
     )
 
 
-def _bounded(shelves: Sequence[Shelf]) -> tuple[tuple[Candidate, ...], tuple[str, ...]]:
+def _apply_limits(rankings: Sequence[CachedRanking]) -> tuple[tuple[Candidate, ...], tuple[str, ...]]:
     """Apply the count and size limits, dropping the lowest ranks across all capabilities first."""
-    counts = _shares([len(shelf.ranking.offers) for shelf in shelves])
+    counts = _allocate_slots([len(cached.ranking.offers) for cached in rankings])
     candidates: list[Candidate] = []
     texts: list[str] = []
-    for shelf, count in zip(shelves, counts, strict=True):
-        shelf.lay_out(count)
-        candidates += shelf.candidates[:count]
-        texts += shelf.texts[:count]
+    for cached, count in zip(rankings, counts, strict=True):
+        cached.serialise(count)
+        candidates += cached.candidates[:count]
+        texts += cached.texts[:count]
     if not _fits(texts):
-        kept = _cut(candidates, texts)
+        kept = _trim_to_size(candidates, texts)
         return tuple([candidates[place] for place in kept]), tuple([texts[place] for place in kept])
     return tuple(candidates), tuple(texts)
 
 
-def _shares(counts: Sequence[int]) -> list[int]:
+def _allocate_slots(counts: Sequence[int]) -> list[int]:
     """Divide the 1,024 candidate slots among capabilities round-robin."""
     shares = [0] * len(counts)
     room = MAX_CANDIDATES
@@ -237,7 +247,7 @@ def _fits(texts: Sequence[str]) -> bool:
     )
 
 
-def _cut(candidates: Sequence[Candidate], texts: Sequence[str]) -> list[int]:
+def _trim_to_size(candidates: Sequence[Candidate], texts: Sequence[str]) -> list[int]:
     """Return the indexes of the best-ranked candidates that fit the size limit."""
     kept: list[int] = []
     size = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from grid.contract.overlay import Overlay
-from grid.scoring.offer import View
+from grid.scoring.offer import GatewayView
 
 # How long an overlay stays valid without renewal.
 DEFAULT_MAX_AGE_S = 300.0
@@ -14,7 +14,7 @@ SHORTEST_MAX_AGE_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class OverlayTarget:
     """The gateway that an overlay is rendered for.
 
     site: the consumer site's name. If no such GridSite exists, the view's location is unknown.
@@ -25,12 +25,12 @@ class Target:
     network: str
     gateway: str
     site: str
-    view: View
+    view: GatewayView
     max_age_s: float = DEFAULT_MAX_AGE_S
 
 
 @dataclass(frozen=True, slots=True)
-class Rendered:
+class RenderedOverlay:
     """A rendered overlay with its diagnostics.
 
     due: the overlay changed or was renewed.

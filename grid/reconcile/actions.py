@@ -38,7 +38,7 @@ class WriteOverlay:
     digest: str
     text: str
     restored: bool = False
-    anew: bool = False
+    recreate: bool = False
 
 
 @dataclass(frozen=True, slots=True)

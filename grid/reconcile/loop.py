@@ -13,19 +13,18 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from grid.reconcile import policy
-from grid.reconcile.act import Actor
-from grid.reconcile.decide import Decision, decide
-from grid.reconcile.mesh import Mesh
+from grid.mesh.interface import GossipMesh
+from grid.reconcile.apply.applier import ActionApplier
+from grid.reconcile.decide import policy
+from grid.reconcile.decide.pipeline import Decision, ReconcileState, decide
 from grid.reconcile.metrics import OperatorMetrics
-from grid.reconcile.network import Memory
-from grid.reconcile.observe import Observer
+from grid.reconcile.observe.observer import Observer
 from grid.scoring.explain import explain
 
 log = logging.getLogger(__name__)
 TICK_S = 1.0
 # Debounce delay: batches a burst of watch events without noticeably slowing convergence.
-SETTLE_S = 0.02
+DEBOUNCE_S = 0.02
 # Pause for three times the last reconcile's duration, which caps deciding at a quarter of a core.
 _PAUSES = 3
 _NAMES_SHOWN = 20
@@ -34,68 +33,72 @@ UNSETTLED_S = 10.0
 
 
 @dataclass(slots=True)
-class Loop:
+class ReconcileLoop:
     """Runs observe, decide and apply. `now` returns Unix seconds; `last` is the latest decision, if any."""
 
     observer: Observer
-    actor: Actor
-    mesh: Mesh
+    applier: ActionApplier
+    mesh: GossipMesh
     metrics: OperatorMetrics
-    leads: Callable[[], bool]
+    is_leader: Callable[[], bool]
     now: Callable[[], float]
     woken: asyncio.Event
     tick_s: float = TICK_S
-    memory: Memory = field(default_factory=Memory)
+    memory: ReconcileState = field(default_factory=ReconcileState)
     last: Decision | None = None
-    turned_at: float = 0.0
+    reconciled_at: float = 0.0
     _leading: bool = False
     _took_s: float = 0.0
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
         async with asyncio.TaskGroup() as group:
-            self.observer.begin(group)
+            self.observer.start(group)
             while True:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(self.tick_s):
                         await self.woken.wait()
                 self.woken.clear()
-                await asyncio.sleep(max(SETTLE_S, _PAUSES * self._took_s))
-                await self._turn(group)
+                await asyncio.sleep(max(DEBOUNCE_S, _PAUSES * self._took_s))
+                await self._reconcile(group)
 
-    async def _turn(self, group: asyncio.TaskGroup) -> None:
-        if not self.leads():
-            self._rest()
+    async def _reconcile(self, group: asyncio.TaskGroup) -> None:
+        if not self.is_leader():
+            self._step_down()
             return
-        self.observer.follow(group)
+        self.observer.sync_targets(group)
         if not self.observer.synced:
             return
         if not self._leading:
             self._leading, self.observer.started_at = True, self.now()
-        self.observer.keep_membership(group)
+        self.observer.sync_mesh(group)
         began = time.perf_counter()
-        world = self.observer.world(self.actor.unwritten)
-        decision = decide(world, self.memory, self.now())
+        observed = self.observer.snapshot(self.applier.write_errors, self.memory.configmaps)
+        decision = decide(observed, self.memory, self.now())
         self._took_s = time.perf_counter() - began
-        self.metrics.turned(world, decision, self._took_s)
-        self.memory, self.last, self.turned_at = decision.memory, decision, self.now()
-        if world.settled or self.turned_at - self.observer.started_at >= UNSETTLED_S:
-            self.mesh.publish(decision.published, self.observer.own_place())
-        if not await self.actor.act(decision.actions):
+        self.metrics.record(observed, decision, self._took_s)
+        self.memory, self.last, self.reconciled_at = decision.memory, decision, self.now()
+        if observed.settled or self.reconciled_at - self.observer.started_at >= UNSETTLED_S:
+            self.mesh.publish(decision.published, self.observer.local_site_info())
+        if not await self.applier.apply(decision.actions):
             self.woken.set()
 
-    def _rest(self) -> None:
+    def _step_down(self) -> None:
         """Drop leader state and stop probing. A new leader restores its state from the API."""
         if self._leading:
-            self._leading, self.memory, self.last = False, Memory(), None
-        self.observer.rest()
+            self._leading, self.memory, self.last = False, ReconcileState(), None
+        self.observer.stop()
 
     def not_ready(self) -> Iterator[str]:
         """Yield the reasons for failing /readyz. A follower is ready if it could take over."""
-        if not self.observer.reads:
+        if not self.observer.resources_synced:
             yield "waiting for the first list from the Kubernetes API"
-        yield from self.observer.lost()
-        if self.leads() and self._leading and self.now() - self.turned_at > max(10.0, 5 * self.tick_s):
+        yield from self.observer.watch_errors()
+        if (
+            self.is_leader()
+            and self._leading
+            and self.now() - self.reconciled_at > max(10.0, 5 * self.tick_s)
+        ):
             yield "the reconcile loop is stalled"
 
     def status(self) -> dict[str, object]:
@@ -105,8 +108,8 @@ class Loop:
         )
         return {
             "site": self.observer.site,
-            "leads": self.leads(),
-            "mesh": self.mesh.described(),
+            "leads": self.is_leader(),
+            "mesh": self.mesh.describe(),
             "overlays": [
                 {
                     "network": outcome.gateway.network.metadata.name,
@@ -125,7 +128,7 @@ class Loop:
         for network, served in (self.last.outcomes if self.last else {}).items():
             yield from (f"{outcome.gateway.ref.name} of {network}" for outcome in served)
 
-    def explained(self, network: str, gateway: str, model: str = "") -> Iterator[str]:
+    def explain(self, network: str, gateway: str, model: str = "") -> Iterator[str]:
         """Yield lines that explain a gateway's ranking for one model, or for all."""
         served = self.last.outcomes.get(network, ()) if self.last else ()
         for outcome in served:
@@ -135,11 +138,11 @@ class Loop:
             progress = f"revision {overlay.label}, {len(overlay.candidates)} candidates, {outcome.phase}"
             yield f"{gateway} of {network}: {progress}"
             preference = policy.preference(outcome.gateway.network)
-            shelves = outcome.desk.memo.shelves
-            offered = sorted({name for _, name in shelves})
+            rankings = outcome.overlay_state.cache.rankings
+            offered = sorted({name for _, name in rankings})
             if model and model not in offered:
                 yield f"no provider offers {model}; models: {', '.join(offered[:_NAMES_SHOWN]) or 'none'}"
-            for (kind, name), shelf in shelves.items():
+            for (kind, name), cached in rankings.items():
                 if model in {"", name}:
                     yield f"{kind} {name}"
-                    yield from (f"  {line}" for line in explain(shelf.ranking, preference))
+                    yield from (f"  {line}" for line in explain(cached.ranking, preference))

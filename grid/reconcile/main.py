@@ -20,99 +20,116 @@ from collections.abc import Sequence
 
 import aiohttp
 
-from grid.kube.client import Client, connect
-from grid.kube.lease import Candidacy
-from grid.kube.port import Kube, KubeFault
+from grid.kube.api import KubeApi, KubeError
+from grid.kube.client import KubeClient, connect
+from grid.kube.leader_election import LeaderElector
+from grid.mesh.interface import GossipMesh
+from grid.mesh.manager import MeshManager
 from grid.mesh.metrics import MeshMetrics
-from grid.reconcile.act import Actor
-from grid.reconcile.asking import LEASE_NAME, NotAnswered, NotExplained, Question, ask, leader
-from grid.reconcile.identity import Identity
-from grid.reconcile.loop import Loop
-from grid.reconcile.mesh import Mesh
-from grid.reconcile.meshing import Meshing
+from grid.reconcile.apply.applier import ActionApplier
+from grid.reconcile.explain_client import (
+    LEASE_NAME,
+    ExplainError,
+    ExplainRejected,
+    ExplainRequest,
+    find_leader_url,
+    request_explanation,
+)
+from grid.reconcile.loop import ReconcileLoop
 from grid.reconcile.metrics import OperatorMetrics
-from grid.reconcile.observe import Observer
-from grid.reconcile.reach import Reacher
-from grid.reconcile.scrape import Prober, session
-from grid.reconcile.settings import Settings, SettingsInvalid, read_settings
+from grid.reconcile.observe.gateway_probe import GatewayProber
+from grid.reconcile.observe.identity import SiteIdentity
+from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
+from grid.reconcile.observe.observer import Observer
+from grid.reconcile.settings import OperatorSettings, SettingsInvalid, read_settings
 from grid.seal.aead import NONCE_BYTES
-from grid.telemetry import admin, aside, logs
+from grid.telemetry import admin, log_writer, logs
 from grid.telemetry.version import version
 
 log = logging.getLogger(__name__)
 _ENVIRONMENT = """\
 environment:
-  GRID_SITE             the GridSite this operator is of; must be set
-  GRID_NAMESPACE        where its Lease and its own Secret and ConfigMaps are (grid-system)
-  GRID_TLS_DIR          the site's tls.crt, tls.key and ca.crt (/etc/grid/site-tls)
-  GRID_ADMIN_ADDR       host:port of /livez /readyz /metrics /status (POD_IP or 127.0.0.1, 9090)
-  GRID_LEASE_S          how long a leader may be silent before another takes over (15)
-  GRID_PROBE_EVERY_S    between two probes of a site (2)
-  GRID_SWIM_BIND        address and port where other sites are heard (POD_IP or 127.0.0.1, 7946)
-  GRID_SWIM_ADVERTISE   where other sites reach it (where it binds)
-  GRID_GATEWAY_SERVICE  namespace/name:port of the Service before this site's gateway
+  GRID_SITE             name of the local GridSite (required)
+  GRID_NAMESPACE        namespace of the operator's Lease, Secret and ConfigMaps (grid-system)
+  GRID_TLS_DIR          directory with tls.crt, tls.key and ca.crt (/etc/grid/site-tls)
+  GRID_ADMIN_ADDR       host:port for /livez /readyz /metrics /status (POD_IP or 127.0.0.1, 9090)
+  GRID_LEASE_S          leader Lease duration in seconds (15)
+  GRID_PROBE_EVERY_S    seconds between gateway probes (2)
+  GRID_SWIM_BIND        ip:port to listen on for gossip (POD_IP or 127.0.0.1, 7946)
+  GRID_SWIM_ADVERTISE   gossip host:port advertised to other sites (the bind address)
+  GRID_GATEWAY_SERVICE  namespace/name:port of the local gateway's Service
 """
-_INSIDE = (
+_IN_CLUSTER_HINT = (
     "The leader Pod must be reachable, so run this inside the cluster: kubectl exec -n "
     "grid-system deploy/grid-operator -- grid-operator explain ..."
 )
 
 
-_BEGAN_AT = time.time() - time.monotonic()
+_MONOTONIC_EPOCH = time.time() - time.monotonic()
 
 
-def steady() -> float:
+def monotonic_now() -> float:
     """Return Unix seconds that advance monotonically, so clock steps do not affect ages or delays."""
-    return _BEGAN_AT + time.monotonic()
+    return _MONOTONIC_EPOCH + time.monotonic()
 
 
-def ahead() -> float:
+def clock_offset() -> float:
     """Return the seconds by which the wall clock has been stepped since start-up."""
-    return time.time() - steady()
+    return time.time() - monotonic_now()
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
-    given = parser().parse_args(sys.argv[1:] if argv is None else argv)
-    if given.command == "explain":
-        return asyncio.run(_explain(given))
+    args = parser().parse_args(sys.argv[1:] if argv is None else argv)
+    if args.command == "explain":
+        return asyncio.run(_explain(args))
     pod = os.environ.get("POD_NAME") or socket.gethostname()
     try:
         settings = read_settings(os.environ, f"{pod}-{os.getpid()}")
     except SettingsInvalid as invalid:
-        return _failed(str(invalid), 2)
-    logs.configure(aside.stdout())
-    return asyncio.run(_run(settings, given.context, given.kubeconfig))
+        return _fail(str(invalid), 2)
+    logs.configure(log_writer.stdout())
+    return asyncio.run(_run(settings, args.context, args.kubeconfig))
 
 
 def parser() -> argparse.ArgumentParser:
-    made = argparse.ArgumentParser(
+    cli = argparse.ArgumentParser(
         "grid-operator",
         description="Run the Grid operator, which publishes a routing overlay for each gateway.",
         epilog=_ENVIRONMENT,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    made.add_argument("--context", default="", help="kubeconfig context (default: the Pod's service account)")
-    made.add_argument("--kubeconfig", default=os.environ.get("KUBECONFIG", ""), help="default: KUBECONFIG")
-    made.add_argument("--version", action="version", version=f"%(prog)s {version()}")
-    commands = made.add_subparsers(dest="command")
+    cli.add_argument("--context", default="", help="kubeconfig context (default: the Pod's service account)")
+    cli.add_argument(
+        "--kubeconfig",
+        default=os.environ.get("KUBECONFIG", ""),
+        help="kubeconfig file (default: $KUBECONFIG)",
+    )
+    cli.add_argument("--version", action="version", version=f"%(prog)s {version()}")
+    commands = cli.add_subparsers(dest="command")
     purpose = "how a gateway's routing candidates are ranked"
-    explain = commands.add_parser("explain", help=purpose, description=f"Show {purpose}. {_INSIDE}")
+    explain = commands.add_parser(
+        "explain", help=f"show {purpose}", description=f"Show {purpose}. {_IN_CLUSTER_HINT}"
+    )
     explain.add_argument("--network", required=True, help="name of the GridNetwork")
     explain.add_argument("--gateway", required=True, help="gateway name from the network's spec.gatewayRefs")
     explain.add_argument("--model", default="", help="show only this model")
-    explain.add_argument("--namespace", default=os.environ.get("GRID_NAMESPACE", "grid-system"))
+    explain.add_argument(
+        "--namespace",
+        default=os.environ.get("GRID_NAMESPACE", "grid-system"),
+        help="the operator's namespace",
+    )
     explain.add_argument(
         "--url", default="", help="the leader's admin URL (default: found through the Lease)"
     )
-    return made
+    return cli
 
 
-async def _run(settings: Settings, context: str, kubeconfig: str) -> int:
+async def _run(settings: OperatorSettings, context: str, kubeconfig: str) -> int:
     try:
         kube = await connect(context, kubeconfig)
-    except KubeFault as fault:
-        return _failed(fault.reason)
+    except KubeError as error:
+        return _fail(error.reason)
     try:
         async with session() as http:
             return await _operate(settings, kube, http)
@@ -120,117 +137,123 @@ async def _run(settings: Settings, context: str, kubeconfig: str) -> int:
         await kube.close()
 
 
-async def _operate(settings: Settings, kube: Client, http: aiohttp.ClientSession) -> int:
+async def _operate(settings: OperatorSettings, kube: KubeClient, http: aiohttp.ClientSession) -> int:
     woken = asyncio.Event()
-    candidacy = Candidacy(
+    elector = LeaderElector(
         kube,
         settings.namespace,
         LEASE_NAME,
         settings.instance,
         clock=time.monotonic,
         now=time.time,
-        terms=settings.lease,
-        changed=woken.set,
+        timing=settings.lease,
+        on_change=woken.set,
     )
-    mesh = Meshing(
+    mesh = MeshManager(
         kube,
         settings.mesh,
         settings.site,
         settings.namespace,
         wake=woken.set,
-        now=steady,
+        now=monotonic_now,
         chance=random.SystemRandom(),
         nonce=lambda: os.urandom(NONCE_BYTES),
     )
-    loop = assemble(settings, kube, http, candidacy, woken, mesh)
+    loop = assemble(settings, kube, http, elector, woken, mesh)
     MeshMetrics(loop.metrics.metrics, lambda: mesh.opened)
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     try:
-        pages = [*_pages(loop, candidacy), *([_severing(mesh)] if settings.mesh.faults else [])]
-        server = await admin.serve(pages, settings.admin_host, settings.admin_port)
-    except OSError as fault:
+        routes = [*_admin_routes(loop, elector), *([_partition_route(mesh)] if settings.mesh.faults else [])]
+        server = await admin.serve(routes, settings.admin_host, settings.admin_port)
+    except OSError as error:
         where = f"{settings.admin_host}:{settings.admin_port}"
-        return _failed(f"cannot listen on {where}: {os.strerror(fault.errno or 0)}")
+        return _fail(f"cannot listen on {where}: {os.strerror(error.errno or 0)}")
     # Objects loaded so far live as long as the process, so exclude them from garbage collection.
     gc.collect()
     gc.freeze()
     log.info("operator started", extra={"site": settings.site, "instance": settings.instance})
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(candidacy.run()), group.create_task(loop.run())]
+        tasks = [group.create_task(elector.run()), group.create_task(loop.run())]
         await stop.wait()
         for task in tasks:
             task.cancel()
-    await candidacy.release()
+    await elector.release()
     await server.close()
     return 0
 
 
 def assemble(
-    settings: Settings,
-    kube: Kube,
+    settings: OperatorSettings,
+    kube: KubeApi,
     http: aiohttp.ClientSession,
-    candidacy: Candidacy,
+    elector: LeaderElector,
     woken: asyncio.Event,
-    mesh: Mesh,
-) -> Loop:
+    mesh: GossipMesh,
+) -> ReconcileLoop:
     """Wire up the observer, applier and reconcile loop."""
-    identity = Identity(settings.tls)
-    metrics = OperatorMetrics(lambda: candidacy.leads)
-    prober = Prober(http, steady, woken.set, random.random, metrics.scrapes.add, identity, ahead)
-    reacher = Reacher(identity, steady, woken.set, random.random, settings.reach_every_s)
+    identity = SiteIdentity(settings.tls)
+    metrics = OperatorMetrics(lambda: elector.is_leader)
+    scraper = ProviderScraper(
+        http, monotonic_now, woken.set, random.random, metrics.scrapes.add, identity, clock_offset
+    )
+    gateway_prober = GatewayProber(identity, monotonic_now, woken.set, random.random, settings.probe_every_s)
     observer = Observer(
         kube,
         settings.site,
         settings.namespace,
         mesh,
-        prober,
-        reacher,
+        scraper,
+        gateway_prober,
         identity,
         wake=woken.set,
-        now=steady,
+        now=monotonic_now,
         random=random.random,
         gateway=settings.mesh.gateway,
-        ahead=ahead,
+        clock_offset=clock_offset,
     )
-    actor = Actor(kube, observer, settings.instance, steady, random.random, metrics.actions.add, ahead=ahead)
-    return Loop(observer, actor, mesh, metrics, lambda: candidacy.leads, steady, woken)
+    applier = ActionApplier(
+        kube,
+        observer,
+        settings.instance,
+        monotonic_now,
+        random.random,
+        metrics.actions.add,
+        clock_offset=clock_offset,
+    )
+    return ReconcileLoop(observer, applier, mesh, metrics, lambda: elector.is_leader, monotonic_now, woken)
 
 
-def _pages(loop: Loop, candidacy: Candidacy) -> list[admin.Page]:
+def _admin_routes(loop: ReconcileLoop, elector: LeaderElector) -> list[admin.AdminRoute]:
     return [
         admin.livez(),
         admin.readyz(loop.not_ready),
         admin.scrape(loop.metrics.metrics),
         admin.status(loop.status),
-        admin.Page("/explain", lambda body: _explained(loop, candidacy, body), "POST"),
+        admin.AdminRoute("/explain", lambda body: _handle_explain(loop, elector, body), "POST"),
     ]
 
 
-def _severing(mesh: Meshing) -> admin.Page:
+def _partition_route(mesh: MeshManager) -> admin.AdminRoute:
     """Build the test-only route that blocks gossip with a JSON list of advertised addresses."""
 
-    def sever(body: bytes) -> admin.Answer:
+    def sever(body: bytes) -> admin.AdminResponse:
         try:
             mesh.sever(frozenset(str(address) for address in json.loads(body)))
         except (ValueError, TypeError):
             return admin.text("expected a JSON list of addresses", 400)
         return admin.text("severed")
 
-    return admin.Page("/mesh/sever", sever, "POST")
+    return admin.AdminRoute("/mesh/sever", sever, "POST")
 
 
-def _explained(loop: Loop, candidacy: Candidacy, body: bytes) -> admin.Answer:
-    if not candidacy.leads:
-        return admin.text(
-            f"this replica is not the leader; current leader: {candidacy.holder or 'none'}", 409
-        )
+def _handle_explain(loop: ReconcileLoop, elector: LeaderElector, body: bytes) -> admin.AdminResponse:
+    if not elector.is_leader:
+        return admin.text(f"this replica is not the leader; current leader: {elector.holder or 'none'}", 409)
     try:
-        asked = json.loads(body)
-        lines = list(
-            loop.explained(str(asked["network"]), str(asked["gateway"]), str(asked.get("model", "")))
-        )
+        query = json.loads(body)
+        lines = list(loop.explain(str(query["network"]), str(query["gateway"]), str(query.get("model", ""))))
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return admin.text("expected a JSON object with network, gateway and optionally model", 400)
     known = ", ".join(loop.gateways()) or "none yet"
@@ -239,15 +262,15 @@ def _explained(loop: Loop, candidacy: Candidacy, body: bytes) -> admin.Answer:
     )
 
 
-async def _explain(given: argparse.Namespace) -> int:
-    question = Question(given.network, given.gateway, given.model)
+async def _explain(args: argparse.Namespace) -> int:
+    request = ExplainRequest(args.network, args.gateway, args.model)
     try:
-        url = given.url or await _leader(given.context, given.kubeconfig, given.namespace)
-        said = await ask(url, question)
-    except NotAnswered as why:
-        is_plain = given.url or isinstance(why, NotExplained)
-        return _failed(str(why) if is_plain else f"{why}\n{_INSIDE}")
-    return _print(said)
+        url = args.url or await _leader(args.context, args.kubeconfig, args.namespace)
+        text = await request_explanation(url, request)
+    except ExplainError as why:
+        is_plain = args.url or isinstance(why, ExplainRejected)
+        return _fail(str(why) if is_plain else f"{why}\n{_IN_CLUSTER_HINT}")
+    return _print(text)
 
 
 def _print(text: str) -> int:
@@ -257,23 +280,25 @@ def _print(text: str) -> int:
             output.write(text)
     except BrokenPipeError:
         return 0
-    except OSError as fault:
-        return _failed(f"cannot write to standard output: {fault.strerror}")
+    except OSError as error:
+        return _fail(f"cannot write to standard output: {error.strerror}")
     return 0
 
 
 async def _leader(context: str, kubeconfig: str, namespace: str) -> str:
     try:
         kube = await connect(context, kubeconfig)
-    except KubeFault as fault:
-        raise NotAnswered(f"cannot find the leader without cluster access or --url: {fault.reason}") from None
+    except KubeError as error:
+        raise ExplainError(
+            f"cannot find the leader without cluster access or --url: {error.reason}"
+        ) from None
     try:
-        return await leader(kube, namespace)
+        return await find_leader_url(kube, namespace)
     finally:
         await kube.close()
 
 
-def _failed(why: str, code: int = 1) -> int:
+def _fail(why: str, code: int = 1) -> int:
     sys.stderr.write(f"grid-operator: {why}\n")
     return code
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
-from grid.reconcile.decide import Decision
-from grid.reconcile.sentences import UNREAD
-from grid.reconcile.world import World
-from grid.scoring.admission import Reason
+from grid.reconcile.decide.messages import SCRAPE_ERRORS
+from grid.reconcile.decide.pipeline import Decision
+from grid.reconcile.observed_state import ObservedState
+from grid.scoring.admission import AdmissionReason
 from grid.telemetry.metrics import Label, Metrics
 
 _VERBS = {"WriteStatus", "WriteOverlay", "RemoveOverlay", "WriteSite", "RemoveSite", "Emit"}
@@ -19,45 +19,49 @@ _STEPS = {"Rendered", "Distributed", "Accepted", "Serving"}
 class OperatorMetrics:
     """Counters for reconciles, writes and scrapes, and gauges for the latest decision."""
 
-    def __init__(self, leads: Callable[[], bool]) -> None:
-        self.metrics = made = Metrics()
+    def __init__(self, is_leader: Callable[[], bool]) -> None:
+        self.metrics = registry = Metrics()
         outcome = Label("outcome", {"done", "failed"})
-        self.turns = made.histogram("grid_reconcile_seconds", "Time to compute one reconcile's actions.")
-        self.actions = made.counter(
+        self.duration = registry.histogram(
+            "grid_reconcile_seconds", "Time to compute one reconcile's actions."
+        )
+        self.actions = registry.counter(
             "grid_actions_total",
             "Kubernetes writes by action and outcome.",
             Label("verb", set(_VERBS)),
             outcome,
         )
-        scraped = Label("outcome", {"ok", *UNREAD})
-        self.scrapes = made.counter("grid_scrapes_total", "Provider metrics scrapes by outcome.", scraped)
-        made.gauge("grid_leader", "1 if this replica is the leader.", read=lambda: {(): float(leads())})
-        self._sites = made.gauge("grid_sites", "Sites by phase.", Label("phase", set(_PHASES)))
-        self._overlays = made.gauge(
+        scraped = Label("outcome", {"ok", *SCRAPE_ERRORS})
+        self.scrapes = registry.counter("grid_scrapes_total", "Provider metrics scrapes by outcome.", scraped)
+        registry.gauge(
+            "grid_leader", "1 if this replica is the leader.", read=lambda: {(): float(is_leader())}
+        )
+        self._sites = registry.gauge("grid_sites", "Sites by phase.", Label("phase", set(_PHASES)))
+        self._overlays = registry.gauge(
             "grid_overlays", "Overlays by rollout phase.", Label("phase", set(_STEPS))
         )
-        self._admissions = made.gauge(
-            "grid_providers", "Providers by admission reason.", Label("reason", set(Reason))
+        self._admissions = registry.gauge(
+            "grid_providers", "Providers by admission reason.", Label("reason", set(AdmissionReason))
         )
-        self.restored = made.counter(
+        self.restored = registry.counter(
             "grid_overlays_restored_total", "Overlays rewritten after an external change."
         )
-        self._candidates = made.gauge("grid_candidates", "Candidates in all overlays.")
+        self._candidates = registry.gauge("grid_candidates", "Candidates in all overlays.")
 
-    def turned(self, world: World, decision: Decision, seconds: float) -> None:
+    def record(self, observed: ObservedState, decision: Decision, seconds: float) -> None:
         """Update the metrics after a reconcile."""
-        self.turns.observe(seconds)
+        self.duration.observe(seconds)
         phases: Counter[str] = Counter(
-            site.status.phase if site.status else "Pending" for site in world.sites
+            site.status.phase if site.status else "Pending" for site in observed.sites
         )
         outcomes = [outcome for served in decision.outcomes.values() for outcome in served]
         steps = Counter(outcome.phase for outcome in outcomes)
-        reasons = Counter(kept.admitted.reason for kept in decision.memory.providers.values())
+        reasons = Counter(provider.admitted.reason for provider in decision.memory.providers.values())
         self.restored.add(by=sum(o.write is not None and o.write.restored for o in outcomes))
         for phase in _PHASES:
             self._sites.set(phases[phase], phase)
         for step in _STEPS:
             self._overlays.set(steps[step], step)
-        for reason in Reason:
+        for reason in AdmissionReason:
             self._admissions.set(reasons[reason], reason)
         self._candidates.set(sum(len(outcome.rendered.overlay.candidates) for outcome in outcomes))

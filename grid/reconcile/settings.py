@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from grid.contract.overlay import is_identifier
-from grid.kube.lease import Terms
+from grid.kube.leader_election import LeaseTiming
 from grid.mesh.addresses import is_numeric, split
+from grid.mesh.settings import GatewayService, MeshSettings
 from grid.telemetry.admin import may_bind
 
 
@@ -17,34 +18,7 @@ class SettingsInvalid(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class GatewayService:
-    """The Service and port through which other sites reach the local gateway."""
-
-    namespace: str
-    name: str
-    port: int
-
-
-@dataclass(frozen=True, slots=True)
-class MeshSettings:
-    """The gossip bind address and related settings.
-
-    advertise: the address given to peers; empty uses the bind address.
-    gateway: None if the site has no gateway.
-    pod: our Pod's name; empty outside a cluster.
-    faults: enable fault injection on the admin port, for tests.
-    """
-
-    host: str = "127.0.0.1"
-    port: int = 7946
-    advertise: str = ""
-    gateway: GatewayService | None = None
-    pod: str = ""
-    faults: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Settings:
+class OperatorSettings:
     """The operator's process settings.
 
     site: GRID_SITE, which is also the certificate's common name.
@@ -58,12 +32,12 @@ class Settings:
     admin_host: str
     admin_port: int
     tls: Path
-    lease: Terms
-    reach_every_s: float
+    lease: LeaseTiming
+    probe_every_s: float
     mesh: MeshSettings = field(default_factory=MeshSettings)
 
 
-def read_settings(env: Mapping[str, str], instance: str) -> Settings:
+def read_settings(env: Mapping[str, str], instance: str) -> OperatorSettings:
     """Parse the environment. *instance* identifies this replica. Raises SettingsInvalid."""
     site = env.get("GRID_SITE", "")
     if not is_identifier(site):
@@ -72,15 +46,15 @@ def read_settings(env: Mapping[str, str], instance: str) -> Settings:
     if admin is None or not may_bind(admin[0]):
         raise SettingsInvalid("GRID_ADMIN_ADDR must be a loopback or private address with a port")
     lease_s = _seconds(env, "GRID_LEASE_S", 15.0)
-    return Settings(
+    return OperatorSettings(
         site=site,
         namespace=env.get("GRID_NAMESPACE", "grid-system"),
         instance=instance,
         admin_host=admin[0],
         admin_port=admin[1],
         tls=Path(env.get("GRID_TLS_DIR", "/etc/grid/site-tls")),
-        lease=Terms(lease_s, lease_s * 2 / 3, lease_s / 6),
-        reach_every_s=_seconds(env, "GRID_PROBE_EVERY_S", 2.0),
+        lease=LeaseTiming(lease_s, lease_s * 2 / 3, lease_s / 6),
+        probe_every_s=_seconds(env, "GRID_PROBE_EVERY_S", 2.0),
         mesh=_mesh(env),
     )
 

@@ -21,7 +21,7 @@ from enum import StrEnum
 from grid.contract.overlay import Admission
 
 
-class Reason(StrEnum):
+class AdmissionReason(StrEnum):
     """The reason for a provider's admission state, shown in its status and by `explain`."""
 
     OPEN = "open"
@@ -39,16 +39,24 @@ class Reason(StrEnum):
 
 
 # Reasons that indicate missing data rather than a failure.
-UNKNOWN = frozenset({Reason.AWAITING_SAMPLE, Reason.METRICS_MISSING, Reason.PENDING})
+UNKNOWN = frozenset(
+    {AdmissionReason.AWAITING_SAMPLE, AdmissionReason.METRICS_MISSING, AdmissionReason.PENDING}
+)
 # States that only healthy samples can end.
-_CLOSED_BY_SAMPLES = frozenset({Reason.OVERLOADED, Reason.METRICS_MISSING, Reason.RECOVERING})
+_CLOSED_BY_SAMPLES = frozenset(
+    {AdmissionReason.OVERLOADED, AdmissionReason.METRICS_MISSING, AdmissionReason.RECOVERING}
+)
 # Module-level aliases avoid slow enum attribute lookups in the hot path.
-_OPEN, _AWAITING, _OVERLOADED = Reason.OPEN, Reason.AWAITING_SAMPLE, Reason.OVERLOADED
+_OPEN, _AWAITING, _OVERLOADED = (
+    AdmissionReason.OPEN,
+    AdmissionReason.AWAITING_SAMPLE,
+    AdmissionReason.OVERLOADED,
+)
 _NEW_AND_EXISTING, _EXISTING_ONLY = Admission.NEW_AND_EXISTING, Admission.EXISTING_ONLY
 
 
 @dataclass(frozen=True, slots=True)
-class Policy:
+class HysteresisPolicy:
     """Hysteresis settings. Thresholds are in 0..1 with `exit` below `enter`; durations are seconds.
 
     missing: the admission state of a provider whose metrics have no load signal.
@@ -63,13 +71,13 @@ class Policy:
     missing: Admission = Admission.EXISTING_ONLY
 
 
-def instantaneous(policy: Policy) -> Policy:
+def instantaneous(policy: HysteresisPolicy) -> HysteresisPolicy:
     """Return *policy* without hysteresis, so that each sample takes effect at once."""
     return replace(policy, exit=policy.enter, failures=1, successes=1, minimum_state_s=0.0, hold_down_s=0.0)
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class LoadSample:
     """One load measurement.
 
     number: a sequence number, so that a repeated sample counts once.
@@ -81,15 +89,15 @@ class Sample:
 
 
 @dataclass(frozen=True, slots=True)
-class Limit:
+class AdmissionLimit:
     """A cap on admission that applies regardless of load."""
 
     state: Admission
-    reason: Reason
+    reason: AdmissionReason
 
 
 @dataclass(frozen=True, slots=True)
-class Admitted:
+class AdmissionState:
     """A provider's admission state and sample counters.
 
     since: when the state began, in Unix seconds.
@@ -99,7 +107,7 @@ class Admitted:
     """
 
     state: Admission
-    reason: Reason
+    reason: AdmissionReason
     since: float
     bad: int = 0
     absent: int = 0
@@ -108,29 +116,35 @@ class Admitted:
     sample: int | None = None
 
 
-def unseen(now: float) -> Admitted:
+def initial_admission(now: float) -> AdmissionState:
     """Return the state of a new provider, which is closed to new sessions until its first sample."""
-    return Admitted(_EXISTING_ONLY, _AWAITING, now)
+    return AdmissionState(_EXISTING_ONLY, _AWAITING, now)
 
 
 def admit(
-    admitted: Admitted, sample: Sample | None, limit: Limit | None, policy: Policy, now: float
-) -> Admitted:
+    admitted: AdmissionState,
+    sample: LoadSample | None,
+    limit: AdmissionLimit | None,
+    policy: HysteresisPolicy,
+    now: float,
+) -> AdmissionState:
     """Advance the state machine with the latest *sample*, if any. Repeating a sample only advances time."""
     if sample is not None and sample.number != admitted.sample:
-        admitted = _counted(admitted, sample, policy, now)
+        admitted = _count_sample(admitted, sample, policy, now)
     if limit is not None:
-        return _limited(admitted, limit, now)
+        return _apply_limit(admitted, limit, now)
     if admitted.reason is _AWAITING:
-        return admitted if sample is None else _first(admitted, sample, policy, now)
+        return admitted if sample is None else _apply_first_sample(admitted, sample, policy, now)
     if admitted.absent >= policy.failures:
-        return _moved(admitted, policy.missing, Reason.METRICS_MISSING, now)
+        return _transition(admitted, policy.missing, AdmissionReason.METRICS_MISSING, now)
     if admitted.state is _NEW_AND_EXISTING:
-        return _fallen(admitted, policy, now)
-    return _risen(_released(admitted, now), policy, now)
+        return _close_if_overloaded(admitted, policy, now)
+    return _reopen_if_recovered(_start_recovery(admitted, now), policy, now)
 
 
-def _counted(admitted: Admitted, sample: Sample, policy: Policy, now: float) -> Admitted:
+def _count_sample(
+    admitted: AdmissionState, sample: LoadSample, policy: HysteresisPolicy, now: float
+) -> AdmissionState:
     bad = absent = good = 0
     good_since = admitted.good_since
     # Only recovery from an overload has to reach the lower exit threshold.
@@ -141,56 +155,60 @@ def _counted(admitted: Admitted, sample: Sample, policy: Policy, now: float) -> 
         bad = admitted.bad + 1
     elif sample.pressure <= recovered:
         good, good_since = admitted.good + 1, good_since if admitted.good else now
-    return Admitted(
+    return AdmissionState(
         admitted.state, admitted.reason, admitted.since, bad, absent, good, good_since, sample.number
     )
 
 
-def is_at_rest(admitted: Admitted, policy: Policy) -> bool:
+def is_stable(admitted: AdmissionState, policy: HysteresisPolicy) -> bool:
     """Check that only a new sample or limit, and not time alone, can change the state."""
     return admitted.reason is _OPEN and admitted.bad < policy.failures
 
 
-def _limited(admitted: Admitted, limit: Limit, now: float) -> Admitted:
+def _apply_limit(admitted: AdmissionState, limit: AdmissionLimit, now: float) -> AdmissionState:
     """Apply a limit and reset recovery, so that the hold-down starts when the limit ends.
 
     A new provider stays in AWAITING_SAMPLE under an existing_only limit, so its first sample still opens it.
     """
     if admitted.reason is _AWAITING and limit.state is admitted.state:
         return admitted
-    return _moved(replace(admitted, good=0), limit.state, limit.reason, now)
+    return _transition(replace(admitted, good=0), limit.state, limit.reason, now)
 
 
-def _first(admitted: Admitted, sample: Sample, policy: Policy, now: float) -> Admitted:
+def _apply_first_sample(
+    admitted: AdmissionState, sample: LoadSample, policy: HysteresisPolicy, now: float
+) -> AdmissionState:
     """Apply the first sample without hysteresis, since there is no earlier state to flap from."""
     if sample.pressure is None:
-        return _moved(admitted, policy.missing, Reason.METRICS_MISSING, now)
+        return _transition(admitted, policy.missing, AdmissionReason.METRICS_MISSING, now)
     if sample.pressure >= policy.enter:
-        return _moved(admitted, _EXISTING_ONLY, _OVERLOADED, now)
-    return _moved(admitted, _NEW_AND_EXISTING, _OPEN, now)
+        return _transition(admitted, _EXISTING_ONLY, _OVERLOADED, now)
+    return _transition(admitted, _NEW_AND_EXISTING, _OPEN, now)
 
 
-def _fallen(admitted: Admitted, policy: Policy, now: float) -> Admitted:
+def _close_if_overloaded(admitted: AdmissionState, policy: HysteresisPolicy, now: float) -> AdmissionState:
     if admitted.bad < policy.failures or now - admitted.since < policy.minimum_state_s:
         return admitted
-    return _moved(admitted, _EXISTING_ONLY, _OVERLOADED, now)
+    return _transition(admitted, _EXISTING_ONLY, _OVERLOADED, now)
 
 
-def _released(admitted: Admitted, now: float) -> Admitted:
+def _start_recovery(admitted: AdmissionState, now: float) -> AdmissionState:
     """Start recovery after a limit ends, unless the provider is already waiting for healthy samples."""
     if admitted.reason in _CLOSED_BY_SAMPLES:
         return admitted
-    released = _moved(admitted, _EXISTING_ONLY, Reason.RECOVERING, now)
+    released = _transition(admitted, _EXISTING_ONLY, AdmissionReason.RECOVERING, now)
     return replace(released, good=admitted.good, good_since=admitted.good_since)
 
 
-def _risen(admitted: Admitted, policy: Policy, now: float) -> Admitted:
+def _reopen_if_recovered(admitted: AdmissionState, policy: HysteresisPolicy, now: float) -> AdmissionState:
     rested = now - admitted.since >= policy.minimum_state_s
     held = admitted.good >= policy.successes and now - admitted.good_since >= policy.hold_down_s
-    return _moved(admitted, _NEW_AND_EXISTING, _OPEN, now) if rested and held else admitted
+    return _transition(admitted, _NEW_AND_EXISTING, _OPEN, now) if rested and held else admitted
 
 
-def _moved(admitted: Admitted, state: Admission, reason: Reason, now: float) -> Admitted:
+def _transition(
+    admitted: AdmissionState, state: Admission, reason: AdmissionReason, now: float
+) -> AdmissionState:
     if admitted.state is state:
         return admitted if admitted.reason is reason else replace(admitted, reason=reason)
-    return Admitted(state, reason, now, 0, admitted.absent, 0, admitted.good_since, admitted.sample)
+    return AdmissionState(state, reason, now, 0, admitted.absent, 0, admitted.good_since, admitted.sample)

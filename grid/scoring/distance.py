@@ -14,7 +14,7 @@ from grid.contract.overlay import Tier
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class SiteLocation:
     """A site's location. Unset fields are empty, and zones are compared only within a region."""
 
     site: str
@@ -24,10 +24,10 @@ class Place:
 
 
 # The location of a gateway without a GridSite. Every provider is in the unknown tier from here.
-NOWHERE = Place("")
+UNKNOWN_LOCATION = SiteLocation("")
 
 
-def distance(perspective: Place, provider: Place) -> Tier:
+def distance(perspective: SiteLocation, provider: SiteLocation) -> Tier:
     """Return the locality tier of *provider* relative to *perspective*."""
     if not perspective.site:
         return Tier.UNKNOWN
@@ -43,13 +43,13 @@ def distance(perspective: Place, provider: Place) -> Tier:
 
 
 @dataclass(slots=True)
-class Sight:
+class TierCache:
     """Caches each site's locality tier for one gateway, until the site's location changes."""
 
-    perspective: Place
-    _seen: dict[str, tuple[Place, Tier]] = field(default_factory=dict)
+    perspective: SiteLocation
+    _seen: dict[str, tuple[SiteLocation, Tier]] = field(default_factory=dict)
 
-    def tier(self, provider: Place) -> Tier:
+    def tier(self, provider: SiteLocation) -> Tier:
         known = self._seen.get(provider.site)
         if known is None or known[0] is not provider:
             known = self._seen[provider.site] = (provider, distance(self.perspective, provider))

@@ -4,31 +4,32 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from grid.scoring.rank import Placed, Preference, Ranking
+from grid.scoring.rank import Ranking, RankingPolicy, ScoredOffer
 from grid.scoring.signals import Score, score
 
 
-def parts(placed: Placed, preference: Preference) -> Score:
+def parts(scored: ScoredOffer, preference: RankingPolicy) -> Score:
     """Return each signal's weighted contribution to a candidate's score."""
-    return score(placed.offer.signals, placed.offer.category, placed.tier, preference.weights)
+    return score(scored.offer.signals, scored.offer.category, scored.tier, preference.weights)
 
 
-def explain(ranking: Ranking, preference: Preference) -> Iterator[str]:
+def explain(ranking: Ranking, preference: RankingPolicy) -> Iterator[str]:
     """Yield one line per candidate in rank order, then one per rejected or duplicate offer."""
-    for place, placed in enumerate(ranking.ranked):
-        freshness = "fresh" if placed.fresh else "stale"
+    for place, scored in enumerate(ranking.ranked):
+        freshness = "fresh" if scored.fresh else "stale"
         yield (
-            f"{place}  {_who(placed.offer.place.site, placed.offer.cluster)}: {placed.admission} "
-            f"({placed.offer.reason}), {placed.tier}, {freshness}, score {placed.score:.2f} = "
-            f"{_sum(parts(placed, preference))}"
+            f"{place}  {_candidate_name(scored.offer.place.site, scored.offer.cluster)}: {scored.admission} "
+            f"({scored.offer.reason}), {scored.tier}, {freshness}, score {scored.score:.2f} = "
+            f"{_sum(parts(scored, preference))}"
         )
     for offer, refusal in ranking.refused:
-        yield f"-  {_who(offer.place.site, offer.cluster)}: refused, {refusal}"
+        yield f"-  {_candidate_name(offer.place.site, offer.cluster)}: refused, {refusal}"
     for offer in ranking.duplicates:
-        yield f"-  {_who(offer.place.site, offer.cluster)}: duplicate, {offer.provider} is the same candidate"
+        name = _candidate_name(offer.place.site, offer.cluster)
+        yield f"-  {name}: duplicate, {offer.provider} is the same candidate"
 
 
-def _who(site: str, cluster: str) -> str:
+def _candidate_name(site: str, cluster: str) -> str:
     return f"{site} by {cluster}"
 
 

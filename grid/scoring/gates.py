@@ -11,12 +11,12 @@ from enum import StrEnum
 
 from grid.contract.overlay import Admission
 from grid.scoring.admission import UNKNOWN
-from grid.scoring.health import Phase
-from grid.scoring.offer import Freshness, Offer, Profile, View
+from grid.scoring.health import ProviderPhase
+from grid.scoring.offer import Freshness, GatewayProfile, GatewayView, Offer
 
 # Gates run about 50,000 times per reconcile, and these aliases are four times faster than enum lookups.
-_UNAVAILABLE, _EXPIRED, _NONE = Phase.UNAVAILABLE, Freshness.EXPIRED, Admission.NONE
-_WORKLOAD = Profile.WORKLOAD
+_UNAVAILABLE, _EXPIRED, _NONE = ProviderPhase.UNAVAILABLE, Freshness.EXPIRED, Admission.NONE
+_WORKLOAD = GatewayProfile.WORKLOAD
 
 
 class Refusal(StrEnum):
@@ -30,7 +30,7 @@ class Refusal(StrEnum):
     ADMISSION_CLOSED = "admission_closed"
 
 
-def access_policy(offer: Offer, view: View) -> Refusal | None:
+def access_policy(offer: Offer, view: GatewayView) -> Refusal | None:
     """Require the gateway's site to have every label in the provider's access policy."""
     for label, value in offer.access:
         if view.labels.get(label) != value:
@@ -38,32 +38,32 @@ def access_policy(offer: Offer, view: View) -> Refusal | None:
     return None
 
 
-def residency(offer: Offer, view: View) -> Refusal | None:
+def residency(offer: Offer, view: GatewayView) -> Refusal | None:
     """Restrict a gateway in a sovereignty zone to providers that declare the same zone."""
     zone = view.place.sovereignty_zone
     return Refusal.RESIDENCY if zone and zone != offer.place.sovereignty_zone else None
 
 
-def trust(offer: Offer, view: View) -> Refusal | None:  # noqa: ARG001 (common gate signature)
+def trust(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG001 (common gate signature)
     """Reject providers at sites whose certificate is not verified."""
     return None if offer.trusted else Refusal.SITE_NOT_ACTIVE
 
 
-def lifecycle(offer: Offer, view: View) -> Refusal | None:  # noqa: ARG001
+def lifecycle(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG001
     """Reject providers that do not respond to health checks."""
     return Refusal.PROVIDER_UNAVAILABLE if offer.phase is _UNAVAILABLE else None
 
 
-def freshness(offer: Offer, view: View) -> Refusal | None:  # noqa: ARG001
+def freshness(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG001
     """Reject providers whose report has expired. Admission handles those that are only stale."""
     return Refusal.STATE_EXPIRED if offer.freshness is _EXPIRED else None
 
 
-def admission(offer: Offer, view: View) -> Refusal | None:
+def admission(offer: Offer, view: GatewayView) -> Refusal | None:
     return Refusal.ADMISSION_CLOSED if admitted(offer, view) is _NONE else None
 
 
-def refuse(offer: Offer, view: View) -> Refusal | None:
+def refuse(offer: Offer, view: GatewayView) -> Refusal | None:
     """Return the first gate's rejection, or None if the offer passes all gates."""
     if not offer.access and not view.place.sovereignty_zone and _is_open(offer):
         return None  # fast path for the common case
@@ -87,7 +87,7 @@ def _is_open(offer: Offer) -> bool:
     )
 
 
-def admitted(offer: Offer, view: View) -> Admission:
+def admitted(offer: Offer, view: GatewayView) -> Admission:
     """Return the admission state to publish. Workload gateways treat missing data as open."""
     if view.profile is _WORKLOAD and offer.reason in UNKNOWN:
         return Admission.NEW_AND_EXISTING

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 
-class Verdict(StrEnum):
+class ProbeResult(StrEnum):
     """The result of one health probe. UNTRUSTED means that the TLS handshake failed."""
 
     OK = "ok"
@@ -22,7 +22,7 @@ class Verdict(StrEnum):
     UNTRUSTED = "untrusted"
 
 
-class Phase(StrEnum):
+class ProviderPhase(StrEnum):
     """The values of an InferenceProvider's `status.phase`."""
 
     PENDING = "Pending"
@@ -32,14 +32,14 @@ class Phase(StrEnum):
 
 
 _FAILED = {
-    Verdict.ERROR: Phase.DEGRADED,
-    Verdict.NO_ANSWER: Phase.UNAVAILABLE,
-    Verdict.UNTRUSTED: Phase.UNAVAILABLE,
+    ProbeResult.ERROR: ProviderPhase.DEGRADED,
+    ProbeResult.NO_ANSWER: ProviderPhase.UNAVAILABLE,
+    ProbeResult.UNTRUSTED: ProviderPhase.UNAVAILABLE,
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Thresholds:
+class HealthThresholds:
     """Consecutive probe results needed to become unhealthy and healthy."""
 
     failures: int = 3
@@ -47,7 +47,7 @@ class Thresholds:
 
 
 @dataclass(frozen=True, slots=True)
-class Health:
+class HealthState:
     """A health phase with its probe counters.
 
     since: when the phase began, in Unix seconds.
@@ -55,29 +55,35 @@ class Health:
     repeats: consecutive results equal to `last`.
     """
 
-    phase: Phase
+    phase: ProviderPhase
     since: float
     failures: int = 0
     successes: int = 0
-    last: Verdict | None = None
-    alike: int = 0
+    last: ProbeResult | None = None
+    repeats: int = 0
 
 
-def unknown(now: float) -> Health:
+def initial_health(now: float) -> HealthState:
     """Return the pending state used before the first probe."""
-    return Health(Phase.PENDING, now)
+    return HealthState(ProviderPhase.PENDING, now)
 
 
-def probed(health: Health, verdict: Verdict, thresholds: Thresholds, now: float) -> Health:
+def record_probe(
+    health: HealthState, verdict: ProbeResult, thresholds: HealthThresholds, now: float
+) -> HealthState:
     """Return the health state after one more probe result."""
-    health = replace(health, last=verdict, alike=health.alike + 1 if verdict is health.last else 1)
-    if verdict is Verdict.OK:
+    health = replace(health, last=verdict, repeats=health.repeats + 1 if verdict is health.last else 1)
+    if verdict is ProbeResult.OK:
         health = replace(health, successes=health.successes + 1, failures=0)
-        return _moved(health, Phase.AVAILABLE, now) if health.successes >= thresholds.successes else health
+        return (
+            _transition(health, ProviderPhase.AVAILABLE, now)
+            if health.successes >= thresholds.successes
+            else health
+        )
     health = replace(health, failures=health.failures + 1, successes=0)
-    streak = health.alike if health.phase in _FAILED.values() else health.failures
-    return _moved(health, _FAILED[verdict], now) if streak >= thresholds.failures else health
+    streak = health.repeats if health.phase in _FAILED.values() else health.failures
+    return _transition(health, _FAILED[verdict], now) if streak >= thresholds.failures else health
 
 
-def _moved(health: Health, phase: Phase, now: float) -> Health:
+def _transition(health: HealthState, phase: ProviderPhase, now: float) -> HealthState:
     return health if health.phase is phase else replace(health, phase=phase, since=now)

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from grid.contract.overlay import Admission, Credential
-from grid.scoring.admission import Reason
-from grid.scoring.distance import Place
-from grid.scoring.health import Phase
-from grid.scoring.signals import Category, Signals
+from grid.scoring.admission import AdmissionReason
+from grid.scoring.distance import SiteLocation
+from grid.scoring.health import ProviderPhase
+from grid.scoring.signals import BackendKind, Signals
 
 
 class Freshness(StrEnum):
@@ -21,7 +21,7 @@ class Freshness(StrEnum):
     EXPIRED = "expired"
 
 
-class Profile(StrEnum):
+class GatewayProfile(StrEnum):
     """How a gateway treats providers with missing data: `external` fails closed, `workload` fails open."""
 
     EXTERNAL = "external"
@@ -42,26 +42,26 @@ class Offer:
 
     kind: str
     name: str
-    place: Place
+    place: SiteLocation
     cluster: str
     stable_id: str
     provider: str = ""
-    category: Category = Category.OTHER
+    category: BackendKind = BackendKind.OTHER
     access: tuple[tuple[str, str], ...] = ()
     trusted: bool = True
-    phase: Phase = Phase.AVAILABLE
+    phase: ProviderPhase = ProviderPhase.AVAILABLE
     freshness: Freshness = Freshness.FRESH
     admission: Admission = Admission.NEW_AND_EXISTING
-    reason: Reason = Reason.OPEN
+    reason: AdmissionReason = AdmissionReason.OPEN
     signals: Signals = field(default_factory=Signals)
     base: float = 0.0
     credential: Credential | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class GatewayView:
     """A gateway's location, site labels and profile. Without a GridSite, location and labels are empty."""
 
-    place: Place
+    place: SiteLocation
     labels: Mapping[str, str] = field(default_factory=dict)
-    profile: Profile = Profile.EXTERNAL
+    profile: GatewayProfile = GatewayProfile.EXTERNAL

@@ -16,16 +16,16 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from grid.contract.overlay import ADMISSION_ORDER, TIER_ORDER, Admission, Tier
-from grid.scoring.distance import Sight
+from grid.scoring.distance import TierCache
 from grid.scoring.gates import Refusal, admitted, refuse
-from grid.scoring.offer import Freshness, Offer, View
+from grid.scoring.offer import Freshness, GatewayView, Offer
 from grid.scoring.signals import LOCALITY, Weights
 
 # About 2% of the maximum score, which is typical noise between scrapes.
 DEAD_BAND = 0.25
 
 
-class Order(StrEnum):
+class RoutingOrder(StrEnum):
     """Whether locality or score ranks first among candidates with the same admission state."""
 
     GEOGRAPHY_FIRST = "geographyFirst"
@@ -33,15 +33,15 @@ class Order(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Preference:
+class RankingPolicy:
     """A network's ranking settings. `dead_band` is in score units."""
 
-    order: Order = Order.GEOGRAPHY_FIRST
+    order: RoutingOrder = RoutingOrder.GEOGRAPHY_FIRST
     weights: Weights = field(default_factory=Weights)
     dead_band: float = DEAD_BAND
 
 
-class Placed(NamedTuple):
+class ScoredOffer(NamedTuple):
     """An offer that passed the gates, with the components of its sort key."""
 
     offer: Offer
@@ -51,7 +51,7 @@ class Placed(NamedTuple):
     fresh: bool
 
 
-class Refused(NamedTuple):
+class RejectedOffer(NamedTuple):
     """An offer and the gate that rejected it."""
 
     offer: Offer
@@ -64,18 +64,18 @@ Row = tuple[int, int, float, int, str, Offer]
 
 
 @dataclass(frozen=True, slots=True)
-class Vantage:
+class RankingContext:
     """A gateway's view, ranking policy and cached locality tiers."""
 
-    view: View
-    preference: Preference
-    sight: Sight = field(compare=False)
+    view: GatewayView
+    preference: RankingPolicy
+    tiers: TierCache = field(compare=False)
 
-    def placed(self, offer: Offer) -> Placed:
+    def score(self, offer: Offer) -> ScoredOffer:
         """Compute an offer's admission, tier, score and freshness for this gateway."""
-        tier = self.sight.tier(offer.place)
+        tier = self.tiers.tier(offer.place)
         score = offer.base + self.preference.weights.locality * LOCALITY[offer.category][tier]
-        return Placed(offer, admitted(offer, self.view), tier, score, offer.freshness is _FRESH)
+        return ScoredOffer(offer, admitted(offer, self.view), tier, score, offer.freshness is _FRESH)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,19 +88,19 @@ class Ranking:
     Sort keys are not stored: for ten gateways they would take a tenth of the operator's memory.
     """
 
-    vantage: Vantage
+    context: RankingContext
     offers: tuple[Offer, ...]
-    refused: tuple[Refused, ...] = ()
+    refused: tuple[RejectedOffer, ...] = ()
     duplicates: tuple[Offer, ...] = ()
 
     @property
-    def ranked(self) -> tuple[Placed, ...]:
+    def ranked(self) -> tuple[ScoredOffer, ...]:
         """The eligible offers with their scores, best first."""
-        return tuple(map(self.vantage.placed, self.offers))
+        return tuple(map(self.context.score, self.offers))
 
-    def placed(self, place: int) -> Placed:
+    def score(self, place: int) -> ScoredOffer:
         """Return the scored offer at a rank, where 0 is the best."""
-        return self.vantage.placed(self.offers[place])
+        return self.context.score(self.offers[place])
 
 
 _FRESH = Freshness.FRESH
@@ -109,24 +109,24 @@ _BY_IDENTITY = attrgetter("stable_id", "provider")
 
 def rank(
     offers: Iterable[Offer],
-    view: View,
-    preference: Preference,
+    view: GatewayView,
+    preference: RankingPolicy,
     previous: Mapping[str, int] | None = None,
-    vantage: Vantage | None = None,
+    context: RankingContext | None = None,
 ) -> Ranking:
     """Filter and rank the offers of one capability.
 
     previous: ranks by stable id from the gateway's last overlay, if any.
     context: a reusable context for the same view and preference.
     """
-    vantage = vantage or Vantage(view, preference, Sight(view.place))
+    context = context or RankingContext(view, preference, TierCache(view.place))
     passed: dict[str, Offer] = {}
-    refused: list[Refused] = []
+    refused: list[RejectedOffer] = []
     duplicates: list[Offer] = []
     for offer in offers:
         refusal = refuse(offer, view)
         if refusal is not None:
-            refused.append(Refused(offer, refusal))
+            refused.append(RejectedOffer(offer, refusal))
             continue
         twin = passed.setdefault(offer.stable_id, offer)
         if twin is not offer:
@@ -134,35 +134,35 @@ def rank(
             duplicates.append(left_out)
     refused.sort(key=lambda item: _BY_IDENTITY(item.offer))
     duplicates.sort(key=_BY_IDENTITY)
-    ordered = _ordered(_rows(passed, vantage), preference, previous or {})
-    return Ranking(vantage, tuple([row[5] for row in ordered]), tuple(refused), tuple(duplicates))
+    ordered = _sort(_rows(passed, context), preference, previous or {})
+    return Ranking(context, tuple([row[5] for row in ordered]), tuple(refused), tuple(duplicates))
 
 
-def _rows(passed: Mapping[str, Offer], vantage: Vantage) -> list[Row]:
+def _rows(passed: Mapping[str, Offer], context: RankingContext) -> list[Row]:
     """Build an ascending sort key for each offer."""
-    view, preference, sight = vantage.view, vantage.preference, vantage.sight
-    locality, by_geography = preference.weights.locality, preference.order is Order.GEOGRAPHY_FIRST
+    view, preference, tiers = context.view, context.preference, context.tiers
+    locality, by_geography = preference.weights.locality, preference.order is RoutingOrder.GEOGRAPHY_FIRST
     rows: list[Row] = []
     for stable_id, offer in passed.items():
-        tier = sight.tier(offer.place)
-        worth = -(offer.base + locality * LOCALITY[offer.category][tier])
+        tier = tiers.tier(offer.place)
+        negated_score = -(offer.base + locality * LOCALITY[offer.category][tier])
         admission, nearness = ADMISSION_ORDER[admitted(offer, view)], TIER_ORDER[tier]
         stale = 0 if offer.freshness is _FRESH else 1
         if by_geography:
-            rows.append((admission, nearness, worth, stale, stable_id, offer))
+            rows.append((admission, nearness, negated_score, stale, stable_id, offer))
         else:
-            rows.append((admission, stale, worth, nearness, stable_id, offer))
+            rows.append((admission, stale, negated_score, nearness, stable_id, offer))
     return rows
 
 
-def _ordered(rows: list[Row], preference: Preference, previous: Mapping[str, int]) -> list[Row]:
+def _sort(rows: list[Row], preference: RankingPolicy, previous: Mapping[str, int]) -> list[Row]:
     if previous and any(row[4] in previous for row in rows):
-        return _steadied(rows, preference.dead_band, previous)
+        return _sort_with_dead_band(rows, preference.dead_band, previous)
     rows.sort()
     return rows
 
 
-def _steadied(rows: list[Row], dead_band: float, previous: Mapping[str, int]) -> list[Row]:
+def _sort_with_dead_band(rows: list[Row], dead_band: float, previous: Mapping[str, int]) -> list[Row]:
     """Insertion-sort from the previous order, with new candidates last.
 
     The first two key fields always decide. Within them, an existing candidate overtakes another only by more

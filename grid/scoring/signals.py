@@ -16,10 +16,10 @@ from grid.contract.overlay import Tier
 NEUTRAL = 0.5
 # The P99 latency and the price per 1,000 input tokens that score zero.
 SLOWEST_MS = 5000.0
-DEAREST_USD_PER_1K = 0.1
+MAX_USD_PER_1K = 0.1
 
 
-class Category(StrEnum):
+class BackendKind(StrEnum):
     """A provider's `backendKind`. Owned capacity scores above managed cloud, then third-party APIs."""
 
     LOCAL = "local"
@@ -36,12 +36,12 @@ _BY_TIER = {
     Tier.UNKNOWN: NEUTRAL,
     Tier.CROSS_REGION: 0.4,
 }
-LOCALITY: dict[Category, dict[Tier, float]] = {
-    Category.LOCAL: _BY_TIER,
-    Category.REMOTE: _BY_TIER,
-    Category.CLOUD_MANAGED: dict.fromkeys(Tier, 0.2),
-    Category.API_PROVIDER: dict.fromkeys(Tier, 0.1),
-    Category.OTHER: dict.fromkeys(Tier, NEUTRAL),
+LOCALITY: dict[BackendKind, dict[Tier, float]] = {
+    BackendKind.LOCAL: _BY_TIER,
+    BackendKind.REMOTE: _BY_TIER,
+    BackendKind.CLOUD_MANAGED: dict.fromkeys(Tier, 0.2),
+    BackendKind.API_PROVIDER: dict.fromkeys(Tier, 0.1),
+    BackendKind.OTHER: dict.fromkeys(Tier, NEUTRAL),
 }
 
 
@@ -72,10 +72,10 @@ class Weights:
     cost: float = 1.0
 
 
-_NOTHING = Weights(0.0, 0.0, 0.0, 0.0, 0.0, 0.0)
+_ZERO_WEIGHTS = Weights(0.0, 0.0, 0.0, 0.0, 0.0, 0.0)
 PRESETS: dict[str, Weights] = {
     "combined": Weights(),
-    "noMetrics": _NOTHING,
+    "noMetrics": _ZERO_WEIGHTS,
     "queueDepth": Weights(0.0, 1.0, 0.0, 0.0, 0.0, 0.0),
     "kvCachePressure": Weights(0.0, 0.0, 1.0, 0.0, 0.0, 0.0),
 }
@@ -97,7 +97,7 @@ class Score:
         return self.locality + self.queue_depth + self.kv_cache + self.prefix_cache + self.latency + self.cost
 
 
-def score(signals: Signals, category: Category, tier: Tier, weights: Weights) -> Score:
+def score(signals: Signals, category: BackendKind, tier: Tier, weights: Weights) -> Score:
     """Score a provider at a locality tier, broken down by signal."""
     return Score(
         locality=weights.locality * LOCALITY[category][tier],
@@ -105,18 +105,18 @@ def score(signals: Signals, category: Category, tier: Tier, weights: Weights) ->
         kv_cache=weights.kv_cache * _free(signals.kv_cache),
         prefix_cache=weights.prefix_cache * _share(signals.prefix_hit),
         latency=weights.latency * _free(_ratio(signals.p99_ms, SLOWEST_MS)),
-        cost=weights.cost * _free(_ratio(signals.cost_usd_per_1k, DEAREST_USD_PER_1K)),
+        cost=weights.cost * _free(_ratio(signals.cost_usd_per_1k, MAX_USD_PER_1K)),
     )
 
 
-def score_anywhere(signals: Signals, weights: Weights) -> float:
+def base_score(signals: Signals, weights: Weights) -> float:
     """Return the score without locality, which is the same for every gateway."""
     return (
         weights.queue_depth * _free(signals.queue)
         + weights.kv_cache * _free(signals.kv_cache)
         + weights.prefix_cache * _share(signals.prefix_hit)
         + weights.latency * _free(_ratio(signals.p99_ms, SLOWEST_MS))
-        + weights.cost * _free(_ratio(signals.cost_usd_per_1k, DEAREST_USD_PER_1K))
+        + weights.cost * _free(_ratio(signals.cost_usd_per_1k, MAX_USD_PER_1K))
     )
 
 

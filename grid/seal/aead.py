@@ -31,7 +31,7 @@ MAX_DATAGRAM: Final = 1400
 MAX_TEXT: Final = MAX_DATAGRAM - OVERHEAD
 
 
-class Drop(StrEnum):
+class DropReason(StrEnum):
     """Reasons for dropping a datagram, used as metric labels."""
 
     TOO_SHORT = "too_short"
@@ -46,7 +46,7 @@ class KeyUnusable(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class DecryptedMessage:
     """Decrypted plaintext and the index of the key that decrypted it; 0 is the primary key."""
 
     text: bytes
@@ -88,21 +88,26 @@ class Keyring:
         nonce = self._nonce()
         return b"".join((MAGIC, bytes((VERSION,)), nonce, self._ciphers[0].encrypt(nonce, text, self._aad)))
 
-    def open(self, datagram: bytes, *, limit: int = MAX_DATAGRAM) -> Opened | Drop:
+    def open(self, datagram: bytes, *, limit: int = MAX_DATAGRAM) -> DecryptedMessage | DropReason:
         """Decrypt a datagram, or return the reason to drop it. Never raises."""
         if len(datagram) > limit:
-            return Drop.TOO_LARGE
+            return DropReason.TOO_LARGE
         if not datagram.startswith(MAGIC):
-            return Drop.TOO_SHORT if MAGIC.startswith(datagram) else Drop.NOT_OURS
+            return DropReason.TOO_SHORT if MAGIC.startswith(datagram) else DropReason.NOT_OURS
         if len(datagram) < OVERHEAD:
-            return Drop.TOO_SHORT
+            return DropReason.TOO_SHORT
         if datagram[len(MAGIC)] != VERSION:
-            return Drop.VERSION
+            return DropReason.VERSION
         start = len(MAGIC) + 1
         nonce, sealed = datagram[start : start + NONCE_BYTES], datagram[start + NONCE_BYTES :]
         for place, cipher in enumerate(self._ciphers):
             try:
-                return Opened(cipher.decrypt(nonce, sealed, self._aad), place)
+                return DecryptedMessage(cipher.decrypt(nonce, sealed, self._aad), place)
             except InvalidTag:
                 continue
-        return Drop.NOT_AUTHENTIC
+        return DropReason.NOT_AUTHENTIC
+
+
+# Aliases for released names.
+Drop = DropReason
+Opened = DecryptedMessage

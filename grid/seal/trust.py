@@ -26,7 +26,7 @@ MAX_PINS: Final = 2
 _FORBIDDEN: Final = b"PRIVATE KEY"
 
 
-class Refusal(StrEnum):
+class CertificateRejection(StrEnum):
     """Reasons for rejecting a site certificate."""
 
     TOO_LARGE = "TooLarge"
@@ -38,7 +38,7 @@ class Refusal(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Leaf:
+class LeafCertificate:
     """A leaf certificate's fingerprint, subject common name (or "") and validity in Unix seconds."""
 
     fingerprint: Fingerprint
@@ -57,23 +57,23 @@ def parse_fingerprint(text: str) -> Fingerprint | None:
     return Fingerprint(plain) if re.fullmatch(r"[0-9a-f]{64}", plain) else None
 
 
-def leaf_of(pem: bytes) -> Leaf | Refusal:
+def parse_leaf(pem: bytes) -> LeafCertificate | CertificateRejection:
     """Parse the first certificate in *pem*. Never raises."""
     if len(pem) > MAX_PEM:
-        return Refusal.TOO_LARGE
+        return CertificateRejection.TOO_LARGE
     if _FORBIDDEN in pem.upper():
-        return Refusal.PRIVATE_KEY
+        return CertificateRejection.PRIVATE_KEY
     try:
         certificate = x509.load_pem_x509_certificates(pem)[0]
         names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-        return Leaf(
+        return LeafCertificate(
             fingerprint(certificate.public_bytes(Encoding.DER)),
             str(names[0].value) if names else "",
             certificate.not_valid_before_utc.timestamp(),
             certificate.not_valid_after_utc.timestamp(),
         )
     except Exception:  # noqa: BLE001 - any parser failure on untrusted bytes means an invalid certificate
-        return Refusal.UNREADABLE
+        return CertificateRejection.UNREADABLE
 
 
 def is_pinned(found: Fingerprint, pins: Iterable[str]) -> bool:
@@ -82,11 +82,11 @@ def is_pinned(found: Fingerprint, pins: Iterable[str]) -> bool:
     return any(hmac.compare_digest(found, pin) for pin in parsed[:MAX_PINS])
 
 
-def verify(site: str, leaf: Leaf, pins: Iterable[str]) -> Refusal | None:
+def verify(site: str, leaf: LeafCertificate, pins: Iterable[str]) -> CertificateRejection | None:
     """Return None if the certificate names *site* and is pinned, or else the reason to reject it."""
     pins = tuple(pins)
     if not pins:
-        return Refusal.NO_PINS
+        return CertificateRejection.NO_PINS
     if leaf.common_name != site:
-        return Refusal.WRONG_NAME
-    return None if is_pinned(leaf.fingerprint, pins) else Refusal.NOT_PINNED
+        return CertificateRejection.WRONG_NAME
+    return None if is_pinned(leaf.fingerprint, pins) else CertificateRejection.NOT_PINNED

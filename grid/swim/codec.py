@@ -18,8 +18,8 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
-from grid.swim.members import Claim, State
-from grid.swim.messages import Fact, Kind, Lane, Malformed, Message
+from grid.swim.members import MemberState, MemberUpdate
+from grid.swim.messages import DecodeFailure, Fact, Lane, Message, MessageKind
 from grid.swim.tuning import MAX_EXCHANGE, MAX_PAYLOAD, MAX_TEXT
 
 VERSION: Final = 1
@@ -33,23 +33,23 @@ DIGEST_BYTES: Final = 8
 
 _HEAD = struct.Struct(">BBII")
 _SECTION = struct.Struct(">BI")
-_CLAIM = struct.Struct(">BQI")
+_UPDATE = struct.Struct(">BQI")
 _FACT = struct.Struct(">BBQI")
 _SIZE = struct.Struct(">I")
-_CLAIMS, _FACTS = 1, 2
+_UPDATES, _FACTS = 1, 2
 _INLINE = 1
-_KINDS = {int(kind): kind for kind in Kind}
+_KINDS = {int(kind): kind for kind in MessageKind}
 _LANES = {int(lane): lane for lane in Lane}
-_STATES = {int(state): state for state in State}
+_STATES = {int(state): state for state in MemberState}
 SECTION_BYTES: Final = _SECTION.size
 MAX_AGE_MS: Final = 2**32 - 1
 
 
-class Unspeakable(ValueError):
+class EncodeError(ValueError):
     """A value does not fit its wire field. The node's state is unchanged."""
 
 
-class _Broken(Exception):
+class _DecodeError(Exception):
     """The input is not a valid SWIM message."""
 
 
@@ -57,17 +57,17 @@ def encode_name(text: str, limit: int) -> bytes:
     """Encode a length-prefixed name. Raises EncodeError if it is empty or exceeds *limit*."""
     raw = text.encode()
     if not 0 < len(raw) <= limit:
-        raise Unspeakable(f"a site name or address must have 1 to {limit} bytes, got {len(raw)}")
+        raise EncodeError(f"a site name or address must have 1 to {limit} bytes, got {len(raw)}")
     return bytes((len(raw),)) + raw
 
 
 @lru_cache(maxsize=4096)
-def encode_claim(claim: Claim) -> bytes:
+def encode_update(update: MemberUpdate) -> bytes:
     """Encode a membership update. Raises EncodeError."""
     body = (
-        _CLAIM.pack(claim.state, claim.incarnation, claim.instance)
-        + encode_name(claim.site, MAX_SITE)
-        + encode_name(claim.address, MAX_ADDRESS)
+        _UPDATE.pack(update.state, update.incarnation, update.instance)
+        + encode_name(update.site, MAX_SITE)
+        + encode_name(update.address, MAX_ADDRESS)
     )
     return bytes((len(body),)) + body
 
@@ -92,21 +92,26 @@ def fact_bytes(tail: bytes, lane: int, revision: int, age_s: float, inline: bool
     return _SIZE.pack(_FACT.size + len(tail)) + _FACT.pack(lane, inline, revision, age_ms) + tail
 
 
-def head(kind: Kind, seq: int, digest: int, sender: bytes, about: str = "", at: str = "") -> bytes:
+def head(kind: MessageKind, seq: int, digest: int, sender: bytes, about: str = "", at: str = "") -> bytes:
     """Encode a message header. *sender* is already encoded; the caller limits *about* and *at*."""
-    return _HEAD.pack(VERSION, kind, digest, seq) + sender + _spoken(about) + _spoken(at)
+    return (
+        _HEAD.pack(VERSION, kind, digest, seq)
+        + sender
+        + _encode_optional_name(about)
+        + _encode_optional_name(at)
+    )
 
 
 @lru_cache(maxsize=4096)
-def _spoken(name: str) -> bytes:
+def _encode_optional_name(name: str) -> bytes:
     raw = name.encode()
     return bytes((len(raw),)) + raw
 
 
-def sections(claims: Iterable[bytes], facts: Iterable[bytes]) -> bytes:
+def sections(updates: Iterable[bytes], facts: Iterable[bytes]) -> bytes:
     """Wrap encoded updates and facts in sections, omitting empty ones."""
     parts = []
-    for number, items in ((_CLAIMS, b"".join(claims)), (_FACTS, b"".join(facts))):
+    for number, items in ((_UPDATES, b"".join(updates)), (_FACTS, b"".join(facts))):
         if items:
             parts += [_SECTION.pack(number, len(items)), items]
     return b"".join(parts)
@@ -115,26 +120,26 @@ def sections(claims: Iterable[bytes], facts: Iterable[bytes]) -> bytes:
 def encode(message: Message) -> bytes:
     """Encode a complete message; nodes assemble theirs from cached parts instead. Raises EncodeError."""
     if message.kind is None:
-        raise Unspeakable("cannot encode a message of unknown kind")
+        raise EncodeError("cannot encode a message of unknown kind")
     start = head(
-        message.kind, message.seq, message.digest, encode_claim(message.sender), message.about, message.at
+        message.kind, message.seq, message.digest, encode_update(message.sender), message.about, message.at
     )
-    return start + sections(map(encode_claim, message.claims), map(encode_fact, message.facts))
+    return start + sections(map(encode_update, message.updates), map(encode_fact, message.facts))
 
 
-def decode(text: bytes, limit: int = MAX_TEXT) -> Message | Malformed:
+def decode(text: bytes, limit: int = MAX_TEXT) -> Message | DecodeFailure:
     """Decode a message, or return the reason it is invalid. Never raises."""
     if len(text) > limit:
-        return Malformed.TOO_LARGE
+        return DecodeFailure.TOO_LARGE
     if text and text[0] != VERSION:
-        return Malformed.VERSION
+        return DecodeFailure.VERSION
     try:
         return _message(text)
-    except (_Broken, IndexError, struct.error, UnicodeDecodeError):
-        return Malformed.MALFORMED
+    except (_DecodeError, IndexError, struct.error, UnicodeDecodeError):
+        return DecodeFailure.MALFORMED
 
 
-def decode_exchange(text: bytes) -> Message | Malformed:
+def decode_exchange(text: bytes) -> Message | DecodeFailure:
     return decode(text, MAX_EXCHANGE)
 
 
@@ -142,52 +147,52 @@ def _message(text: bytes) -> Message:
     _, kind, digest, seq = _HEAD.unpack_from(text)
     at = _HEAD.size
     size = text[at]
-    sender = _claim(_cut(text, at + 1, size))
+    sender = _update(_slice(text, at + 1, size))
     if sender is None:
-        raise _Broken
+        raise _DecodeError
     at += 1 + size
     about, at = _optional_name(text, at, MAX_SITE)
     address, at = _optional_name(text, at, MAX_ADDRESS)
-    claims: list[Claim] = []
+    updates: list[MemberUpdate] = []
     facts: list[Fact] = []
     while at < len(text):
         number, size = _SECTION.unpack_from(text, at)
-        content = _cut(text, at + SECTION_BYTES, size)
+        content = _slice(text, at + SECTION_BYTES, size)
         at += SECTION_BYTES + size
-        if number == _CLAIMS:
-            claims += _claims(content)
+        if number == _UPDATES:
+            updates += _updates(content)
         elif number == _FACTS:
             facts += _facts(content)
-    return Message(_KINDS.get(kind), seq, digest, sender, about, address, tuple(claims), tuple(facts))
+    return Message(_KINDS.get(kind), seq, digest, sender, about, address, tuple(updates), tuple(facts))
 
 
-def _claims(content: bytes) -> Iterable[Claim]:
+def _updates(content: bytes) -> Iterable[MemberUpdate]:
     at = 0
     while at < len(content):
         size = content[at]
-        claim = _claim(_cut(content, at + 1, size))
-        if claim is not None:
-            yield claim
+        update = _update(_slice(content, at + 1, size))
+        if update is not None:
+            yield update
         at += 1 + size
 
 
 @lru_cache(maxsize=8192)
-def _claim(raw: bytes) -> Claim | None:
+def _update(raw: bytes) -> MemberUpdate | None:
     """Decode a membership update. Cached, because the same few thousand recur constantly."""
-    state, incarnation, instance = _CLAIM.unpack_from(raw)
-    site, at = _name(raw, _CLAIM.size, MAX_SITE)
+    state, incarnation, instance = _UPDATE.unpack_from(raw)
+    site, at = _name(raw, _UPDATE.size, MAX_SITE)
     address, _ = _name(raw, at, MAX_ADDRESS)
     if incarnation > MAX_COUNT:
-        raise _Broken
+        raise _DecodeError
     known = _STATES.get(state)
-    return None if known is None else Claim(site, address, instance, incarnation, known)
+    return None if known is None else MemberUpdate(site, address, instance, incarnation, known)
 
 
 def _facts(content: bytes) -> Iterable[Fact]:
     at = 0
     while at < len(content):
         (size,) = _SIZE.unpack_from(content, at)
-        fact = _fact(_cut(content, at + _SIZE.size, size))
+        fact = _fact(_slice(content, at + _SIZE.size, size))
         if fact is not None:
             yield fact
         at += _SIZE.size + size
@@ -196,28 +201,28 @@ def _facts(content: bytes) -> Iterable[Fact]:
 def _fact(raw: bytes) -> Fact | None:
     lane, flags, revision, age_ms = _FACT.unpack_from(raw)
     at = _FACT.size
-    digest = _cut(raw, at, DIGEST_BYTES)
+    digest = _slice(raw, at, DIGEST_BYTES)
     origin, at = _name(raw, at + DIGEST_BYTES, MAX_SITE)
     payload = raw[at:]
     if revision > MAX_COUNT or len(payload) > MAX_PAYLOAD:
-        raise _Broken
+        raise _DecodeError
     known = _LANES.get(lane)
     if known is None or flags > _INLINE:
         return None
     return Fact(known, origin, revision, age_ms / 1000, digest, payload if flags else None)
 
 
-def _cut(raw: bytes, start: int, size: int) -> bytes:
+def _slice(raw: bytes, start: int, size: int) -> bytes:
     piece = raw[start : start + size]
     if len(piece) != size:
-        raise _Broken
+        raise _DecodeError
     return piece
 
 
 def _name(raw: bytes, at: int, limit: int) -> tuple[str, int]:
     name, end = _optional_name(raw, at, limit)
     if not name:
-        raise _Broken
+        raise _DecodeError
     return name, end
 
 
@@ -226,13 +231,13 @@ def _optional_name(raw: bytes, at: int, limit: int) -> tuple[str, int]:
     if not size:
         return "", at + 1
     if size > limit:
-        raise _Broken
-    return _heard(_cut(raw, at + 1, size)), at + 1 + size
+        raise _DecodeError
+    return _decode_name(_slice(raw, at + 1, size)), at + 1 + size
 
 
 @lru_cache(maxsize=4096)
-def _heard(raw: bytes) -> str:
+def _decode_name(raw: bytes) -> str:
     name = raw.decode()
     if not name.isprintable():
-        raise _Broken
+        raise _DecodeError
     return name

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from zlib import crc32
 
-from grid.swim.codec import DIGEST_BYTES, MAX_COUNT, Unspeakable, fact_bytes, fact_tail
+from grid.swim.codec import DIGEST_BYTES, MAX_COUNT, EncodeError, fact_bytes, fact_tail
 from grid.swim.messages import Fact, Lane
 from grid.swim.tuning import MAX_INLINE, MAX_PAYLOAD
 
@@ -32,7 +32,7 @@ def digest_of(payload: bytes) -> bytes:
 
 
 @dataclass(slots=True)
-class Held:
+class StoredFact:
     """A fact with its payload. `published_at` is on the local clock."""
 
     lane: Lane
@@ -40,7 +40,7 @@ class Held:
     revision: int
     digest: bytes
     payload: bytes
-    said_at: float
+    published_at: float
 
     @property
     def key(self) -> Key:
@@ -50,24 +50,24 @@ class Held:
     def is_inline(self) -> bool:
         return len(self.payload) <= MAX_INLINE
 
-    def spoken(self, now: float, *, whole: bool) -> bytes:
+    def encode(self, now: float, *, whole: bool) -> bytes:
         """Encode the fact. The payload is included if it is small or *whole* is set, as for TCP."""
         return self._as_bytes(now, inline=whole or self.is_inline)
 
-    def announced(self, now: float) -> bytes:
+    def encode_digest(self, now: float) -> bytes:
         """Encode the fact without its payload."""
         return self._as_bytes(now, inline=False)
 
     def _as_bytes(self, now: float, *, inline: bool) -> bytes:
         tail = fact_tail(self.origin, self.digest, self.payload if inline else None)
-        return fact_bytes(tail, self.lane, self.revision, now - self.said_at, inline)
+        return fact_bytes(tail, self.lane, self.revision, now - self.published_at, inline)
 
-    def mark(self) -> int:
+    def checksum(self) -> int:
         return crc32(f"{self.lane:d}/{self.origin}/{self.revision}/".encode() + self.digest)
 
 
 @dataclass(slots=True)
-class Want:
+class PendingFetch:
     """An announced payload that is still to be fetched from `address`."""
 
     revision: int
@@ -76,91 +76,97 @@ class Want:
     tries: int = 0
 
 
-class Facts:
+class FactStore:
     """Stores up to `limit` facts and maintains a digest over all of them."""
 
-    __slots__ = ("_held", "digest", "limit", "wants")
+    __slots__ = ("_stored", "digest", "fetches", "limit")
 
     def __init__(self, limit: int) -> None:
-        self._held: dict[Key, Held] = {}
-        self.wants: dict[Key, Want] = {}
+        self._stored: dict[Key, StoredFact] = {}
+        self.fetches: dict[Key, PendingFetch] = {}
         self.digest = 0
         self.limit = limit
 
-    def __iter__(self) -> Iterator[Held]:
-        return iter(self._held.values())
+    def __iter__(self) -> Iterator[StoredFact]:
+        return iter(self._stored.values())
 
-    def get(self, lane: Lane, origin: str) -> Held | None:
-        return self._held.get((lane, origin))
+    def get(self, lane: Lane, origin: str) -> StoredFact | None:
+        return self._stored.get((lane, origin))
 
     def revisions(self, origin: str) -> Mapping[Lane, int]:
-        return {h.lane: h.revision for h in self._held.values() if h.origin == origin}
+        return {h.lane: h.revision for h in self._stored.values() if h.origin == origin}
 
-    def say(self, lane: Lane, origin: str, revision: int, payload: bytes, now: float) -> Held:
+    def publish(self, lane: Lane, origin: str, revision: int, payload: bytes, now: float) -> StoredFact:
         """Store a local fact. Raises EncodeError, changing nothing, if the payload is too large."""
         if len(payload) > MAX_PAYLOAD:
-            raise Unspeakable(f"a payload of {len(payload)} bytes exceeds the limit of {MAX_PAYLOAD}")
-        return self._keep(Held(lane, origin, revision, digest_of(payload), payload, now))
+            raise EncodeError(f"a payload of {len(payload)} bytes exceeds the limit of {MAX_PAYLOAD}")
+        return self._store(StoredFact(lane, origin, revision, digest_of(payload), payload, now))
 
-    def hear(self, fact: Fact, holder: str, now: float) -> Held | None:
+    def apply(self, fact: Fact, holder: str, now: float) -> StoredFact | None:
         """Store and return a received fact. Return None if it is not newer or its payload must be fetched."""
         key = (fact.lane, fact.origin)
-        held = self._held.get(key)
-        if held is not None and (fact.revision, fact.digest) <= (held.revision, held.digest):
+        stored = self._stored.get(key)
+        if stored is not None and (fact.revision, fact.digest) <= (stored.revision, stored.digest):
             return None
         payload = fact.payload
         if payload is None:
-            if held is None or held.digest != fact.digest:
-                self._want(key, fact, holder, now)
+            if stored is None or stored.digest != fact.digest:
+                self._schedule_fetch(key, fact, holder, now)
                 return None
-            payload = held.payload
-        if held is None and len(self._held) >= self.limit:
+            payload = stored.payload
+        if stored is None and len(self._stored) >= self.limit:
             return None
-        said_at = now - fact.age_s
-        return self._keep(Held(fact.lane, fact.origin, fact.revision, digest_of(payload), payload, said_at))
+        published_at = now - fact.age_s
+        return self._store(
+            StoredFact(fact.lane, fact.origin, fact.revision, digest_of(payload), payload, published_at)
+        )
 
     def forget(self, origin: str) -> None:
         for lane in Lane:
-            self.wants.pop((lane, origin), None)
-            if held := self._held.pop((lane, origin), None):
-                self.digest ^= held.mark()
+            self.fetches.pop((lane, origin), None)
+            if stored := self._stored.pop((lane, origin), None):
+                self.digest ^= stored.checksum()
 
-    def strangers(self, known: Mapping[str, object], said_before: float) -> list[str]:
+    def orphaned_origins(self, known: Mapping[str, object], published_before: float) -> list[str]:
         """Return the non-member origins that have facts older than the given time."""
-        return [h.origin for h in self._held.values() if h.origin not in known and h.said_at < said_before]
+        return [
+            h.origin
+            for h in self._stored.values()
+            if h.origin not in known and h.published_at < published_before
+        ]
 
-    def next_want(self, resting: Mapping[str, float]) -> float:
+    def next_fetch(self, cooldowns: Mapping[str, float]) -> float:
         """Return the time of the next fetch. *cooldowns* has the earliest allowed time per address."""
-        return min(max(want.next_at, resting.get(want.address, 0.0)) for want in self.wants.values())
+        return min(max(fetch.next_at, cooldowns.get(fetch.address, 0.0)) for fetch in self.fetches.values())
 
-    def due_wants(self, now: float, again_s: float, resting: Mapping[str, float]) -> list[str]:
+    def due_fetches(self, now: float, again_s: float, cooldowns: Mapping[str, float]) -> list[str]:
         """Return the addresses to fetch from now, and schedule retries up to FETCH_TRIES."""
         addresses: dict[str, None] = {}
-        for key, want in list(self.wants.items()):
-            if max(want.next_at, resting.get(want.address, 0.0)) > now:
+        for key, fetch in list(self.fetches.items()):
+            if max(fetch.next_at, cooldowns.get(fetch.address, 0.0)) > now:
                 continue
-            addresses[want.address] = None
-            want.next_at, want.tries = now + again_s, want.tries + 1
-            if want.tries >= FETCH_TRIES:
-                del self.wants[key]
+            addresses[fetch.address] = None
+            fetch.next_at, fetch.tries = now + again_s, fetch.tries + 1
+            if fetch.tries >= FETCH_TRIES:
+                del self.fetches[key]
         return list(addresses)
 
-    def _want(self, key: Key, fact: Fact, holder: str, now: float) -> None:
-        want = self.wants.get(key)
-        if want is not None and want.revision >= fact.revision:
-            want.address = holder
-        elif want is not None or len(self.wants) < self.limit:
-            self.wants[key] = Want(fact.revision, holder, now)
+    def _schedule_fetch(self, key: Key, fact: Fact, holder: str, now: float) -> None:
+        fetch = self.fetches.get(key)
+        if fetch is not None and fetch.revision >= fact.revision:
+            fetch.address = holder
+        elif fetch is not None or len(self.fetches) < self.limit:
+            self.fetches[key] = PendingFetch(fact.revision, holder, now)
 
-    def _keep(self, held: Held) -> Held:
-        key = (held.lane, held.origin)
-        if (before := self._held.get(key)) is not None:
-            self.digest ^= before.mark()
-        if (want := self.wants.get(key)) is not None and want.revision <= held.revision:
-            del self.wants[key]
-        self._held[key] = held
-        self.digest ^= held.mark()
-        return held
+    def _store(self, stored: StoredFact) -> StoredFact:
+        key = (stored.lane, stored.origin)
+        if (before := self._stored.get(key)) is not None:
+            self.digest ^= before.checksum()
+        if (fetch := self.fetches.get(key)) is not None and fetch.revision <= stored.revision:
+            del self.fetches[key]
+        self._stored[key] = stored
+        self.digest ^= stored.checksum()
+        return stored
 
 
 def next_revision(revision: int) -> int:

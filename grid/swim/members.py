@@ -16,7 +16,7 @@ from math import inf
 from zlib import crc32
 
 
-class State(IntEnum):
+class MemberState(IntEnum):
     """Membership states, in order of precedence within one incarnation."""
 
     ALIVE = 0
@@ -26,11 +26,11 @@ class State(IntEnum):
 
     @property
     def is_gone(self) -> bool:
-        return self >= State.DEAD
+        return self >= MemberState.DEAD
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class MemberUpdate:
     """An Alive, Suspect, Dead or Left update about one member.
 
     address: its advertised `host:port`.
@@ -42,16 +42,16 @@ class Claim:
     address: str
     instance: int
     incarnation: int
-    state: State = State.ALIVE
+    state: MemberState = MemberState.ALIVE
 
-    def beats(self, other: Claim) -> bool:
+    def overrides(self, other: MemberUpdate) -> bool:
         return self._rank() > other._rank()
 
     def _rank(self) -> tuple[int, int, int, str]:
         return self.incarnation, self.state, self.instance, self.address
 
-    def as_state(self, state: State) -> Claim:
-        return Claim(self.site, self.address, self.instance, self.incarnation, state)
+    def as_state(self, state: MemberState) -> MemberUpdate:
+        return MemberUpdate(self.site, self.address, self.instance, self.incarnation, state)
 
 
 @dataclass(slots=True, eq=False)
@@ -63,25 +63,25 @@ class Member:
     rtt_s: the round-trip time of the last direct probe, if any.
     """
 
-    claim: Claim
+    update: MemberUpdate
     encoded: bytes
     since: float
     rtt_s: float | None = None
 
     @property
     def site(self) -> str:
-        return self.claim.site
+        return self.update.site
 
     @property
     def address(self) -> str:
-        return self.claim.address
+        return self.update.address
 
     @property
-    def state(self) -> State:
-        return self.claim.state
+    def state(self) -> MemberState:
+        return self.update.state
 
 
-class Table:
+class MembershipList:
     """The other members by name, with a list of the live ones for sampling.
 
     limit: the capacity, including this node. Check `is_full` before adding a member.
@@ -107,24 +107,24 @@ class Table:
     def is_full(self) -> bool:
         return len(self.members) + 1 >= self.limit
 
-    def put(self, claim: Claim, encoded: bytes, now: float) -> None:
+    def put(self, update: MemberUpdate, encoded: bytes, now: float) -> None:
         """Store *update* as the member's current state."""
-        member = self.members.get(claim.site)
+        member = self.members.get(update.site)
         if member is None:
-            self._enter(self.members.setdefault(claim.site, Member(claim, encoded, now)), now)
+            self._add(self.members.setdefault(update.site, Member(update, encoded, now)), now)
             return
         was_gone = member.state.is_gone
         if not was_gone:
             self.digest ^= crc32(member.encoded)
-        if was_gone and not claim.state.is_gone:
-            del self._tombstones[claim.site]
-        elif claim.state.is_gone and not was_gone:
+        if was_gone and not update.state.is_gone:
+            del self._tombstones[update.site]
+        elif update.state.is_gone and not was_gone:
             self.living.remove(member)
-        if member.state is not claim.state:
+        if member.state is not update.state:
             member.since = now
-        member.claim, member.encoded = claim, encoded
-        if was_gone != claim.state.is_gone:
-            self._enter(member, now)
+        member.update, member.encoded = update, encoded
+        if was_gone != update.state.is_gone:
+            self._add(member, now)
         elif not was_gone:
             self.digest ^= crc32(encoded)
 
@@ -141,9 +141,9 @@ class Table:
 
     def dead(self) -> list[Member]:
         """Return the failed members, which may come back, excluding those that left."""
-        return [m for m in map(self.members.__getitem__, self._tombstones) if m.state is State.DEAD]
+        return [m for m in map(self.members.__getitem__, self._tombstones) if m.state is MemberState.DEAD]
 
-    def _enter(self, member: Member, now: float) -> None:
+    def _add(self, member: Member, now: float) -> None:
         if member.state.is_gone:
             self._tombstones[member.site] = now
             return

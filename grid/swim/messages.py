@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 
-from grid.swim.members import Claim
+from grid.swim.members import MemberUpdate
 
 
-class Kind(IntEnum):
+class MessageKind(IntEnum):
     """SWIM message types. All of them piggyback updates and facts in their spare space."""
 
     PING = 1  # direct probe (SWIM 2002, 3.1)
@@ -57,17 +57,17 @@ class Message:
     about, at: the target's site name and address; empty means any receiver.
     """
 
-    kind: Kind | None
+    kind: MessageKind | None
     seq: int
     digest: int
-    sender: Claim
+    sender: MemberUpdate
     about: str = ""
     at: str = ""
-    claims: tuple[Claim, ...] = ()
+    updates: tuple[MemberUpdate, ...] = ()
     facts: tuple[Fact, ...] = ()
 
 
-class Malformed(StrEnum):
+class DecodeFailure(StrEnum):
     """Reasons why a decrypted message cannot be decoded, used as metric labels."""
 
     TOO_LARGE = "text_too_large"
@@ -91,7 +91,7 @@ class WakeAt:
 
 
 @dataclass(frozen=True, slots=True)
-class Exchange:
+class StartPushPull:
     """Request for a push/pull: send the node's `offer` and pass the peer's `answer` to `merge`."""
 
     address: str
@@ -113,7 +113,7 @@ class MemberSuspect:
 
 
 @dataclass(frozen=True, slots=True)
-class MemberTrusted:
+class MemberAlive:
     """A suspected member refuted the suspicion."""
 
     site: str
@@ -147,7 +147,7 @@ class MemberForgotten:
 
 
 @dataclass(frozen=True, slots=True)
-class FactHeard:
+class FactReceived:
     """A newer revision of another site's fact arrived. `changed` is False for a refresh of the same bytes."""
 
     lane: Lane
@@ -158,14 +158,14 @@ class FactHeard:
 
 
 @dataclass(frozen=True, slots=True)
-class Refuted:
+class SuspicionRefuted:
     """This node incremented its incarnation to refute an update about itself."""
 
     incarnation: int
 
 
 @dataclass(frozen=True, slots=True)
-class NameTaken:
+class NameConflict:
     """Another live node uses this node's site name."""
 
     address: str
@@ -174,14 +174,14 @@ class NameTaken:
 Event = (
     MemberUp
     | MemberSuspect
-    | MemberTrusted
+    | MemberAlive
     | MemberDown
     | MemberLeft
     | MemberChanged
     | MemberForgotten
-    | FactHeard
-    | Refuted
-    | NameTaken
+    | FactReceived
+    | SuspicionRefuted
+    | NameConflict
 )
 
 
@@ -190,4 +190,4 @@ class Notify:
     event: Event
 
 
-Output = SendTo | WakeAt | Exchange | Notify
+Output = SendTo | WakeAt | StartPushPull | Notify

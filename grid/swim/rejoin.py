@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from grid.swim.draw import Chance, draw, spread
+from grid.swim.sampling import RandomSource, jitter, sample
 from grid.swim.tuning import MAX_ADDRESSES, Tuning
 
 
-class Callback:
+class RejoinSchedule:
     """Tracks the configured seeds, previously seen peers (newest last) and the join backoff."""
 
-    __slots__ = ("_chance", "_delay_s", "_next_at", "peers", "seeds", "tuning")
+    __slots__ = ("_delay_s", "_next_at", "_rng", "peers", "seeds", "tuning")
 
-    def __init__(self, chance: Chance, tuning: Tuning, peers: Iterable[str] = ()) -> None:
-        self._chance = chance
+    def __init__(self, rng: RandomSource, tuning: Tuning, peers: Iterable[str] = ()) -> None:
+        self._rng = rng
         self.tuning = tuning
         self.seeds: tuple[str, ...] = ()
         self.peers: dict[str, None] = dict.fromkeys(list(peers)[-MAX_ADDRESSES:])
@@ -39,8 +39,8 @@ class Callback:
         """Return the addresses to contact if an attempt is due. Every attempt includes seeds."""
         if self._next_at is not None and now < self._next_at:
             return []
-        self._next_at = now + spread(self._chance, self._delay_s)
+        self._next_at = now + jitter(self._rng, self._delay_s)
         self._delay_s = min(self._delay_s * 2, self.tuning.rejoin_max_s)
-        seeds = draw(self._chance, [s for s in self.seeds if s != own], self.tuning.rejoin_burst)
+        seeds = sample(self._rng, [s for s in self.seeds if s != own], self.tuning.rejoin_burst)
         others = [a for a in dict.fromkeys((*dead, *self.peers)) if a != own and a not in seeds]
-        return seeds + draw(self._chance, others, self.tuning.rejoin_burst)
+        return seeds + sample(self._rng, others, self.tuning.rejoin_burst)

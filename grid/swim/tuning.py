@@ -26,16 +26,16 @@ MAX_ADDRESSES: Final = 64
 MAX_RELAYS: Final = 1024
 """Maximum concurrent indirect probes on behalf of other members."""
 
-FEW: Final = 32
+SMALL_GROUP: Final = 32
 """The largest group that uses the base k: one false suspicion in fifty periods at 5% loss."""
-ASKED_FAILS: Final = 0.185
+INDIRECT_PROBE_LOSS: Final = 0.185
 """Probability that an indirect probe (four datagrams) fails at 5% loss: 1 - .95**4."""
 
 OWN_COPIES: Final = 8
 """Minimum direct recipients of a node's own updates, which covers a whole grid of nine."""
 
-SHORTEST_ROUND_S: Final = 0.05
-MOST_FANOUT: Final = 16
+MIN_PERIOD_S: Final = 0.05
+MAX_FANOUT: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,12 +78,12 @@ def tuned(probe_interval_s: float, suspicion_s: float, gossip_fanout: int = 3) -
 
     Over half of each period is left for indirect probes, which need several round trips (SWIM 2002, 3.1).
     """
-    probe_interval_s = max(probe_interval_s, SHORTEST_ROUND_S)
+    probe_interval_s = max(probe_interval_s, MIN_PERIOD_S)
     return Tuning(
         probe_interval_s=probe_interval_s,
         probe_timeout_s=probe_interval_s * 0.4,
         suspicion_s=suspicion_s,
-        gossip_fanout=min(max(gossip_fanout, 1), MOST_FANOUT),
+        gossip_fanout=min(max(gossip_fanout, 1), MAX_FANOUT),
         gossip_interval_s=min(0.2, probe_interval_s / 5),
         exchange_interval_s=30 * probe_interval_s,
         exchange_gap_s=3 * probe_interval_s,
@@ -112,7 +112,7 @@ def indirect_probes(members: int, tuning: Tuning) -> int:
     k grows with the group to keep the total rate of false suspicions constant. At 5% loss, each extra
     ping-req makes them five times rarer.
     """
-    more = math.log(max(members, 1) / FEW) / -math.log(ASKED_FAILS)
+    more = math.log(max(members, 1) / SMALL_GROUP) / -math.log(INDIRECT_PROBE_LOSS)
     return tuning.indirect_probes + max(0, math.ceil(more))
 
 

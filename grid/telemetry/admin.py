@@ -23,7 +23,7 @@ _INDEX = web.AppKey("index", str)
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class AdminResponse:
     """An admin endpoint's response, sent with `Cache-Control: no-store`."""
 
     status: int = 200
@@ -32,43 +32,45 @@ class Answer:
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class AdminRoute:
     """An admin endpoint. `answer` receives the request body, which is empty for GET, and must do no I/O."""
 
     path: str
-    answer: Callable[[bytes], Answer]
+    answer: Callable[[bytes], AdminResponse]
     method: str = "GET"
 
 
-def text(body: str, status: int = 200) -> Answer:
-    return Answer(status, f"{body}\n".encode())
+def text(body: str, status: int = 200) -> AdminResponse:
+    return AdminResponse(status, f"{body}\n".encode())
 
 
-def as_json(value: object, status: int = 200) -> Answer:
-    return Answer(status, json.dumps(value, separators=(",", ":"), default=str).encode() + b"\n", _JSON)
+def as_json(value: object, status: int = 200) -> AdminResponse:
+    return AdminResponse(
+        status, json.dumps(value, separators=(",", ":"), default=str).encode() + b"\n", _JSON
+    )
 
 
-def livez() -> Page:
+def livez() -> AdminRoute:
     """Build /livez, which returns 200 while the event loop is responsive."""
-    return Page("/livez", lambda _: text("ok"))
+    return AdminRoute("/livez", lambda _: text("ok"))
 
 
-def readyz(reasons: Callable[[], Iterable[str]]) -> Page:
+def readyz(reasons: Callable[[], Iterable[str]]) -> AdminRoute:
     """Build /readyz, which returns 200, or 503 with one reason per line."""
 
-    def answer(_: bytes) -> Answer:
-        against = tuple(reasons())
-        return text("\n".join(against), 503) if against else text("ready")
+    def answer(_: bytes) -> AdminResponse:
+        problems = tuple(reasons())
+        return text("\n".join(problems), 503) if problems else text("ready")
 
-    return Page("/readyz", answer)
-
-
-def scrape(metrics: Metrics) -> Page:
-    return Page("/metrics", lambda _: Answer(200, metrics.scrape(), CONTENT_TYPE))
+    return AdminRoute("/readyz", answer)
 
 
-def status(read: Callable[[], object]) -> Page:
-    return Page("/status", lambda _: as_json(read()))
+def scrape(metrics: Metrics) -> AdminRoute:
+    return AdminRoute("/metrics", lambda _: AdminResponse(200, metrics.scrape(), CONTENT_TYPE))
+
+
+def status(read: Callable[[], object]) -> AdminRoute:
+    return AdminRoute("/status", lambda _: as_json(read()))
 
 
 def may_bind(host: str) -> bool:
@@ -97,7 +99,7 @@ class AdminServer:
 
 
 async def serve(
-    pages: Iterable[Page], host: str, port: int, tls: ssl.SSLContext | None = None
+    routes: Iterable[AdminRoute], host: str, port: int, tls: ssl.SSLContext | None = None
 ) -> AdminServer:
     """Start the admin server. The caller checks `may_bind`. Raises OSError if binding fails.
 
@@ -105,11 +107,11 @@ async def serve(
     cross-site writes 421.
     """
     app = web.Application(client_max_size=64 * 1024, middlewares=[_guard])
-    known = tuple(pages)
-    app[_INDEX] = "".join(f"{page.method} {page.path}\n" for page in known)
-    for page in known:
-        for method in ("GET", "HEAD") if page.method == "GET" else (page.method,):
-            app.router.add_route(method, page.path, _handler(page))
+    known = tuple(routes)
+    app[_INDEX] = "".join(f"{route.method} {route.path}\n" for route in known)
+    for route in known:
+        for method in ("GET", "HEAD") if route.method == "GET" else (route.method,):
+            app.router.add_route(method, route.path, _handler(route))
     runner = web.AppRunner(app, access_log=None, shutdown_timeout=_CLOSE_S)
     await runner.setup()
     site = web.TCPSite(runner, host, port, ssl_context=tls)
@@ -121,12 +123,12 @@ async def serve(
     return AdminServer(int(runner.addresses[0][1]), runner)
 
 
-def _handler(page: Page) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
+def _handler(route: AdminRoute) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
     async def handle(request: web.Request) -> web.StreamResponse:
         body = await request.read() if request.can_read_body else b""
-        made = page.answer(body)
-        headers = {"Content-Type": made.content_type, "Cache-Control": "no-store"}
-        return web.Response(status=made.status, body=made.body, headers=headers)
+        response = route.answer(body)
+        headers = {"Content-Type": response.content_type, "Cache-Control": "no-store"}
+        return web.Response(status=response.status, body=response.body, headers=headers)
 
     return handle
 

@@ -47,35 +47,35 @@ class JsonLines(logging.Formatter):
             "at": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds"),
             "level": record.levelname.lower(),
             "log": record.name,
-            "msg": bounded(record.msg if not record.args else record.getMessage()),
+            "msg": truncate(record.msg if not record.args else record.getMessage()),
         }
         dropped: list[str] = []
         for name, value in vars(record).items():
             if name in _RECORD:
                 continue
             if name in FIELDS:
-                line[name] = bounded(value)
+                line[name] = truncate(value)
             else:
                 dropped.append(name[:64])
         if dropped:
             line["dropped"] = dropped[:_MAX_ITEMS]
         if record.exc_info and record.exc_info[0] is not None:
             line["error"] = record.exc_info[0].__name__
-            line["trace"] = places(record.exc_info[2])
+            line["trace"] = stack_frames(record.exc_info[2])
         return json.dumps(line, separators=(",", ":"), ensure_ascii=True)
 
 
-def bounded(value: object) -> object:
+def truncate(value: object) -> object:
     """Truncate a log value to 512 characters or 32 items. Non-JSON values become strings."""
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, list | tuple | set | frozenset):
-        return [bounded(item) for item in list(value)[:_MAX_ITEMS]]
+        return [truncate(item) for item in list(value)[:_MAX_ITEMS]]
     text = value if isinstance(value, str) else str(value)
     return text if len(text) <= _MAX_TEXT else text[: _MAX_TEXT - 1] + "…"
 
 
-def places(trace: TracebackType | None) -> list[str]:
+def stack_frames(trace: TracebackType | None) -> list[str]:
     """Return the last eight traceback frames as `file:line function`, without any values."""
     found: list[str] = []
     while trace is not None:

@@ -59,19 +59,19 @@ class Counter:
 
     def cell(self, *labels: str) -> Cell:
         """Return the cell for *labels*, which a hot path can keep to skip the lookup in `add`."""
-        return self._cells.setdefault(closed(self.labels, labels), Cell())
+        return self._cells.setdefault(restrict_labels(self.labels, labels), Cell())
 
     def value(self, *labels: str) -> float:
         cell = self._cells.get(labels)
         return 0 if cell is None else cell.value
 
     def family(self) -> Metric:
-        made = CounterMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
+        family = CounterMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
         for labels, cell in self._cells.items():
-            made.add_metric(labels, cell.value)
+            family.add_metric(labels, cell.value)
         if not self.labels and not self._cells:
-            made.add_metric((), 0)
-        return made
+            family.add_metric((), 0)
+        return family
 
 
 class Gauge:
@@ -83,14 +83,18 @@ class Gauge:
         self._read = read
 
     def set(self, value: float, *labels: str) -> None:
-        self._values[closed(self.labels, labels)] = value
+        self._values[restrict_labels(self.labels, labels)] = value
 
     def family(self) -> Metric:
-        made = GaugeMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
-        read = {} if self._read is None else {closed(self.labels, k): v for k, v in self._read().items()}
+        family = GaugeMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
+        read = (
+            {}
+            if self._read is None
+            else {restrict_labels(self.labels, k): v for k, v in self._read().items()}
+        )
         for labels, value in {**self._values, **read}.items():
-            made.add_metric(labels, value)
-        return made
+            family.add_metric(labels, value)
+        return family
 
 
 class Tally:
@@ -145,21 +149,21 @@ class Histogram:
 
     def tally(self, *labels: str) -> Tally:
         """Return the observation buffer for *labels*, for paths where `observe` is too slow."""
-        key = closed(self.labels, labels)
+        key = restrict_labels(self.labels, labels)
         if key not in self._tallies:
             self._tallies[key] = Tally(self._row(key), self.bounds)
         return self._tallies[key]
 
     def _row(self, labels: tuple[str, ...]) -> list[float]:
-        return self._rows.setdefault(closed(self.labels, labels), [0.0] * (len(self.bounds) + 2))
+        return self._rows.setdefault(restrict_labels(self.labels, labels), [0.0] * (len(self.bounds) + 2))
 
     def family(self) -> Metric:
-        made = HistogramMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
+        family = HistogramMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
         for tally in self._tallies.values():
             tally.fold()
         for labels, row in self._rows.items():
-            made.add_metric(labels, list(self._cumulative(row)), row[-1])
-        return made
+            family.add_metric(labels, list(self._cumulative(row)), row[-1])
+        return family
 
     def _cumulative(self, row: list[float]) -> Iterator[tuple[str, float]]:
         total = 0.0
@@ -204,7 +208,7 @@ class Metrics:
         return metric
 
 
-def closed(labels: tuple[Label, ...], values: tuple[str, ...]) -> tuple[str, ...]:
+def restrict_labels(labels: tuple[Label, ...], values: tuple[str, ...]) -> tuple[str, ...]:
     """Replace disallowed label values with `other`. Raises ValueError if the count is wrong."""
     return tuple(
         value if value in label.values else OTHER for label, value in zip(labels, values, strict=True)

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from grid.kube.port import INFERENCE_PROVIDER
+from grid.kube.api import INFERENCE_PROVIDER
 from grid.swim.tuning import LAB, detection_bound
 from tests.kit.grids import WEST, Grid, grid
 

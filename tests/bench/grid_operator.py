@@ -22,8 +22,8 @@ from typing import Any
 
 import yaml
 
-from grid.kube.client import Client, connect
-from grid.kube.port import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Kind, KubeFault
+from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, KubeError, ResourceKind
+from grid.kube.client import KubeClient, connect
 from grid.sync import file
 from tests.bench.embedded_parts import cpu_s
 from tests.kit.certs import Authority
@@ -45,7 +45,7 @@ async def eventually(look: Callable[[], Awaitable[bool]], within_s: float = 300.
         await asyncio.sleep(0.005)
 
 
-async def put(client: Client, kind: Kind, made: Iterable[dict[str, Any]]) -> None:
+async def put(client: KubeClient, kind: ResourceKind, made: Iterable[dict[str, Any]]) -> None:
     """Creates them, some at a time."""
     waiting = list(made)
     for start in range(0, len(waiting), 50):
@@ -87,11 +87,11 @@ async def api() -> AsyncIterator[tuple[EmbeddedApi, Path]]:
             await asyncio.to_thread(cluster.stop)
 
 
-async def stored(client: Client, gateway_name: str) -> str:
+async def stored(client: KubeClient, gateway_name: str) -> str:
     """The text of a gateway's overlay; empty where there is none."""
     try:
         found = await client.get(CONFIG_MAP, f"grid-overlay-production-{gateway_name}", SYSTEM)
-    except KubeFault:
+    except KubeError:
         return ""
     return str(found["data"]["grid-config.json"])
 
@@ -124,12 +124,12 @@ def deployed(prefix: str) -> dict[str, str]:
     return {each["name"]: each["value"] for each in container["env"] if each["name"].startswith(prefix)}
 
 
-async def full(client: Client) -> bool:
+async def full(client: KubeClient) -> bool:
     texts = [await stored(client, f"edge-{number}") for number in range(GATEWAYS)]
     return all(text.count('"stable_id"') == 1024 for text in texts)
 
 
-async def settled(client: Client) -> None:
+async def settled(client: KubeClient) -> None:
     """Until every resource's status is written."""
 
     async def written() -> bool:
@@ -147,7 +147,7 @@ async def quiet(running: Operator, pid: int) -> None:
     print(f"{'nothing happens':>22}: {share:6.1%} of a core")
 
 
-async def changed(client: Client) -> None:
+async def changed(client: KubeClient) -> None:
     """From a drain to the overlay without the provider."""
     found = []
     for number in range(10):

@@ -15,17 +15,16 @@ from pathlib import Path
 
 from grid.contract.overlay import Scope
 from grid.crd.provider import MetricsConfig
-from grid.kube.port import CONFIG_MAP
-from grid.reconcile.decide import decide
-from grid.reconcile.network import Memory
-from grid.reconcile.scrape import Probe, Prober, session
+from grid.kube.api import CONFIG_MAP
+from grid.reconcile.decide.pipeline import ReconcileState, decide
+from grid.reconcile.observe.metrics_scraper import ProviderProbe, ProviderScraper, session
 from grid.sync import metrics
-from grid.sync.shell import Source, Syncer
+from grid.sync.syncer import OverlaySource, OverlaySyncer
 from tests.bench.grid_world import large
 from tests.kit.eventually import eventually
 from tests.kit.fake_kube import FakeKube
 from tests.kit.overlays import candidate, document, encoded
-from tests.kit.worlds import NOW, carried_out
+from tests.kit.worlds import NOW, apply_actions
 
 SCRAPES = 500
 CHANGES = 200
@@ -50,14 +49,16 @@ async def scrapes() -> float:
         asyncio.TaskGroup() as group,
     ):
         heard = asyncio.Event()
-        prober = Prober(http, time.time, lambda: heard.set() if prober.heard() else None, lambda: 0.0)
-        probe = Probe(url, 60.0, 30.0, config=MetricsConfig())
+        scraper = ProviderScraper(
+            http, time.time, lambda: heard.set() if scraper.has_synced() else None, lambda: 0.0
+        )
+        probe = ProviderProbe(url, 60.0, 30.0, config=MetricsConfig())
         began = time.perf_counter()
-        prober.keep(group, {(f"p{number}", "metrics"): probe for number in range(SCRAPES)})
+        scraper.sync(group, {(f"p{number}", "metrics"): probe for number in range(SCRAPES)})
         await heard.wait()
         taken = time.perf_counter() - began
-        prober.stop()
-    assert all(reading.signals.queue == 0.5 for reading in prober.readings.values())
+        scraper.stop()
+    assert all(reading.signals.queue == 0.5 for reading in scraper.readings.values())
     return taken
 
 
@@ -66,9 +67,9 @@ async def changes() -> list[float]:
     kube, found = FakeKube(), []
     with tempfile.TemporaryDirectory() as folder:
         output = Path(folder) / "grid-config.json"
-        counted = metrics.SyncMetrics(lambda: syncer.following, time.time)
-        source = Source("ns", "cm", "grid-config.json", Scope())
-        syncer = Syncer(kube, source, output, counted, time.time, lambda: 0.0)
+        counted = metrics.SyncMetrics(lambda: syncer.state, time.time)
+        source = OverlaySource("ns", "cm", "grid-config.json", Scope())
+        syncer = OverlaySyncer(kube, source, output, counted, time.time, lambda: 0.0)
         async with asyncio.TaskGroup() as group:
             task = group.create_task(syncer.run())
             for revision in range(1, CHANGES + 1):
@@ -79,7 +80,7 @@ async def changes() -> list[float]:
                     "data": {"grid-config.json": data.decode()},
                 }
                 await kube.apply(CONFIG_MAP, made)
-                await eventually(lambda data=data: syncer.following.good == data, "the change")  # type: ignore[misc]
+                await eventually(lambda data=data: syncer.state.good == data, "the change")  # type: ignore[misc]
                 found.append((time.perf_counter() - began) * 1000)
             task.cancel()
     return found
@@ -87,10 +88,10 @@ async def changes() -> list[float]:
 
 def resident_mb() -> float:
     """Resident memory with a large World decided on twice."""
-    world, memory = large(), Memory()
+    world, memory = large(), ReconcileState()
     for _ in range(2):
         decision = decide(world, memory, NOW)
-        world, memory = carried_out(world, decision.actions), decision.memory
+        world, memory = apply_actions(world, decision.actions), decision.memory
     pages = int(Path("/proc/self/statm").read_text(encoding="utf-8").split()[1])
     return pages * 4096 / 1e6
 

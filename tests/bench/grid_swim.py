@@ -18,17 +18,17 @@ from asyncio.subprocess import PIPE
 from pathlib import Path
 
 from grid.crdt.snapshot import Share
-from grid.mesh.lanes import Heard, write_state
-from grid.reconcile.gossip import Listener
-from grid.reconcile.told import tell
-from grid.swim.members import State
-from grid.swim.messages import FactHeard, Lane
+from grid.mesh.gossip import GossipReceiver
+from grid.mesh.lanes import LaneStore, write_state
+from grid.mesh.state_codec import encode_capacities
+from grid.swim.members import MemberState
+from grid.swim.messages import FactReceived, Lane
 from grid.swim.tuning import detection_bound, dissemination_rounds, tuned
 from tests.bench.swim_plot import Point, draw
 from tests.kit.eventually import eventually
 from tests.kit.mesh_crowd import TUNING as CROWD_TUNING
 from tests.kit.meshes import opened
-from tests.kit.sim_network import Host, SimNetwork, Weather
+from tests.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 from tests.kit.worlds import NOW, capacity
 
 TUNING = tuned(1.0, 5.0)
@@ -64,7 +64,7 @@ def _point(count: int, loss: float) -> Point:
 
 
 def _measured(count: int, loss: float, seed: int) -> Point:
-    network = _settled(count, Weather(loss=loss, delay_s=(0.001, 0.05)), seed)
+    network = _settled(count, NetworkConditions(loss=loss, delay_s=(0.001, 0.05)), seed)
     sent, began = network.sent_bytes, time.process_time()
     network.run(ROUNDS)
     speed = count * ROUNDS / (time.process_time() - began)
@@ -83,7 +83,7 @@ def _line(point: Point) -> str:
     )
 
 
-def _settled(count: int, weather: Weather, seed: int) -> SimNetwork:
+def _settled(count: int, weather: NetworkConditions, seed: int) -> SimNetwork:
     """A grid in which everybody has known everybody for long, one place short of its size."""
     network = SimNetwork(seed, TUNING, weather)
     network.acquainted(count - 1)
@@ -99,13 +99,15 @@ def _until_known(network: SimNetwork) -> float:
 def _until_found(network: SimNetwork) -> tuple[float, float]:
     victim = network.up[len(network.up) // 2]
     network.kill(victim)
-    suspected = _seconds(network, lambda host: _state(host, victim.site) > State.ALIVE)
-    return suspected, suspected + _seconds(network, lambda host: _state(host, victim.site) > State.SUSPECT)
+    suspected = _seconds(network, lambda host: _state(host, victim.site) > MemberState.ALIVE)
+    return suspected, suspected + _seconds(
+        network, lambda host: _state(host, victim.site) > MemberState.SUSPECT
+    )
 
 
-def _state(host: Host, site: str) -> State:
+def _state(host: SimHost, site: str) -> MemberState:
     member = host.node.view.table.get(site)
-    return member.state if member else State.DEAD
+    return member.state if member else MemberState.DEAD
 
 
 def _seconds(network: SimNetwork, holds: object) -> float:
@@ -119,28 +121,28 @@ def _merges() -> None:
     old, new = (_state_of(revision) for revision in (1, 2))
     merged, heard = [], []
     for _ in range(20):
-        held, listener = Heard("production"), Listener("production")
-        held.hear(old)
-        listener.hear(old, 0.0, NOW)
+        held, listener = LaneStore("production"), GossipReceiver("production")
+        held.handle(old)
+        listener.handle(old, 0.0, NOW)
         began = time.process_time()
-        held.hear(new)
+        held.handle(new)
         merged.append(time.process_time() - began)
         began = time.process_time()
-        listener.hear(new, 0.0, NOW)
+        listener.handle(new, 0.0, NOW)
         heard.append(time.process_time() - began)
     print(f"{PROVIDERS} providers, {len(new.payload):,} bytes, CPU time, median of {len(merged)}")
     print(f"  decoded and merged        {statistics.median(merged) * 1000:6.1f} ms   goal 20 ms")
     print(f"  and read as capacities    {statistics.median(heard) * 1000:6.1f} ms   goal none")
 
 
-def _state_of(revision: int) -> FactHeard:
+def _state_of(revision: int) -> FactReceived:
     share: Share[bytes] = Share()
     for number in range(PROVIDERS):
-        record = tell([capacity(provider=f"sim-{number:04}", reading=revision)], NOW)
+        record = encode_capacities([capacity(provider=f"sim-{number:04}", reading=revision)], NOW)
         share = Share(
             {**share.providers, **share.put(f"sim-{number:04}", record, revision, "east").providers}
         )
-    return FactHeard(Lane.STATE, "east", revision, write_state(share, "east"), changed=True)
+    return FactReceived(Lane.STATE, "east", revision, write_state(share, "east"), changed=True)
 
 
 async def _one_of_many() -> None:

@@ -15,18 +15,18 @@ from collections.abc import Callable
 
 from grid.crd.network import read_network
 from grid.crd.site import read_site
-from grid.reconcile.decide import decide
-from grid.reconcile.network import Memory
-from grid.reconcile.world import Capacity, Identified, Member, Membership, Reach, Trust, World
-from grid.scoring.health import Health, Phase
-from grid.scoring.signals import Category, Signals
+from grid.mesh.model import Membership, ProviderCapacity, SiteMember
+from grid.reconcile.decide.pipeline import ReconcileState, decide
+from grid.reconcile.observed_state import IdentityCheck, ObservedState, SiteProbe, TlsResult
+from grid.scoring.health import HealthState, ProviderPhase
+from grid.scoring.signals import BackendKind, Signals
 from tests.kit.resources import gateway, network, site
-from tests.kit.worlds import NOW, carried_out
+from tests.kit.worlds import NOW, apply_actions
 
 SITES, PROVIDERS, MODELS, GATEWAYS = 1_000, 5_000, 500, 10
 
 
-def large(seed: int = 1) -> World:
+def large(seed: int = 1) -> ObservedState:
     """500 models, each at ten of a thousand sites in twelve regions."""
     source = random.Random(seed)
     names = [f"site-{number:04}" for number in range(SITES)]
@@ -40,28 +40,28 @@ def large(seed: int = 1) -> World:
     ]
     edges = [read_site(site(f"edge-{number}", f"region-{number}", "edge")) for number in range(GATEWAYS)]
     refs = [gateway(f"edge-{number}") for number in range(GATEWAYS)]
-    verified = Reach(Trust.VERIFIED, Health(Phase.AVAILABLE, NOW))
-    return World(
+    verified = SiteProbe(TlsResult.VERIFIED, HealthState(ProviderPhase.AVAILABLE, NOW))
+    return ObservedState(
         site="edge-0",
         networks=(read_network(network("production", *refs)),),
         sites=(*provider_sites, *edges),
         capacities=tuple(_capacity(number, names, source) for number in range(PROVIDERS)),
-        members={("production", name): Member(Membership.ALIVE, NOW) for name in names},
-        reached=dict.fromkeys(names, verified),
-        identity=Identified(Trust.VERIFIED),
+        members={("production", name): SiteMember(Membership.ALIVE, NOW) for name in names},
+        site_probes=dict.fromkeys(names, verified),
+        identity=IdentityCheck(TlsResult.VERIFIED),
     )
 
 
-def _capacity(number: int, names: list[str], source: random.Random) -> Capacity:
+def _capacity(number: int, names: list[str], source: random.Random) -> ProviderCapacity:
     place = names[number % SITES]
-    return Capacity(
+    return ProviderCapacity(
         network="production",
         site=place,
         provider=f"provider-{number}",
         models=(f"model-{number % MODELS}",),
         cluster=f"gateway-{place}-{number}",
-        category=Category.REMOTE,
-        phase=Phase.AVAILABLE,
+        category=BackendKind.REMOTE,
+        phase=ProviderPhase.AVAILABLE,
         measured=True,
         reading=1,
         signals=Signals(source.random() * 0.8, source.random() * 0.8),
@@ -81,15 +81,15 @@ def main() -> None:
     world = large()
     gc.collect()
     gc.freeze()
-    first = [cpu_ms(lambda: decide(world, Memory(), NOW)) for _ in range(rounds)]
-    settled, memory = world, Memory()
+    first = [cpu_ms(lambda: decide(world, ReconcileState(), NOW)) for _ in range(rounds)]
+    settled, memory = world, ReconcileState()
     for _ in range(3):
         decision = decide(settled, memory, NOW)
-        settled, memory = carried_out(settled, decision.actions), decision.memory
+        settled, memory = apply_actions(settled, decision.actions), decision.memory
     quiet = [cpu_ms(lambda: decide(settled, memory, NOW + 1)) for _ in range(rounds)]
     changed = []
     for number in range(rounds):
-        worse = dataclasses.replace(settled.capacities[number], phase=Phase.UNAVAILABLE, reading=2)
+        worse = dataclasses.replace(settled.capacities[number], phase=ProviderPhase.UNAVAILABLE, reading=2)
         capacities = (*settled.capacities[:number], worse, *settled.capacities[number + 1 :])
         after = dataclasses.replace(settled, capacities=capacities)
         changed.append(cpu_ms(lambda after=after: decide(after, memory, NOW + 1)))  # type: ignore[misc]

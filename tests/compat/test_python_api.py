@@ -19,6 +19,9 @@ MODULES = (
     *("forge/errors.py", "forge/spec/load.py", "forge/spec/model.py"),
     *("forge/plan/diff.py", "forge/plan/order.py", "forge/plan/values.py"),
     *("grid/contract/*.py", "grid/crdt/*.py", "grid/scoring/gates.py"),
+    *("grid/mesh/udp.py", "grid/seal/aead.py", "grid/swim/node.py", "grid/swim/tuning.py"),
+    *("grid/reconcile/meshing.py", "grid/reconcile/gossip.py", "grid/reconcile/remembered.py"),
+    *("grid/reconcile/marking.py", "grid/reconcile/swim_keys.py", "grid/reconcile/own_place.py"),
     *("edge/chain.py", "edge/routing/select.py", "edge/wire/chunks.py", "edge/wire/framing.py"),
     *("edge/wire/messages.py", "edge/wire/repeats.py"),
 )

@@ -14,9 +14,9 @@ from grid.contract.reasons import RejectReason
 from grid.contract.status import GatewayStatus, NotReady, read_status
 from grid.crd.network import read_network
 from grid.crd.site import read_site
-from grid.reconcile.identity import Identity
-from grid.reconcile.reach import ask, doors
-from grid.reconcile.world import Trust
+from grid.reconcile.observe.gateway_probe import probe_gateway, probe_targets
+from grid.reconcile.observe.identity import SiteIdentity
+from grid.reconcile.observed_state import TlsResult
 from tests.kit.certs import Authority, Leaf, client_context
 from tests.kit.edges import Edge, edge
 from tests.kit.operators import identity
@@ -147,7 +147,7 @@ class Grid:
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder, "grid-ca")
-        self.operator = Identity(
+        self.operator = SiteIdentity(
             identity(folder / "ours", self.authority, self.authority.leaf("edge-control"))
         )
         self.certs = folder / "edge" / "certs"
@@ -165,14 +165,14 @@ class Grid:
         (self.certs / "tls.key").write_bytes(leaf.key.read_bytes())
         (self.certs / "ca.crt").write_bytes(self.authority.path.read_bytes())
 
-    async def asks(self, made: Edge) -> tuple[Trust, GatewayStatus | None]:
+    async def asks(self, made: Edge) -> tuple[TlsResult, GatewayStatus | None]:
         """As an operator would that knows the edge by its GridSite's pin and its gateway's statusEndpoint."""
         pin = hashlib.sha256(self.leaf.der).hexdigest()
         known = read_site(site("edge-us-east", role="edge", trust={"canonicalFingerprints": [pin]}))
         url = f"https://127.0.0.1:{made.ports.status}/status"
         grid = read_network(network("production", gateway("edge-us-east", statusEndpoint=url)))
-        (door,) = doors([known], [grid], "edge-control").values()
-        return await ask(door, self.operator)
+        (door,) = probe_targets([known], [grid], "edge-control").values()
+        return await probe_gateway(door, self.operator)
 
 
 @pytest.fixture
@@ -184,7 +184,7 @@ async def test_the_operator_pins_the_leaf_and_reads_the_status(tmp_path: Path, g
     put(tmp_path / "edge" / "grid-config.json", current(WORLD, 7))
     async with edge(tmp_path / "edge", TEXT.format(status=STATUS.format())) as made:
         trust, found = await grid.asks(made)
-        assert trust is Trust.VERIFIED
+        assert trust is TlsResult.VERIFIED
         assert found is not None
         assert found.accepted == (await told(made)).accepted
 
@@ -193,10 +193,10 @@ async def test_a_renewed_leaf_is_shown_without_a_restart(tmp_path: Path, grid: G
     put(tmp_path / "edge" / "grid-config.json", current(WORLD, 7))
     async with edge(tmp_path / "edge", TEXT.format(status=STATUS.format())) as made:
         grid.leaf = grid.made("renewed")
-        assert (await grid.asks(made))[0] is Trust.PIN_MISMATCH
+        assert (await grid.asks(made))[0] is TlsResult.PIN_MISMATCH
         grid.show(grid.leaf)
         assert await made.reloader.reload()
-        assert (await grid.asks(made))[0] is Trust.VERIFIED
+        assert (await grid.asks(made))[0] is TlsResult.VERIFIED
 
 
 async def test_strangers_are_told_nothing_and_nothing_else_is_there(tmp_path: Path, grid: Grid) -> None:

@@ -19,9 +19,9 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from grid.kube.port import GRID_NETWORK, GRID_SITE
+from grid.kube.api import GRID_NETWORK, GRID_SITE
 from tests.kit import simulators
-from tests.kit.grids import CONTROL, EAST, EDGE, KEY, WEST, Grid, Site, declare, grid, pins, seal
+from tests.kit.grids import CONTROL, EAST, EDGE, KEY, WEST, ClusterSite, Grid, declare, grid, pins, seal
 from tests.kit.operators import overlay_of
 
 DEADLINE_S = 150.0
@@ -183,14 +183,14 @@ async def test_an_operator_that_is_stopped_and_goes_on_is_one_of_them_again(shar
     await soon(shared.west.members, {EAST: "alive", CONTROL: "alive"})
 
 
-async def incarnation(site: Site) -> int:
+async def incarnation(site: ClusterSite) -> int:
     """How often its operator has begun to be a member, or refuted its death; 0 while it is none."""
     assert site.operator is not None
     shown = (await site.operator.get("/status")).json()["mesh"]
     return int(shown[0]["incarnation"]) if shown else 0
 
 
-async def dead_to(site: Site, other: str) -> bool:
+async def dead_to(site: ClusterSite, other: str) -> bool:
     return (await site.members()).get(other) == "dead"
 
 
@@ -249,13 +249,13 @@ async def test_the_key_rotates_in_three_clusters_under_traffic(three: Grid) -> N
     assert [(await counted(site, refused), await counted(site, suspected)) for site in sites] == before
 
 
-async def counted(site: Site, series: str) -> float:
+async def counted(site: ClusterSite, series: str) -> float:
     assert site.operator is not None
     lines = (await site.operator.get("/metrics")).text.splitlines()
     return next(float(line.rpartition(" ")[2]) for line in lines if line.startswith(series))
 
 
-async def rekeyed(site: Site) -> float:
+async def rekeyed(site: ClusterSite) -> float:
     return await counted(site, 'grid_mesh_events{event="rekeyed",network="production"}')
 
 

@@ -12,11 +12,11 @@ from pathlib import Path
 import yaml
 
 from forge.embedded import daemon
-from grid.kube.client import Client, connect
-from grid.kube.port import Document, Kind
+from grid.kube.api import Document, ResourceKind
+from grid.kube.client import KubeClient, connect
 
-NAMESPACE = Kind("Namespace", "", "v1", "namespaces")
-CRD = Kind("CustomResourceDefinition", "apiextensions.k8s.io", "v1", "customresourcedefinitions")
+NAMESPACE = ResourceKind("Namespace", "", "v1", "namespaces")
+CRD = ResourceKind("CustomResourceDefinition", "apiextensions.k8s.io", "v1", "customresourcedefinitions")
 CRDS = Path(__file__).parents[2] / "grid" / "deploy" / "crds"
 SYSTEM = "grid-system"
 
@@ -26,7 +26,7 @@ class EmbeddedApi:
     """kubeconfig: as administrator. client: one that is connected."""
 
     kubeconfig: Path
-    client: Client
+    client: KubeClient
 
 
 @contextlib.asynccontextmanager
@@ -46,7 +46,7 @@ async def embedded_api(folder: Path, port: int = 0) -> AsyncIterator[EmbeddedApi
             serving.cancel()
 
 
-async def prepare(client: Client) -> None:
+async def prepare(client: KubeClient) -> None:
     """The namespace and the CRDs."""
     await client.apply(NAMESPACE, {"metadata": {"name": SYSTEM}})
     for definition in _definitions():

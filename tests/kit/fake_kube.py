@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from grid.kube.port import Change, Document, Kind, KubeFault, Listed
+from grid.kube.api import Document, KubeError, ObjectList, ResourceKind, WatchEvent
 
 Key = tuple[str, str, str]
 
@@ -24,46 +24,46 @@ class FakeKube:
     compacted: versions up to it are too old to watch from. closed: namespaces nobody is let into.
     """
 
-    faults: list[KubeFault] = field(default_factory=list)
+    faults: list[KubeError] = field(default_factory=list)
     calls: list[tuple[str, str, str]] = field(default_factory=list)
     down: bool = False
     compacted: int = 0
     closed: set[str] = field(default_factory=set)
     _objects: dict[Key, Document] = field(default_factory=dict)
-    _history: list[tuple[int, Key, Change]] = field(default_factory=list)
+    _history: list[tuple[int, Key, WatchEvent]] = field(default_factory=list)
     _version: int = 1
     _streams: list[asyncio.Event] = field(default_factory=list)
     _moved: asyncio.Condition = field(default_factory=asyncio.Condition)
 
-    async def get(self, kind: Kind, name: str, namespace: str = "") -> Document:
+    async def get(self, kind: ResourceKind, name: str, namespace: str = "") -> Document:
         self._called("get", kind, name)
         return copy.deepcopy(self._found((kind.plural, namespace, name)))
 
     async def list(
-        self, kind: Kind, namespace: str = "", selector: Mapping[str, str] | None = None
-    ) -> Listed:
+        self, kind: ResourceKind, namespace: str = "", selector: Mapping[str, str] | None = None
+    ) -> ObjectList:
         self._called("list", kind)
         if namespace in self.closed:
-            raise KubeFault(403, "Forbidden")
+            raise KubeError(403, "Forbidden")
         items = tuple(
             copy.deepcopy(document)
             for key, document in sorted(self._objects.items())
             if _fits(key, document, kind, namespace, selector)
         )
-        return Listed(items, str(self._version))
+        return ObjectList(items, str(self._version))
 
     async def watch(
         self,
-        kind: Kind,
+        kind: ResourceKind,
         resource_version: str,
         namespace: str = "",
         selector: Mapping[str, str] | None = None,
         name: str = "",
-    ) -> AsyncIterator[Change]:
+    ) -> AsyncIterator[WatchEvent]:
         self._called("watch", kind, name)
         seen, ended = int(resource_version), asyncio.Event()
         if seen < self.compacted:
-            raise KubeFault(410, "Expired")
+            raise KubeError(410, "Expired")
         self._streams.append(ended)
         while not ended.is_set():
             latest = self._version
@@ -76,12 +76,12 @@ class FakeKube:
                 if seen >= self._version and not ended.is_set():
                     await self._moved.wait()
 
-    async def apply(self, kind: Kind, document: Document, subresource: str = "") -> Document:
+    async def apply(self, kind: ResourceKind, document: Document, subresource: str = "") -> Document:
         self._called(f"apply {subresource}".strip(), kind, document["metadata"]["name"])
         key = _key(kind, document)
         before = self._objects.get(key)
         if before is None and subresource:
-            raise KubeFault(404, "NotFound")
+            raise KubeError(404, "NotFound")
         made = copy.deepcopy(before or {"apiVersion": kind.api_version, "kind": kind.name, "metadata": {}})
         given = copy.deepcopy(document)
         metadata = given.pop("metadata")
@@ -93,28 +93,28 @@ class FakeKube:
             )
         made.update(given)
         if before is not None and before.get("immutable") and before.get("data") != made.get("data"):
-            raise KubeFault(422, "Invalid")
+            raise KubeError(422, "Invalid")
         return await self._store(key, before, made)
 
-    async def create(self, kind: Kind, document: Document) -> Document:
+    async def create(self, kind: ResourceKind, document: Document) -> Document:
         self._called("create", kind, document["metadata"]["name"])
         key = _key(kind, document)
         if key in self._objects:
-            raise KubeFault(409, "AlreadyExists")
+            raise KubeError(409, "AlreadyExists")
         whole = {"apiVersion": kind.api_version, "kind": kind.name, **copy.deepcopy(document)}
         return await self._store(key, None, whole)
 
-    async def replace(self, kind: Kind, document: Document) -> Document:
+    async def replace(self, kind: ResourceKind, document: Document) -> Document:
         self._called("replace", kind, document["metadata"]["name"])
         key = _key(kind, document)
         before = self._found(key)
         given = document["metadata"].get("resourceVersion")
         if given is not None and given != before["metadata"]["resourceVersion"]:
-            raise KubeFault(409, "Conflict")
+            raise KubeError(409, "Conflict")
         whole = {"apiVersion": kind.api_version, "kind": kind.name, **copy.deepcopy(document)}
         return await self._store(key, before, whole)
 
-    async def delete(self, kind: Kind, name: str, namespace: str = "") -> None:
+    async def delete(self, kind: ResourceKind, name: str, namespace: str = "") -> None:
         self._called("delete", kind, name)
         gone = self._objects.pop((kind.plural, namespace, name), None)
         if gone is not None:
@@ -128,11 +128,11 @@ class FakeKube:
         async with self._moved:
             self._moved.notify_all()
 
-    def shown(self, kind: Kind, name: str, namespace: str = "") -> Document | None:
+    def shown(self, kind: ResourceKind, name: str, namespace: str = "") -> Document | None:
         """An object as it is, without a call; None if it is not there."""
         return copy.deepcopy(self._objects.get((kind.plural, namespace, name)))
 
-    def all(self, kind: Kind) -> tuple[Document, ...]:
+    def all(self, kind: ResourceKind) -> tuple[Document, ...]:
         """All of a kind, without a call."""
         return tuple(document for key, document in self._objects.items() if key[0] == kind.plural)
 
@@ -141,16 +141,16 @@ class FakeKube:
         self.compacted = self._version
         self._history.clear()
 
-    def _called(self, verb: str, kind: Kind, name: str = "") -> None:
+    def _called(self, verb: str, kind: ResourceKind, name: str = "") -> None:
         self.calls.append((verb, kind.name, name))
         if self.down:
-            raise KubeFault(0, "ClientConnectorError")
+            raise KubeError(0, "ClientConnectorError")
         if self.faults:
             raise self.faults.pop(0)
 
     def _found(self, key: Key) -> Document:
         if key not in self._objects:
-            raise KubeFault(404, "NotFound")
+            raise KubeError(404, "NotFound")
         return self._objects[key]
 
     async def _store(self, key: Key, before: Document | None, made: Document) -> Document:
@@ -167,12 +167,12 @@ class FakeKube:
     async def _happened(self, key: Key, verb: str, document: Document) -> None:
         self._version += 1
         document["metadata"]["resourceVersion"] = str(self._version)
-        self._history.append((self._version, key, Change(verb, copy.deepcopy(document))))
+        self._history.append((self._version, key, WatchEvent(verb, copy.deepcopy(document))))
         async with self._moved:
             self._moved.notify_all()
 
 
-def _key(kind: Kind, document: Document) -> Key:
+def _key(kind: ResourceKind, document: Document) -> Key:
     metadata = document["metadata"]
     return (kind.plural, metadata.get("namespace", ""), metadata["name"])
 
@@ -186,7 +186,7 @@ def _bare(document: Document) -> Document:
 
 
 def _fits(
-    key: Key, document: Document, kind: Kind, namespace: str, selector: Mapping[str, str] | None
+    key: Key, document: Document, kind: ResourceKind, namespace: str, selector: Mapping[str, str] | None
 ) -> bool:
     labels = document["metadata"].get("labels", {})
     wanted = (selector or {}).items()

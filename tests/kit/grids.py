@@ -18,8 +18,8 @@ from typing import Any
 
 import httpx
 
-from grid.kube.client import Client, connect
-from grid.kube.port import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, SECRET, Kind, KubeFault
+from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, SECRET, KubeError, ResourceKind
+from grid.kube.client import KubeClient, connect
 from tests.kit.certs import Authority, Leaf
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, prepare
 from tests.kit.embedded_cluster import EmbeddedCluster
@@ -35,7 +35,7 @@ TTL_S = 300
 
 
 @dataclass(slots=True)
-class Site:
+class ClusterSite:
     """One cluster and what runs for it. address: where its operator is spoken to. wanted: its network's spec."""
 
     name: str
@@ -49,7 +49,7 @@ class Site:
     life: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
 
     @property
-    def client(self) -> Client:
+    def client(self) -> KubeClient:
         return self.api.client
 
     def network_spec(self, *, ttl_s: int) -> dict[str, Any]:
@@ -84,7 +84,7 @@ class Site:
         """What this cluster holds of a site."""
         try:
             return str((await self.client.get(GRID_SITE, site)).get("status", {}).get("phase"))
-        except KubeFault as fault:
+        except KubeError as fault:
             return fault.reason
 
     async def condition(self, name: str, site: str = "") -> tuple[str, str]:
@@ -119,9 +119,9 @@ class Site:
 class Grid:
     """Three sites, and the doors of the two that provide."""
 
-    east: Site
-    west: Site
-    control: Site
+    east: ClusterSite
+    west: ClusterSite
+    control: ClusterSite
     doors: dict[str, contextlib.AsyncExitStack]
 
     async def told(self) -> list[str]:
@@ -134,7 +134,9 @@ class Grid:
         return str(overlays[0]["revision"]) if overlays else ""
 
 
-async def declare(client: Client, kind: Kind, name: str, spec: dict[str, Any], **metadata: Any) -> None:
+async def declare(
+    client: KubeClient, kind: ResourceKind, name: str, spec: dict[str, Any], **metadata: Any
+) -> None:
     """As a person declares it: what an operator writes beside it stays, and is not a person's."""
     document = {
         "apiVersion": kind.api_version,
@@ -150,7 +152,7 @@ def pins(leaf: Leaf) -> dict[str, list[str]]:
     return {"canonicalFingerprints": [hashlib.sha256(leaf.der).hexdigest()]}
 
 
-async def seal(client: Client, key: bytes = KEY, previous: bytes = b"") -> None:
+async def seal(client: KubeClient, key: bytes = KEY, previous: bytes = b"") -> None:
     """The Secret that networks name as their key."""
     data = {"key": base64.b64encode(key).decode()}
     if previous:
@@ -192,7 +194,7 @@ async def grid(folder: Path, *, declared: bool = True, swim_port: int = 7946) ->
             client = await connect("", str(cluster.kubeconfig))
             stack.push_async_callback(client.close)
             tls = identity(folder / f"{name}-tls", authority, leaves[name])
-            site = Site(
+            site = ClusterSite(
                 name,
                 EmbeddedApi(cluster.kubeconfig, client),
                 tls,

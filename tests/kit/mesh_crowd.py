@@ -12,7 +12,7 @@ from contextlib import AsyncExitStack
 
 from grid.swim.messages import Lane
 from grid.swim.tuning import tuned
-from tests.kit.meshes import NETWORK, Site, opened
+from tests.kit.meshes import NETWORK, MeshSite, opened
 
 TUNING = tuned(1.0, 5.0)
 STATE_BYTES = 300
@@ -32,7 +32,7 @@ async def main(count: int, seed: str) -> None:
         talking.cancel()
 
 
-async def talk(sites: list[Site]) -> None:
+async def talk(sites: list[MeshSite]) -> None:
     while True:
         for site in sites:
             site.mesh.publish(NETWORK, Lane.STATE, os.urandom(STATE_BYTES))

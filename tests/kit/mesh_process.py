@@ -11,10 +11,10 @@ import json
 import sys
 
 from grid.swim.messages import Lane
-from tests.kit.meshes import NETWORK, Site, opened
+from tests.kit.meshes import NETWORK, MeshSite, opened
 
 
-def look(site: Site) -> str:
+def look(site: MeshSite) -> str:
     facts = {f.origin: f.payload.decode() for f in site.node.view.facts if f.origin != site.name}
     return json.dumps({"living": sorted(site.living()), "facts": facts})
 
@@ -29,7 +29,7 @@ async def main(host: str, name: str, seeds: list[str]) -> None:
         shown.cancel()
 
 
-async def show(site: Site) -> None:
+async def show(site: MeshSite) -> None:
     last = ""
     while True:
         if (now := look(site)) != last:

@@ -9,10 +9,10 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 
-from grid.mesh.udp import Mesh, open_mesh
+from grid.mesh.udp import MeshTransport, open_mesh
 from grid.seal.aead import Keyring
 from grid.swim.messages import Event
-from grid.swim.node import NOTHING, Memory, SwimNode
+from grid.swim.node import EMPTY_CHECKPOINT, NodeCheckpoint, SwimNode
 from grid.swim.tuning import Tuning, tuned
 
 NETWORK = "production"
@@ -27,11 +27,11 @@ def keyring(*keys: bytes, grid: str = "grid") -> Keyring:
 
 
 @dataclass(slots=True)
-class Site:
+class MeshSite:
     """One site's process, as far as its mesh goes."""
 
     name: str
-    mesh: Mesh
+    mesh: MeshTransport
     node: SwimNode
     events: list[Event] = field(default_factory=list)
 
@@ -50,11 +50,11 @@ async def opened(
     *,
     ring: Keyring | None = None,
     tuning: Tuning = QUICK,
-    memory: Memory = NOTHING,
+    memory: NodeCheckpoint = EMPTY_CHECKPOINT,
     host: str = "127.0.0.1",
     port: int = 0,
     advertise: str = "",
-) -> AsyncIterator[Site]:
+) -> AsyncIterator[MeshSite]:
     """A site that calls these seeds; it ends without a goodbye. advertise: another's address, of a thief."""
     events: list[Event] = []
     async with (
@@ -66,21 +66,21 @@ async def opened(
             name, advertise or f"{host}:{mesh.port}", random.getrandbits(32), chance, tuning, memory
         )
         mesh.host(NETWORK, node, ring or keyring(), seeds)
-        yield Site(name, mesh, node, events)
+        yield MeshSite(name, mesh, node, events)
 
 
 @asynccontextmanager
-async def sites(*names: str, tuning: Tuning = QUICK) -> AsyncIterator[list[Site]]:
+async def sites(*names: str, tuning: Tuning = QUICK) -> AsyncIterator[list[MeshSite]]:
     """Several, all seeded with the first."""
     async with AsyncExitStack() as stack:
-        made: list[Site] = []
+        made: list[MeshSite] = []
         for name in names:
             seeds = [made[0].address] if made else []
             made.append(await stack.enter_async_context(opened(name, seeds, tuning=tuning)))
         yield made
 
 
-def all_know(some: Iterable[Site]) -> bool:
+def all_know(some: Iterable[MeshSite]) -> bool:
     """Whether each of these holds exactly the others for alive."""
     some = list(some)
     names = {site.name for site in some}

@@ -6,18 +6,18 @@ import dataclasses
 from typing import Any
 
 from grid.contract.digest import stable_id
-from grid.scoring.distance import Place
-from grid.scoring.offer import Offer, View
-from grid.scoring.signals import Category, Signals, Weights, score_anywhere
+from grid.scoring.distance import SiteLocation
+from grid.scoring.offer import GatewayView, Offer
+from grid.scoring.signals import BackendKind, Signals, Weights, base_score
 
-EAST = Place("provider-east", "us-east", "us-east-1a")
-WEST = Place("provider-west", "eu-west", "eu-west-1a")
-EDGE_EAST = View(Place("edge-us-east", "us-east"))
-EDGE_WEST = View(Place("edge-eu-west", "eu-west"))
+EAST = SiteLocation("provider-east", "us-east", "us-east-1a")
+WEST = SiteLocation("provider-west", "eu-west", "eu-west-1a")
+EDGE_EAST = GatewayView(SiteLocation("edge-us-east", "us-east"))
+EDGE_WEST = GatewayView(SiteLocation("edge-eu-west", "eu-west"))
 
 
 def offer(
-    place: Place = EAST, signals: Signals | None = None, weights: Weights | None = None, **changes: Any
+    place: SiteLocation = EAST, signals: Signals | None = None, weights: Weights | None = None, **changes: Any
 ) -> Offer:
     """An offer of shared-model at *place*; its base score is that of its signals."""
     signals = Signals(queue=0.2, kv_cache=0.2) if signals is None else signals
@@ -29,8 +29,8 @@ def offer(
         place=place,
         cluster=cluster,
         stable_id=stable_id("inference_model", name, place.site, cluster),
-        category=Category.REMOTE,
+        category=BackendKind.REMOTE,
         signals=signals,
-        base=score_anywhere(signals, weights or Weights()),
+        base=base_score(signals, weights or Weights()),
     )
     return dataclasses.replace(found, **changes)

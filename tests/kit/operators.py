@@ -17,7 +17,7 @@ import httpx
 from grid.contract.overlay import Overlay, Scope
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected
-from grid.kube.port import CONFIG_MAP, KubeFault
+from grid.kube.api import CONFIG_MAP, KubeError
 from tests.kit.certs import Authority, Leaf
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi
 
@@ -126,7 +126,7 @@ async def overlay_of(api: EmbeddedApi, gateway: str) -> Overlay | None:
         return parse(
             found["data"]["grid-config.json"].encode(), expected=Scope("production", gateway, gateway)
         )
-    except (KubeFault, OverlayRejected, KeyError):
+    except (KubeError, OverlayRejected, KeyError):
         return None
 
 

@@ -16,16 +16,16 @@ import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from grid.swim.broadcast import Outbox
-from grid.swim.messages import Event, Exchange, Notify, Output, SendTo, WakeAt
-from grid.swim.node import NOTHING, Memory, SwimNode
+from grid.swim.dissemination import Outbox
+from grid.swim.messages import Event, Notify, Output, SendTo, StartPushPull, WakeAt
+from grid.swim.node import EMPTY_CHECKPOINT, NodeCheckpoint, SwimNode
 from grid.swim.tuning import MAX_TEXT, Tuning
 
 EXCHANGE_S = 0.02
 
 
 @dataclass(frozen=True, slots=True)
-class Weather:
+class NetworkConditions:
     """loss, duplicate: chances of one datagram. delay_s: least and most; its spread is what reorders.
     skew: how much faster or slower a clock may run, as a share."""
 
@@ -36,7 +36,7 @@ class Weather:
 
 
 @dataclass(slots=True, eq=False)
-class Host:
+class SimHost:
     """One site's process. offset_s, rate: its clock. group: hosts of other groups are cut off. missed: what
     came while it was paused, None while it runs. events: (when, what), by true time."""
 
@@ -69,18 +69,18 @@ class SimNetwork:
     """now: true time. sent, sent_bytes, largest: of all datagrams so far. transcript: of all of them, hashed.
     recorded: their texts, if somebody wants them."""
 
-    def __init__(self, seed: int, tuning: Tuning, weather: Weather | None = None) -> None:
+    def __init__(self, seed: int, tuning: Tuning, weather: NetworkConditions | None = None) -> None:
         self.seed = seed
         self.tuning = tuning
-        self.weather = weather or Weather()
+        self.weather = weather or NetworkConditions()
         self.now = 0.0
-        self.hosts: dict[str, Host] = {}
+        self.hosts: dict[str, SimHost] = {}
         self.sent = self.sent_bytes = self.largest = self.exchanges = 0
         self.transcript: hashlib._Hash | None = None
         self.recorded: list[bytes] | None = None
-        self._by_address: dict[str, Host] = {}
+        self._by_address: dict[str, SimHost] = {}
         self._chance = random.Random(f"weather {seed}")
-        self._heap: list[tuple[float, int, Host, bytes | _Step | None]] = []
+        self._heap: list[tuple[float, int, SimHost, bytes | _Step | None]] = []
         self._count = 0
 
     # Hosts
@@ -91,21 +91,21 @@ class SimNetwork:
         seeds: Iterable[str] = (),
         *,
         address: str = "",
-        memory: Memory = NOTHING,
+        memory: NodeCheckpoint = EMPTY_CHECKPOINT,
         runs: int = 1,
-    ) -> Host:
+    ) -> SimHost:
         """A new process for this site, calling these seeds."""
         chance = random.Random(f"{self.seed} {site} {address} {runs}")
         address = address or f"{site}:7946"
         node = SwimNode(site, address, chance.getrandbits(32), chance, self.tuning, memory)
         rate = 1 + self._chance.uniform(-1, 1) * self.weather.skew
-        host = Host(node, address, self._chance.uniform(0, 1e6), rate, runs=runs)
+        host = SimHost(node, address, self._chance.uniform(0, 1e6), rate, runs=runs)
         self._by_address[address] = host
         self.hosts[site if address == f"{site}:7946" else address] = host
         self._take(host, node.join(seeds, host.clock(self.now)))
         return host
 
-    def grow(self, count: int, *, spread_s: float = 0.0) -> list[Host]:
+    def grow(self, count: int, *, spread_s: float = 0.0) -> list[SimHost]:
         """site-0000 on, each seeded with the first, started within this time."""
         started = []
         for number in range(count):
@@ -115,38 +115,38 @@ class SimNetwork:
                 self.run(spread_s / count)
         return started
 
-    def acquainted(self, count: int) -> list[Host]:
+    def acquainted(self, count: int) -> list[SimHost]:
         """As grow, with everybody knowing everybody, and that being no news any more."""
         hosts = [self.start(f"site-{number:04}") for number in range(count)]
-        claims = [host.node.view.me for host in hosts]
+        updates = [host.node.view.me for host in hosts]
         for host in hosts:
             view = host.node.view
-            for claim in claims:
-                view.hear(claim, host.clock(self.now))
+            for claim in updates:
+                view.apply(claim, host.clock(self.now))
             view.outbox = Outbox()
             view.out.clear()
         return hosts
 
-    def kill(self, host: Host) -> None:
+    def kill(self, host: SimHost) -> None:
         host.is_up = False
 
-    def restart(self, host: Host, seeds: Iterable[str] = (), *, with_memory: bool = True) -> Host:
+    def restart(self, host: SimHost, seeds: Iterable[str] = (), *, with_memory: bool = True) -> SimHost:
         """The same site and address, a new process; the old one is gone."""
         host.is_up = False
-        memory = host.node.memory() if with_memory else NOTHING
+        memory = host.node.memory() if with_memory else EMPTY_CHECKPOINT
         return self.start(host.site, seeds, memory=memory, runs=host.runs + 1)
 
-    def pause(self, host: Host) -> None:
+    def pause(self, host: SimHost) -> None:
         host.missed = []
 
-    def resume(self, host: Host) -> None:
+    def resume(self, host: SimHost) -> None:
         missed, host.missed = host.missed or [], None
         for text in missed:
             self._at(self.now, host, text)
         self._at(self.now, host, None)
         host.wake_at = self.now
 
-    def cut(self, *groups: Iterable[Host]) -> None:
+    def cut(self, *groups: Iterable[SimHost]) -> None:
         """From now on hosts hear only those of their own group; without groups, everybody."""
         for host in self.hosts.values():
             host.group = 0
@@ -154,12 +154,12 @@ class SimNetwork:
             for host in group:
                 host.group = number
 
-    def do(self, host: Host, call: Callable[[SwimNode, float], list[Output]]) -> None:
+    def do(self, host: SimHost, call: Callable[[SwimNode, float], list[Output]]) -> None:
         """Call a node's method as its shell would."""
         self._take(host, call(host.node, host.clock(self.now)))
 
     @property
-    def up(self) -> list[Host]:
+    def up(self) -> list[SimHost]:
         return [host for host in self.hosts.values() if host.is_up and not host.node.has_left]
 
     # Time
@@ -203,12 +203,12 @@ class SimNetwork:
         sites = {host.site for host in up}
         return all(host.living() == sites - {host.site} for host in up)
 
-    def events(self, kind: type[Event]) -> list[tuple[float, Host, Event]]:
+    def events(self, kind: type[Event]) -> list[tuple[float, SimHost, Event]]:
         return [(at, h, e) for h in self.hosts.values() for at, e in h.events if isinstance(e, kind)]
 
     # What nodes asked for
 
-    def _take(self, host: Host, outputs: list[Output]) -> None:
+    def _take(self, host: SimHost, outputs: list[Output]) -> None:
         for output in outputs:
             if type(output) is SendTo:
                 self._send(host, output)
@@ -219,10 +219,10 @@ class SimNetwork:
                 self._at(at, host, None)
             elif type(output) is Notify:
                 host.events.append((self.now, output.event))
-            elif type(output) is Exchange:
+            elif type(output) is StartPushPull:
                 self._exchange(host, output.address)
 
-    def _send(self, host: Host, output: SendTo) -> None:
+    def _send(self, host: SimHost, output: SendTo) -> None:
         size = len(output.text)
         self.sent += 1
         self.sent_bytes += size
@@ -241,11 +241,11 @@ class SimNetwork:
         if weather.duplicate and chance.random() < weather.duplicate:
             self._at(self.now + low + (high - low) * chance.random() * 3, target, output.text)
 
-    def _exchange(self, host: Host, address: str) -> None:
+    def _exchange(self, host: SimHost, address: str) -> None:
         self.exchanges += 1
         self._at(self.now + EXCHANGE_S, host, lambda: self._swap(host, address))
 
-    def _swap(self, host: Host, address: str) -> None:
+    def _swap(self, host: SimHost, address: str) -> None:
         peer = self._by_address.get(address)
         unreachable = peer is None or not peer.is_up or peer.node.has_left or peer.missed is not None
         if peer is None or unreachable or peer.group != host.group or host.missed is not None:
@@ -255,6 +255,6 @@ class SimNetwork:
         self._take(peer, outputs)
         self._take(host, host.node.merge(theirs, host.clock(self.now)))
 
-    def _at(self, at: float, host: Host, what: bytes | _Step | None) -> None:
+    def _at(self, at: float, host: SimHost, what: bytes | _Step | None) -> None:
         self._count += 1
         heapq.heappush(self._heap, (at, self._count, host, what))

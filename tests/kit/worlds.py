@@ -12,6 +12,7 @@ from typing import Any
 from grid.crd.network import NetworkStatus, read_network
 from grid.crd.provider import ProviderStatus, read_provider
 from grid.crd.site import SiteStatus, read_site
+from grid.mesh.model import Membership, ProviderCapacity, SiteMember
 from grid.reconcile.actions import (
     Action,
     Emit,
@@ -21,15 +22,15 @@ from grid.reconcile.actions import (
     WriteSite,
     WriteStatus,
 )
-from grid.reconcile.decide import Decision, decide
-from grid.reconcile.network import Memory
-from grid.reconcile.world import Capacity, Identified, Member, Membership, Reach, Stored, Trust, World
-from grid.scoring.health import Health, Phase
-from grid.scoring.signals import Category, Signals
+from grid.reconcile.decide.pipeline import Decision, ReconcileState, decide
+from grid.reconcile.observe.stored_overlays import parse_overlay
+from grid.reconcile.observed_state import IdentityCheck, ObservedState, SiteProbe, StoredOverlay, TlsResult
+from grid.scoring.health import HealthState, ProviderPhase
+from grid.scoring.signals import BackendKind, Signals
 from tests.kit.resources import gateway, network, site
 
 NOW = 1_784_980_800.0
-VERIFIED = Reach(Trust.VERIFIED, Health(Phase.AVAILABLE, NOW))
+VERIFIED = SiteProbe(TlsResult.VERIFIED, HealthState(ProviderPhase.AVAILABLE, NOW))
 TRUST = {"canonicalFingerprints": ["ab" * 32]}
 IDLE = Signals(queue=0.1, kv_cache=0.1)
 
@@ -39,15 +40,15 @@ def provider_site(name: str, region: str, **spec: Any) -> dict[str, Any]:
     return site(name, region, gatewayEndpoint=endpoint, trust=TRUST, **spec)
 
 
-def capacity(place: str = "provider-east", provider: str = "sim-a", **changes: Any) -> Capacity:
-    found = Capacity(
+def capacity(place: str = "provider-east", provider: str = "sim-a", **changes: Any) -> ProviderCapacity:
+    found = ProviderCapacity(
         network="production",
         site=place,
         provider=provider,
         models=("shared-model",),
         cluster=f"gateway-{place}",
-        category=Category.REMOTE,
-        phase=Phase.AVAILABLE,
+        category=BackendKind.REMOTE,
+        phase=ProviderPhase.AVAILABLE,
         measured=True,
         reading=1,
         signals=IDLE,
@@ -56,7 +57,7 @@ def capacity(place: str = "provider-east", provider: str = "sim-a", **changes: A
     return dataclasses.replace(found, **changes)
 
 
-def lab(*capacities: Capacity, spec: dict[str, Any] | None = None, **changes: Any) -> World:
+def lab(*capacities: ProviderCapacity, spec: dict[str, Any] | None = None, **changes: Any) -> ObservedState:
     """The lab as edge-control sees it, with both providers idle unless others are given."""
     sites = [
         site("edge-control", "us-east", "edge"),
@@ -65,7 +66,7 @@ def lab(*capacities: Capacity, spec: dict[str, Any] | None = None, **changes: An
         provider_site("provider-east", "us-east"),
         provider_site("provider-west", "eu-west"),
     ]
-    found = World(
+    found = ObservedState(
         site="edge-control",
         networks=(
             read_network(
@@ -75,29 +76,30 @@ def lab(*capacities: Capacity, spec: dict[str, Any] | None = None, **changes: An
         sites=tuple(read_site(each) for each in sites),
         capacities=capacities or (capacity("provider-east"), capacity("provider-west")),
         members={
-            ("production", name): Member(Membership.ALIVE, NOW - 60)
+            ("production", name): SiteMember(Membership.ALIVE, NOW - 60)
             for name in ("provider-east", "provider-west")
         },
-        reached={"provider-east": VERIFIED, "provider-west": VERIFIED},
-        identity=Identified(Trust.VERIFIED),
+        site_probes={"provider-east": VERIFIED, "provider-west": VERIFIED},
+        identity=IdentityCheck(TlsResult.VERIFIED),
     )
     return dataclasses.replace(found, **changes)
 
 
-def carried_out(world: World, actions: Iterable[Action]) -> World:
+def apply_actions(world: ObservedState, actions: Iterable[Action]) -> ObservedState:
     """The World after *actions*, as the API would show it."""
     for action in actions:
         match action:
             case WriteStatus():
                 world = _with_status(world, action)
             case WriteOverlay():
-                made = Stored(
+                made = StoredOverlay(
                     action.namespace,
                     action.name,
                     action.network,
                     action.gateway,
                     action.text,
                     action.revision,
+                    overlay=parse_overlay(action.text),
                 )
                 world = dataclasses.replace(world, stored=(*_without(world, action), made))
             case RemoveOverlay():
@@ -107,19 +109,21 @@ def carried_out(world: World, actions: Iterable[Action]) -> World:
     return world
 
 
-def settle(world: World, memory: Memory | None = None, now: float = NOW) -> tuple[World, Decision]:
+def settle(
+    world: ObservedState, memory: ReconcileState | None = None, now: float = NOW
+) -> tuple[ObservedState, Decision]:
     """Decides and carries out once; the World then, and the decision."""
-    decision = decide(world, memory or Memory(), now)
-    return carried_out(world, decision.actions), decision
+    decision = decide(world, memory or ReconcileState(), now)
+    return apply_actions(world, decision.actions), decision
 
 
-def _without(world: World, action: WriteOverlay | RemoveOverlay) -> tuple[Stored, ...]:
+def _without(world: ObservedState, action: WriteOverlay | RemoveOverlay) -> tuple[StoredOverlay, ...]:
     return tuple(
         each for each in world.stored if (each.namespace, each.name) != (action.namespace, action.name)
     )
 
 
-def _with_status(world: World, action: WriteStatus) -> World:
+def _with_status(world: ObservedState, action: WriteStatus) -> ObservedState:
     """Statuses are read back through their schema, as the API server would prune and default them."""
     match action.kind:
         case "GridNetwork":
@@ -145,5 +149,5 @@ def _updated(resources: tuple[Any, ...], name: str, status: Any) -> tuple[Any, .
     )
 
 
-def with_provider(world: World, *documents: dict[str, Any]) -> World:
+def with_provider(world: ObservedState, *documents: dict[str, Any]) -> ObservedState:
     return dataclasses.replace(world, providers=tuple(read_provider(each) for each in documents))

@@ -38,7 +38,8 @@ spec:
       status: {}
     schema:
       openAPIV3Schema:
-        description: 'A grid: its members, the gateways it renders overlays for, and the policy it does so by.'
+        description: A grid of sites, with the gateways that receive routing overlays and the policy for ranking
+          providers.
         type: object
         required:
         - spec
@@ -50,8 +51,8 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'gridId: what seals the wire; empty is the network''s name. seeds: `host:port` of other
-              sites.'
+            description: 'Desired state of a GridNetwork. gridId: authenticated in every gossip message; defaults
+              to the network''s name. seeds: the SWIM addresses (`host:port`) of other sites.'
             type: object
             properties:
               gridId:
@@ -72,10 +73,11 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: 'One gateway an overlay is rendered for. namespace: where its ConfigMap is. localSiteName:
-                    the GridSite it stands at, whose view it gets. profile: external stays closed to what is not
-                    known, workload goes on. statusEndpoint: an https URL its /status answers at. maxAge: how long
-                    its overlay stands without a writer.'
+                  description: 'A gateway that receives a routing overlay. namespace: the namespace of its overlay
+                    ConfigMap. localSiteName: the GridSite from which locality is measured. profile: `external`
+                    sends no new sessions to providers of unknown load or health; `workload` does. statusEndpoint:
+                    the https URL of the gateway''s /status. maxAge: how long an overlay stays valid unless the
+                    operator renews it.'
                   type: object
                   required:
                   - name
@@ -104,8 +106,8 @@ spec:
                       pattern: ^[1-9][0-9]*(ms|s|m|h)$
                       default: 5m
                     consumerConfig:
-                      description: A gateway configuration to be rendered. Kept as it is written; not rendered by
-                        this version.
+                      description: Settings for a generated gateway configuration. Stored but not acted on by this
+                        version.
                       type: object
                       properties:
                         enabled:
@@ -118,7 +120,7 @@ spec:
                           type: array
                           default: []
                           items:
-                            description: Where a cluster of a gateway's configuration is.
+                            description: The address of one of a gateway's upstream clusters.
                             type: object
                             required:
                             - cluster
@@ -129,7 +131,7 @@ spec:
                               address:
                                 type: string
                               transport:
-                                description: How a gateway speaks to a cluster.
+                                description: Transport security from a gateway to an upstream cluster.
                                 type: object
                                 required:
                                 - mode
@@ -162,7 +164,8 @@ spec:
                 - scoreFirst
                 nullable: true
               scoringPolicy:
-                description: 'deadBand: by how much a score must be better before two candidates swap.'
+                description: Provider scoring. Two candidates swap ranks only if their scores differ by more than
+                  deadBand.
                 type: object
                 properties:
                   strategy:
@@ -174,7 +177,7 @@ spec:
                     - kvCachePressure
                     default: combined
                   weights:
-                    description: How much each signal counts; only with strategy `combined`.
+                    description: The weight of each signal in a provider's score. Requires strategy `combined`.
                     type: object
                     properties:
                       locality:
@@ -215,10 +218,11 @@ spec:
                     default: 0.25
                 x-kubernetes-validations:
                 - rule: '!has(self.weights) || self.strategy == ''combined'''
-                  message: weights are for strategy combined only
+                  message: weights requires strategy combined
                 nullable: true
               admissionPolicy:
-                description: 'missingMetrics: what a provider may take that should be measured and is not.'
+                description: Load-based admission control. missingMetrics applies to providers whose metrics show
+                  no load signal.
                 type: object
                 properties:
                   mode:
@@ -234,7 +238,8 @@ spec:
                     - excluded
                     default: existingOnly
                   pressure:
-                    description: When a provider is too full for new work, and when it has recovered.
+                    description: Load thresholds and delays for closing a provider to new sessions and reopening
+                      it.
                     type: object
                     properties:
                       enterThreshold:
@@ -270,14 +275,14 @@ spec:
                       message: exitThreshold must be less than enterThreshold
                 nullable: true
               budgetPolicy:
-                description: Spend that is shown; nothing is refused for it.
+                description: Tenant budgets. They appear in the status but are not enforced.
                 type: object
                 properties:
                   tenants:
                     type: array
                     default: []
                     items:
-                      description: 'capUsd: what the tenant may spend, for comparison.'
+                      description: A tenant's spending cap in USD. Informational only.
                       type: object
                       required:
                       - tenantId
@@ -303,8 +308,7 @@ spec:
                 pattern: ^[1-9][0-9]*(ms|s|m|h)$
                 default: 10s
               swim:
-                description: Membership tuning. The durations are free strings for old objects; what is none has
-                  its default.
+                description: SWIM membership settings. An invalid duration falls back to its default.
                 type: object
                 properties:
                   probeInterval:
@@ -319,12 +323,12 @@ spec:
                     maximum: 4294967295
                     default: 3
               tls:
-                description: 'ca and site: the Secrets of site-to-site trust. swimKeyRef: 32 raw bytes that seal
-                  membership.'
+                description: Secrets for site-to-site mTLS and for gossip encryption. swimKeyRef must contain 32
+                  raw bytes.
                 type: object
                 properties:
                   caSecretRef:
-                    description: One key of a Secret; which key is the default depends on what it is for.
+                    description: A reference to one key of a Secret. The default key depends on the referring field.
                     type: object
                     required:
                     - namespace
@@ -342,7 +346,7 @@ spec:
                         nullable: true
                     nullable: true
                   siteSecretRef:
-                    description: One key of a Secret; which key is the default depends on what it is for.
+                    description: A reference to one key of a Secret. The default key depends on the referring field.
                     type: object
                     required:
                     - namespace
@@ -360,7 +364,7 @@ spec:
                         nullable: true
                     nullable: true
                   swimKeyRef:
-                    description: One key of a Secret; which key is the default depends on what it is for.
+                    description: A reference to one key of a Secret. The default key depends on the referring field.
                     type: object
                     required:
                     - namespace
@@ -378,7 +382,8 @@ spec:
                         nullable: true
                     nullable: true
           status:
-            description: 'connectedSites: Active provider sites. distributedProviderCount: providers of other sites.'
+            description: 'Observed state of a GridNetwork. connectedSites: the number of Active provider sites.
+              distributedProviderCount: the number of providers at other sites.'
             type: object
             properties:
               gridId:
@@ -406,9 +411,9 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: 'How far one gateway''s overlay has come. phase: the last step of desired -> rendered
-                    -> distributed -> accepted -> serving that is proved; Pending, Error and Retained are the words
-                    older readers know.'
+                  description: 'Rollout status of one gateway''s overlay. phase: the last confirmed step of Desired,
+                    Rendered, Distributed, Accepted and Serving. Pending, Error and Retained are kept for older
+                    clients.'
                   type: object
                   required:
                   - gatewayName
@@ -480,7 +485,7 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: What became of one gateway's consumer configuration.
+                  description: Status of one gateway's generated configuration.
                   type: object
                   required:
                   - gatewayName
@@ -513,7 +518,7 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: One tenant's spend as far as this site has heard of it.
+                  description: One tenant's cap and spend. This version always reports zero spend.
                   type: object
                   required:
                   - tenantId
@@ -533,7 +538,7 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: A standard condition (apimachinery, meta/v1 Condition).
+                  description: A standard Kubernetes status condition (meta/v1 Condition).
                   type: object
                   required:
                   - type

@@ -54,8 +54,9 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'role: an edge consumes and waits for no peer; a provider must be verified before it is
-              routed to. gatewayEndpoint is kept by the operator; egress is its older name.'
+            description: 'Desired state of a GridSite. role: an edge only consumes capacity and needs no peers;
+              a provider gets traffic once verified. gatewayEndpoint: maintained by the operator. egress is its
+              legacy name.'
             type: object
             required:
             - gridNetworkRef
@@ -79,7 +80,7 @@ spec:
                 type: string
                 nullable: true
               gatewayEndpoint:
-                description: 'address: `host:port` of the site''s gateway.'
+                description: The address (`host:port`) and TLS settings of the site's gateway.
                 type: object
                 required:
                 - address
@@ -87,7 +88,8 @@ spec:
                   address:
                     type: string
                   tls:
-                    description: 'serverName: the DNS name its certificate must carry, also the SNI.'
+                    description: TLS settings for a site's gateway. serverName is sent as SNI and must appear in
+                      the certificate.
                     type: object
                     properties:
                       mode:
@@ -103,7 +105,7 @@ spec:
                         nullable: true
                 nullable: true
               egress:
-                description: 'address: `host:port` of the site''s gateway.'
+                description: The address (`host:port`) and TLS settings of the site's gateway.
                 type: object
                 required:
                 - address
@@ -111,7 +113,8 @@ spec:
                   address:
                     type: string
                   tls:
-                    description: 'serverName: the DNS name its certificate must carry, also the SNI.'
+                    description: TLS settings for a site's gateway. serverName is sent as SNI and must appear in
+                      the certificate.
                     type: object
                     properties:
                       mode:
@@ -127,9 +130,9 @@ spec:
                         nullable: true
                 nullable: true
               trust:
-                description: 'canonicalFingerprints: hex SHA-256 of the leaf''s DER; the current one, and the next
-                  while it rotates. certFingerprint: an older way to say it, which proves nothing and keeps a site
-                  from being trusted.'
+                description: 'The site''s pinned certificates. canonicalFingerprints: hex SHA-256 of the DER leaf
+                  certificate; list two during rotation. certFingerprint: unsupported legacy field; a site that
+                  sets it is not trusted.'
                 type: object
                 properties:
                   canonicalFingerprints:
@@ -146,9 +149,9 @@ spec:
                 nullable: true
             x-kubernetes-validations:
             - rule: '!has(self.egress) || !has(self.gatewayEndpoint) || self.egress.address == self.gatewayEndpoint.address'
-              message: 'egress is the older name of gatewayEndpoint: both must give one address'
+              message: egress is the legacy name of gatewayEndpoint, so their addresses must match
           status:
-            description: 'publicCertPem: the certificate the site announced; never a key.'
+            description: Observed state of a GridSite. publicCertPem is the certificate that the site gossips.
             type: object
             properties:
               phase:
@@ -168,7 +171,7 @@ spec:
                 type: string
                 default: ''
               capabilities:
-                description: What the site offers.
+                description: The kinds of service that the site offers.
                 type: object
                 properties:
                   inference:
@@ -193,7 +196,7 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: A standard condition (apimachinery, meta/v1 Condition).
+                  description: A standard Kubernetes status condition (meta/v1 Condition).
                   type: object
                   required:
                   - type

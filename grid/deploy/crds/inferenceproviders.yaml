@@ -38,7 +38,7 @@ spec:
       status: {}
     schema:
       openAPIV3Schema:
-        description: Model capacity, offered to the grid by the site that declares it.
+        description: An inference backend that a site offers to the grid.
         type: object
         required:
         - spec
@@ -50,9 +50,9 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'siteSelector: the sites that have it; empty is the declaring operator''s own. routingClusterRef:
-              what gateways call the way to it; default `gateway-<site>`. backendKind: local, remote, cloud_managed
-              or api_provider.'
+            description: 'Desired state of an InferenceProvider. siteSelector: the sites that host the provider;
+              empty means the operator''s own site. routingClusterRef: the gateways'' upstream cluster for it; defaults
+              to `gateway-<site>`. backendKind: local, remote, cloud_managed or api_provider.'
             type: object
             required:
             - gridNetworkRef
@@ -72,7 +72,7 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: A model it serves, by the name requests use.
+                  description: A model that the provider serves, named as in requests.
                   type: object
                   required:
                   - name
@@ -93,8 +93,8 @@ spec:
                 type: string
                 nullable: true
               siteSelector:
-                description: Sites by label; all must match. What an empty one means depends on the field that holds
-                  it.
+                description: Selects GridSites that have all the given labels. The parent field defines the empty
+                  selector.
                 type: object
                 properties:
                   matchLabels:
@@ -102,12 +102,13 @@ spec:
                     additionalProperties:
                       type: string
               accessPolicy:
-                description: 'siteSelector: which gateways'' sites may use it; empty allows all.'
+                description: Restricts the provider to gateways whose site matches siteSelector. An empty selector
+                  allows all.
                 type: object
                 properties:
                   siteSelector:
-                    description: Sites by label; all must match. What an empty one means depends on the field that
-                      holds it.
+                    description: Selects GridSites that have all the given labels. The parent field defines the
+                      empty selector.
                     type: object
                     properties:
                       matchLabels:
@@ -115,8 +116,8 @@ spec:
                         additionalProperties:
                           type: string
               auth:
-                description: 'Where the final hop finds this provider''s credential. A reference: Grid never reads
-                  the Secret.'
+                description: The credential that the final hop sends to the provider. The operator never reads the
+                  Secret.
                 type: object
                 required:
                 - strategy
@@ -135,7 +136,7 @@ spec:
                     type: boolean
                     default: false
                   secretRef:
-                    description: One key of a Secret; which key is the default depends on what it is for.
+                    description: A reference to one key of a Secret. The default key depends on the referring field.
                     type: object
                     required:
                     - namespace
@@ -154,7 +155,7 @@ spec:
                     nullable: true
                 nullable: true
               cost:
-                description: USD per million tokens.
+                description: The provider's price in USD per million tokens.
                 type: object
                 properties:
                   perMillionInputTokens:
@@ -165,8 +166,8 @@ spec:
                     default: 0.0
                 nullable: true
               healthCheck:
-                description: 'Probes of `endpoint` (default the provider''s) + `path`. Consecutive results decide,
-                  one never does. interval, timeout: free strings for old objects; what is no duration has its default.'
+                description: HTTP health check of `path` on `endpoint`, which defaults to the provider's endpoint.
+                  The thresholds count consecutive results. An invalid interval or timeout falls back to its default.
                 type: object
                 properties:
                   endpoint:
@@ -193,13 +194,14 @@ spec:
                     maximum: 100
                     default: 2
                   tls:
-                    description: How an https endpoint is verified, and who we are to it.
+                    description: 'TLS settings for an https endpoint: the CA to trust and an optional client certificate.'
                     type: object
                     required:
                     - caSecretRef
                     properties:
                       caSecretRef:
-                        description: One key of a Secret; which key is the default depends on what it is for.
+                        description: A reference to one key of a Secret. The default key depends on the referring
+                          field.
                         type: object
                         required:
                         - namespace
@@ -216,7 +218,7 @@ spec:
                             minLength: 1
                             nullable: true
                       clientCertificateSecretRef:
-                        description: A certificate with its key, in one Secret.
+                        description: A reference to a Secret with a client certificate and its private key.
                         type: object
                         required:
                         - namespace
@@ -240,9 +242,10 @@ spec:
                     nullable: true
                 nullable: true
               metricsConfig:
-                description: 'Scrapes of `metricsEndpoint` (default the provider''s) + `path`. poolName: only series
-                  with this label `name`. queueCapacity: what a full queue holds. staleMetricsSeconds: how long
-                  a sample speaks for its provider.'
+                description: 'Prometheus scrape of `path` on `metricsEndpoint`, which defaults to the provider''s
+                  endpoint. poolName: use only series whose `name` label has this value. queueCapacity: the number
+                  of waiting requests that counts as a full queue. staleMetricsSeconds: the age at which a sample
+                  becomes stale.'
                 type: object
                 properties:
                   metricsEndpoint:
@@ -262,7 +265,7 @@ spec:
                     maximum: 4294967295
                     nullable: true
                   signalNames:
-                    description: Metric names where they are not those of a known engine.
+                    description: Prometheus metric names that override the built-in names for known engines.
                     type: object
                     properties:
                       queueDepth:
@@ -292,13 +295,14 @@ spec:
                     type: string
                     default: 2s
                   tls:
-                    description: How an https endpoint is verified, and who we are to it.
+                    description: 'TLS settings for an https endpoint: the CA to trust and an optional client certificate.'
                     type: object
                     required:
                     - caSecretRef
                     properties:
                       caSecretRef:
-                        description: One key of a Secret; which key is the default depends on what it is for.
+                        description: A reference to one key of a Secret. The default key depends on the referring
+                          field.
                         type: object
                         required:
                         - namespace
@@ -315,7 +319,7 @@ spec:
                             minLength: 1
                             nullable: true
                       clientCertificateSecretRef:
-                        description: A certificate with its key, in one Secret.
+                        description: A reference to a Secret with a client certificate and its private key.
                         type: object
                         required:
                         - namespace
@@ -339,7 +343,7 @@ spec:
                     nullable: true
                 nullable: true
               trafficPolicy:
-                description: 'drain: taken out by hand. existingOnly lets bound sessions end, all stops everything.'
+                description: Manual drain. `existingOnly` lets bound sessions finish; `all` stops all traffic.
                 type: object
                 properties:
                   drain:
@@ -351,7 +355,7 @@ spec:
                     default: none
                 nullable: true
           status:
-            description: 'matchingSites: the sites that have it.'
+            description: Observed state of an InferenceProvider. matchingSites lists the sites that host it.
             type: object
             properties:
               phase:
@@ -371,8 +375,8 @@ spec:
                 items:
                   type: string
               admission:
-                description: What the provider takes, and why, per its admission machine; read back when an operator
-                  restarts.
+                description: The sessions that the provider accepts, and why. A restarted operator resumes from
+                  this state.
                 type: object
                 required:
                 - state
@@ -391,7 +395,7 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: A standard condition (apimachinery, meta/v1 Condition).
+                  description: A standard Kubernetes status condition (meta/v1 Condition).
                   type: object
                   required:
                   - type

@@ -51,7 +51,7 @@ rules:
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch]
-# The key that seals membership, and no other Secret. A network that names another one needs it named here too.
+# The gossip key is the only readable Secret. Add any other Secret that a swimKeyRef names.
 - apiGroups: [""]
   resources: [secrets]
   resourceNames: [grid-swim-key]

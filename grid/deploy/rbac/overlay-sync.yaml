@@ -1,4 +1,4 @@
-# overlay-sync: reads ConfigMaps of one namespace, and nothing else at all.
+# overlay-sync may only read ConfigMaps in one namespace.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

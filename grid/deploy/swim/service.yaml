@@ -1,4 +1,4 @@
-# Where other sites speak to this one: datagrams and push/pulls, to the pod that leads and marks itself.
+# Routes gossip from other sites (UDP and TCP) to the Pod with the leader label.
 apiVersion: v1
 kind: Service
 metadata:
@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/name: grid-operator
 spec:
   type: LoadBalancer
-  # A leader that does not hear its API is not ready, and speaks for its site all the same.
+  # A leader that cannot reach the API server is unready, but must still receive gossip.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: grid-operator

@@ -1,4 +1,4 @@
-# Two replicas, one of which leads. GRID_SITE and what else says where it is come from the ConfigMap grid-operator-env.
+# Two replicas with leader election. GRID_SITE and the other site settings come from the ConfigMap grid-operator-env.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -48,7 +48,7 @@ spec:
           value: $(POD_IP):7946
         - name: GRID_TLS_DIR
           value: /etc/grid/site-tls
-        # Large answers of the API are mapped by themselves, and given back when they are read (mallopt(3)).
+        # Allocate large API responses with mmap, so that freeing them returns the memory (mallopt(3)).
         - name: MALLOC_MMAP_THRESHOLD_
           value: "131072"
         envFrom:

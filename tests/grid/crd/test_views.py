@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 import yaml
 
-from grid.crd.base import ResourceInvalid, SiteSelector, View
+from grid.crd.base import ResourceInvalid, ResourceModel, SiteSelector
 from grid.crd.network import read_network
 from grid.crd.provider import read_provider
 from grid.crd.site import read_site
 from tests.kit.resources import gateway, network, provider, resource, site
 
 SAMPLES = Path(__file__).parents[4] / "shared" / "data" / "topologies"
-READERS: dict[str, Callable[[Mapping[str, Any]], View]] = {
+READERS: dict[str, Callable[[Mapping[str, Any]], ResourceModel]] = {
     "GridNetwork": read_network,
     "GridSite": read_site,
     "InferenceProvider": read_provider,

@@ -12,23 +12,23 @@ import pytest
 import pytest_asyncio
 import yaml
 
-from grid.kube.client import Client, connect
-from grid.kube.port import (
+from grid.kube.api import (
     CONFIG_MAP,
     EVENT,
     GRID_NETWORK,
     GRID_SITE,
     INFERENCE_PROVIDER,
     LEASE,
-    Kind,
-    KubeFault,
+    KubeError,
+    ResourceKind,
 )
+from grid.kube.client import KubeClient, connect
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api
 from tests.kit.resources import gateway, network, provider, site
 
 DEPLOY = Path(__file__).parents[3] / "grid" / "deploy"
-SECRET = Kind("Secret", "", "v1", "secrets", namespaced=True)
-DEPLOYMENT = Kind("Deployment", "apps", "v1", "deployments", namespaced=True)
+SECRET = ResourceKind("Secret", "", "v1", "secrets", namespaced=True)
+DEPLOYMENT = ResourceKind("Deployment", "apps", "v1", "deployments", namespaced=True)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -56,7 +56,7 @@ async def kubectl(api: EmbeddedApi, *arguments: str) -> tuple[int, str]:
     return process.returncode or 0, said.decode()
 
 
-async def account(api: EmbeddedApi, name: str, folder: Path) -> Client:
+async def account(api: EmbeddedApi, name: str, folder: Path) -> KubeClient:
     """A client with a token of the service account *name*."""
     path = f"/api/v1/namespaces/{SYSTEM}/serviceaccounts/{name}/token"
     body = {
@@ -105,7 +105,7 @@ async def test_overlay_sync_reads_configmaps_and_nothing_else(api: EmbeddedApi, 
             client.apply(CONFIG_MAP, {"metadata": {"name": "a", "namespace": SYSTEM}, "data": {"x": "y"}}),
             client.delete(CONFIG_MAP, "a", SYSTEM),
         ):
-            with pytest.raises(KubeFault) as fault:
+            with pytest.raises(KubeError) as fault:
                 await attempt
             assert fault.value.status == 403
     finally:
@@ -123,7 +123,7 @@ async def test_the_operator_may_do_what_it_does_and_read_one_secret(api: Embedde
         kept = await client.apply(CONFIG_MAP, {"metadata": metadata, "data": {"k": "v"}})
         await client.replace(CONFIG_MAP, kept)
         await client.delete(CONFIG_MAP, "owned", SYSTEM)
-        with pytest.raises(KubeFault, match="404"):
+        with pytest.raises(KubeError, match="404"):
             await client.get(SECRET, "grid-swim-key", SYSTEM)
         lease = await client.create(LEASE, {"metadata": metadata, "spec": {}})
         await client.replace(LEASE, lease)
@@ -148,7 +148,7 @@ async def test_the_operator_may_do_what_it_does_and_read_one_secret(api: Embedde
             client.list(CONFIG_MAP, "default"),
             client.list(DEPLOYMENT, SYSTEM),
         ):
-            with pytest.raises(KubeFault) as fault:
+            with pytest.raises(KubeError) as fault:
                 await attempt
             assert fault.value.status == 403
     finally:
@@ -185,7 +185,7 @@ def pressure(**changes: Any) -> dict[str, Any]:
 )
 async def test_the_api_refuses(api: EmbeddedApi, made: dict[str, Any]) -> None:
     kind = next(k for k in (GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER) if k.name == made["kind"])
-    with pytest.raises(KubeFault) as fault:
+    with pytest.raises(KubeError) as fault:
         await api.client.apply(kind, {"metadata": {"name": "refused"}, "spec": made["spec"]})
     assert fault.value.status == 422
 

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from grid.kube.client import Client, connect
-from grid.kube.port import CONFIG_MAP, Change, KubeFault
+from grid.kube.api import CONFIG_MAP, KubeError, WatchEvent
+from grid.kube.client import KubeClient, connect
 
 
 @contextlib.asynccontextmanager
-async def answering(folder: Path, *answers: bytes) -> AsyncIterator[tuple[Client, list[str]]]:
+async def answering(folder: Path, *answers: bytes) -> AsyncIterator[tuple[KubeClient, list[str]]]:
     """A client of a server that gives these answers, one a request, and what it was asked."""
     asked: list[str] = []
     left = list(answers)
@@ -84,7 +84,7 @@ async def test_odd_answers(
     tmp_path: Path, answer: bytes, status: int, reason: str | None, retry_after_s: float | None
 ) -> None:
     async with answering(tmp_path, answer) as (client, _):
-        with pytest.raises(KubeFault) as fault:
+        with pytest.raises(KubeError) as fault:
             await client.get(CONFIG_MAP, "a", "ns")
     assert fault.value.status == status
     assert reason in {None, fault.value.reason}
@@ -94,7 +94,7 @@ async def test_odd_answers(
 async def test_what_the_api_says_to_people_is_told_and_bounded(tmp_path: Path) -> None:
     body = b'{"reason": "NotFound", "message": "namespaces \\"x\\" not found%s"}' % (b"." * 1000)
     async with answering(tmp_path, said("404 Not Found", body)) as (client, _):
-        with pytest.raises(KubeFault, match='404 NotFound: namespaces "x" not found') as fault:
+        with pytest.raises(KubeError, match='404 NotFound: namespaces "x" not found') as fault:
             await client.get(CONFIG_MAP, "a", "ns")
     assert len(str(fault.value)) < 300
     assert fault.value.brief == "404 NotFound"
@@ -124,7 +124,7 @@ async def test_a_long_list_is_read_page_by_page(tmp_path: Path) -> None:
 async def test_what_is_no_list_is_not_an_empty_one(tmp_path: Path, answer: bytes) -> None:
     """Who took it for one would take every overlay away."""
     async with answering(tmp_path, said("200 OK", answer)) as (client, _):
-        with pytest.raises(KubeFault, match="the response is not a Kubernetes list"):
+        with pytest.raises(KubeError, match="the response is not a Kubernetes list"):
             await client.list(CONFIG_MAP, "ns")
 
 
@@ -136,11 +136,11 @@ async def test_a_list_of_nothing_is_one(tmp_path: Path) -> None:
 
 async def test_a_deletion_that_is_refused_is_a_fault(tmp_path: Path) -> None:
     async with answering(tmp_path, said("403 Forbidden")) as (client, _):
-        with pytest.raises(KubeFault, match="403 Forbidden"):
+        with pytest.raises(KubeError, match="403 Forbidden"):
             await client.delete(CONFIG_MAP, "a", "ns")
 
 
-async def changes(client: Client) -> Sequence[Change]:
+async def changes(client: KubeClient) -> Sequence[WatchEvent]:
     return [change async for change in client.watch(CONFIG_MAP, "1", "ns")]
 
 
@@ -165,7 +165,7 @@ async def test_events_may_come_in_any_pieces(tmp_path: Path) -> None:
 )
 async def test_odd_events_end_a_watch(tmp_path: Path, line: bytes, status: int) -> None:
     async with answering(tmp_path, streamed(line)) as (client, _):
-        with pytest.raises(KubeFault) as fault:
+        with pytest.raises(KubeError) as fault:
             await changes(client)
     assert fault.value.status == status
 
@@ -192,7 +192,7 @@ async def test_a_file_that_is_no_kubeconfig_is_named_and_not_shown(
 ) -> None:
     file = tmp_path / "config"
     file.write_text(text)
-    with pytest.raises(KubeFault) as refused:
+    with pytest.raises(KubeError) as refused:
         await connect("here", str(file))
     assert said in refused.value.reason
     assert "hunter2" not in refused.value.reason
@@ -200,5 +200,5 @@ async def test_a_file_that_is_no_kubeconfig_is_named_and_not_shown(
 
 async def test_outside_a_cluster_it_says_what_to_give(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    with pytest.raises(KubeFault, match="no --kubeconfig or --context is given"):
+    with pytest.raises(KubeError, match="no --kubeconfig or --context is given"):
         await connect()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from grid.mesh.addresses import Addresses, Place, split, split_url
+from grid.mesh.addresses import AddressResolver, HostPort, split, split_url
 
 
 @pytest.mark.parametrize(
@@ -22,7 +22,7 @@ from grid.mesh.addresses import Addresses, Place, split, split_url
         pytest.param(f"a:{'9' * 5000}", None, id="digits beyond any port"),
     ],
 )
-def test_what_an_address_says(address: str, place: Place | None) -> None:
+def test_what_an_address_says(address: str, place: HostPort | None) -> None:
     assert split(address) == place
 
 
@@ -40,23 +40,23 @@ def test_what_an_address_says(address: str, place: Place | None) -> None:
         pytest.param("https://edge.test/a\r\nX: y", None, id="a line end in its path"),
     ],
 )
-def test_what_an_https_url_says(url: str, found: tuple[Place, str] | None) -> None:
+def test_what_an_https_url_says(url: str, found: tuple[HostPort, str] | None) -> None:
     assert split_url(url) == found
 
 
 async def test_a_number_is_known_at_once_and_a_name_once_it_was_looked_up() -> None:
     now = 0.0
-    addresses = Addresses(lambda: now)
-    assert addresses.known("127.0.0.1:5") == ("127.0.0.1", 5)
-    assert addresses.known("localhost:5") is None
-    found = await addresses.find("localhost:5")
+    addresses = AddressResolver(lambda: now)
+    assert addresses.cached("127.0.0.1:5") == ("127.0.0.1", 5)
+    assert addresses.cached("localhost:5") is None
+    found = await addresses.resolve("localhost:5")
     assert found in {("127.0.0.1", 5), ("::1", 5)}
-    assert addresses.known("localhost:5") == found
+    assert addresses.cached("localhost:5") == found
     now = 60.0
-    assert addresses.known("localhost:5") is None
+    assert addresses.cached("localhost:5") is None
 
 
 async def test_what_is_no_address_is_nowhere() -> None:
-    addresses = Addresses(lambda: 0.0)
-    assert await addresses.find("nonsense") is None
-    assert await addresses.find("x" * 90 + "\u2028:5") is None
+    addresses = AddressResolver(lambda: 0.0)
+    assert await addresses.resolve("nonsense") is None
+    assert await addresses.resolve("x" * 90 + "\u2028:5") is None

@@ -12,24 +12,24 @@ from hypothesis import strategies as st
 from grid.crdt.gcounter import GCounter
 from grid.crdt.snapshot import Capability, Share
 from grid.mesh.lanes import (
-    Heard,
-    Refused,
-    SiteSaid,
+    LaneRejection,
+    LaneStore,
     read_gateway,
     read_metadata,
     read_state,
     write_metadata,
     write_state,
 )
-from grid.swim.messages import FactHeard, Lane
+from grid.mesh.model import SiteMetadata
+from grid.swim.messages import FactReceived, Lane
 from tests.kit.certs import Authority
 
 EMPTY: Share[bytes] = Share()
 CHAT = Capability("model", "chat")
 
 
-def said(lane: Lane, payload: bytes, origin: str = "east") -> FactHeard:
-    return FactHeard(lane, origin, 1, payload, changed=True)
+def said(lane: Lane, payload: bytes, origin: str = "east") -> FactReceived:
+    return FactReceived(lane, origin, 1, payload, changed=True)
 
 
 def full() -> Share[bytes]:
@@ -67,21 +67,21 @@ def test_state_survives_the_wire(share: Share[bytes]) -> None:
 
 @given(st.binary(max_size=300))
 def test_any_bytes_are_state_metadata_and_gateway_or_refused(payload: bytes) -> None:
-    assert isinstance(read_state(payload, "east"), Share | Refused)
-    assert isinstance(read_metadata(payload), SiteSaid | Refused)
+    assert isinstance(read_state(payload, "east"), Share | LaneRejection)
+    assert isinstance(read_metadata(payload), SiteMetadata | LaneRejection)
     assert isinstance(read_gateway(payload), str)
 
 
 def test_metadata_survives_the_wire() -> None:
-    edge = SiteSaid("edge", "us-east", "us-east-1a", "us", "edge.grid.internal")
+    edge = SiteMetadata("edge", "us-east", "us-east-1a", "us", "edge.grid.internal")
     assert read_metadata(write_metadata(edge)) == edge
 
 
 def test_later_fields_are_ignored_and_another_version_is_refused() -> None:
     state = msgspec.msgpack.decode(write_state(full(), "east"))
     assert read_state(msgspec.msgpack.encode([*state, "later"]), "east") == full()
-    assert read_state(msgspec.msgpack.encode([2, *state[1:]]), "east") is Refused.VERSION
-    assert read_metadata(msgspec.msgpack.encode([2, {}])) is Refused.VERSION
+    assert read_state(msgspec.msgpack.encode([2, *state[1:]]), "east") is LaneRejection.VERSION
+    assert read_metadata(msgspec.msgpack.encode([2, {}])) is LaneRejection.VERSION
 
 
 def test_spend_is_counted_for_who_says_it() -> None:
@@ -90,38 +90,38 @@ def test_spend_is_counted_for_who_says_it() -> None:
 
 
 def test_a_removal_propagates_and_an_older_copy_does_not_undo_it() -> None:
-    heard = Heard("production")
+    heard = LaneStore("production")
     old = write_state(EMPTY.put("sim-b", b"old", 4, "east"), "east")
-    assert heard.hear(said(Lane.STATE, old))
+    assert heard.handle(said(Lane.STATE, old))
     assert heard.providers("east") == {"sim-b": b"old"}
-    assert heard.hear(said(Lane.STATE, write_state(full(), "east")))
+    assert heard.handle(said(Lane.STATE, write_state(full(), "east")))
     assert heard.providers("east") == {"sim-a": b"{}"}
-    assert not heard.hear(said(Lane.STATE, old))
+    assert not heard.handle(said(Lane.STATE, old))
     assert heard.providers("east") == {"sim-a": b"{}"}
 
 
 def test_a_refresh_is_no_change(tmp_path: Path) -> None:
-    heard = Heard("production")
+    heard = LaneStore("production")
     facts = [
         said(Lane.STATE, write_state(full(), "east")),
         said(Lane.GATEWAY, b"10.0.0.1:8443"),
-        said(Lane.METADATA, write_metadata(SiteSaid("edge"))),
+        said(Lane.METADATA, write_metadata(SiteMetadata("edge"))),
         said(Lane.CERT, Authority(tmp_path).leaf("east").certificate.read_bytes()),
     ]
-    assert [heard.hear(fact) for fact in facts] == [True] * 4
-    assert [heard.hear(fact) for fact in facts] == [False] * 4
+    assert [heard.handle(fact) for fact in facts] == [True] * 4
+    assert [heard.handle(fact) for fact in facts] == [False] * 4
     heard.forget("east")
     assert (heard.snapshot.shares, heard.gateways, heard.sites, heard.certs) == ({}, {}, {}, {})
 
 
 def test_a_certificate_with_a_key_beside_it_is_discarded(tmp_path: Path) -> None:
     leaf = Authority(tmp_path).leaf("east")
-    heard = Heard("production")
+    heard = LaneStore("production")
     both = leaf.certificate.read_bytes() + leaf.key.read_bytes()
-    assert not heard.hear(said(Lane.CERT, both))
-    assert not heard.hear(said(Lane.CERT, b"no certificate"))
+    assert not heard.handle(said(Lane.CERT, both))
+    assert not heard.handle(said(Lane.CERT, b"no certificate"))
     assert heard.certs == {}
-    assert heard.refused == {Refused.CERTIFICATE: 2}
+    assert heard.refused == {LaneRejection.CERTIFICATE: 2}
 
 
 @pytest.mark.parametrize(
@@ -130,8 +130,8 @@ def test_a_certificate_with_a_key_beside_it_is_discarded(tmp_path: Path) -> None
     ids=["no port", "no UTF-8", "a control character", "too long"],
 )
 def test_a_bad_gateway_address_leaves_the_one_before(payload: bytes) -> None:
-    heard = Heard("production")
-    heard.hear(said(Lane.GATEWAY, b"10.0.0.1:8443"))
-    assert not heard.hear(said(Lane.GATEWAY, payload))
+    heard = LaneStore("production")
+    heard.handle(said(Lane.GATEWAY, b"10.0.0.1:8443"))
+    assert not heard.handle(said(Lane.GATEWAY, payload))
     assert heard.gateways == {"east": "10.0.0.1:8443"}
-    assert heard.refused == {Refused.MALFORMED: 1}
+    assert heard.refused == {LaneRejection.MALFORMED: 1}

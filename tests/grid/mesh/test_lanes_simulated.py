@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 import pytest
 
 from grid.crdt.snapshot import Share
-from grid.mesh.lanes import Heard, write_state
-from grid.swim.messages import FactHeard, Lane
+from grid.mesh.lanes import LaneStore, write_state
+from grid.swim.messages import FactReceived, Lane
 from grid.swim.tuning import tuned
-from tests.kit.sim_network import Host, SimNetwork, Weather
+from tests.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 
 SEED_ADDRESS = "site-0000:7946"
 
@@ -35,12 +35,12 @@ class Origin:
         self.share = Share(providers)
 
 
-def heard_of(host: Host) -> Heard:
+def heard_of(host: SimHost) -> LaneStore:
     """All that a host's mesh reported, taken in as an operator does."""
-    heard = Heard("production")
+    heard = LaneStore("production")
     for _, event in host.events:
-        if isinstance(event, FactHeard):
-            heard.hear(event)
+        if isinstance(event, FactReceived):
+            heard.handle(event)
     return heard
 
 
@@ -49,12 +49,12 @@ def heard_of(host: Host) -> Heard:
 )
 def test_every_site_holds_what_each_has(seed: int) -> None:
     chance = random.Random(seed)
-    network = SimNetwork(seed, tuned(1.0, 5.0), Weather(loss=0.05, duplicate=0.05, skew=0.01))
+    network = SimNetwork(seed, tuned(1.0, 5.0), NetworkConditions(loss=0.05, duplicate=0.05, skew=0.01))
     network.grow(10)
     assert network.until(network.is_one, 120) is not None
     origins = {host.site: Origin() for host in network.up}
 
-    def say(host: Host) -> None:
+    def say(host: SimHost) -> None:
         payload = write_state(origins[host.site].share, host.site)
         network.do(host, lambda node, now: node.publish(Lane.STATE, payload, now))
 

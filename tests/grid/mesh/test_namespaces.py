@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pytest
 
 from tests.kit.eventually import eventually
-from tests.kit.mesh_processes import PORT, Start, all_started, is_one
+from tests.kit.mesh_processes import PORT, MeshCommand, all_started, is_one
 
 COUNT = 5
 NETEM = ("tc", "qdisc", "add", "dev", "eth0", "root", "netem", "loss", "5%", "delay", "5ms", "4ms")
@@ -79,10 +79,11 @@ class Hosts:
             ip("netns", "delete", self.name(number))
         ip("netns", "delete", self.hub)
 
-    def starts(self) -> list[Start]:
+    def starts(self) -> list[MeshCommand]:
         seeds = (f"10.88.0.1:{PORT}", f"10.88.0.5:{PORT}")
         return [
-            Start(f"site-{n}", f"10.88.0.{n}", seeds, ("ip", "netns", "exec", self.name(n))) for n in self.all
+            MeshCommand(f"site-{n}", f"10.88.0.{n}", seeds, ("ip", "netns", "exec", self.name(n)))
+            for n in self.all
         ]
 
 

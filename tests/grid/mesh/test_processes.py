@@ -11,15 +11,15 @@ import socket
 import pytest
 
 from tests.kit.eventually import eventually
-from tests.kit.mesh_processes import MEMORY_KB, PORT, Start, all_started, is_one
+from tests.kit.mesh_processes import MEMORY_KB, PORT, MeshCommand, all_started, is_one
 
 
-def starts(count: int) -> list[Start]:
+def starts(count: int) -> list[MeshCommand]:
     """A block of loopback addresses that no other run of this test has."""
     pid = os.getpid()
     block = f"127.{100 + pid % 100}.{pid // 100 % 250}"
     seeds = (f"{block}.1:{PORT}",)
-    return [Start(f"site-{number:02}", f"{block}.{number}", seeds) for number in range(1, count + 1)]
+    return [MeshCommand(f"site-{number:02}", f"{block}.{number}", seeds) for number in range(1, count + 1)]
 
 
 @pytest.mark.parametrize("count", [6, pytest.param(20, marks=pytest.mark.long)])

@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from grid.mesh.addresses import Place
-from grid.mesh.pushpull import MAX_ASKED, MAX_SERVED, FrameRefused, Served, ask
+from grid.mesh.addresses import HostPort
+from grid.mesh.pushpull import MAX_CONNECTIONS, MAX_REQUEST, FrameTooLarge, PushPullServer, push_pull
 from tests.kit.eventually import eventually
 from tests.kit.meshes import hung_up
 
@@ -22,28 +22,28 @@ def shout(frame: bytes) -> bytes | None:
 
 
 @asynccontextmanager
-async def serving(counts: Counter[str]) -> AsyncIterator[Place]:
-    server = await asyncio.start_server(Served(shout, counts).serve, "127.0.0.1", 0)
+async def serving(counts: Counter[str]) -> AsyncIterator[HostPort]:
+    server = await asyncio.start_server(PushPullServer(shout, counts).serve, "127.0.0.1", 0)
     async with server:
         yield server.sockets[0].getsockname()[:2]
 
 
 async def test_a_frame_goes_and_a_frame_comes() -> None:
     async with serving(Counter()) as place:
-        assert await ask(place, b"a" * 900_000) == b"A" * 7_200_000
+        assert await push_pull(place, b"a" * 900_000) == b"A" * 7_200_000
 
 
 async def test_who_is_not_answered_is_told_by_the_end() -> None:
     async with serving(Counter()) as place:
         with pytest.raises(EOFError):
-            await ask(place, b"")
+            await push_pull(place, b"")
 
 
 async def test_a_frame_over_the_bound_is_refused_unread() -> None:
     counts: Counter[str] = Counter()
     async with serving(counts) as place:
         reader, writer = await asyncio.open_connection(*place)
-        writer.write(struct.pack(">I", MAX_ASKED + 1))
+        writer.write(struct.pack(">I", MAX_REQUEST + 1))
         assert await reader.read() == b""
         await hung_up(writer)
     assert counts == {"exchange_broken": 1}
@@ -56,17 +56,17 @@ async def test_an_answer_over_the_bound_is_refused() -> None:
         writer.close()
 
     async with await asyncio.start_server(boast, "127.0.0.1", 0) as server:
-        with pytest.raises(FrameRefused):
-            await ask(server.sockets[0].getsockname()[:2], b"x")
+        with pytest.raises(FrameTooLarge):
+            await push_pull(server.sockets[0].getsockname()[:2], b"x")
 
 
 async def test_who_holds_a_connection_open_is_let_go_at_the_end() -> None:
-    served = Served(shout, Counter())
+    served = PushPullServer(shout, Counter())
     async with await asyncio.start_server(served.serve, "127.0.0.1", 0) as server:
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname()[:2])
-        await eventually(lambda: served.held == 1, "it is served")
+        await eventually(lambda: served.connections == 1, "it is served")
         await served.close()
-        assert served.held == 0
+        assert served.connections == 0
         async with asyncio.timeout(5):
             assert await reader.read() == b""
         await hung_up(writer)
@@ -75,9 +75,9 @@ async def test_who_holds_a_connection_open_is_let_go_at_the_end() -> None:
 async def test_strangers_hold_only_so_many_places() -> None:
     counts: Counter[str] = Counter()
     async with serving(counts) as place:
-        idle = [await asyncio.open_connection(*place) for _ in range(MAX_SERVED + 3)]
+        idle = [await asyncio.open_connection(*place) for _ in range(MAX_CONNECTIONS + 3)]
         await eventually(lambda: counts["exchange_no_place"] == 3, "three are turned away")
         for _, writer in idle:
             await hung_up(writer)
-        await eventually(lambda: counts["exchange_broken"] == MAX_SERVED, "the places are free again")
-        assert await ask(place, b"a") == b"A" * 8
+        await eventually(lambda: counts["exchange_broken"] == MAX_CONNECTIONS, "the places are free again")
+        assert await push_pull(place, b"a") == b"A" * 8

@@ -11,15 +11,15 @@ import socket
 import pytest
 
 from grid.mesh.udp import MAX_NETWORKS, MAX_TASKS, TooManyNetworks, open_mesh
-from grid.seal.aead import Drop
+from grid.seal.aead import DropReason
 from grid.swim import codec
-from grid.swim.members import Claim
-from grid.swim.messages import FactHeard, Kind, Lane, MemberDown, MemberLeft, Message
+from grid.swim.members import MemberUpdate
+from grid.swim.messages import FactReceived, Lane, MemberDown, MemberLeft, Message, MessageKind
 from grid.swim.node import SwimNode
 from grid.swim.tuning import tuned
 from tests.kit.eventually import eventually
 from tests.kit.mesh_processes import MEMORY_KB, resident_kb
-from tests.kit.meshes import KEY, NETWORK, QUICK, Site, all_know, keyring, opened, sites
+from tests.kit.meshes import KEY, NETWORK, QUICK, MeshSite, all_know, keyring, opened, sites
 
 OTHER_KEY = b"o" * 32
 
@@ -28,8 +28,8 @@ def node(name: str) -> SwimNode:
     return SwimNode(name, "127.0.0.1:1", 7, random.Random(1), QUICK)
 
 
-def heard(site: Site, lane: Lane) -> list[bytes]:
-    return [e.payload for e in site.events if isinstance(e, FactHeard) and e.lane is lane]
+def heard(site: MeshSite, lane: Lane) -> list[bytes]:
+    return [e.payload for e in site.events if isinstance(e, FactReceived) and e.lane is lane]
 
 
 async def test_three_sites_find_each_other_and_hear_what_each_says() -> None:
@@ -100,7 +100,7 @@ async def test_a_cut_heals_by_itself() -> None:
         await eventually(lambda: all_know(three), "one membership again")
 
 
-async def traffic(site: Site) -> None:
+async def traffic(site: MeshSite) -> None:
     """A few datagrams come in."""
     before = site.mesh.counts["received"]
     await eventually(lambda: site.mesh.counts["received"] > before + 3, "traffic goes on")
@@ -114,7 +114,7 @@ async def test_keys_rotate_under_traffic_without_a_suspicion() -> None:
                 site.mesh.rekey(NETWORK, keyring(*ring))
                 await traffic(site)
         assert all_know(three)
-        assert not any(site.mesh.counts[Drop.NOT_AUTHENTIC] for site in three)
+        assert not any(site.mesh.counts[DropReason.NOT_AUTHENTIC] for site in three)
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ async def test_keys_rotate_under_traffic_without_a_suspicion() -> None:
 )
 async def test_who_does_not_belong_is_not_heard(ring: object) -> None:
     async with opened("west") as west, opened("stranger", [west.address], ring=ring) as stranger:  # type: ignore[arg-type]
-        await eventually(lambda: west.mesh.counts[Drop.NOT_AUTHENTIC] >= 2, "its calls are dropped")
+        await eventually(lambda: west.mesh.counts[DropReason.NOT_AUTHENTIC] >= 2, "its calls are dropped")
         assert not west.living()
         assert not stranger.living()
 
@@ -158,13 +158,15 @@ async def test_garbage_is_dropped_by_reason_and_nothing_else_happens(count: int)
         await eventually(lambda: all_know(two), "both know each other")
         counts, before = two[0].mesh.counts, resident_kb()
         await flood(("127.0.0.1", two[0].mesh.port), count)
-        await eventually(lambda: sum(counts[drop] for drop in Drop) > 0.9 * count, "it came, and is counted")
-        assert counts[Drop.NOT_OURS] > count / 2
-        assert counts[Drop.NOT_AUTHENTIC] > count / 5
+        await eventually(
+            lambda: sum(counts[drop] for drop in DropReason) > 0.9 * count, "it came, and is counted"
+        )
+        assert counts[DropReason.NOT_OURS] > count / 2
+        assert counts[DropReason.NOT_AUTHENTIC] > count / 5
         assert resident_kb() - before < MEMORY_KB
         await eventually(lambda: all_know(two), "both still know each other")
         assert two[0].node.view.table.members.keys() == {"east"}
-        assert set(counts) <= {*Drop, "sent", "received", "exchanged", "exchange_broken"}
+        assert set(counts) <= {*DropReason, "sent", "received", "exchanged", "exchange_broken"}
 
 
 async def test_networks_share_a_socket_and_not_their_members() -> None:
@@ -196,9 +198,9 @@ async def test_networks_are_bounded() -> None:
 async def test_work_under_way_is_bounded() -> None:
     async with opened("here") as site:
         for number in range(MAX_TASKS + 1):
-            host = Claim(f"site-{number}", f"127.0.1.{number}:9", number, 1)
+            host = MemberUpdate(f"site-{number}", f"127.0.1.{number}:9", number, 1)
             site.mesh.datagram_received(
-                keyring().seal(codec.encode(Message(Kind.WELCOME, 0, 77, host))), None
+                keyring().seal(codec.encode(Message(MessageKind.WELCOME, 0, 77, host))), None
             )
         assert site.mesh.counts["too_busy"] == 1
         await eventually(lambda: site.mesh.counts["exchange_broken"] == MAX_TASKS, "nobody answers there")

@@ -13,36 +13,38 @@ from hypothesis import strategies as st
 from grid.contract.overlay import Admission, Credential, Overlay, Scope, Tier
 from grid.contract.parse import parse
 from grid.contract.write import write
-from grid.overlay.render import MAX_ROUTED_BYTES, Memo, next_revision, render
-from grid.overlay.target import Rendered, Target
-from grid.scoring.admission import Reason
-from grid.scoring.distance import NOWHERE, Place
-from grid.scoring.health import Phase
-from grid.scoring.offer import Freshness, Offer, View
-from grid.scoring.rank import Order, Preference
+from grid.overlay.render import MAX_ROUTED_BYTES, RenderCache, next_revision, render
+from grid.overlay.target import OverlayTarget, RenderedOverlay
+from grid.scoring.admission import AdmissionReason
+from grid.scoring.distance import UNKNOWN_LOCATION, SiteLocation
+from grid.scoring.health import ProviderPhase
+from grid.scoring.offer import Freshness, GatewayView, Offer
+from grid.scoring.rank import RankingPolicy, RoutingOrder
 from grid.scoring.signals import Signals
 from tests.kit.offers import EAST, EDGE_EAST, EDGE_WEST, WEST, offer
 
 GOLDEN = Path(__file__).parents[2] / "golden"
 NOW = 1_784_980_800.0
-GEOGRAPHY = Preference()
+GEOGRAPHY = RankingPolicy()
 CREDENTIAL = Credential("bearer_token", "grid-system", "provider-credential", "token")
 EAST_A = offer(EAST, cluster="gateway-provider-east-a", credential=CREDENTIAL, provider="sim-a")
 EAST_B = offer(EAST, cluster="gateway-provider-east-b", provider="sim-b")
-CLOSING = offer(WEST, name="closing-model", admission=Admission.EXISTING_ONLY, reason=Reason.OVERLOADED)
+CLOSING = offer(
+    WEST, name="closing-model", admission=Admission.EXISTING_ONLY, reason=AdmissionReason.OVERLOADED
+)
 LOST = offer(
     EAST,
     name="closing-model",
     freshness=Freshness.STALE,
     admission=Admission.EXISTING_ONLY,
-    reason=Reason.STALE,
+    reason=AdmissionReason.STALE,
 )
 GRID = [EAST_A, EAST_B, offer(WEST), CLOSING, LOST]
 
 
-def target(view: View = EDGE_EAST, **changes: object) -> Target:
+def target(view: GatewayView = EDGE_EAST, **changes: object) -> OverlayTarget:
     site = view.place.site or "edge-lost"
-    found = Target("grid-1", "production", f"public-{site}", site, view, max_age_s=300.0)
+    found = OverlayTarget("grid-1", "production", f"public-{site}", site, view, max_age_s=300.0)
     return dataclasses.replace(found, **changes)  # type: ignore[arg-type]
 
 
@@ -55,26 +57,26 @@ def by_capability(offers: list[Offer]) -> dict[tuple[str, str], list[Offer]]:
 
 def rendered(
     offers: list[Offer],
-    view: View = EDGE_EAST,
+    view: GatewayView = EDGE_EAST,
     previous: Overlay | None = None,
     now: float = NOW,
-    memo: Memo | None = None,
-) -> Rendered:
-    return render(target(view), by_capability(offers), GEOGRAPHY, previous, now, memo)
+    cache: RenderCache | None = None,
+) -> RenderedOverlay:
+    return render(target(view), by_capability(offers), GEOGRAPHY, previous, now, cache)
 
 
-def sites(found: Rendered) -> list[str]:
+def sites(found: RenderedOverlay) -> list[str]:
     return [candidate.site for candidate in found.overlay.candidates]
 
 
 @pytest.mark.parametrize(("name", "view"), [("edge-east", EDGE_EAST), ("edge-west", EDGE_WEST)])
-def test_the_same_grid_looks_different_from_two_edges(name: str, view: View) -> None:
+def test_the_same_grid_looks_different_from_two_edges(name: str, view: GatewayView) -> None:
     golden = (GOLDEN / f"overlay-{name}.json").read_bytes()
     assert write(rendered(GRID, view).overlay).decode() == golden.decode()
 
 
-@pytest.mark.parametrize(("view"), [EDGE_EAST, EDGE_WEST, View(NOWHERE)])
-def test_what_is_rendered_its_readers_accept(view: View) -> None:
+@pytest.mark.parametrize(("view"), [EDGE_EAST, EDGE_WEST, GatewayView(UNKNOWN_LOCATION)])
+def test_what_is_rendered_its_readers_accept(view: GatewayView) -> None:
     overlay = rendered(GRID, view).overlay
     scope = Scope("production", overlay.gateway, overlay.site)
     assert parse(write(overlay), expected=scope, now=NOW) == overlay
@@ -96,12 +98,15 @@ def test_what_is_rendered_its_readers_accept(view: View) -> None:
             id="spoofed request location cannot affect ordering",
         ),
         pytest.param(
-            [offer(EAST, phase=Phase.UNAVAILABLE)], EDGE_EAST, [], id="nothing eligible is authoritative"
+            [offer(EAST, phase=ProviderPhase.UNAVAILABLE)],
+            EDGE_EAST,
+            [],
+            id="nothing eligible is authoritative",
         ),
         pytest.param([], EDGE_EAST, [], id="nothing offered is authoritative"),
     ],
 )
-def test_candidates(offers: list[Offer], view: View, expected: list[str]) -> None:
+def test_candidates(offers: list[Offer], view: GatewayView, expected: list[str]) -> None:
     found = rendered(offers, view)
     assert sites(found) == expected
     assert parse(write(found.overlay)).revision == 1
@@ -109,20 +114,20 @@ def test_candidates(offers: list[Offer], view: View, expected: list[str]) -> Non
 
 def test_selection_tiers_preserve_policy_health_residency_and_location_ordering() -> None:
     """Worst first in the list; each stands behind all that are nearer, and what a gate refuses is not there."""
-    sovereign = View(Place("edge", "eu", "z", "eu"))
+    sovereign = GatewayView(SiteLocation("edge", "eu", "z", "eu"))
     places = [
-        Place("unknown", "", "", "eu"),
-        Place("far", "us", "", "eu"),
-        Place("region", "eu", "y", "eu"),
-        Place("zone", "eu", "z", "eu"),
-        Place("edge", "eu", "z", "eu"),
+        SiteLocation("unknown", "", "", "eu"),
+        SiteLocation("far", "us", "", "eu"),
+        SiteLocation("region", "eu", "y", "eu"),
+        SiteLocation("zone", "eu", "z", "eu"),
+        SiteLocation("edge", "eu", "z", "eu"),
     ]
     offers = [
         *(offer(place) for place in places),
-        offer(Place("down", "eu", "z", "eu"), phase=Phase.UNAVAILABLE),
-        offer(Place("abroad", "eu", "z", "us")),
-        offer(Place("private", "eu", "z", "eu"), access=(("team", "a"),)),
-        offer(Place("closing", "eu", "z", "eu"), admission=Admission.EXISTING_ONLY),
+        offer(SiteLocation("down", "eu", "z", "eu"), phase=ProviderPhase.UNAVAILABLE),
+        offer(SiteLocation("abroad", "eu", "z", "us")),
+        offer(SiteLocation("private", "eu", "z", "eu"), access=(("team", "a"),)),
+        offer(SiteLocation("closing", "eu", "z", "eu"), admission=Admission.EXISTING_ONLY),
     ]
     found = rendered(offers, sovereign).overlay.candidates
     assert [(candidate.site, candidate.tier) for candidate in found] == [
@@ -214,7 +219,7 @@ def test_duplicates_are_left_out_and_named() -> None:
 
 def test_beyond_1024_the_lowest_ranked_of_any_model_go() -> None:
     many = [
-        offer(Place(f"s{number}", "us-east"), name=f"m{model}", cluster=f"c{number}")
+        offer(SiteLocation(f"s{number}", "us-east"), name=f"m{model}", cluster=f"c{number}")
         for model in range(3)
         for number in range(400)
     ]
@@ -226,7 +231,10 @@ def test_beyond_1024_the_lowest_ranked_of_any_model_go() -> None:
 
 
 def test_a_document_fits_its_configmap() -> None:
-    long = [offer(Place(f"{number:04}" + "é" * 124, "us-east"), cluster="c" * 256) for number in range(1024)]
+    long = [
+        offer(SiteLocation(f"{number:04}" + "é" * 124, "us-east"), cluster="c" * 256)
+        for number in range(1024)
+    ]
     credential = Credential("bearer_token", "n" * 250, "s" * 250, "k" * 250)
     found = rendered([dataclasses.replace(one, credential=credential) for one in long])
     assert found.dropped > 0
@@ -235,7 +243,7 @@ def test_a_document_fits_its_configmap() -> None:
 
 
 def test_the_byte_bound_leaves_short_names_alone() -> None:
-    many = [offer(Place(f"site-{number}", "us-east"), credential=CREDENTIAL) for number in range(1024)]
+    many = [offer(SiteLocation(f"site-{number}", "us-east"), credential=CREDENTIAL) for number in range(1024)]
     found = rendered(many)
     assert found.dropped == 0
     assert len(write(found.overlay)) < MAX_ROUTED_BYTES
@@ -247,22 +255,22 @@ def test_the_byte_bound_leaves_short_names_alone() -> None:
 )
 def test_a_memo_changes_no_result(steps: list[tuple[int, object]]) -> None:
     """A grid that changes step by step, rendered with what was remembered and from scratch."""
-    memo, offers = Memo(), list(GRID)
+    cache, offers = RenderCache(), list(GRID)
     kept = fresh = None
     for at, (place, change) in enumerate(steps):
         if change is None:
             offers = [one for one in GRID if one is not GRID[place]]
         elif place < len(offers):
             offers[place] = change(offers[place])  # type: ignore[operator]
-        kept = rendered(offers, previous=kept, now=NOW + at, memo=memo).overlay
+        kept = rendered(offers, previous=kept, now=NOW + at, cache=cache).overlay
         fresh = rendered(offers, previous=fresh, now=NOW + at).overlay
         assert kept == fresh
 
 
 def test_a_memo_forgets_when_the_view_or_preference_changes() -> None:
-    memo = Memo()
-    rendered(GRID, EDGE_EAST, memo=memo)
-    assert sites(rendered(GRID, EDGE_WEST, memo=memo)) == sites(rendered(GRID, EDGE_WEST))
-    score_first = Preference(Order.SCORE_FIRST)
-    again = render(target(EDGE_WEST), by_capability(GRID), score_first, None, NOW, memo)
+    cache = RenderCache()
+    rendered(GRID, EDGE_EAST, cache=cache)
+    assert sites(rendered(GRID, EDGE_WEST, cache=cache)) == sites(rendered(GRID, EDGE_WEST))
+    score_first = RankingPolicy(RoutingOrder.SCORE_FIRST)
+    again = render(target(EDGE_WEST), by_capability(GRID), score_first, None, NOW, cache)
     assert again == render(target(EDGE_WEST), by_capability(GRID), score_first, None, NOW)

@@ -15,15 +15,23 @@ import pytest
 
 from grid.contract.names import LABEL_AUTO_DISCOVERED, LABEL_GATEWAY, LABEL_MANAGED_BY, LABEL_NETWORK
 from grid.contract.parse import parse
-from grid.kube.lease import Candidacy, Terms
-from grid.kube.port import CONFIG_MAP, EVENT, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Kind, KubeFault
-from grid.reconcile.act import configmap, event
+from grid.kube.api import (
+    CONFIG_MAP,
+    EVENT,
+    GRID_NETWORK,
+    GRID_SITE,
+    INFERENCE_PROVIDER,
+    KubeError,
+    ResourceKind,
+)
+from grid.kube.leader_election import LeaderElector, LeaseTiming
+from grid.mesh.interface import NullMesh
 from grid.reconcile.actions import Emit, WriteOverlay
-from grid.reconcile.loop import Loop
+from grid.reconcile.apply.manifests import configmap, event
+from grid.reconcile.loop import ReconcileLoop
 from grid.reconcile.main import assemble
-from grid.reconcile.mesh import Alone
-from grid.reconcile.scrape import session
-from grid.reconcile.settings import Settings
+from grid.reconcile.observe.metrics_scraper import session
+from grid.reconcile.settings import OperatorSettings
 from tests.kit.eventually import eventually
 from tests.kit.fake_kube import FakeKube
 from tests.kit.resources import gateway, network, provider, site
@@ -37,8 +45,8 @@ class Running:
     """A loop on a fake API, with its lease in the test's hands."""
 
     kube: FakeKube
-    loop: Loop
-    candidacy: Candidacy
+    loop: ReconcileLoop
+    elector: LeaderElector
 
     def stored(self) -> str | None:
         document = self.kube.shown(CONFIG_MAP, NAME, SYSTEM)
@@ -48,7 +56,7 @@ class Running:
         text = self.stored()
         return [c.cluster for c in parse(text.encode()).candidates] if text else []
 
-    def status(self, kind: Kind, name: str) -> dict[str, Any]:
+    def status(self, kind: ResourceKind, name: str) -> dict[str, Any]:
         document = self.kube.shown(kind, name)
         found: dict[str, Any] = (document or {}).get("status", {})
         return found
@@ -58,7 +66,7 @@ class Running:
         return next((each["message"] for each in conditions if each["type"] == kind), "")
 
 
-async def put(kube: FakeKube, kind: Kind, made: dict[str, Any]) -> None:
+async def put(kube: FakeKube, kind: ResourceKind, made: dict[str, Any]) -> None:
     metadata = {"name": made["metadata"]["name"], "labels": made["metadata"].get("labels", {})}
     await kube.apply(kind, {"metadata": metadata, "spec": made["spec"]})
 
@@ -75,16 +83,23 @@ async def running(
         await put(kube, GRID_SITE, site("here"))
         await put(kube, INFERENCE_PROVIDER, provider("sim"))
     woken = asyncio.Event()
-    settings = Settings("here", SYSTEM, instance, "127.0.0.1", 1, tmp_path, Terms(), 0.05)
-    candidacy = Candidacy(
-        kube, SYSTEM, "grid-operator", instance, time.monotonic, time.time, Terms(30, 20, 0.01), woken.set
+    settings = OperatorSettings("here", SYSTEM, instance, "127.0.0.1", 1, tmp_path, LeaseTiming(), 0.05)
+    elector = LeaderElector(
+        kube,
+        SYSTEM,
+        "grid-operator",
+        instance,
+        time.monotonic,
+        time.time,
+        LeaseTiming(30, 20, 0.01),
+        woken.set,
     )
     async with session() as http, asyncio.TaskGroup() as group:
-        loop = assemble(settings, kube, http, candidacy, woken, Alone())
+        loop = assemble(settings, kube, http, elector, woken, NullMesh())
         loop.tick_s = 0.05
-        tasks = [group.create_task(candidacy.run()), group.create_task(loop.run())]
+        tasks = [group.create_task(elector.run()), group.create_task(loop.run())]
         try:
-            yield Running(kube, loop, candidacy)
+            yield Running(kube, loop, elector)
         finally:
             for task in tasks:
                 task.cancel()
@@ -127,7 +142,7 @@ def writes_of(operator: Running) -> int:
 async def test_storms_pass_and_it_converges(tmp_path: Path, status: int) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
-        operator.kube.faults += [KubeFault(status, "Storm", 0.0)] * 12
+        operator.kube.faults += [KubeError(status, "Storm", 0.0)] * 12
         await operator.kube.end_streams()
         await eventually(lambda: not operator.kube.faults, "the storm is over")
         await put(
@@ -252,10 +267,10 @@ async def test_who_does_not_lead_writes_nothing_and_is_ready(tmp_path: Path) -> 
             await eventually(lambda: follower.loop.observer.reads, "it reads")
             looks = leases(leader)
             await eventually(lambda: leases(leader) > looks + 10, "both have looked at the lease")
-            assert not follower.candidacy.leads
+            assert not follower.elector.is_leader
             assert follower.loop.last is None
             assert list(follower.loop.not_ready()) == []
-            assert list(follower.loop.explained("production", "edge-us-east")) == []
+            assert list(follower.loop.explain("production", "edge-us-east")) == []
 
 
 def leases(operator: Running) -> int:
@@ -265,17 +280,17 @@ def leases(operator: Running) -> int:
 async def test_what_a_turn_found_can_be_explained(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
-        lines = list(operator.loop.explained("production", "edge-us-east"))
+        lines = list(operator.loop.explain("production", "edge-us-east"))
         phase = operator.loop.last and operator.loop.last.outcomes["production"][0].phase
         assert lines == [
             f"edge-us-east of production: revision 1, 0 candidates, {phase}",
             "inference_model shared-model",
             "  -  here by gateway-here: refused, site_not_active",
         ]
-        _, other = operator.loop.explained("production", "edge-us-east", "other-model")
+        _, other = operator.loop.explain("production", "edge-us-east", "other-model")
         assert other == "nobody offers other-model; there are: shared-model"
         assert list(operator.loop.gateways()) == ["edge-us-east of production"]
-        assert list(operator.loop.explained("production", "nobody")) == []
+        assert list(operator.loop.explain("production", "nobody")) == []
         said = json.loads(json.dumps(operator.loop.status()))["overlays"][0]
         assert (said["gateway"], said["revision"], said["candidates"]) == ("edge-us-east", "1", 0)
         assert (

@@ -43,7 +43,7 @@ def test_who_cannot_find_the_leader_is_told_where_to_ask(
 
 
 async def test_an_explanation_that_cannot_be_written_is_no_crash() -> None:
-    page = admin.Page("/explain", lambda _: admin.text("why"), "POST")
+    page = admin.AdminRoute("/explain", lambda _: admin.text("why"), "POST")
     server = await admin.serve([page], "127.0.0.1", 0)
     asked = ["--network", "n", "--gateway", "g", "--url", f"http://127.0.0.1:{server.port}"]
     full = os.open("/dev/full", os.O_WRONLY)

@@ -16,12 +16,12 @@ import httpx
 import pytest
 
 from edge.simulator.process import Process
-from grid.kube.port import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Kind
+from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, ResourceKind
 from grid.sync.file import read
 from tests.kit import simulators
 from tests.kit.certs import Authority
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
-from tests.kit.operators import DEADLINE_S, door, free_port, identity, operator, overlay_of, told
+from tests.kit.operators import DEADLINE_S, free_port, identity, operator, overlay_of, told
 from tests.kit.resources import gateway
 
 EAST, WEST = "provider-east", "provider-west"
@@ -53,7 +53,9 @@ async def soon(look: Callable[[], Awaitable[Any]], expected: Any) -> None:
         await asyncio.sleep(0.02)
 
 
-async def apply(api: EmbeddedApi, kind: Kind, name: str, spec: dict[str, Any], **metadata: Any) -> None:
+async def apply(
+    api: EmbeddedApi, kind: ResourceKind, name: str, spec: dict[str, Any], **metadata: Any
+) -> None:
     await api.client.apply(kind, {"metadata": {"name": name, **metadata}, "spec": spec})
 
 
@@ -141,7 +143,7 @@ async def press(simulator: Process, queue: int | None) -> None:
         assert answer.is_success
 
 
-async def phase(grid: Grid, kind: Kind, name: str) -> str:
+async def phase(grid: Grid, kind: ResourceKind, name: str) -> str:
     return str(((await grid.api.client.get(kind, name)).get("status") or {}).get("phase"))
 
 
@@ -168,12 +170,12 @@ async def test_the_main_job(grid: Grid) -> None:
 
         await soon(lambda: clusters(grid), ["gateway-sim-b", *west])
         await soon(lambda: phase(grid, INFERENCE_PROVIDER, "sim-a"), "Unavailable")
-        assert "refused, provider_unavailable" in await first.explained("production", EDGES[0])
+        assert "refused, provider_unavailable" in await first.explain("production", EDGES[0])
 
         before = await overlay_of(grid.api, EDGES[0])
         await first.kill()
         async with operator(grid.api, grid.tls, EAST) as second:
-            await soon(second.leads, True)
+            await soon(second.is_leader, True)
             async with simulated(grid, "sim-a"):
                 await soon(lambda: tops(grid, EDGES[0]), [east, west])
             after = await overlay_of(grid.api, EDGES[0])
@@ -203,7 +205,7 @@ async def test_a_restart_rewrites_nothing(grid: Grid) -> None:
             await first.kill()
         before = await versions(grid)
         async with operator(grid.api, grid.tls, EAST) as second:
-            await soon(second.leads, True)
+            await soon(second.is_leader, True)
             await soon(lambda: turned(second, 3), True)
             assert await versions(grid) == before
 
@@ -242,16 +244,16 @@ async def test_another_replica_takes_over_and_an_edited_overlay_is_restored(grid
         simulated(grid, *grid.ports),
         operator(grid.api, grid.tls, EAST) as first,
     ):
-        await soon(first.leads, True)
+        await soon(first.is_leader, True)
         async with operator(grid.api, grid.tls, EAST) as second:
             await soon(
                 lambda: tops(grid, EDGES[0]),
                 [["gateway-sim-a", "gateway-sim-b"], ["gateway-sim-c", "gateway-sim-d"]],
             )
-            await soon(second.leads, False)
+            await soon(second.is_leader, False)
             await soon(second.ready, 200)
             await first.kill()
-            await soon(second.leads, True)
+            await soon(second.is_leader, True)
             await soon(lambda: turned(second, 2), True)
             name = f"grid-overlay-production-{EDGES[0]}"
             good = await grid.api.client.get(CONFIG_MAP, name, SYSTEM)
@@ -278,7 +280,7 @@ async def test_a_key_where_our_certificate_belongs_takes_nobody_out(grid: Grid) 
             await soon(lambda: readiness(grid, EAST), ("False", "TrustMaterialInvalid"))
             assert await first.stop() == 0
         async with operator(grid.api, grid.tls, EAST) as second:
-            await soon(second.leads, True)
+            await soon(second.is_leader, True)
             await soon(lambda: turned(second, 5), True)
             assert await readiness(grid, WEST) == ("True", "TlsVerified")
             assert await tops(grid, EDGES[0]) == halves

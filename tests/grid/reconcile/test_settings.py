@@ -6,15 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from grid.kube.lease import Terms
-from grid.reconcile.settings import GatewayService, MeshSettings, SettingsInvalid, read_settings
+from grid.kube.leader_election import LeaseTiming
+from grid.mesh.settings import GatewayService, MeshSettings
+from grid.reconcile.settings import SettingsInvalid, read_settings
 
 
 def test_what_is_not_said_has_its_default() -> None:
     found = read_settings({"GRID_SITE": "east"}, "one")
     assert (found.site, found.namespace, found.instance) == ("east", "grid-system", "one")
     assert (found.admin_host, found.admin_port) == ("127.0.0.1", 9090)
-    assert (found.tls, found.lease) == (Path("/etc/grid/site-tls"), Terms(15.0, 10.0, 2.5))
+    assert (found.tls, found.lease) == (Path("/etc/grid/site-tls"), LeaseTiming(15.0, 10.0, 2.5))
 
 
 def test_a_pod_answers_on_its_own_address() -> None:
@@ -29,8 +30,8 @@ def test_admin_pages_may_be_at_a_v6_address(env: dict[str, str]) -> None:
 
 def test_a_lab_may_be_quicker() -> None:
     found = read_settings({"GRID_SITE": "e", "GRID_LEASE_S": "3", "GRID_PROBE_EVERY_S": "0.3"}, "one")
-    assert found.lease == Terms(3.0, 2.0, 0.5)
-    assert found.reach_every_s == 0.3
+    assert found.lease == LeaseTiming(3.0, 2.0, 0.5)
+    assert found.probe_every_s == 0.3
 
 
 def test_where_the_mesh_is_heard_and_answered() -> None:

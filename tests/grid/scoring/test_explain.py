@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from grid.contract.overlay import Admission
-from grid.scoring.admission import Reason
-from grid.scoring.distance import Place
+from grid.scoring.admission import AdmissionReason
+from grid.scoring.distance import SiteLocation
 from grid.scoring.explain import explain, parts
-from grid.scoring.health import Phase
+from grid.scoring.health import ProviderPhase
 from grid.scoring.offer import Freshness
-from grid.scoring.rank import Preference, rank
+from grid.scoring.rank import RankingPolicy, rank
 from grid.scoring.signals import Signals
 from tests.kit.offers import EAST, EDGE_EAST, WEST, offer
 
@@ -20,11 +20,15 @@ def test_explain() -> None:
         offer(EAST, Signals(0.5, 0.5, 0.5, 2500.0, 0.0), provider="sim-a"),
         offer(EAST, provider="sim-b"),
         offer(
-            WEST, Signals(), freshness=Freshness.STALE, admission=Admission.EXISTING_ONLY, reason=Reason.STALE
+            WEST,
+            Signals(),
+            freshness=Freshness.STALE,
+            admission=Admission.EXISTING_ONLY,
+            reason=AdmissionReason.STALE,
         ),
-        offer(Place("down"), phase=Phase.UNAVAILABLE),
+        offer(SiteLocation("down"), phase=ProviderPhase.UNAVAILABLE),
     ]
-    assert list(explain(rank(offers, EDGE_EAST, Preference()), Preference())) == [
+    assert list(explain(rank(offers, EDGE_EAST, RankingPolicy()), RankingPolicy())) == [
         (
             "0  provider-east by gateway-provider-east: new_and_existing (open), same_region, fresh, score 7.60 = "
             "locality 2.10 + queue 1.50 + kv 1.00 + prefix 1.00 + latency 1.00 + cost 1.00"
@@ -39,5 +43,5 @@ def test_explain() -> None:
 
 
 def test_the_parts_make_the_score() -> None:
-    (placed,) = rank([offer(EAST, Signals(0.3, 0.2, 0.9, 40.0, 0.01))], EDGE_EAST, Preference()).ranked
-    assert parts(placed, Preference()).total == pytest.approx(placed.score)
+    (placed,) = rank([offer(EAST, Signals(0.3, 0.2, 0.9, 40.0, 0.01))], EDGE_EAST, RankingPolicy()).ranked
+    assert parts(placed, RankingPolicy()).total == pytest.approx(placed.score)

@@ -7,15 +7,15 @@ import dataclasses
 import pytest
 
 from grid.contract.overlay import Admission
-from grid.scoring.admission import Reason
-from grid.scoring.distance import NOWHERE, Place
+from grid.scoring.admission import AdmissionReason
+from grid.scoring.distance import UNKNOWN_LOCATION, SiteLocation
 from grid.scoring.gates import Refusal, admitted, refuse
-from grid.scoring.health import Phase
-from grid.scoring.offer import Freshness, Offer, Profile, View
+from grid.scoring.health import ProviderPhase
+from grid.scoring.offer import Freshness, GatewayProfile, GatewayView, Offer
 from tests.kit.offers import EDGE_EAST, offer
 
 LABELLED = dataclasses.replace(EDGE_EAST, labels={"tier": "gold", "team": "a"})
-EU_EDGE = View(Place("edge", "eu", "", "eu"))
+EU_EDGE = GatewayView(SiteLocation("edge", "eu", "", "eu"))
 GOLD = (("tier", "gold"),)
 
 
@@ -31,23 +31,33 @@ GOLD = (("tier", "gold"),)
             Refusal.ACCESS_POLICY,
             id="one label differs",
         ),
-        pytest.param(offer(access=GOLD), View(NOWHERE), Refusal.ACCESS_POLICY, id="an edge that is nowhere"),
+        pytest.param(
+            offer(access=GOLD),
+            GatewayView(UNKNOWN_LOCATION),
+            Refusal.ACCESS_POLICY,
+            id="an edge that is nowhere",
+        ),
         pytest.param(offer(), EU_EDGE, Refusal.RESIDENCY, id="the provider says no zone"),
         pytest.param(
-            offer(Place("p", "eu", "", "us")), EU_EDGE, Refusal.RESIDENCY, id="another sovereignty zone"
+            offer(SiteLocation("p", "eu", "", "us")),
+            EU_EDGE,
+            Refusal.RESIDENCY,
+            id="another sovereignty zone",
         ),
-        pytest.param(offer(Place("p", "eu", "", "eu")), EU_EDGE, None, id="the same sovereignty zone"),
+        pytest.param(offer(SiteLocation("p", "eu", "", "eu")), EU_EDGE, None, id="the same sovereignty zone"),
         pytest.param(
-            offer(Place("p", "eu", "", "us")), EDGE_EAST, None, id="an edge without one does not ask"
+            offer(SiteLocation("p", "eu", "", "us")), EDGE_EAST, None, id="an edge without one does not ask"
         ),
         pytest.param(offer(trusted=False), EDGE_EAST, Refusal.SITE_NOT_ACTIVE, id="a site not verified"),
         pytest.param(
-            offer(phase=Phase.UNAVAILABLE),
+            offer(phase=ProviderPhase.UNAVAILABLE),
             EDGE_EAST,
             Refusal.PROVIDER_UNAVAILABLE,
             id="a provider that is down",
         ),
-        pytest.param(offer(phase=Phase.DEGRADED), EDGE_EAST, None, id="a degraded one is admission's matter"),
+        pytest.param(
+            offer(phase=ProviderPhase.DEGRADED), EDGE_EAST, None, id="a degraded one is admission's matter"
+        ),
         pytest.param(
             offer(freshness=Freshness.EXPIRED), EDGE_EAST, Refusal.STATE_EXPIRED, id="state long lost"
         ),
@@ -60,7 +70,7 @@ GOLD = (("tier", "gold"),)
         pytest.param(offer(admission=Admission.EXISTING_ONLY), EDGE_EAST, None, id="existing sessions only"),
     ],
 )
-def test_gates(what: Offer, view: View, refusal: Refusal | None) -> None:
+def test_gates(what: Offer, view: GatewayView, refusal: Refusal | None) -> None:
     assert refuse(what, view) is refusal
 
 
@@ -68,16 +78,16 @@ def test_the_first_gate_in_the_documents_order_gives_the_reason() -> None:
     hopeless = offer(
         access=GOLD,
         trusted=False,
-        phase=Phase.UNAVAILABLE,
+        phase=ProviderPhase.UNAVAILABLE,
         freshness=Freshness.EXPIRED,
         admission=Admission.NONE,
     )
     found = []
     for repair in (
         {"access": ()},
-        {"place": Place("p", "eu", "", "eu")},
+        {"place": SiteLocation("p", "eu", "", "eu")},
         {"trusted": True},
-        {"phase": Phase.AVAILABLE},
+        {"phase": ProviderPhase.AVAILABLE},
         {"freshness": Freshness.FRESH},
         {"admission": Admission.NEW_AND_EXISTING},
     ):
@@ -91,20 +101,38 @@ def test_the_first_gate_in_the_documents_order_gives_the_reason() -> None:
     ("reason", "profile", "admission"),
     [
         pytest.param(
-            Reason.AWAITING_SAMPLE, Profile.EXTERNAL, Admission.EXISTING_ONLY, id="unknown, external"
+            AdmissionReason.AWAITING_SAMPLE,
+            GatewayProfile.EXTERNAL,
+            Admission.EXISTING_ONLY,
+            id="unknown, external",
         ),
         pytest.param(
-            Reason.AWAITING_SAMPLE, Profile.WORKLOAD, Admission.NEW_AND_EXISTING, id="unknown, workload"
+            AdmissionReason.AWAITING_SAMPLE,
+            GatewayProfile.WORKLOAD,
+            Admission.NEW_AND_EXISTING,
+            id="unknown, workload",
         ),
         pytest.param(
-            Reason.METRICS_MISSING, Profile.WORKLOAD, Admission.NEW_AND_EXISTING, id="missing, workload"
+            AdmissionReason.METRICS_MISSING,
+            GatewayProfile.WORKLOAD,
+            Admission.NEW_AND_EXISTING,
+            id="missing, workload",
         ),
-        pytest.param(Reason.OVERLOADED, Profile.WORKLOAD, Admission.EXISTING_ONLY, id="overloaded, workload"),
-        pytest.param(Reason.STALE, Profile.WORKLOAD, Admission.EXISTING_ONLY, id="stale, workload"),
+        pytest.param(
+            AdmissionReason.OVERLOADED,
+            GatewayProfile.WORKLOAD,
+            Admission.EXISTING_ONLY,
+            id="overloaded, workload",
+        ),
+        pytest.param(
+            AdmissionReason.STALE, GatewayProfile.WORKLOAD, Admission.EXISTING_ONLY, id="stale, workload"
+        ),
     ],
 )
 def test_only_a_workload_gateway_goes_on_with_what_is_unknown(
-    reason: Reason, profile: Profile, admission: Admission
+    reason: AdmissionReason, profile: GatewayProfile, admission: Admission
 ) -> None:
-    found = admitted(offer(admission=Admission.EXISTING_ONLY, reason=reason), View(NOWHERE, {}, profile))
+    found = admitted(
+        offer(admission=Admission.EXISTING_ONLY, reason=reason), GatewayView(UNKNOWN_LOCATION, {}, profile)
+    )
     assert found is admission

@@ -6,54 +6,66 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from grid.scoring.health import Health, Phase, Thresholds, Verdict, probed, unknown
+from grid.scoring.health import (
+    HealthState,
+    HealthThresholds,
+    ProbeResult,
+    ProviderPhase,
+    initial_health,
+    record_probe,
+)
 
-DEFAULT = Thresholds()
-LETTERS = {".": Verdict.OK, "e": Verdict.ERROR, "x": Verdict.NO_ANSWER}
-SETTLED = {Phase.AVAILABLE: "..", Phase.DEGRADED: "eee", Phase.UNAVAILABLE: "xxx", Phase.PENDING: ""}
+DEFAULT = HealthThresholds()
+LETTERS = {".": ProbeResult.OK, "e": ProbeResult.ERROR, "x": ProbeResult.NO_ANSWER}
+SETTLED = {
+    ProviderPhase.AVAILABLE: "..",
+    ProviderPhase.DEGRADED: "eee",
+    ProviderPhase.UNAVAILABLE: "xxx",
+    ProviderPhase.PENDING: "",
+}
 
 
-def after(verdicts: str, thresholds: Thresholds = DEFAULT) -> Health:
-    health = unknown(0.0)
+def after(verdicts: str, thresholds: HealthThresholds = DEFAULT) -> HealthState:
+    health = initial_health(0.0)
     for at, letter in enumerate(verdicts, 1):
-        health = probed(health, LETTERS[letter], thresholds, float(at))
+        health = record_probe(health, LETTERS[letter], thresholds, float(at))
     return health
 
 
 @pytest.mark.parametrize(
     ("verdicts", "phase", "since"),
     [
-        pytest.param("", Phase.PENDING, 0, id="nothing probed"),
-        pytest.param(".", Phase.PENDING, 0, id="one success is not yet health"),
-        pytest.param("..", Phase.AVAILABLE, 2, id="two are"),
-        pytest.param("....", Phase.AVAILABLE, 2, id="it keeps the time it began"),
-        pytest.param("..xx", Phase.AVAILABLE, 2, id="two failures are not yet an outage"),
-        pytest.param("..xxx", Phase.UNAVAILABLE, 5, id="three are"),
-        pytest.param("..xx.xx", Phase.AVAILABLE, 2, id="a success between starts the count again"),
-        pytest.param("..eee", Phase.DEGRADED, 5, id="errors degrade"),
-        pytest.param("..xxe", Phase.DEGRADED, 5, id="the last of the streak names it"),
-        pytest.param("..eeexx", Phase.DEGRADED, 5, id="two worse ones are not yet worse"),
-        pytest.param("..eeexxx", Phase.UNAVAILABLE, 8, id="from bad to worse"),
-        pytest.param("xxx.", Phase.UNAVAILABLE, 3, id="one success does not recover"),
-        pytest.param("xxx.x.", Phase.UNAVAILABLE, 3, id="nor two with a failure between"),
-        pytest.param("xxx..", Phase.AVAILABLE, 5, id="two in a row do"),
+        pytest.param("", ProviderPhase.PENDING, 0, id="nothing probed"),
+        pytest.param(".", ProviderPhase.PENDING, 0, id="one success is not yet health"),
+        pytest.param("..", ProviderPhase.AVAILABLE, 2, id="two are"),
+        pytest.param("....", ProviderPhase.AVAILABLE, 2, id="it keeps the time it began"),
+        pytest.param("..xx", ProviderPhase.AVAILABLE, 2, id="two failures are not yet an outage"),
+        pytest.param("..xxx", ProviderPhase.UNAVAILABLE, 5, id="three are"),
+        pytest.param("..xx.xx", ProviderPhase.AVAILABLE, 2, id="a success between starts the count again"),
+        pytest.param("..eee", ProviderPhase.DEGRADED, 5, id="errors degrade"),
+        pytest.param("..xxe", ProviderPhase.DEGRADED, 5, id="the last of the streak names it"),
+        pytest.param("..eeexx", ProviderPhase.DEGRADED, 5, id="two worse ones are not yet worse"),
+        pytest.param("..eeexxx", ProviderPhase.UNAVAILABLE, 8, id="from bad to worse"),
+        pytest.param("xxx.", ProviderPhase.UNAVAILABLE, 3, id="one success does not recover"),
+        pytest.param("xxx.x.", ProviderPhase.UNAVAILABLE, 3, id="nor two with a failure between"),
+        pytest.param("xxx..", ProviderPhase.AVAILABLE, 5, id="two in a row do"),
     ],
 )
-def test_health(verdicts: str, phase: Phase, since: float) -> None:
+def test_health(verdicts: str, phase: ProviderPhase, since: float) -> None:
     assert (after(verdicts).phase, after(verdicts).since) == (phase, since)
 
 
 def test_thresholds_are_honoured() -> None:
-    assert after("x", Thresholds(failures=1)).phase is Phase.UNAVAILABLE
-    assert after(".", Thresholds(successes=1)).phase is Phase.AVAILABLE
+    assert after("x", HealthThresholds(failures=1)).phase is ProviderPhase.UNAVAILABLE
+    assert after(".", HealthThresholds(successes=1)).phase is ProviderPhase.AVAILABLE
 
 
 @given(
-    st.sampled_from(Phase).filter(lambda phase: phase is not Phase.PENDING),
+    st.sampled_from(ProviderPhase).filter(lambda phase: phase is not ProviderPhase.PENDING),
     st.sampled_from(list(LETTERS)),
     st.integers(0, 6),
 )
-def test_one_odd_result_never_moves_a_settled_provider(phase: Phase, odd: str, place: int) -> None:
+def test_one_odd_result_never_moves_a_settled_provider(phase: ProviderPhase, odd: str, place: int) -> None:
     """Whatever one result of a steady row is replaced by, the phase stays all along."""
     steady = SETTLED[phase]
     row = steady + steady[0] * place + odd + steady[0] * 4

@@ -10,16 +10,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from grid.contract.overlay import ADMISSION_ORDER, TIER_ORDER, Admission, Tier
-from grid.scoring.admission import Reason
-from grid.scoring.distance import NOWHERE, Place, distance
+from grid.scoring.admission import AdmissionReason
+from grid.scoring.distance import UNKNOWN_LOCATION, SiteLocation, distance
 from grid.scoring.gates import Refusal
-from grid.scoring.health import Phase
-from grid.scoring.offer import Freshness, Offer, View
-from grid.scoring.rank import DEAD_BAND, Order, Placed, Preference, Ranking, rank
-from grid.scoring.signals import PRESETS, Category, Signals, Weights
+from grid.scoring.health import ProviderPhase
+from grid.scoring.offer import Freshness, GatewayView, Offer
+from grid.scoring.rank import DEAD_BAND, Ranking, RankingPolicy, RoutingOrder, ScoredOffer, rank
+from grid.scoring.signals import PRESETS, BackendKind, Signals, Weights
 from tests.kit.offers import EAST, EDGE_EAST, EDGE_WEST, WEST, offer
 
-GEOGRAPHY, SCORE = Preference(Order.GEOGRAPHY_FIRST), Preference(Order.SCORE_FIRST)
+GEOGRAPHY, SCORE = RankingPolicy(RoutingOrder.GEOGRAPHY_FIRST), RankingPolicy(RoutingOrder.SCORE_FIRST)
 BUSY, IDLE = Signals(queue=0.8, kv_cache=0.6), Signals(queue=0.0, kv_cache=0.0)
 
 
@@ -45,7 +45,7 @@ def sites(ranking: Ranking) -> list[str]:
             id="edge-west prefers provider-west",
         ),
         pytest.param(
-            [offer(EAST, phase=Phase.UNAVAILABLE), offer(WEST)],
+            [offer(EAST, phase=ProviderPhase.UNAVAILABLE), offer(WEST)],
             EDGE_EAST,
             GEOGRAPHY,
             ["provider-west"],
@@ -74,7 +74,7 @@ def sites(ranking: Ranking) -> list[str]:
         ),
         pytest.param(
             [
-                offer(EAST, BUSY, admission=Admission.EXISTING_ONLY, reason=Reason.OVERLOADED),
+                offer(EAST, BUSY, admission=Admission.EXISTING_ONLY, reason=AdmissionReason.OVERLOADED),
                 offer(WEST, IDLE),
             ],
             EDGE_EAST,
@@ -104,14 +104,14 @@ def sites(ranking: Ranking) -> list[str]:
             id="provider access policy evaluates the edge site's labels",
         ),
         pytest.param(
-            [offer(EAST, category=Category.API_PROVIDER), offer(Place("other-east", "us-east"))],
+            [offer(EAST, category=BackendKind.API_PROVIDER), offer(SiteLocation("other-east", "us-east"))],
             EDGE_EAST,
             GEOGRAPHY,
             ["other-east", "provider-east"],
             id="own capacity comes before a third party's at the same distance",
         ),
         pytest.param(
-            [offer(EAST), offer(Place("nowhere-said")), offer(WEST)],
+            [offer(EAST), offer(SiteLocation("nowhere-said")), offer(WEST)],
             EDGE_EAST,
             GEOGRAPHY,
             ["provider-east", "provider-west", "nowhere-said"],
@@ -126,7 +126,9 @@ def sites(ranking: Ranking) -> list[str]:
         ),
     ],
 )
-def test_order(offers: list[Offer], view: View, preference: Preference, expected: list[str]) -> None:
+def test_order(
+    offers: list[Offer], view: GatewayView, preference: RankingPolicy, expected: list[str]
+) -> None:
     assert sites(rank(offers, view, preference)) == expected
 
 
@@ -138,13 +140,13 @@ def test_the_computed_flip_of_busy_near_against_idle_far() -> None:
 
 
 def test_an_edge_that_is_nowhere_sees_everything_at_an_unknown_distance() -> None:
-    ranking = rank([offer(EAST), offer(WEST)], View(NOWHERE), GEOGRAPHY)
+    ranking = rank([offer(EAST), offer(WEST)], GatewayView(UNKNOWN_LOCATION), GEOGRAPHY)
     assert {placed.tier for placed in ranking.ranked} == {Tier.UNKNOWN}
 
 
 def test_without_metrics_an_order_is_distance_and_then_the_stable_id() -> None:
-    preference = Preference(weights=PRESETS["noMetrics"])
-    twins = [offer(Place(site, "us-east"), weights=PRESETS["noMetrics"]) for site in ("a", "b", "c")]
+    preference = RankingPolicy(weights=PRESETS["noMetrics"])
+    twins = [offer(SiteLocation(site, "us-east"), weights=PRESETS["noMetrics"]) for site in ("a", "b", "c")]
     expected = sorted(twins, key=lambda twin: twin.stable_id)
     assert [placed.offer for placed in rank(twins, EDGE_EAST, preference).ranked] == expected
 
@@ -156,7 +158,7 @@ def test_freshness_breaks_a_tie_of_score() -> None:
 
 
 def test_who_was_refused_is_said_with_the_reason() -> None:
-    down, closed = offer(EAST, phase=Phase.UNAVAILABLE), offer(WEST, admission=Admission.NONE)
+    down, closed = offer(EAST, phase=ProviderPhase.UNAVAILABLE), offer(WEST, admission=Admission.NONE)
     ranking = rank([closed, down], EDGE_EAST, GEOGRAPHY)
     assert ranking.ranked == ()
     assert {(item.offer.place.site, item.refusal) for item in ranking.refused} == {
@@ -173,22 +175,24 @@ def test_of_two_providers_that_are_one_candidate_the_first_by_name_is_kept() -> 
 
 
 def test_of_two_providers_that_are_one_candidate_the_one_that_is_up_is_kept() -> None:
-    first, second = offer(EAST, provider="a", phase=Phase.UNAVAILABLE), offer(EAST, provider="b")
+    first, second = offer(EAST, provider="a", phase=ProviderPhase.UNAVAILABLE), offer(EAST, provider="b")
     ranking = rank([second, first], EDGE_EAST, GEOGRAPHY)
     assert [placed.offer for placed in ranking.ranked] == [second]
     assert ranking.duplicates == ()
 
 
 REGIONS = st.sampled_from(["", "us-east", "eu-west"])
-PLACES = st.builds(Place, st.sampled_from(["edge", "a", "b", "c"]), REGIONS, st.sampled_from(["", "z"]))
+PLACES = st.builds(
+    SiteLocation, st.sampled_from(["edge", "a", "b", "c"]), REGIONS, st.sampled_from(["", "z"])
+)
 SHARES = st.none() | st.sampled_from([0.0, 0.1, 0.15, 0.5, 0.55, 0.9])
 KNOWN = (Tier.SAME_SITE, Tier.SAME_ZONE, Tier.SAME_REGION, Tier.CROSS_REGION)
-EDGE = View(Place("edge", "us-east", "z"))
+EDGE = GatewayView(SiteLocation("edge", "us-east", "z"))
 AT = {
-    Tier.SAME_SITE: Place("edge", "us-east", "z"),
-    Tier.SAME_ZONE: Place("near", "us-east", "z"),
-    Tier.SAME_REGION: Place("same", "us-east", "y"),
-    Tier.CROSS_REGION: Place("far", "eu-west", "z"),
+    Tier.SAME_SITE: SiteLocation("edge", "us-east", "z"),
+    Tier.SAME_ZONE: SiteLocation("near", "us-east", "z"),
+    Tier.SAME_REGION: SiteLocation("same", "us-east", "y"),
+    Tier.CROSS_REGION: SiteLocation("far", "eu-west", "z"),
 }
 
 
@@ -199,8 +203,8 @@ def offer_lists(draw: st.DrawFn) -> list[Offer]:
             draw(PLACES),
             Signals(draw(SHARES), draw(SHARES)),
             cluster=f"c{number}",
-            category=draw(st.sampled_from(Category)),
-            phase=draw(st.sampled_from(Phase)),
+            category=draw(st.sampled_from(BackendKind)),
+            phase=draw(st.sampled_from(ProviderPhase)),
             freshness=draw(st.sampled_from(Freshness)),
             admission=draw(st.sampled_from(Admission)),
         )
@@ -209,14 +213,17 @@ def offer_lists(draw: st.DrawFn) -> list[Offer]:
 
 
 PREFERENCES = st.builds(
-    Preference, st.sampled_from(Order), st.sampled_from([Weights(), *PRESETS.values()]), st.just(DEAD_BAND)
+    RankingPolicy,
+    st.sampled_from(RoutingOrder),
+    st.sampled_from([Weights(), *PRESETS.values()]),
+    st.just(DEAD_BAND),
 )
 
 
 @given(offer_lists(), PREFERENCES, st.randoms(use_true_random=False), st.booleans())
 def test_the_order_is_total_and_the_same_however_offers_come_in(
     offers: list[Offer],
-    preference: Preference,
+    preference: RankingPolicy,
     random: Random,
     remembered: bool,
 ) -> None:
@@ -229,28 +236,32 @@ def test_the_order_is_total_and_the_same_however_offers_come_in(
 
 
 @given(offer_lists(), PREFERENCES)
-def test_without_a_past_the_order_is_the_sort_key(offers: list[Offer], preference: Preference) -> None:
+def test_without_a_past_the_order_is_the_sort_key(offers: list[Offer], preference: RankingPolicy) -> None:
     ranked = rank(offers, EDGE, preference).ranked
     assert list(ranked) == sorted(ranked, key=lambda placed: sort_key(placed, preference.order))
 
 
 @given(offer_lists(), PREFERENCES)
-def test_an_order_that_stands_is_kept_when_ranked_again(offers: list[Offer], preference: Preference) -> None:
+def test_an_order_that_stands_is_kept_when_ranked_again(
+    offers: list[Offer], preference: RankingPolicy
+) -> None:
     first = rank(offers, EDGE, preference)
     assert rank(offers, EDGE, preference, positions(first)) == first
 
 
-@given(st.lists(st.floats(-DEAD_BAND / 2, DEAD_BAND / 2), min_size=4, max_size=4), st.sampled_from(Order))
-def test_a_wiggle_within_the_dead_band_changes_no_order(wiggle: list[float], order: Order) -> None:
-    twins = [offer(Place(site, "us-east")) for site in "abcd"]
-    first = rank(twins, EDGE, Preference(order))
+@given(
+    st.lists(st.floats(-DEAD_BAND / 2, DEAD_BAND / 2), min_size=4, max_size=4), st.sampled_from(RoutingOrder)
+)
+def test_a_wiggle_within_the_dead_band_changes_no_order(wiggle: list[float], order: RoutingOrder) -> None:
+    twins = [offer(SiteLocation(site, "us-east")) for site in "abcd"]
+    first = rank(twins, EDGE, RankingPolicy(order))
     wiggled = [dataclasses.replace(twin, base=twin.base + by) for twin, by in zip(twins, wiggle, strict=True)]
-    assert positions(rank(wiggled, EDGE, Preference(order), positions(first))) == positions(first)
+    assert positions(rank(wiggled, EDGE, RankingPolicy(order), positions(first))) == positions(first)
 
 
 @given(offer_lists(), PREFERENCES, st.data())
 def test_two_that_were_there_swap_only_by_more_than_the_dead_band(
-    offers: list[Offer], preference: Preference, data: st.DataObject
+    offers: list[Offer], preference: RankingPolicy, data: st.DataObject
 ) -> None:
     old = data.draw(st.permutations(range(len(offers))))
     previous = {item.stable_id: place for place, item in zip(old, offers, strict=True)}
@@ -267,8 +278,8 @@ def test_two_that_were_there_swap_only_by_more_than_the_dead_band(
     st.sampled_from(KNOWN),
     st.sampled_from(KNOWN),
     SHARES,
-    st.sampled_from(Category),
-    st.sampled_from(Order),
+    st.sampled_from(BackendKind),
+    st.sampled_from(RoutingOrder),
     st.data(),
 )
 def test_moving_a_provider_closer_never_lowers_it(
@@ -276,8 +287,8 @@ def test_moving_a_provider_closer_never_lowers_it(
     one: Tier,
     other: Tier,
     queue: float | None,
-    category: Category,
-    order: Order,
+    category: BackendKind,
+    order: RoutingOrder,
     data: st.DataObject,
 ) -> None:
     """Over known distances; the one that moves keeps its identity and its past."""
@@ -288,7 +299,7 @@ def test_moving_a_provider_closer_never_lowers_it(
     ids = [item.stable_id for item in (*others, moving)]
     past = data.draw(st.permutations(ids))[: data.draw(st.integers(0, len(ids)))]
     previous = {stable_id: place for place, stable_id in enumerate(past)}
-    preference = Preference(order)
+    preference = RankingPolicy(order)
     before = positions(rank([*others, moving], EDGE, preference, previous))[moving.stable_id]
     after = positions(rank([*others, moved], EDGE, preference, previous))[moving.stable_id]
     assert after <= before
@@ -298,13 +309,13 @@ def positions(ranking: Ranking) -> dict[str, int]:
     return {placed.offer.stable_id: place for place, placed in enumerate(ranking.ranked)}
 
 
-def hard(placed: Placed, preference: Preference) -> tuple[object, ...]:
+def hard(placed: ScoredOffer, preference: RankingPolicy) -> tuple[object, ...]:
     return sort_key(placed, preference.order)[:2]
 
 
-def sort_key(placed: Placed, order: Order) -> tuple[object, ...]:
+def sort_key(placed: ScoredOffer, order: RoutingOrder) -> tuple[object, ...]:
     """The document's words: the order's parts, one by one, smaller standing first."""
     admission, tier = ADMISSION_ORDER[placed.admission], TIER_ORDER[placed.tier]
-    if order is Order.GEOGRAPHY_FIRST:
+    if order is RoutingOrder.GEOGRAPHY_FIRST:
         return (admission, tier, -placed.score, not placed.fresh, placed.offer.stable_id)
     return (admission, not placed.fresh, -placed.score, tier, placed.offer.stable_id)

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from grid.contract.overlay import TIER_ORDER, Tier
-from grid.scoring.signals import LOCALITY, PRESETS, Category, Score, Signals, Weights, score, score_anywhere
+from grid.scoring.signals import LOCALITY, PRESETS, BackendKind, Score, Signals, Weights, base_score, score
 
 ONES = Weights(1, 1, 1, 1, 1, 1)
 SIGNALS = st.builds(
@@ -29,7 +29,7 @@ SIGNALS = st.builds(
     ],
 )
 def test_signals_are_brought_to_one(signals: Signals, parts: tuple[float, ...]) -> None:
-    found = score(signals, Category.OTHER, Tier.UNKNOWN, ONES)
+    found = score(signals, BackendKind.OTHER, Tier.UNKNOWN, ONES)
     assert (
         found.queue_depth,
         found.kv_cache,
@@ -42,14 +42,14 @@ def test_signals_are_brought_to_one(signals: Signals, parts: tuple[float, ...]) 
 @pytest.mark.parametrize(
     ("category", "by_tier"),
     [
-        pytest.param(Category.LOCAL, (1.0, 0.9, 0.7, 0.4, 0.5), id="own, declared here"),
-        pytest.param(Category.REMOTE, (1.0, 0.9, 0.7, 0.4, 0.5), id="own, declared elsewhere"),
-        pytest.param(Category.CLOUD_MANAGED, (0.2,) * 5, id="a cloud's, wherever"),
-        pytest.param(Category.API_PROVIDER, (0.1,) * 5, id="a third party's, wherever"),
-        pytest.param(Category.OTHER, (0.5,) * 5, id="nobody knows whose"),
+        pytest.param(BackendKind.LOCAL, (1.0, 0.9, 0.7, 0.4, 0.5), id="own, declared here"),
+        pytest.param(BackendKind.REMOTE, (1.0, 0.9, 0.7, 0.4, 0.5), id="own, declared elsewhere"),
+        pytest.param(BackendKind.CLOUD_MANAGED, (0.2,) * 5, id="a cloud's, wherever"),
+        pytest.param(BackendKind.API_PROVIDER, (0.1,) * 5, id="a third party's, wherever"),
+        pytest.param(BackendKind.OTHER, (0.5,) * 5, id="nobody knows whose"),
     ],
 )
-def test_locality(category: Category, by_tier: tuple[float, ...]) -> None:
+def test_locality(category: BackendKind, by_tier: tuple[float, ...]) -> None:
     assert tuple(LOCALITY[category][tier] for tier in TIER_ORDER) == by_tier
 
 
@@ -67,15 +67,15 @@ def test_presets(preset: str, weights: Weights) -> None:
 
 
 def test_the_best_score_is_thirteen() -> None:
-    best = score(Signals(0, 0, 1, 0, 0), Category.LOCAL, Tier.SAME_SITE, Weights())
+    best = score(Signals(0, 0, 1, 0, 0), BackendKind.LOCAL, Tier.SAME_SITE, Weights())
     assert best == Score(3, 3, 2, 2, 2, 1)
     assert best.total == 13
 
 
-@given(SIGNALS, st.sampled_from(Category), st.sampled_from(Tier))
+@given(SIGNALS, st.sampled_from(BackendKind), st.sampled_from(Tier))
 def test_a_score_is_its_shared_part_and_its_locality(
-    signals: Signals, category: Category, tier: Tier
+    signals: Signals, category: BackendKind, tier: Tier
 ) -> None:
     whole = score(signals, category, tier, Weights())
-    assert whole.total == pytest.approx(score_anywhere(signals, Weights()) + 3.0 * LOCALITY[category][tier])
+    assert whole.total == pytest.approx(base_score(signals, Weights()) + 3.0 * LOCALITY[category][tier])
     assert 0 <= whole.total <= 13

@@ -10,24 +10,24 @@ from hypothesis import strategies as st
 
 from grid.seal import aead
 from grid.swim import codec
-from grid.swim.codec import MAX_ADDRESS, MAX_COUNT, MAX_SITE, Unspeakable, decode, encode
-from grid.swim.members import Claim, State
-from grid.swim.messages import Fact, Kind, Lane, Malformed, Message
+from grid.swim.codec import MAX_ADDRESS, MAX_COUNT, MAX_SITE, EncodeError, decode, encode
+from grid.swim.members import MemberState, MemberUpdate
+from grid.swim.messages import DecodeFailure, Fact, Lane, Message, MessageKind
 from grid.swim.tuning import MAX_EXCHANGE, MAX_TEXT
 
-EAST = Claim("east", "127.0.0.1:7946", 7, 3)
-PING = Message(Kind.PING, 9, 5, EAST, about="west")
+EAST = MemberUpdate("east", "127.0.0.1:7946", 7, 3)
+PING = Message(MessageKind.PING, 9, 5, EAST, about="west")
 
 names = st.text(st.characters(codec="utf-8", categories=["L", "N", "P"]), min_size=1, max_size=32)
 counts = st.integers(0, MAX_COUNT)
 words = st.integers(0, 2**32 - 1)
-claims = st.builds(
-    Claim,
+updates = st.builds(
+    MemberUpdate,
     names,
     names.filter(lambda n: len(n.encode()) <= MAX_ADDRESS),
     words,
     counts,
-    st.sampled_from(State),
+    st.sampled_from(MemberState),
 )
 facts = st.builds(
     Fact,
@@ -40,13 +40,13 @@ facts = st.builds(
 )
 messages = st.builds(
     Message,
-    st.sampled_from(Kind),
+    st.sampled_from(MessageKind),
     words,
     words,
-    claims,
+    updates,
     names | st.just(""),
     st.just("") | st.just("10.0.0.1:7946"),
-    st.lists(claims, max_size=5).map(tuple),
+    st.lists(updates, max_size=5).map(tuple),
     st.lists(facts, max_size=5).map(tuple),
 )
 
@@ -74,7 +74,7 @@ def _without_ages(message: Message) -> object:
         message.sender,
         message.about,
         message.at,
-        message.claims,
+        message.updates,
         facts,
     )
 
@@ -84,7 +84,7 @@ def _without_ages(message: Message) -> object:
 @example(b"\x01")
 @example(b"\x01" * 1300)
 def test_any_bytes_are_a_message_or_malformed(text: bytes) -> None:
-    assert isinstance(decode(text), Message | Malformed)
+    assert isinstance(decode(text), Message | DecodeFailure)
 
 
 @given(messages, st.data())
@@ -93,75 +93,79 @@ def test_a_damaged_message_is_a_message_or_malformed(message: Message, data: st.
     for _ in range(data.draw(st.integers(1, 4))):
         text[data.draw(st.integers(0, len(text) - 1))] = data.draw(st.integers(0, 255))
     cut = data.draw(st.integers(0, len(text)))
-    assert isinstance(decode(bytes(text[:cut]), MAX_EXCHANGE), Message | Malformed)
+    assert isinstance(decode(bytes(text[:cut]), MAX_EXCHANGE), Message | DecodeFailure)
 
 
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        pytest.param(b"", Malformed.MALFORMED, id="nothing"),
-        pytest.param(b"\x02" + encode(PING)[1:], Malformed.VERSION, id="another version is dropped whole"),
-        pytest.param(encode(PING)[:-1], Malformed.MALFORMED, id="cut short"),
-        pytest.param(encode(PING) + b"\x01", Malformed.MALFORMED, id="half a section's head"),
+        pytest.param(b"", DecodeFailure.MALFORMED, id="nothing"),
         pytest.param(
-            encode(PING) + b"\x01\0\0\xff\xff", Malformed.MALFORMED, id="a section longer than the text"
+            b"\x02" + encode(PING)[1:], DecodeFailure.VERSION, id="another version is dropped whole"
         ),
-        pytest.param(encode(PING) + bytes(MAX_TEXT), Malformed.TOO_LARGE, id="too large"),
+        pytest.param(encode(PING)[:-1], DecodeFailure.MALFORMED, id="cut short"),
+        pytest.param(encode(PING) + b"\x01", DecodeFailure.MALFORMED, id="half a section's head"),
         pytest.param(
-            encode(PING).replace(b"east", b"ea\nt"), Malformed.MALFORMED, id="a control character in a name"
+            encode(PING) + b"\x01\0\0\xff\xff", DecodeFailure.MALFORMED, id="a section longer than the text"
+        ),
+        pytest.param(encode(PING) + bytes(MAX_TEXT), DecodeFailure.TOO_LARGE, id="too large"),
+        pytest.param(
+            encode(PING).replace(b"east", b"ea\nt"),
+            DecodeFailure.MALFORMED,
+            id="a control character in a name",
         ),
         pytest.param(
-            encode(PING).replace(b"east", b"ea\xfft"), Malformed.MALFORMED, id="a name that is no UTF-8"
+            encode(PING).replace(b"east", b"ea\xfft"), DecodeFailure.MALFORMED, id="a name that is no UTF-8"
         ),
     ],
 )
-def test_what_is_no_message_says_why(text: bytes, why: Malformed) -> None:
+def test_what_is_no_message_says_why(text: bytes, why: DecodeFailure) -> None:
     assert decode(text) is why
 
 
 def test_an_unknown_kind_is_read_for_its_claims() -> None:
-    text = bytearray(encode(Message(Kind.GOSSIP, 0, 0, EAST, claims=(EAST,))))
+    text = bytearray(encode(Message(MessageKind.GOSSIP, 0, 0, EAST, updates=(EAST,))))
     text[1] = 99
     heard = decode(bytes(text))
     assert isinstance(heard, Message)
-    assert (heard.kind, heard.claims) == (None, (EAST,))
+    assert (heard.kind, heard.updates) == (None, (EAST,))
 
 
 def test_an_unknown_section_is_skipped() -> None:
     heard = decode(
-        encode(PING) + struct.pack(">BI", 77, 3) + b"new" + codec.sections([codec.encode_claim(EAST)], [])
+        encode(PING) + struct.pack(">BI", 77, 3) + b"new" + codec.sections([codec.encode_update(EAST)], [])
     )
     assert isinstance(heard, Message)
-    assert heard.claims == (EAST,)
+    assert heard.updates == (EAST,)
 
 
 def test_bytes_after_a_claims_address_are_skipped() -> None:
-    longer = codec.encode_claim(EAST)[1:] + b"later"
+    longer = codec.encode_update(EAST)[1:] + b"later"
     heard = decode(
-        encode(PING) + codec.sections([bytes((len(longer),)) + longer, codec.encode_claim(EAST)], [])
+        encode(PING) + codec.sections([bytes((len(longer),)) + longer, codec.encode_update(EAST)], [])
     )
     assert isinstance(heard, Message)
-    assert heard.claims == (EAST, EAST)
+    assert heard.updates == (EAST, EAST)
 
 
 def test_a_claim_of_an_unknown_state_and_a_fact_of_an_unknown_lane_are_skipped() -> None:
-    strange = bytearray(codec.encode_claim(EAST))
+    strange = bytearray(codec.encode_update(EAST))
     strange[1] = 200
     fact = bytearray(codec.encode_fact(Fact(Lane.CERT, "east", 1, 0.0, bytes(8), b"x")))
     fact[4] = 200
     heard = decode(encode(PING) + codec.sections([bytes(strange)], [bytes(fact)]))
     assert isinstance(heard, Message)
-    assert (heard.claims, heard.facts) == ((), ())
+    assert (heard.updates, heard.facts) == ((), ())
 
 
 @pytest.mark.parametrize(
     "claim",
     [
-        pytest.param(Claim("", "a:1", 1, 1), id="no name"),
-        pytest.param(Claim("s" * (MAX_SITE + 1), "a:1", 1, 1), id="a name too long"),
-        pytest.param(Claim("east", "a" * (MAX_ADDRESS + 1), 1, 1), id="an address too long"),
+        pytest.param(MemberUpdate("", "a:1", 1, 1), id="no name"),
+        pytest.param(MemberUpdate("s" * (MAX_SITE + 1), "a:1", 1, 1), id="a name too long"),
+        pytest.param(MemberUpdate("east", "a" * (MAX_ADDRESS + 1), 1, 1), id="an address too long"),
     ],
 )
-def test_what_does_not_fit_is_not_said(claim: Claim) -> None:
-    with pytest.raises(Unspeakable):
-        codec.encode_claim(claim)
+def test_what_does_not_fit_is_not_said(claim: MemberUpdate) -> None:
+    with pytest.raises(EncodeError):
+        codec.encode_update(claim)

@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import pytest
 
-from grid.swim.messages import Lane, NameTaken
+from grid.swim.messages import Lane, NameConflict
 from grid.swim.tuning import tuned
-from tests.kit.sim_network import Host, SimNetwork, Weather
+from tests.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 
 SEED_ADDRESS = "site-0000:7946"
 
@@ -20,10 +20,12 @@ class History:
     def __init__(self, seed: int) -> None:
         self.chance = chance = random.Random(seed)
         delay_s = (0.001, chance.choice([0.05, 0.3]))
-        weather = Weather(loss=chance.choice([0, 0.05, 0.2]), duplicate=0.05, delay_s=delay_s, skew=0.02)
+        weather = NetworkConditions(
+            loss=chance.choice([0, 0.05, 0.2]), duplicate=0.05, delay_s=delay_s, skew=0.02
+        )
         self.network = SimNetwork(seed, tuned(1.0, 5.0), weather)
         self.network.grow(chance.randrange(3, 24))
-        self.mishaps: list[Callable[[Host], None]] = [
+        self.mishaps: list[Callable[[SimHost], None]] = [
             self.kill,
             self.restart,
             self.restart_a_dead_one,
@@ -41,19 +43,19 @@ class History:
         self.network.cut()
         self.resume()
 
-    def kill(self, host: Host) -> None:
+    def kill(self, host: SimHost) -> None:
         """Never the seed: who comes back without memory has nobody else to call."""
         if host.site != "site-0000":
             self.network.kill(host)
 
-    def restart(self, host: Host) -> None:
+    def restart(self, host: SimHost) -> None:
         self.network.restart(host, [SEED_ADDRESS], with_memory=self.chance.random() < 0.5)
 
-    def restart_a_dead_one(self, _: Host) -> None:
+    def restart_a_dead_one(self, _: SimHost) -> None:
         if dead := [host for host in self.network.hosts.values() if not host.is_up]:
             self.restart(self.chance.choice(dead))
 
-    def pause(self, host: Host) -> None:
+    def pause(self, host: SimHost) -> None:
         if host.missed is None:
             self.network.pause(host)
 
@@ -62,11 +64,11 @@ class History:
             if host.missed is not None:
                 self.network.resume(host)
 
-    def cut(self, _: Host) -> None:
+    def cut(self, _: SimHost) -> None:
         some = [host for host in self.network.up if self.chance.random() < 0.5]
         self.network.cut(some, [host for host in self.network.up if host not in some])
 
-    def publish(self, host: Host) -> None:
+    def publish(self, host: SimHost) -> None:
         lane, payload = (
             self.chance.choice(list(Lane)),
             self.chance.randbytes(self.chance.choice([10, 600, 3000])),
@@ -84,4 +86,4 @@ def test_any_history_ends_in_one_grid(seed: int) -> None:
     assert network.until(network.is_one, 200) is not None
     facts = [{(f.lane, f.origin): f.payload for f in host.node.view.facts} for host in network.up]
     assert all(held == facts[0] for held in facts)
-    assert not network.events(NameTaken), "a restart is no second node"
+    assert not network.events(NameConflict), "a restart is no second node"

@@ -11,28 +11,28 @@ from hypothesis import strategies as st
 
 from grid.swim.codec import decode_exchange, encode
 from grid.swim.facts import digest_of
-from grid.swim.members import Claim, State
+from grid.swim.members import MemberState, MemberUpdate
 from grid.swim.messages import (
     Event,
     Fact,
-    FactHeard,
-    Kind,
+    FactReceived,
     Lane,
+    MemberAlive,
     MemberChanged,
     MemberDown,
     MemberForgotten,
     MemberLeft,
     MemberSuspect,
-    MemberTrusted,
     MemberUp,
     Message,
-    NameTaken,
+    MessageKind,
+    NameConflict,
     Output,
-    Refuted,
     SendTo,
+    SuspicionRefuted,
     WakeAt,
 )
-from grid.swim.node import Memory, SwimNode
+from grid.swim.node import NodeCheckpoint, SwimNode
 from grid.swim.tuning import MAX_TEXT
 from tests.kit.swim_nodes import EAST, TUNING, WEST, events, here, message, node, sent, woken
 
@@ -45,48 +45,50 @@ def test_a_timer_that_goes_off_early_is_set_again() -> None:
 
 
 def test_a_ping_is_answered_where_its_sender_says_it_is() -> None:
-    outputs = node().receive(message(Kind.PING, seq=5, about="here"), 0.1)
-    ((address, ack),) = sent(outputs, Kind.ACK)
+    outputs = node().receive(message(MessageKind.PING, seq=5, about="here"), 0.1)
+    ((address, ack),) = sent(outputs, MessageKind.ACK)
     assert (address, ack.seq, ack.about, ack.sender.site) == ("east:1", 5, "east", "here")
     assert events(outputs) == [MemberUp("east", "east:1")]
 
 
 def test_a_ping_for_another_name_is_not_answered() -> None:
     subject = node()
-    assert not sent(subject.receive(message(Kind.PING, seq=5, about="other"), 0.1), Kind.ACK)
+    assert not sent(subject.receive(message(MessageKind.PING, seq=5, about="other"), 0.1), MessageKind.ACK)
     assert subject.view.counts["misdirected"] == 1
 
 
 def test_a_joiner_is_welcomed_with_members() -> None:
     subject = node()
-    subject.receive(message(Kind.GOSSIP, claims=(WEST,)), 0.1)
-    north = Claim("north", "north:1", 33, 1)
-    ((address, welcome),) = sent(subject.receive(message(Kind.JOIN, north), 0.2), Kind.WELCOME)
+    subject.receive(message(MessageKind.GOSSIP, updates=(WEST,)), 0.1)
+    north = MemberUpdate("north", "north:1", 33, 1)
+    ((address, welcome),) = sent(subject.receive(message(MessageKind.JOIN, north), 0.2), MessageKind.WELCOME)
     assert address == "north:1"
-    assert {EAST, WEST} <= set(welcome.claims)
+    assert {EAST, WEST} <= set(welcome.updates)
 
 
 def test_a_suspicion_of_this_node_is_refuted_at_once() -> None:
     subject = node()
-    subject.receive(message(Kind.GOSSIP), 0.1)
-    outputs = subject.receive(message(Kind.PING, seq=1, about="here", claims=(here(1, State.SUSPECT),)), 1.0)
-    ((_, ack),) = sent(outputs, Kind.ACK)
-    assert ack.sender == here(2, State.ALIVE)
-    assert Refuted(2) in events(outputs)
+    subject.receive(message(MessageKind.GOSSIP), 0.1)
+    outputs = subject.receive(
+        message(MessageKind.PING, seq=1, about="here", updates=(here(1, MemberState.SUSPECT),)), 1.0
+    )
+    ((_, ack),) = sent(outputs, MessageKind.ACK)
+    assert ack.sender == here(2, MemberState.ALIVE)
+    assert SuspicionRefuted(2) in events(outputs)
 
 
 def test_an_old_suspicion_of_this_node_is_nothing() -> None:
-    subject = node(memory=Memory(6, {}, ()))
-    outputs = subject.receive(message(Kind.GOSSIP, claims=(here(6, State.DEAD),)), 0.1)
+    subject = node(memory=NodeCheckpoint(6, {}, ()))
+    outputs = subject.receive(message(MessageKind.GOSSIP, updates=(here(6, MemberState.DEAD),)), 0.1)
     assert subject.view.me.incarnation == 7
-    assert Refuted(8) not in events(outputs)
+    assert SuspicionRefuted(8) not in events(outputs)
 
 
 def test_a_silent_member_is_asked_about_then_suspected_then_dead() -> None:
     subject = node()
-    outputs = subject.receive(message(Kind.GOSSIP, claims=(WEST,)), 0.0)
+    outputs = subject.receive(message(MessageKind.GOSSIP, updates=(WEST,)), 0.0)
     outputs = woken(subject, outputs, 20.0)
-    assert sent(outputs, Kind.PING_REQ)
+    assert sent(outputs, MessageKind.PING_REQ)
     assert events(outputs) == [
         MemberUp("east", "east:1"),
         MemberUp("west", "west:1"),
@@ -101,28 +103,30 @@ def _order(outputs: list[Output]) -> list[str]:
 
 def test_a_suspect_is_told_so_in_its_next_ping() -> None:
     subject = node()
-    outputs = woken(subject, subject.receive(message(Kind.GOSSIP), 0.0), 4.0)
-    pings = [m for _, m in sent(outputs, Kind.PING)]
-    assert EAST.as_state(State.SUSPECT) in pings[-1].claims
+    outputs = woken(subject, subject.receive(message(MessageKind.GOSSIP), 0.0), 4.0)
+    pings = [m for _, m in sent(outputs, MessageKind.PING)]
+    assert EAST.as_state(MemberState.SUSPECT) in pings[-1].updates
 
 
 def test_a_suspect_is_asked_each_round_until_it_answers() -> None:
     subject = node()
-    subject.receive(message(Kind.GOSSIP, EAST, claims=(WEST.as_state(State.SUSPECT),)), 0.1)
-    asked = [address for address, _ in sent(woken(subject, [], 3.5), Kind.PING) if address == WEST.address]
+    subject.receive(message(MessageKind.GOSSIP, EAST, updates=(WEST.as_state(MemberState.SUSPECT),)), 0.1)
+    asked = [
+        address for address, _ in sent(woken(subject, [], 3.5), MessageKind.PING) if address == WEST.address
+    ]
     assert len(asked) >= 3
-    refuted = Claim(WEST.site, WEST.address, WEST.instance, 2)
-    subject.receive(message(Kind.ACK, refuted), 3.6)
-    later = sent(woken(subject, [], 4.5), Kind.PING)
+    refuted = MemberUpdate(WEST.site, WEST.address, WEST.instance, 2)
+    subject.receive(message(MessageKind.ACK, refuted), 3.6)
+    later = sent(woken(subject, [], 4.5), MessageKind.PING)
     assert sum(address == WEST.address for address, _ in later) <= 1, "its turn in the ring, and no more"
 
 
 def test_a_sleep_is_noticed_once_and_gives_suspects_that_time_again() -> None:
     subject = node()
-    woken(subject, subject.receive(message(Kind.GOSSIP), 0.0), 3.0)
+    woken(subject, subject.receive(message(MessageKind.GOSSIP), 0.0), 3.0)
     deadline = subject.view.suspects["east"]
     for late in (100.0, 100.01, 100.02):
-        subject.receive(message(Kind.GOSSIP, WEST), late)
+        subject.receive(message(MessageKind.GOSSIP, WEST), late)
     assert subject.view.counts["slept"] == 1
     assert deadline + 90 < subject.view.suspects["east"] < deadline + 100
     outputs = woken(subject, subject.tick(100.03), 120.0)
@@ -131,39 +135,39 @@ def test_a_sleep_is_noticed_once_and_gives_suspects_that_time_again() -> None:
 
 def test_a_refutation_ends_the_suspicion() -> None:
     subject = node()
-    woken(subject, subject.receive(message(Kind.GOSSIP), 0.0), 3.0)
+    woken(subject, subject.receive(message(MessageKind.GOSSIP), 0.0), 3.0)
     assert "east" in subject.view.suspects
-    outputs = subject.receive(message(Kind.GOSSIP, Claim("east", "east:1", 11, 2)), 3.1)
-    assert events(outputs) == [MemberTrusted("east")]
+    outputs = subject.receive(message(MessageKind.GOSSIP, MemberUpdate("east", "east:1", 11, 2)), 3.1)
+    assert events(outputs) == [MemberAlive("east")]
     assert not subject.view.suspects
 
 
 def test_who_is_held_dead_is_told_so_whatever_it_says() -> None:
     subject = node()
-    subject.receive(message(Kind.GOSSIP), 0.0)
-    subject.receive(message(Kind.GOSSIP, WEST, claims=(EAST.as_state(State.DEAD),)), 0.1)
-    told = sent(subject.receive(message(Kind.GOSSIP), 0.2), Kind.GOSSIP)
-    assert EAST.as_state(State.DEAD) in [
-        m.claims[0] for address, m in told if address == "east:1" and m.claims
+    subject.receive(message(MessageKind.GOSSIP), 0.0)
+    subject.receive(message(MessageKind.GOSSIP, WEST, updates=(EAST.as_state(MemberState.DEAD),)), 0.1)
+    told = sent(subject.receive(message(MessageKind.GOSSIP), 0.2), MessageKind.GOSSIP)
+    assert EAST.as_state(MemberState.DEAD) in [
+        m.updates[0] for address, m in told if address == "east:1" and m.updates
     ]
 
 
 def test_a_probe_is_made_for_another_and_its_answer_passed_back() -> None:
     subject = node()
-    outputs = subject.receive(message(Kind.PING_REQ, seq=40, about="west", at="west:1"), 0.1)
-    ((address, ping),) = sent(outputs, Kind.PING)
+    outputs = subject.receive(message(MessageKind.PING_REQ, seq=40, about="west", at="west:1"), 0.1)
+    ((address, ping),) = sent(outputs, MessageKind.PING)
     assert (address, ping.about) == ("west:1", "west")
-    outputs = subject.receive(message(Kind.ACK, WEST, seq=ping.seq, about="here"), 0.2)
-    ((address, relayed),) = sent(outputs, Kind.RELAYED_ACK)
+    outputs = subject.receive(message(MessageKind.ACK, WEST, seq=ping.seq, about="here"), 0.2)
+    ((address, relayed),) = sent(outputs, MessageKind.RELAYED_ACK)
     assert (address, relayed.seq, relayed.about) == ("east:1", 40, "west")
 
 
 def test_a_relayed_answer_counts() -> None:
     subject = node()
-    outputs = woken(subject, subject.receive(message(Kind.GOSSIP, claims=(WEST,)), 0.0), 1.0)
-    ping = sent(outputs, Kind.PING)[-1][1]
+    outputs = woken(subject, subject.receive(message(MessageKind.GOSSIP, updates=(WEST,)), 0.0), 1.0)
+    ping = sent(outputs, MessageKind.PING)[-1][1]
     other = WEST if ping.about == "east" else EAST
-    subject.receive(message(Kind.RELAYED_ACK, other, seq=ping.seq, about=ping.about), 1.1)
+    subject.receive(message(MessageKind.RELAYED_ACK, other, seq=ping.seq, about=ping.about), 1.1)
     assert "west" not in subject.view.suspects
     woken(subject, subject.tick(1.2), 2.0)
     assert ping.about not in subject.view.suspects
@@ -171,7 +175,7 @@ def test_a_relayed_answer_counts() -> None:
 
 def test_a_goodbye_to_a_run_that_has_yet_to_hear_of_its_sender_is_heard() -> None:
     subject = node()
-    assert events(subject.receive(message(Kind.GOSSIP, WEST.as_state(State.LEFT)), 0.1)) == [
+    assert events(subject.receive(message(MessageKind.GOSSIP, WEST.as_state(MemberState.LEFT)), 0.1)) == [
         MemberLeft("west")
     ]
     assert not subject.view.table.living
@@ -179,22 +183,24 @@ def test_a_goodbye_to_a_run_that_has_yet_to_hear_of_its_sender_is_heard() -> Non
 
 def test_another_address_and_another_run_are_changes() -> None:
     subject = node()
-    subject.receive(message(Kind.GOSSIP), 0.0)
-    moved = Claim("east", "east:2", 11, 2)
-    assert events(subject.receive(message(Kind.GOSSIP, moved), 0.1)) == [MemberChanged("east", "east:2")]
+    subject.receive(message(MessageKind.GOSSIP), 0.0)
+    moved = MemberUpdate("east", "east:2", 11, 2)
+    assert events(subject.receive(message(MessageKind.GOSSIP, moved), 0.1)) == [
+        MemberChanged("east", "east:2")
+    ]
 
 
 def test_a_goodbye_is_said_to_all_of_a_few_and_then_nothing() -> None:
     subject = node()
-    subject.receive(message(Kind.GOSSIP, claims=(WEST,)), 0.0)
-    said = sent(subject.leave(1.0), Kind.GOSSIP)
+    subject.receive(message(MessageKind.GOSSIP, updates=(WEST,)), 0.0)
+    said = sent(subject.leave(1.0), MessageKind.GOSSIP)
     assert {(address, m.sender.state) for address, m in said} == {
-        ("east:1", State.LEFT),
-        ("west:1", State.LEFT),
+        ("east:1", MemberState.LEFT),
+        ("west:1", MemberState.LEFT),
     }
     assert (
         subject.tick(2.0)
-        == subject.receive(message(Kind.PING, about="here"), 2.0)
+        == subject.receive(message(MessageKind.PING, about="here"), 2.0)
         == subject.leave(3.0)
         == []
     )
@@ -202,57 +208,61 @@ def test_a_goodbye_is_said_to_all_of_a_few_and_then_nothing() -> None:
 
 def test_a_goodbye_is_reported_as_one() -> None:
     subject = node()
-    subject.receive(message(Kind.GOSSIP), 0.0)
-    assert events(subject.receive(message(Kind.GOSSIP, EAST.as_state(State.LEFT)), 1.0)) == [
+    subject.receive(message(MessageKind.GOSSIP), 0.0)
+    assert events(subject.receive(message(MessageKind.GOSSIP, EAST.as_state(MemberState.LEFT)), 1.0)) == [
         MemberLeft("east")
     ]
 
 
 def test_an_earlier_run_is_outbid_and_no_second_node() -> None:
     subject = node()
-    outputs = subject.receive(message(Kind.GOSSIP, claims=(here(9, State.ALIVE, instance=5),)), 0.1)
-    assert events(outputs)[1:] == [Refuted(10)]
-    outputs = subject.receive(message(Kind.GOSSIP, claims=(here(9, State.DEAD, instance=5),)), 0.2)
-    assert not any(isinstance(event, NameTaken) for event in events(outputs))
+    outputs = subject.receive(
+        message(MessageKind.GOSSIP, updates=(here(9, MemberState.ALIVE, instance=5),)), 0.1
+    )
+    assert events(outputs)[1:] == [SuspicionRefuted(10)]
+    outputs = subject.receive(
+        message(MessageKind.GOSSIP, updates=(here(9, MemberState.DEAD, instance=5),)), 0.2
+    )
+    assert not any(isinstance(event, NameConflict) for event in events(outputs))
 
 
 def test_another_living_node_of_this_name_is_told_of_and_not_fought_for_ever() -> None:
     subject = node()
     seen: list[Event] = []
     for incarnation in range(2, 60, 2):
-        rival = Claim("here", "rival:1", 5, incarnation)
-        seen += events(subject.receive(message(Kind.GOSSIP, claims=(rival,)), 1 + incarnation / 100))
-    assert seen.count(NameTaken("rival:1")) == 1
-    assert sum(isinstance(event, Refuted) for event in seen) == 2
+        rival = MemberUpdate("here", "rival:1", 5, incarnation)
+        seen += events(subject.receive(message(MessageKind.GOSSIP, updates=(rival,)), 1 + incarnation / 100))
+    assert seen.count(NameConflict("rival:1")) == 1
+    assert sum(isinstance(event, SuspicionRefuted) for event in seen) == 2
 
 
 def test_a_fact_is_told_at_once_and_heard_once() -> None:
     speaker, hearer = node(), SwimNode("east", "east:1", 11, random.Random(2), TUNING)
-    speaker.receive(message(Kind.GOSSIP), 0.0)
+    speaker.receive(message(MessageKind.GOSSIP), 0.0)
     outputs = speaker.publish(Lane.STATE, b"capacity", 1.0)
-    ((address, gossip),) = sent(outputs, Kind.GOSSIP)
+    ((address, gossip),) = sent(outputs, MessageKind.GOSSIP)
     assert address == "east:1"
     (text,) = [o.text for o in outputs if isinstance(o, SendTo)]
-    heard = [e for e in events(hearer.receive(text, 50.0)) if isinstance(e, FactHeard)]
-    assert heard == [FactHeard(Lane.STATE, "here", 1, b"capacity", changed=True)]
-    assert not [e for e in events(hearer.receive(text, 50.1)) if isinstance(e, FactHeard)]
+    heard = [e for e in events(hearer.receive(text, 50.0)) if isinstance(e, FactReceived)]
+    assert heard == [FactReceived(Lane.STATE, "here", 1, b"capacity", changed=True)]
+    assert not [e for e in events(hearer.receive(text, 50.1)) if isinstance(e, FactReceived)]
     assert gossip.facts[0].digest == digest_of(b"capacity")
 
 
 def test_revisions_go_on_where_the_last_run_ended() -> None:
-    subject = node(memory=Memory(3, {Lane.STATE: 41}, ("east:1",)))
+    subject = node(memory=NodeCheckpoint(3, {Lane.STATE: 41}, ("east:1",)))
     subject.publish(Lane.STATE, b"x", 1.0)
-    assert subject.memory() == Memory(4, {Lane.STATE: 42}, ("east:1",))
+    assert subject.memory() == NodeCheckpoint(4, {Lane.STATE: 42}, ("east:1",))
 
 
 def test_what_an_earlier_run_said_is_gone_beyond() -> None:
     subject = node()
     old = Fact(Lane.STATE, "here", 70, 0.0, digest_of(b"old"), b"old")
-    subject.receive(message(Kind.GOSSIP, facts=(old,)), 0.1)
+    subject.receive(message(MessageKind.GOSSIP, facts=(old,)), 0.1)
     subject.publish(Lane.STATE, b"new", 1.0)
     assert subject.memory().revisions == {Lane.STATE: 71}
     subject.receive(
-        message(Kind.GOSSIP, facts=(Fact(Lane.STATE, "here", 90, 0.0, digest_of(b"o"), b"o"),)), 2.0
+        message(MessageKind.GOSSIP, facts=(Fact(Lane.STATE, "here", 90, 0.0, digest_of(b"o"), b"o"),)), 2.0
     )
     held = subject.view.facts.get(Lane.STATE, "here")
     assert held is not None
@@ -262,8 +272,8 @@ def test_what_an_earlier_run_said_is_gone_beyond() -> None:
 def test_what_an_earlier_run_said_stands_until_this_one_speaks() -> None:
     subject = node()
     old = Fact(Lane.CERT, "here", 70, 0.0, digest_of(b"old"), b"old")
-    outputs = subject.receive(message(Kind.GOSSIP, facts=(old,)), 0.1)
-    assert not any(isinstance(event, FactHeard) for event in events(outputs))
+    outputs = subject.receive(message(MessageKind.GOSSIP, facts=(old,)), 0.1)
+    assert not any(isinstance(event, FactReceived) for event in events(outputs))
     held = subject.view.facts.get(Lane.CERT, "here")
     assert held is not None
     assert (held.revision, held.payload) == (70, b"old")
@@ -271,20 +281,20 @@ def test_what_an_earlier_run_said_stands_until_this_one_speaks() -> None:
 
 def test_the_table_is_bounded_and_the_gone_give_way() -> None:
     subject = node(replace(TUNING, max_members=4))
-    crowd = tuple(Claim(f"site-{n}", f"site-{n}:1", n, 1) for n in range(9))
-    subject.receive(message(Kind.GOSSIP, claims=crowd), 0.0)
+    crowd = tuple(MemberUpdate(f"site-{n}", f"site-{n}:1", n, 1) for n in range(9))
+    subject.receive(message(MessageKind.GOSSIP, updates=crowd), 0.0)
     assert subject.view.size == 4
     assert subject.view.counts["table_full"] == 7
-    subject.receive(message(Kind.GOSSIP, claims=(crowd[0].as_state(State.LEFT),)), 1.0)
-    outputs = subject.receive(message(Kind.GOSSIP, claims=(crowd[8],)), 1.1)
+    subject.receive(message(MessageKind.GOSSIP, updates=(crowd[0].as_state(MemberState.LEFT),)), 1.0)
+    outputs = subject.receive(message(MessageKind.GOSSIP, updates=(crowd[8],)), 1.1)
     assert events(outputs) == [MemberForgotten("site-0"), MemberUp("site-8", "site-8:1")]
 
 
 def test_the_gone_are_forgotten_in_time_with_what_they_said() -> None:
     subject = node(replace(TUNING, tombstone_ttl_s=30.0))
     said = Fact(Lane.STATE, "east", 1, 0.0, digest_of(b"x"), b"x")
-    subject.receive(message(Kind.GOSSIP, facts=(said,)), 0.0)
-    outputs = subject.receive(message(Kind.GOSSIP, EAST.as_state(State.LEFT)), 0.1)
+    subject.receive(message(MessageKind.GOSSIP, facts=(said,)), 0.0)
+    outputs = subject.receive(message(MessageKind.GOSSIP, EAST.as_state(MemberState.LEFT)), 0.1)
     assert list(subject.view.facts)
     outputs = woken(subject, outputs, 60.0)
     assert MemberForgotten("east") in events(outputs)
@@ -294,9 +304,9 @@ def test_the_gone_are_forgotten_in_time_with_what_they_said() -> None:
 def test_calls_get_rarer_and_never_stop() -> None:
     subject = SwimNode("here", "here:1", 99, random.Random(1), TUNING)
     outputs = woken(subject, subject.join(["seed:1"], 0.0), 600.0)
-    calls = len(sent(outputs, Kind.JOIN))
+    calls = len(sent(outputs, MessageKind.JOIN))
     assert 12 <= calls <= 12 + 600 / TUNING.reconnect_interval_s * 2
-    assert {address for address, _ in sent(outputs, Kind.JOIN)} == {"seed:1"}
+    assert {address for address, _ in sent(outputs, MessageKind.JOIN)} == {"seed:1"}
 
 
 @pytest.mark.parametrize(
@@ -310,12 +320,12 @@ def test_what_is_malformed_is_counted_and_changes_nothing(text: bytes) -> None:
 
 
 strange_claims = st.builds(
-    Claim,
+    MemberUpdate,
     st.sampled_from(["here", "east", "west", "x"]),
     st.sampled_from(["here:1", "a:1"]),
     st.integers(0, 3) | st.just(99),
     st.integers(0, 5) | st.just(2**63 - 1),
-    st.sampled_from(State),
+    st.sampled_from(MemberState),
 )
 strange_facts = st.builds(
     Fact,
@@ -328,7 +338,7 @@ strange_facts = st.builds(
 )
 strange = st.builds(
     Message,
-    st.sampled_from(Kind),
+    st.sampled_from(MessageKind),
     st.integers(0, 5),
     st.integers(0, 1),
     strange_claims,
@@ -351,5 +361,5 @@ def test_whatever_members_say_the_node_goes_on(history: list[tuple[Message, floa
         outputs += subject.tick(now)
         assert all(len(o.text) <= MAX_TEXT for o in outputs if isinstance(o, SendTo))
         assert all(o.instant >= 0 for o in outputs if isinstance(o, WakeAt))
-        assert subject.view.me.state is State.ALIVE
+        assert subject.view.me.state is MemberState.ALIVE
     assert isinstance(decode_exchange(subject.offer(now)), Message)

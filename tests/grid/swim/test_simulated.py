@@ -8,17 +8,25 @@ from dataclasses import replace
 
 import pytest
 
-from grid.swim.members import State
-from grid.swim.messages import Lane, MemberDown, MemberLeft, MemberSuspect, MemberUp, NameTaken, Refuted
+from grid.swim.members import MemberState
+from grid.swim.messages import (
+    Lane,
+    MemberDown,
+    MemberLeft,
+    MemberSuspect,
+    MemberUp,
+    NameConflict,
+    SuspicionRefuted,
+)
 from grid.swim.tuning import DEFAULT, detection_bound, dissemination_rounds, tuned
-from tests.kit.sim_network import Host, SimNetwork, Weather
+from tests.kit.sim_network import NetworkConditions, SimHost, SimNetwork
 
 TUNING = tuned(1.0, 5.0)
-FAIR = Weather()
-ROUGH = Weather(loss=0.05, duplicate=0.03, delay_s=(0.001, 0.08), skew=0.01)
+FAIR = NetworkConditions()
+ROUGH = NetworkConditions(loss=0.05, duplicate=0.03, delay_s=(0.001, 0.08), skew=0.01)
 
 
-def grown(count: int, weather: Weather = ROUGH, seed: int = 1) -> SimNetwork:
+def grown(count: int, weather: NetworkConditions = ROUGH, seed: int = 1) -> SimNetwork:
     """A grid in which everybody knows everybody."""
     network = SimNetwork(seed, TUNING, weather)
     network.grow(count)
@@ -26,7 +34,7 @@ def grown(count: int, weather: Weather = ROUGH, seed: int = 1) -> SimNetwork:
     return network
 
 
-def acquainted(count: int, weather: Weather, seed: int = 1) -> SimNetwork:
+def acquainted(count: int, weather: NetworkConditions, seed: int = 1) -> SimNetwork:
     """A grid in which everybody has known everybody for long, so that there is no news."""
     network = SimNetwork(seed, TUNING, weather)
     network.acquainted(count)
@@ -34,7 +42,7 @@ def acquainted(count: int, weather: Weather, seed: int = 1) -> SimNetwork:
     return network
 
 
-def knows(network: SimNetwork, host: Host) -> bool:
+def knows(network: SimNetwork, host: SimHost) -> bool:
     return all(host.site in other.living() for other in network.up if other is not host)
 
 
@@ -115,7 +123,7 @@ def test_a_node_that_restarts_hears_who_left_before_it() -> None:
 
     def knows() -> bool:
         member = late.node.view.table.get(leaver.site)
-        return member is not None and member.state is State.LEFT
+        return member is not None and member.state is MemberState.LEFT
 
     assert network.until(knows, 10) is not None
 
@@ -132,7 +140,7 @@ def test_a_node_that_restarts_is_a_member_again(*, with_memory: bool, found: boo
     assert network.until(network.is_one, 60) is not None
     network.run(30)
     assert network.is_one()
-    assert not network.events(NameTaken)
+    assert not network.events(NameConflict)
 
 
 def test_a_paused_node_refutes_and_holds_nobody_dead() -> None:
@@ -142,7 +150,7 @@ def test_a_paused_node_refutes_and_holds_nobody_dead() -> None:
     assert network.until(lambda: has_lost(network, host.site), detection_bound(16, TUNING)) is not None
     network.resume(host)
     assert network.until(network.is_one, 30) is not None
-    assert any(isinstance(event, Refuted) for _, event in host.events)
+    assert any(isinstance(event, SuspicionRefuted) for _, event in host.events)
     assert {event for _, _, event in network.events(MemberDown)} == {MemberDown(host.site)}
 
 
@@ -207,7 +215,7 @@ def test_two_of_one_name_are_told_and_the_grid_stays_calm() -> None:
     network = grown(8)
     network.start("site-0003", ["site-0000:7946"], address="imposter:1")
     network.run(120)
-    told = {host.address for _, host, _ in network.events(NameTaken)}
+    told = {host.address for _, host, _ in network.events(NameConflict)}
     assert told
     network.run(60)
     sent = network.sent
@@ -232,11 +240,13 @@ def test_who_advertises_anothers_address_harms_only_itself() -> None:
     ("weather", "large", "growth"),
     [
         pytest.param(FAIR, 128, 1.25, id="without loss"),
-        pytest.param(Weather(loss=0.05), 128, 1.6, id="at 5 % loss by a logarithm"),
-        pytest.param(Weather(loss=0.05), 512, 2.0, id="and so on", marks=pytest.mark.long),
+        pytest.param(NetworkConditions(loss=0.05), 128, 1.6, id="at 5 % loss by a logarithm"),
+        pytest.param(NetworkConditions(loss=0.05), 512, 2.0, id="and so on", marks=pytest.mark.long),
     ],
 )
-def test_bytes_a_second_do_not_depend_on_the_size(weather: Weather, large: int, growth: float) -> None:
+def test_bytes_a_second_do_not_depend_on_the_size(
+    weather: NetworkConditions, large: int, growth: float
+) -> None:
     """Each false suspicion is news for all: what keeps this flat under loss is that they do not become more."""
 
     def rate(count: int) -> float:
@@ -321,7 +331,7 @@ def test_one_seed_gives_one_transcript() -> None:
 
 def false_positives(count: int, rounds: int, seed: int) -> tuple[int, int, float]:
     """Deaths declared of the living, suspicions, and node-rounds, at 5 % loss."""
-    network = SimNetwork(seed, TUNING, Weather(loss=0.05, delay_s=(0.001, 0.05)))
+    network = SimNetwork(seed, TUNING, NetworkConditions(loss=0.05, delay_s=(0.001, 0.05)))
     network.grow(count)
     assert network.until(network.is_one, 120) is not None
     network.run(rounds * TUNING.probe_interval_s)
@@ -345,7 +355,7 @@ def test_false_positives_are_below_one_in_a_hundred_thousand_node_rounds(count: 
 @pytest.mark.long
 @pytest.mark.parametrize("count", [256, 1023])
 def test_large_grids_keep_the_bounds_too(count: int) -> None:
-    network = acquainted(count, Weather(loss=0.01, delay_s=(0.001, 0.05)))
+    network = acquainted(count, NetworkConditions(loss=0.01, delay_s=(0.001, 0.05)))
     newcomer = network.start("newcomer", ["site-0000:7946"])
     assert network.until(lambda: knows(network, newcomer), dissemination_rounds(count)) is not None
     victims = network.up[5::100]

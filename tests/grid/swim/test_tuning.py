@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from grid.swim.tuning import (
-    ASKED_FAILS,
     DEFAULT,
+    INDIRECT_PROBE_LOSS,
     LAB,
     detection_bound,
     dissemination_rounds,
@@ -61,7 +61,7 @@ def test_the_whole_grid_makes_as_few_mistakes_whatever_its_size() -> None:
     direct = 1 - 0.95**2
 
     def mistakes(members: int) -> float:
-        return members * direct * ASKED_FAILS ** indirect_probes(members, TUNING)
+        return members * direct * INDIRECT_PROBE_LOSS ** indirect_probes(members, TUNING)
 
     assert max(mistakes(n) for n in range(2, 1025)) <= mistakes(32) < 0.02
 

@@ -14,7 +14,7 @@ from typing import Any
 import httpx
 import pytest
 
-from grid.kube.port import CONFIG_MAP
+from grid.kube.api import CONFIG_MAP
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
 from tests.kit.eventually import eventually
 from tests.kit.overlays import document, encoded

@@ -23,7 +23,7 @@ async def client() -> AsyncIterator[httpx.AsyncClient]:
         admin.readyz(lambda: against),
         admin.scrape(metrics),
         admin.status(lambda: {"revision": 42}),
-        admin.Page("/drain", lambda body: admin.text(f"draining {body.decode()}", 202), "POST"),
+        admin.AdminRoute("/drain", lambda body: admin.text(f"draining {body.decode()}", 202), "POST"),
     ]
     server = await admin.serve(pages, "127.0.0.1", 0)
     try:

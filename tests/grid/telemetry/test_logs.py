@@ -74,7 +74,7 @@ def test_libraries_are_heard_from_warning_on(stream: io.StringIO) -> None:
     ],
 )
 def test_values_are_bounded(value: object, shown: object) -> None:
-    assert logs.bounded(value) == shown
+    assert logs.truncate(value) == shown
 
 
 def test_no_listed_name_is_one_that_logging_has_for_itself() -> None:

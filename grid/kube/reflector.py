@@ -1,0 +1,150 @@
+"""Cache the objects of one kind with list and watch, relisting when the resourceVersion expires.
+
+Responses to our own writes enter the cache at once, so the next reconcile does not repeat them. Older watch
+events that arrive later are skipped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+from grid.kube.api import Document, KubeApi, KubeError, ResourceKind
+from grid.kube.backoff import Backoff
+
+log = logging.getLogger("grid.kube.watch")  # the released value of the `log` field
+Name = tuple[str, str]
+SHORT_STREAM_S = 1.0
+_CRD_MISSING = "the API server does not serve this kind; apply its CustomResourceDefinition first"
+
+
+@dataclass(slots=True)
+class Reflector:
+    """A list-and-watch cache of one kind, keyed by (namespace, name).
+
+    on_change: called after each change.
+    random: returns 0..1, for jitter.
+    synced: the first list has completed.
+    count: incremented on each change.
+    last_error: why the watch is down; empty while it works.
+    forbidden: the last error was a 403.
+    """
+
+    kube: KubeApi
+    kind: ResourceKind
+    on_change: Callable[[], None]
+    random: Callable[[], float]
+    namespace: str = ""
+    selector: Mapping[str, str] | None = None
+    objects: dict[Name, Document] = field(default_factory=dict)
+    synced: bool = False
+    count: int = 0
+    last_error: str = ""
+    forbidden: bool = False
+
+    async def run(self) -> None:
+        """List and watch until cancelled. On errors, keep the cached objects and back off."""
+        backoff, loop = Backoff(self.random), asyncio.get_running_loop()
+        while True:
+            retry_after_s: float | None = None
+            began = loop.time()
+            try:
+                await self._watch(backoff)
+                continue
+            except KubeError as error:
+                retry_after_s = error.retry_after_s
+                if error.is_gone and loop.time() - began >= SHORT_STREAM_S:
+                    continue  # normal expiry; a 410 right after a list needs backoff
+                self._record_error(error)
+                fields = {
+                    "kind": self.kind.name,
+                    "status": error.status,
+                    "reason": self.last_error,
+                    **({"namespace": self.namespace} if self.namespace else {}),
+                    **({"error": error.message} if error.message else {}),
+                }
+                log.warning("watch lost", extra=fields)
+            await asyncio.sleep(backoff.next_delay(retry_after_s))
+
+    def record_write(self, document: Document) -> None:
+        """Cache the response to one of our own writes."""
+        self._put(document)
+
+    def record_delete(self, namespace: str, name: str) -> None:
+        """Evict an object that we deleted."""
+        if self.objects.pop((namespace, name), None) is not None:
+            self._notify()
+
+    def _record_error(self, error: KubeError) -> None:
+        was_forbidden, self.forbidden = self.forbidden, error.is_forbidden
+        self.last_error = _CRD_MISSING if error.is_missing and self.kind.group else error.reason
+        if was_forbidden != self.forbidden:
+            self._notify()
+
+    async def _watch(self, backoff: Backoff) -> None:
+        listed = await self.kube.list(self.kind, self.namespace, self.selector)
+        self.last_error, self.forbidden = "", False
+        self._replace(listed.items)
+        version, loop = listed.resource_version, asyncio.get_running_loop()
+        while True:
+            began = loop.time()
+            async for change in self.kube.watch(self.kind, version, self.namespace, self.selector):
+                version = change.resource_version or version
+                if change.verb == "DELETED":
+                    self._delete(change.document)
+                elif change.verb != "BOOKMARK":
+                    self._put(change.document)
+                backoff.reset()
+            if loop.time() - began < SHORT_STREAM_S:
+                # Back off if the server closes watches immediately. A normal timeout needs no delay.
+                self.last_error = "the server closes the watch immediately"
+                await asyncio.sleep(backoff.next_delay())
+                self.last_error = ""
+
+    def _replace(self, documents: tuple[Document, ...]) -> None:
+        """Replace the cache with a list result, keeping newer versions from our own writes."""
+        found = {_name(document): document for document in documents}
+        for name in self.objects.keys() - found.keys():
+            del self.objects[name]
+        for document in documents:
+            self._put(document)
+        self.synced = True
+        self._notify()
+
+    def _put(self, document: Document) -> None:
+        # managedFields is a third of an object's size and is never read.
+        document["metadata"].pop("managedFields", None)
+        name = _name(document)
+        before = self.objects.get(name)
+        if before is None or _is_newer(document, before):
+            self.objects[name] = document
+            self._notify()
+
+    def _delete(self, document: Document) -> None:
+        before = self.objects.get(_name(document))
+        if before is not None and not _is_newer(before, document):
+            del self.objects[_name(document)]
+            self._notify()
+
+    def _notify(self) -> None:
+        self.count += 1
+        self.on_change()
+
+
+def _name(document: Document) -> Name:
+    metadata = document["metadata"]
+    return (str(metadata.get("namespace", "")), str(metadata["name"]))
+
+
+def _is_newer(one: Document, other: Document) -> bool:
+    """Compare objects by resourceVersion. A different uid means a recreated object and counts as newer."""
+    mine: Document = one["metadata"]
+    theirs: Document = other["metadata"]
+    if mine.get("uid") != theirs.get("uid"):
+        return True
+    try:
+        return int(mine["resourceVersion"]) > int(theirs["resourceVersion"])
+    except (KeyError, ValueError):
+        return bool(mine.get("resourceVersion") != theirs.get("resourceVersion"))

@@ -1,0 +1,231 @@
+"""Translate between one network's gossip and the operator's members and capacities. No I/O.
+
+    SWIM events              -> GossipReceiver  -> members, capacities
+    capacities, local site   -> GossipPublisher -> (lane, payload) when due
+
+Timestamps are Unix seconds on the local clock. Other sites send only ages.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from grid.crdt.lww import Lww
+from grid.crdt.snapshot import Share
+from grid.mesh.lanes import LaneStore, write_metadata, write_state
+from grid.mesh.model import Membership, ProviderCapacity, SiteMember, SiteMetadata
+from grid.mesh.state_codec import MAX_RECORDS, InvalidProviderRecord, decode_capacities, encode_capacities
+from grid.swim.messages import (
+    Event,
+    FactReceived,
+    Lane,
+    MemberAlive,
+    MemberChanged,
+    MemberDown,
+    MemberForgotten,
+    MemberLeft,
+    MemberSuspect,
+    MemberUp,
+    NameConflict,
+    SuspicionRefuted,
+)
+from grid.swim.tuning import MAX_INLINE
+
+REFRESH_S: Final = 10.0
+"""Interval for republishing unchanged state, so that peers see it as fresh."""
+MIN_PUBLISH_S: Final = 1.0
+"""Minimum interval between metrics-only updates. Other changes are published at once."""
+MIN_LARGE_PUBLISH_S: Final = 5.0
+"""Minimum interval between metrics-only updates that exceed a datagram, which every site must fetch."""
+NAME_CONFLICT_S: Final = 60.0
+"""How long a site name conflict is reported after it was last detected."""
+
+_STATE_BY_EVENT = {
+    MemberUp: Membership.ALIVE,
+    MemberAlive: Membership.ALIVE,
+    MemberSuspect: Membership.SUSPECT,
+    MemberDown: Membership.DEAD,
+    MemberLeft: Membership.LEFT,
+}
+
+
+@dataclass(slots=True)
+class GossipReceiver:
+    """Builds a network's members and capacities from SWIM events.
+
+    refused: the number of invalid state payloads.
+    taken: the address of a node that uses our site name, and when it was seen.
+    """
+
+    network: str
+    heard: LaneStore = field(init=False)
+    members: dict[str, SiteMember] = field(default_factory=dict)
+    refused: int = 0
+    taken: tuple[str, float] | None = None
+    _offered: dict[str, tuple[ProviderCapacity, ...]] = field(default_factory=dict)
+    _all: tuple[ProviderCapacity, ...] | None = ()
+
+    def __post_init__(self) -> None:
+        self.heard = LaneStore(self.network)
+
+    def handle(self, event: Event, age_s: float, now: float) -> bool:
+        """Process an event and return whether to reconcile. *age_s* is the age of a received fact."""
+        match event:
+            case MemberUp() | MemberAlive() | MemberSuspect() | MemberDown() | MemberLeft():
+                return self._set_state(event.site, _STATE_BY_EVENT[type(event)], now)
+            case FactReceived():
+                return self._handle_fact(event, age_s, now)
+            case MemberForgotten(site=site):
+                self.heard.forget(site)
+                self._offered.pop(site, None)
+                self._all = None
+                return self.members.pop(site, None) is not None
+            case NameConflict(address=address):
+                self.taken = (address, now)
+                return True
+            case MemberChanged() | SuspicionRefuted():
+                return False
+
+    def taken_by(self, now: float) -> str:
+        """Return the address of another live node with our site name, or ""."""
+        return self.taken[0] if self.taken and now - self.taken[1] < NAME_CONFLICT_S else ""
+
+    def capacities(self) -> tuple[ProviderCapacity, ...]:
+        """Return the capacities of sites that have not left. The tuple is reused until something changes."""
+        if self._all is None:
+            offered = sorted(self._offered.items())
+            self._all = tuple(each for site, same in offered if not self._has_left(site) for each in same)
+        return self._all
+
+    def reported_sites(self) -> Iterable[str]:
+        """Return the sites whose provider list has arrived, even if it is empty."""
+        return self._offered.keys()
+
+    def certificate(self, site: str) -> bytes:
+        return self.heard.certs.get(site, b"")
+
+    def _has_left(self, site: str) -> bool:
+        member = self.members.get(site)
+        return member is not None and member.state is Membership.LEFT
+
+    def _set_state(self, site: str, state: Membership, now: float) -> bool:
+        before = self.members.get(site)
+        if before is not None and before.state is state:
+            return False
+        self._all = None
+        self.members[site] = SiteMember(state, now, *self._site_info(site))
+        return True
+
+    def _site_info(self, site: str) -> tuple[str, SiteMetadata]:
+        return self.heard.gateways.get(site, ""), self.heard.sites.get(site, SiteMetadata())
+
+    def _handle_fact(self, fact: FactReceived, age_s: float, now: float) -> bool:
+        changed = self.heard.handle(fact)
+        if fact.lane is Lane.STATE:
+            return self._update_capacities(fact.origin, age_s, now) and changed
+        if changed and (member := self.members.get(fact.origin)) is not None:
+            address, facts = self._site_info(fact.origin)
+            self.members[fact.origin] = replace(member, address=address, facts=facts)
+        return changed
+
+    def _update_capacities(self, site: str, age_s: float, now: float) -> bool:
+        """Decode a site's provider records. If any is invalid, keep the previous ones until they go stale."""
+        try:
+            found = tuple(self._records(site, age_s, now))
+        except InvalidProviderRecord:
+            self.refused += 1
+            return False
+        self._offered[site] = found
+        self._all = None
+        return True
+
+    def _records(self, site: str, age_s: float, now: float) -> Iterator[ProviderCapacity]:
+        live = sorted(self.heard.providers(site).items())
+        for name, record in live[:MAX_RECORDS]:
+            capacities = decode_capacities(record, self.network, site, age_s, now)
+            if [each.provider for each in capacities] != [name]:
+                raise InvalidProviderRecord("the record's provider name does not match its key")
+            yield from capacities
+
+
+@dataclass(frozen=True, slots=True)
+class LocalSiteInfo:
+    """The metadata, gateway address (`host:port` or empty) and leaf certificate that this site gossips."""
+
+    said: SiteMetadata = field(default_factory=SiteMetadata)
+    gateway: str = ""
+    certificate: bytes = b""
+
+    def lanes(self) -> dict[Lane, bytes]:
+        return {
+            Lane.METADATA: write_metadata(self.said),
+            Lane.GATEWAY: self.gateway.encode(),
+            Lane.CERT: self.certificate,
+        }
+
+
+@dataclass(slots=True)
+class GossipPublisher:
+    """Tracks what the local site has published and decides when to publish again."""
+
+    site: str
+    _published: tuple[ProviderCapacity, ...] = ()
+    _published_at: float = -math.inf
+    _size: int = 0
+    _records: dict[str, Lww[bytes | None]] = field(default_factory=dict)
+    _payloads: dict[Lane, bytes] = field(default_factory=dict)
+
+    def due(
+        self, capacities: Iterable[ProviderCapacity], own: LocalSiteInfo, revision: int, now: float
+    ) -> Iterator[tuple[Lane, bytes]]:
+        """Yield the payloads to publish now. *revision* is the state lane's next revision."""
+        for lane, payload in own.lanes().items():
+            if self._payloads.get(lane, b"") != payload:
+                self._payloads[lane] = payload
+                yield lane, payload
+        capacities = tuple(capacities)
+        if self._is_due(capacities, now):
+            self._published, self._published_at = capacities, now
+            yield Lane.STATE, self._state(capacities, revision, now)
+
+    def _is_due(self, capacities: tuple[ProviderCapacity, ...], now: float) -> bool:
+        since_s = now - self._published_at
+        if since_s >= REFRESH_S:
+            return True
+        if capacities == self._published:
+            return False
+        interval_s = MIN_PUBLISH_S if self._size <= MAX_INLINE else MIN_LARGE_PUBLISH_S
+        return since_s >= interval_s or list(map(_without_metrics, capacities)) != list(
+            map(_without_metrics, self._published)
+        )
+
+    def _state(self, capacities: tuple[ProviderCapacity, ...], revision: int, now: float) -> bytes:
+        before, self._records = self._records, {}
+        for each in capacities[:MAX_RECORDS]:
+            record = encode_capacities([each], now)
+            known = before.get(each.provider)
+            same = known is not None and known.value == record
+            self._records[each.provider] = known if known and same else Lww(record, revision, self.site)
+        share: Share[bytes] = Share(self._records)
+        payload = write_state(share, self.site)
+        self._size = len(payload)
+        return payload
+
+
+def _without_metrics(capacity: ProviderCapacity) -> tuple[object, ...]:
+    """Return the fields whose changes are published at once: everything except metric values."""
+    return (
+        capacity.provider,
+        capacity.models,
+        capacity.cluster,
+        capacity.category,
+        capacity.phase,
+        capacity.access,
+        capacity.drain,
+        capacity.measured,
+        capacity.reading is None,
+        capacity.signals.cost_usd_per_1k,
+    )

@@ -1,0 +1,96 @@
+"""The interface between the reconcile loop and the gossip mesh."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Protocol
+
+from grid.crd.network import GridNetwork
+from grid.mesh.gossip import LocalSiteInfo
+from grid.mesh.model import MeshStatus, ProviderCapacity, SiteMember
+
+
+class GossipMesh(Protocol):
+    """Membership and gossip for all of the operator's networks."""
+
+    def sync(
+        self, group: asyncio.TaskGroup, networks: tuple[GridNetwork, ...], unread: frozenset[str]
+    ) -> None:
+        """Join *networks* and leave deleted ones, in the background.
+
+        unread: networks that exist but failed to parse; they are left unchanged.
+        """
+        ...
+
+    def stop(self) -> None:
+        """Stop gossiping without announcing a leave, because another replica is the leader."""
+        ...
+
+    def statuses(self) -> Mapping[str, MeshStatus]:
+        """Return each network's mesh status, omitting networks that are starting or have no mesh."""
+        ...
+
+    def certificates(self) -> Mapping[tuple[str, str], bytes]:
+        """Return the gossiped PEM certificates by (network, site)."""
+        ...
+
+    def describe(self) -> list[dict[str, object]]:
+        """Return the mesh section of /status."""
+        ...
+
+    def capacities(self) -> tuple[ProviderCapacity, ...]:
+        """Return the providers of other sites. Unchanged ones keep their object identity."""
+        ...
+
+    def members(self) -> Mapping[tuple[str, str], SiteMember]:
+        """Return the mesh members by (network, site)."""
+        ...
+
+    def reported_sites(self) -> frozenset[tuple[str, str]]:
+        """Return each (network, site) whose provider list has arrived, even if it is empty."""
+        ...
+
+    def has_synced(self) -> bool:
+        """Check whether every network has completed a first exchange or has no peers to contact."""
+        ...
+
+    def publish(self, capacities: tuple[ProviderCapacity, ...], own: LocalSiteInfo) -> None:
+        """Publish the local site's full state. Cheap if nothing changed."""
+        ...
+
+
+class NullMesh:
+    """A no-op mesh for a single-cluster grid."""
+
+    def sync(
+        self, group: asyncio.TaskGroup, networks: tuple[GridNetwork, ...], unread: frozenset[str]
+    ) -> None:
+        """Join no networks."""
+
+    def stop(self) -> None:
+        """Do nothing, since no gossip is running."""
+
+    def statuses(self) -> Mapping[str, MeshStatus]:
+        return {}
+
+    def certificates(self) -> Mapping[tuple[str, str], bytes]:
+        return {}
+
+    def describe(self) -> list[dict[str, object]]:
+        return []
+
+    def capacities(self) -> tuple[ProviderCapacity, ...]:
+        return ()
+
+    def members(self) -> Mapping[tuple[str, str], SiteMember]:
+        return {}
+
+    def reported_sites(self) -> frozenset[tuple[str, str]]:
+        return frozenset()
+
+    def has_synced(self) -> bool:
+        return True
+
+    def publish(self, capacities: tuple[ProviderCapacity, ...], own: LocalSiteInfo) -> None:
+        """Discard the state, since there are no peers."""

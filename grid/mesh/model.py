@@ -1,0 +1,95 @@
+"""The providers, members and mesh status that gossip supplies to the reconcile loop."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from grid.contract.overlay import Credential
+from grid.scoring.health import ProviderPhase
+from grid.scoring.signals import BackendKind, Signals
+
+# How long a report on a provider stays fresh by default.
+FRESH_FOR_S = 30.0
+
+
+class Drain(StrEnum):
+    """The values of an InferenceProvider's `trafficPolicy.drain`."""
+
+    NONE = "none"
+    EXISTING_ONLY = "existingOnly"
+    ALL = "all"
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderCapacity:
+    """A provider at one site, as gossiped and scored.
+
+    cluster: the gateways' upstream cluster for it.
+    access: labels that a gateway's site must have.
+    phase: its health according to its own site.
+    measured: it has a metricsConfig.
+    reading: the latest sample's sequence number; None before the first.
+    signals: the latest sample, plus cost.
+    age_s: the report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
+    """
+
+    network: str
+    site: str
+    provider: str
+    models: tuple[str, ...]
+    cluster: str
+    category: BackendKind
+    phase: ProviderPhase
+    access: tuple[tuple[str, str], ...] = ()
+    drain: Drain = Drain.NONE
+    measured: bool = False
+    reading: int | None = None
+    signals: Signals = field(default_factory=Signals)
+    age_s: float = 0.0
+    at: float = 0.0
+    fresh_for_s: float = FRESH_FOR_S
+    credential: Credential | None = None
+
+
+class Membership(StrEnum):
+    """A site's SWIM membership state."""
+
+    ALIVE = "alive"
+    SUSPECT = "suspect"
+    DEAD = "dead"
+    LEFT = "left"
+
+
+@dataclass(frozen=True, slots=True)
+class SiteMetadata:
+    """The role and location that a site gossips. Unset fields are empty."""
+
+    role: str = ""
+    region: str = ""
+    zone: str = ""
+    sovereignty_zone: str = ""
+    server_name: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class SiteMember:
+    """A site's membership state, the local time it began, and its gossiped gateway address and metadata."""
+
+    state: Membership
+    since: float
+    address: str = ""
+    facts: SiteMetadata = field(default_factory=SiteMetadata)
+
+
+@dataclass(frozen=True, slots=True)
+class MeshStatus:
+    """The local site's membership status in one network.
+
+    taken_by: the address of another live node with our site name, or "".
+    """
+
+    running: bool
+    reason: str
+    message: str = ""
+    taken_by: str = ""

@@ -1,0 +1,32 @@
+"""The operator's process-level gossip settings."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayService:
+    """The Service and port through which other sites reach the local gateway."""
+
+    namespace: str
+    name: str
+    port: int
+
+
+@dataclass(frozen=True, slots=True)
+class MeshSettings:
+    """The gossip bind address and related settings.
+
+    advertise: the address given to peers; empty uses the bind address.
+    gateway: None if the site has no gateway.
+    pod: our Pod's name; empty outside a cluster.
+    faults: enable fault injection on the admin port, for tests.
+    """
+
+    host: str = "127.0.0.1"
+    port: int = 7946
+    advertise: str = ""
+    gateway: GatewayService | None = None
+    pod: str = ""
+    faults: bool = False

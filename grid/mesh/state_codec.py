@@ -1,0 +1,128 @@
+"""Encode and decode the provider records in the gossip state lane.
+
+A record is a compact positional array that later versions may extend. It carries ages instead of timestamps,
+and never credentials. Decoding validates names, sizes and numbers.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Annotated
+
+import msgspec
+
+from grid.contract.overlay import is_identifier
+from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
+from grid.scoring.health import ProviderPhase
+from grid.scoring.signals import BackendKind, Signals
+
+# A site with more providers would fill an entire overlay.
+MAX_RECORDS = 1024
+_Names = Annotated[list[str], msgspec.Meta(max_length=256)]
+_Measure = Annotated[float, msgspec.Meta(ge=0)] | None
+# Two decimals are enough for ranking and make updates less frequent.
+_DIGITS = 2
+
+
+class _Record(msgspec.Struct, array_like=True, frozen=True):
+    provider: str
+    cluster: str
+    models: _Names
+    category: BackendKind
+    phase: ProviderPhase
+    drain: Drain
+    access: Annotated[list[tuple[str, str]], msgspec.Meta(max_length=64)]
+    measured: bool
+    reading: int | None
+    queue: _Measure
+    kv_cache: _Measure
+    prefix_hit: _Measure
+    p99_ms: _Measure
+    cost_usd_per_1k: _Measure
+    age_s: Annotated[float, msgspec.Meta(ge=0)]
+    fresh_for_s: Annotated[float, msgspec.Meta(gt=0)]
+
+
+_Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
+_decoder = msgspec.msgpack.Decoder(_Records)
+
+
+class InvalidProviderRecord(Exception):
+    """A gossiped provider record is invalid. The site's previous records stay in use until stale."""
+
+
+def encode_capacities(capacities: Iterable[ProviderCapacity], now: float) -> bytes:
+    """Encode one network's local capacities, sorted by provider name."""
+    records = [_record(each, now) for each in sorted(capacities, key=lambda each: each.provider)]
+    return msgspec.msgpack.encode(records[:MAX_RECORDS])
+
+
+def decode_capacities(
+    data: bytes, network: str, site: str, age_s: float, now: float
+) -> tuple[ProviderCapacity, ...]:
+    """Decode the capacities that *site* published *age_s* ago. Raises InvalidProviderRecord."""
+    try:
+        records = _decoder.decode(data)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise InvalidProviderRecord(type(error).__name__) from None
+    if len({record.provider for record in records}) != len(records):
+        raise InvalidProviderRecord("duplicate provider name")
+    return tuple(_capacity(record, network, site, age_s, now) for record in records)
+
+
+def _record(capacity: ProviderCapacity, now: float) -> _Record:
+    signals = capacity.signals
+    known = capacity.measured and capacity.reading is not None
+    return _Record(
+        capacity.provider,
+        capacity.cluster,
+        list(capacity.models),
+        capacity.category,
+        capacity.phase,
+        capacity.drain,
+        list(capacity.access),
+        capacity.measured,
+        capacity.reading,
+        _round(signals.queue),
+        _round(signals.kv_cache),
+        _round(signals.prefix_hit),
+        _round(signals.p99_ms),
+        signals.cost_usd_per_1k,
+        round(max(0.0, capacity.age_s + now - capacity.at), 1) if known else 0.0,
+        capacity.fresh_for_s if math.isfinite(capacity.fresh_for_s) else FRESH_FOR_S,
+    )
+
+
+def _round(value: float | None) -> float | None:
+    return None if value is None else round(value, _DIGITS)
+
+
+def _capacity(record: _Record, network: str, site: str, age_s: float, now: float) -> ProviderCapacity:
+    labels = [text for pair in record.access for text in pair if text]
+    names = (record.provider, record.cluster, *record.models, *labels)
+    if not all(map(is_identifier, names)):
+        raise InvalidProviderRecord("a name is empty, too long or contains control characters")
+    signals = Signals(record.queue, record.kv_cache, record.prefix_hit, record.p99_ms, record.cost_usd_per_1k)
+    numbers = (signals.queue, signals.kv_cache, signals.prefix_hit, signals.p99_ms, signals.cost_usd_per_1k)
+    if not all(
+        number is None or math.isfinite(number) for number in (*numbers, record.age_s, record.fresh_for_s)
+    ):
+        raise InvalidProviderRecord("a number is not finite")
+    return ProviderCapacity(
+        network=network,
+        site=site,
+        provider=record.provider,
+        models=tuple(record.models),
+        cluster=record.cluster,
+        category=record.category,
+        phase=record.phase,
+        access=tuple(sorted(record.access)),
+        drain=record.drain,
+        measured=record.measured,
+        reading=record.reading,
+        signals=signals,
+        age_s=record.age_s + max(0.0, age_s),
+        at=now,
+        fresh_for_s=record.fresh_for_s,
+    )

@@ -1,0 +1,51 @@
+"""Read gossip encryption keys from a Secret. Errors never contain key material.
+
+data.key        32 raw bytes; encrypts and decrypts (swimKeyRef.key overrides the name)
+data.previous   32 raw bytes, optional; only decrypts, during rotation
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from grid.crd.base import SecretRef
+from grid.seal.aead import Keyring, KeyUnusable
+
+KEY: Final = "key"
+PREVIOUS: Final = "previous"
+
+
+@dataclass(frozen=True, slots=True)
+class KeyProblem:
+    """The condition reason and message for an unusable gossip key."""
+
+    reason: str
+    message: str
+
+
+def read_keys(secret: Mapping[str, Any], ref: SecretRef) -> tuple[bytes, ...] | KeyProblem:
+    """Decode a Secret's keys, with the encryption key first."""
+    where = f"Secret {ref.namespace}/{ref.name}"
+    data = secret.get("data") or {}
+    name = ref.key or KEY
+    if name not in data:
+        return KeyProblem("SwimKeyMalformed", f"{where} has no data.{name}")
+    try:
+        keys = [base64.b64decode(data[each], validate=True) for each in (name, PREVIOUS) if each in data]
+    except (binascii.Error, ValueError, TypeError):
+        return KeyProblem("SwimKeyMalformed", f"{where} contains invalid base64")
+    return tuple(dict.fromkeys(keys))
+
+
+def build_keyring(
+    keys: tuple[bytes, ...], grid_id: str, ref: SecretRef, nonce: Callable[[], bytes]
+) -> Keyring | KeyProblem:
+    """Build a keyring, or report which key is invalid."""
+    try:
+        return Keyring(grid_id, keys, nonce)
+    except KeyUnusable as error:
+        return KeyProblem("SwimKeyMalformed", f"Secret {ref.namespace}/{ref.name}: {error}")

@@ -1,0 +1,1 @@
+"""Write the decided actions to the Kubernetes API."""

@@ -1,0 +1,167 @@
+"""Apply actions to the Kubernetes API, with per-object backoff.
+
+Each action is tried once. The next reconcile produces a failed action again if it is still needed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+
+from grid.kube.api import (
+    CONFIG_MAP,
+    EVENT,
+    GRID_SITE,
+    Document,
+    KubeApi,
+    KubeError,
+)
+from grid.kube.backoff import Backoff
+from grid.reconcile.actions import (
+    Action,
+    Emit,
+    RemoveOverlay,
+    RemoveSite,
+    WriteOverlay,
+    WriteSite,
+    WriteStatus,
+)
+from grid.reconcile.apply.manifests import KINDS, configmap, event
+from grid.reconcile.observe.observer import Observer
+
+log = logging.getLogger("grid.reconcile.act")  # the released value of the `log` field
+# How long a batch of writes may delay the next reconcile.
+ROUND_S = 1.0
+# Concurrent writes. Each connection keeps buffers as large as the largest overlay it has sent.
+_WORKERS = 3
+
+
+@dataclass(slots=True)
+class ActionApplier:
+    """Executes actions and feeds the responses back into the observer's caches.
+
+    now: monotonic Unix seconds; adding `clock_offset` gives wall-clock time.
+    random: returns 0..1, for jitter.
+    on_result: called with each action's verb and outcome, for metrics.
+    round_s: the time after which a batch starts no more objects.
+    write_errors: the last error of each failed overlay write, by (namespace, name).
+    """
+
+    kube: KubeApi
+    observer: Observer
+    instance: str
+    now: Callable[[], float]
+    random: Callable[[], float]
+    on_result: Callable[[str, str], None] = lambda verb, outcome: None  # noqa: ARG005
+    round_s: float = ROUND_S
+    clock_offset: Callable[[], float] = lambda: 0.0
+    write_errors: dict[tuple[str, str], str] = field(default_factory=dict)
+    _waits: dict[str, tuple[Backoff, float]] = field(default_factory=dict)
+
+    async def apply(self, actions: Iterable[Action]) -> bool:
+        """Apply *actions* and return whether all were attempted within `round_s`.
+
+        One object's actions run in order and stop at the first failure, so an Event follows only a successful
+        status write. The time limit keeps bulk status writes from delaying the next overlay.
+        """
+        by_target: dict[str, list[Action]] = {}
+        for action in actions:
+            by_target.setdefault(_target(action), []).append(action)
+        until = asyncio.get_running_loop().time() + self.round_s
+        waiting = iter(by_target.items())
+        async with asyncio.TaskGroup() as group:
+            workers = [
+                group.create_task(self._worker(waiting, until)) for _ in range(min(_WORKERS, len(by_target)))
+            ]
+        return all(worker.result() for worker in workers)
+
+    async def _worker(self, waiting: Iterator[tuple[str, list[Action]]], until: float) -> bool:
+        """Process queued objects until the deadline and return whether the queue is empty."""
+        loop = asyncio.get_running_loop()
+        while loop.time() < until:
+            target, actions = next(waiting, ("", []))
+            if not actions:
+                return True
+            for action in actions:
+                if self.now() < self._waits.get(target, (None, 0.0))[1] or not await self._try(
+                    action, target
+                ):
+                    break
+        return next(waiting, None) is None
+
+    async def _try(self, action: Action, target: str) -> bool:
+        verb = type(action).__name__
+        try:
+            await self._execute(action)
+        except KubeError as error:
+            backoff = self._waits.get(target, (Backoff(self.random), 0.0))[0]
+            wait_s = 0.0 if error.is_conflict else backoff.next_delay(error.retry_after_s)
+            self._waits[target] = (backoff, self.now() + wait_s)
+            self.on_result(verb, "failed")
+            if isinstance(action, WriteOverlay) and not error.is_conflict:
+                # Transient errors vary in wording, and each new message would cause a status write.
+                is_lasting = 400 <= error.status < 429
+                self.write_errors[action.namespace, action.name] = str(error) if is_lasting else error.brief
+            fields = {
+                "verb": verb,
+                "resource": target,
+                "status": error.status,
+                "reason": error.reason,
+                "wait_s": round(wait_s, 1),
+                **({"error": error.message} if error.message else {}),
+            }
+            log.warning("not done", extra=fields)
+            return False
+        self._waits.pop(target, None)
+        self.on_result(verb, "done")
+        return True
+
+    async def _execute(self, action: Action) -> None:
+        match action:
+            case WriteStatus(kind=kind, name=name, status=status):
+                document = {"metadata": {"name": name}, "status": dict(status)}
+                self._record_write(kind, await self.kube.apply(KINDS[kind], document, "status"))
+            case WriteOverlay():
+                if action.recreate:
+                    await self.kube.delete(CONFIG_MAP, action.name, action.namespace)
+                self._record_write(CONFIG_MAP.name, await self.kube.apply(CONFIG_MAP, configmap(action)))
+                self.write_errors.pop((action.namespace, action.name), None)
+                fields = {"network": action.network, "gateway": action.gateway, "revision": action.revision}
+                log.info("overlay written", extra=fields)
+            case RemoveOverlay(namespace=namespace, name=name):
+                await self.kube.delete(CONFIG_MAP, name, namespace)
+                self.write_errors.pop((namespace, name), None)
+                self._record_delete(CONFIG_MAP.name, namespace, name)
+            case WriteSite(name=name, spec=spec, labels=labels):
+                document = {"metadata": {"name": name, "labels": dict(labels)}, "spec": dict(spec)}
+                self._record_write(GRID_SITE.name, await self.kube.apply(GRID_SITE, document))
+            case RemoveSite(name=name):
+                await self.kube.delete(GRID_SITE, name)
+                self._record_delete(GRID_SITE.name, "", name)
+                log.info("site forgotten", extra={"site": name})
+            case Emit():
+                fields = {"resource": _target(action), "reason": action.reason, "note": action.note}
+                log.log(logging.WARNING if action.warning else logging.INFO, "event", extra=fields)
+                stamp = self.now() + self.clock_offset()
+                await self.kube.create(EVENT, event(action, self.instance, stamp))
+
+    def _record_write(self, kind: str, document: Document) -> None:
+        reflector = self.observer.reflector_for(kind, document["metadata"].get("namespace", ""))
+        if reflector is not None:
+            reflector.record_write(document)
+
+    def _record_delete(self, kind: str, namespace: str, name: str) -> None:
+        reflector = self.observer.reflector_for(kind, namespace)
+        if reflector is not None:
+            reflector.record_delete(namespace, name)
+
+
+def _target(action: Action) -> str:
+    """Return the object that an action affects, used as its backoff key."""
+    if isinstance(action, WriteStatus | Emit):
+        return f"{action.kind} {action.name}"
+    if isinstance(action, WriteSite | RemoveSite):
+        return f"{GRID_SITE.name} {action.name}"
+    return f"{CONFIG_MAP.name} {action.namespace}/{action.name}"

@@ -1,0 +1,64 @@
+"""Build the ConfigMaps and Events that the operator writes."""
+
+from __future__ import annotations
+
+import hashlib
+
+from grid.contract.instants import write_instant
+from grid.contract.names import (
+    ANNOTATION_DIGEST,
+    ANNOTATION_REVISION,
+    LABEL_GATEWAY,
+    LABEL_MANAGED_BY,
+    LABEL_NETWORK,
+    OVERLAY_KEY,
+    label_value,
+)
+from grid.kube.api import FIELD_MANAGER, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Document
+from grid.reconcile.actions import Emit, WriteOverlay
+
+# events.k8s.io validation requires this namespace for Events about cluster-scoped objects.
+EVENT_NAMESPACE = "default"
+KINDS = {kind.name: kind for kind in (GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER)}
+
+
+def configmap(action: WriteOverlay) -> Document:
+    """Build an overlay's ConfigMap, owned by its GridNetwork."""
+    name, uid = action.owner
+    owner = {"apiVersion": GRID_NETWORK.api_version, "kind": GRID_NETWORK.name, "name": name, "uid": uid}
+    return {
+        "metadata": {
+            "name": action.name,
+            "namespace": action.namespace,
+            "labels": {
+                LABEL_MANAGED_BY: FIELD_MANAGER,
+                LABEL_NETWORK: label_value(action.network),
+                LABEL_GATEWAY: label_value(action.gateway),
+            },
+            "annotations": {ANNOTATION_REVISION: str(action.revision), ANNOTATION_DIGEST: action.digest},
+            "ownerReferences": [owner],
+        },
+        "data": {OVERLAY_KEY: action.text},
+    }
+
+
+def event(action: Emit, instance: str, now: float) -> Document:
+    """Build an events.k8s.io Event, named by a hash of its content and time so that retries deduplicate."""
+    content = f"{action.kind}/{action.uid}/{action.reason}/{action.note}/{int(now)}"
+    tag = hashlib.sha256(content.encode()).hexdigest()[:16]
+    return {
+        "metadata": {"name": f"{action.name[:40].rstrip('-.')}.{tag}", "namespace": EVENT_NAMESPACE},
+        "eventTime": write_instant(int(now)).removesuffix("Z") + ".000000Z",
+        "reportingController": FIELD_MANAGER,
+        "reportingInstance": instance[:128],
+        "action": "Reconcile",
+        "reason": action.reason,
+        "note": action.note,
+        "type": "Warning" if action.warning else "Normal",
+        "regarding": {
+            "apiVersion": KINDS[action.kind].api_version,
+            "kind": action.kind,
+            "name": action.name,
+            "uid": action.uid,
+        },
+    }

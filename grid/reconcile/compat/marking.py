@@ -1,0 +1,7 @@
+"""Released names for `grid.mesh.leader_label`."""
+
+from grid.mesh import leader_label
+
+
+class Marking(leader_label.LeaderLabel):
+    hold = leader_label.LeaderLabel.ensure

@@ -1,0 +1,1 @@
+"""Turn an ObservedState into actions, without I/O. Start reading at `pipeline`."""

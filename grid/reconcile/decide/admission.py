@@ -1,0 +1,107 @@
+"""Run admission for all providers of a network, resuming from stored state after a restart."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from grid.contract.overlay import ADMISSION_ORDER, Admission
+from grid.mesh.model import Membership, ProviderCapacity, SiteMember
+from grid.reconcile.decide.networks import NetworkContext
+from grid.reconcile.decide.offers import (
+    AdmissionRules,
+    ProviderAdmission,
+    ProviderKey,
+    SiteContext,
+    admit_provider,
+    key_of,
+)
+from grid.reconcile.decide.sites import location_of
+from grid.reconcile.observed_state import ObservedState
+from grid.scoring.admission import AdmissionReason, AdmissionState, initial_admission
+from grid.scoring.distance import SiteLocation
+
+
+def admit_providers(
+    context: NetworkContext, previous: Mapping[ProviderKey, ProviderAdmission], now: float
+) -> dict[ProviderKey, ProviderAdmission]:
+    """Return the admission and offers of a network's local and remote providers."""
+    from_overlays = _overlay_admissions(context) if context.grace or context.awaited or not previous else {}
+    from_statuses = {} if previous else _status_admissions(context.observed)
+    rules = _reuse_rules(context, previous)
+    admissions: dict[ProviderKey, ProviderAdmission] = {}
+    sites: dict[tuple[str, bool, bool], SiteContext] = {}
+    for capacities, remote in ((context.local, False), (context.remote, True)):
+        for capacity in capacities:
+            key, route = key_of(capacity), (capacity.site, capacity.cluster)
+            last = previous.get(key)
+            # The grace period covers only providers that were routable at start-up.
+            grace = context.grace and (last.site_context.grace if last else route in from_overlays)
+            site = sites.get((capacity.site, remote, grace))
+            if site is None:
+                site = _site_context(context, capacity, remote=remote, grace=grace)
+                if last is not None and last.site_context == site:
+                    site = last.site_context
+                sites[capacity.site, remote, grace] = site
+            if last is not None:
+                state = last.admitted
+            else:
+                fallback = None if remote else from_statuses.get(capacity.provider)
+                state = _resume(from_overlays.get(route, fallback), now)
+            admissions[key] = admit_provider(capacity, site, state, last, rules, now)
+    return admissions
+
+
+def _reuse_rules(
+    context: NetworkContext, previous: Mapping[ProviderKey, ProviderAdmission]
+) -> AdmissionRules:
+    """Return the previous rules object if it is equal, because the fast path compares by identity."""
+    name = context.network.metadata.name
+    rules = next((each.rules for key, each in previous.items() if key[0] == name), context.rules)
+    return rules if rules == context.rules else context.rules
+
+
+def _site_context(
+    context: NetworkContext, capacity: ProviderCapacity, *, remote: bool, grace: bool
+) -> SiteContext:
+    site = context.sites.get(capacity.site)
+    member = context.observed.members.get((capacity.network, capacity.site)) if remote else None
+    if remote and member is None and capacity.site in context.awaited:
+        # A relayed report can arrive before its site's membership update.
+        member = SiteMember(Membership.ALIVE, context.observed.started_at)
+    return SiteContext(
+        place=location_of(site) if site else SiteLocation(capacity.site),
+        verified=site is not None and context.site_states[capacity.site].verified,
+        remote=remote,
+        member=member,
+        grace=grace,
+    )
+
+
+def _resume(stored: Admission | None, now: float) -> AdmissionState:
+    """Start a provider's state machine from its stored admission, if it has one."""
+    if stored is None:
+        return initial_admission(now)
+    reason = AdmissionReason.OPEN if stored is Admission.NEW_AND_EXISTING else AdmissionReason.RECOVERING
+    return AdmissionState(stored, reason, now)
+
+
+def _overlay_admissions(context: NetworkContext) -> dict[tuple[str, str], Admission]:
+    """Return the most permissive admission of each (site, cluster) in the previous overlays."""
+    admissions: dict[tuple[str, str], Admission] = {}
+    for state in context.overlay_states.values():
+        for candidate in state.overlay.candidates if state.overlay else ():
+            route = (candidate.site, candidate.cluster)
+            before = admissions.get(route, Admission.NONE)
+            admissions[route] = min(before, candidate.admission, key=ADMISSION_ORDER.__getitem__)
+    return admissions
+
+
+def _status_admissions(observed: ObservedState) -> dict[str, Admission]:
+    """Return the admission in each local provider's status, skipping those that were never sampled."""
+    return {
+        provider.metadata.name: Admission(provider.status.admission.state)
+        for provider in observed.providers
+        if provider.status
+        and provider.status.admission
+        and provider.status.admission.reason != AdmissionReason.AWAITING_SAMPLE
+    }

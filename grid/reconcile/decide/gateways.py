@@ -1,0 +1,163 @@
+"""Resolve a network's gatewayRefs, and restore each gateway's overlay state after a restart."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from grid.contract.names import label_value, overlay_configmap
+from grid.contract.overlay import Overlay, Scope, is_identifier
+from grid.crd.durations import seconds
+from grid.crd.network import GatewayRef, GridNetwork
+from grid.crd.site import GridSite
+from grid.overlay.render import RenderCache
+from grid.overlay.target import DEFAULT_MAX_AGE_S, SHORTEST_MAX_AGE_S, OverlayTarget
+from grid.reconcile.decide.retention import RetainedCandidates
+from grid.reconcile.decide.sites import location_of
+from grid.reconcile.observed_state import ObservedState, StoredOverlay
+from grid.scoring.distance import UNKNOWN_LOCATION
+from grid.scoring.offer import GatewayProfile, GatewayView
+
+# A Kubernetes object name (RFC 1123 subdomain).
+_OBJECT_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
+
+# Network name, gateway namespace and gateway name.
+GatewayKey = tuple[str, str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class OverlayState:
+    """One gateway's last overlay, text and rankings, kept between reconciles.
+
+    distributed: the last revision seen in its ConfigMap, or "".
+    last_revision: the revision to continue from if the overlay was lost, else 0.
+    settled: the ConfigMap matched `text` at the last reconcile.
+    retained: candidates found at start-up that gossip has not confirmed yet.
+    """
+
+    overlay: Overlay | None = None
+    text: str = ""
+    distributed: str = ""
+    last_revision: int = 0
+    settled: bool = False
+    cache: RenderCache = field(default_factory=RenderCache)
+    retained: RetainedCandidates = field(default_factory=RetainedCandidates)
+
+
+@dataclass(frozen=True, slots=True)
+class Gateway:
+    """A network's gatewayRef, resolved to an overlay target."""
+
+    network: GridNetwork
+    ref: GatewayRef
+    target: OverlayTarget
+
+    @property
+    def key(self) -> GatewayKey:
+        return (self.network.metadata.name, self.ref.namespace, self.ref.name)
+
+    @property
+    def configmap(self) -> tuple[str, str]:
+        return (self.ref.namespace, overlay_configmap(self.network.metadata.name, self.ref.name))
+
+    @property
+    def site_known(self) -> bool:
+        return self.target.view.place is not UNKNOWN_LOCATION
+
+
+def resolve_gateways(
+    network: GridNetwork, sites: Mapping[str, GridSite], observed: ObservedState
+) -> tuple[tuple[Gateway, ...], tuple[str, ...]]:
+    """Return the gateways that get an overlay, without duplicates, and a message for each that does not."""
+    gateways: dict[GatewayKey, Gateway] = {}
+    unserved: list[str] = []
+    foreign = _foreign_configmaps(network, observed)
+    for ref in network.spec.gateway_refs:
+        gateway = gateway_of(network, ref, sites)
+        if not has_valid_names(gateway):
+            unserved.append(f"{ref.name[:64]!r}: its names are not valid in an overlay or ConfigMap")
+        elif ref.namespace in observed.forbidden_namespaces:
+            # Never overwrite an overlay whose current content is unknown.
+            error = observed.forbidden_namespaces[ref.namespace]
+            unserved.append(f"{ref.name}: ConfigMaps of {ref.namespace} cannot be read ({error})")
+        elif owner := foreign.get(gateway.configmap):
+            name = gateway.configmap[1]
+            unserved.append(f"{ref.name}: ConfigMap {name} is used by a gateway of {owner}; rename one")
+        else:
+            gateways.setdefault(gateway.key, gateway)
+    return tuple(gateways.values()), tuple(unserved)
+
+
+def _foreign_configmaps(network: GridNetwork, observed: ObservedState) -> dict[tuple[str, str], str]:
+    """Map ConfigMap names that may collide with this network's to the network that owns them.
+
+    Gateway `a` of network `b-c` collides with gateway `c-a` of network `b`. An existing ConfigMap keeps its
+    owner, and a new one goes to the first network by name.
+    """
+    name, foreign = network.metadata.name, dict[tuple[str, str], str]()
+    others = {
+        other.metadata.name: other.spec.gateway_refs
+        for other in observed.networks
+        if other.metadata.name.startswith(f"{name}-") or name.startswith(f"{other.metadata.name}-")
+    }
+    owners = {(s.namespace, s.name): s.network for s in observed.stored} if others else {}
+    for other, refs in others.items():
+        for ref in refs:
+            configmap = (ref.namespace, overlay_configmap(other, ref.name))
+            if owners.get(configmap, label_value(min(name, other))) != label_value(name):
+                foreign[configmap] = other
+    return foreign
+
+
+def gateway_of(network: GridNetwork, ref: GatewayRef, sites: Mapping[str, GridSite]) -> Gateway:
+    """Resolve a gatewayRef. If its GridSite is missing, its location is unknown and no provider is local."""
+    name = ref.local_site_name or network.metadata.name
+    site = sites.get(name)
+    view = GatewayView(
+        place=location_of(site) if site else UNKNOWN_LOCATION,
+        labels=site.metadata.labels if site else {},
+        profile=GatewayProfile(ref.profile),
+    )
+    target = OverlayTarget(
+        grid_id=network.grid_id,
+        network=network.metadata.name,
+        gateway=ref.name,
+        site=name,
+        view=view,
+        max_age_s=max(SHORTEST_MAX_AGE_S, seconds(ref.max_age, DEFAULT_MAX_AGE_S)),
+    )
+    return Gateway(network, ref, target)
+
+
+def has_valid_names(gateway: Gateway) -> bool:
+    """Check that a gateway's names are valid in both an overlay and a ConfigMap."""
+    target, (namespace, name) = gateway.target, gateway.configmap
+    named = (target.grid_id, target.network, target.gateway, target.site)
+    return all(map(is_identifier, named)) and all(map(_OBJECT_NAME.fullmatch, (namespace, name)))
+
+
+def restore_state(gateway: Gateway, stored: StoredOverlay | None) -> OverlayState:
+    """Initialise a gateway's overlay state from its stored ConfigMap."""
+    target, overlay = gateway.target, stored.overlay if stored else None
+    scope = Scope(target.network, target.gateway, target.site)
+    if stored is None or overlay is None or scope.mismatch(overlay):
+        return OverlayState(last_revision=max(stored.revision if stored else 0, _status_revision(gateway)))
+    return OverlayState(
+        overlay,
+        stored.text or "",
+        overlay.label,
+        settled=True,
+        retained=RetainedCandidates(overlay.candidates),
+    )
+
+
+def _status_revision(gateway: Gateway) -> int:
+    """Return the gateway's rendered revision from the GridNetwork status, or 0."""
+    status = gateway.network.status
+    revisions = [
+        int(each.rendered_revision)
+        for each in (status.overlay_status if status else ())
+        if (each.namespace, each.config_map_name) == gateway.configmap and each.rendered_revision.isdecimal()
+    ]
+    return max(revisions, default=0)

@@ -1,0 +1,87 @@
+"""Gather one network's inputs for the admission, overlay and status stages."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from grid.crd.network import GridNetwork
+from grid.crd.site import GridSite
+from grid.mesh.model import ProviderCapacity
+from grid.reconcile.decide import policy, retention
+from grid.reconcile.decide.gateways import Gateway, GatewayKey, OverlayState, resolve_gateways, restore_state
+from grid.reconcile.decide.offers import AdmissionRules
+from grid.reconcile.decide.sites import SiteState
+from grid.reconcile.observed_state import ObservedState, StoredOverlay
+from grid.scoring.rank import RankingPolicy
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkContext:
+    """A network's sites, providers, gateways and policy for one reconcile.
+
+    sites: the network's own. `site_states` covers all networks.
+    unserved: a message for each gatewayRef that gets no overlay.
+    stored: the overlay ConfigMaps by (namespace, name).
+    grace: the start-up grace period is running.
+    awaited: the sites that had retained candidates when this reconcile began.
+    """
+
+    observed: ObservedState
+    network: GridNetwork
+    sites: Mapping[str, GridSite]
+    site_states: Mapping[str, SiteState]
+    local: Sequence[ProviderCapacity]
+    remote: Sequence[ProviderCapacity]
+    gateways: tuple[Gateway, ...]
+    unserved: tuple[str, ...]
+    overlay_states: Mapping[GatewayKey, OverlayState]
+    stored: Mapping[tuple[str, str], StoredOverlay]
+    rules: AdmissionRules
+    ranking: RankingPolicy
+    grace: bool
+    awaited: set[str]
+
+
+def network_context(
+    network: GridNetwork,
+    observed: ObservedState,
+    site_states: Mapping[str, SiteState],
+    local: Sequence[ProviderCapacity],
+    previous: Mapping[GatewayKey, OverlayState],
+    now: float,
+) -> NetworkContext:
+    """Build a network's context. Gateways that are not in *previous* resume from their ConfigMaps."""
+    name = network.metadata.name
+    sites = {site.metadata.name: site for site in observed.sites_of(name)}
+    stored = {(each.namespace, each.name): each for each in observed.stored}
+    gateways, unserved = resolve_gateways(network, sites, observed)
+    rules, ranking = policy.rules(network), policy.preference(network)
+    grace = not observed.settled and now < observed.started_at + policy.startup_grace_s(network)
+    states: dict[GatewayKey, OverlayState] = {}
+    awaited: set[str] = set()
+    for gateway in gateways:
+        state = previous.get(gateway.key) or restore_state(gateway, stored.get(gateway.configmap))
+        if state.retained.candidates:
+            awaited.update(candidate.site for candidate in state.retained.candidates)
+            retained = retention.update(state.retained, observed, name, local, rules.ttl_s, now)
+            state = replace(state, retained=retained)
+        states[gateway.key] = state
+    return NetworkContext(
+        observed=observed,
+        network=network,
+        sites=sites,
+        site_states=site_states,
+        local=[each for each in local if each.network == name],
+        remote=[each for each in observed.capacities if each.network == name and each.site != observed.site],
+        gateways=gateways,
+        unserved=unserved,
+        overlay_states=states,
+        stored=stored,
+        rules=rules,
+        # Scores are incomplete during the grace period, so keep the stored order.
+        ranking=replace(ranking, dead_band=math.inf) if grace else ranking,
+        grace=grace,
+        awaited=awaited,
+    )

@@ -1,0 +1,254 @@
+"""Advance one provider's admission state and build its offers.
+
+Local and remote providers use the same state machine. An unchanged provider keeps the same Offer objects, so
+ranking detects changes cheaply.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from grid.contract.digest import stable_id
+from grid.contract.names import INFERENCE_MODEL
+from grid.contract.overlay import Admission
+from grid.mesh.model import Drain, Membership, ProviderCapacity, SiteMember
+from grid.scoring.admission import (
+    AdmissionLimit,
+    AdmissionReason,
+    AdmissionState,
+    HysteresisPolicy,
+    LoadSample,
+    admit,
+    is_stable,
+)
+from grid.scoring.distance import SiteLocation
+from grid.scoring.health import ProviderPhase
+from grid.scoring.offer import Freshness, Offer
+from grid.scoring.signals import Signals, Weights, base_score
+
+ProviderKey = tuple[str, str, str]
+
+_EPSILON_S = 1e-6
+_DRAINED = AdmissionLimit(Admission.NONE, AdmissionReason.DRAINED)
+_DRAINING = AdmissionLimit(Admission.EXISTING_ONLY, AdmissionReason.DRAINING)
+_UNHEALTHY = AdmissionLimit(Admission.NONE, AdmissionReason.UNHEALTHY)
+_EXPIRED = AdmissionLimit(Admission.NONE, AdmissionReason.EXPIRED)
+_STALE = AdmissionLimit(Admission.EXISTING_ONLY, AdmissionReason.STALE)
+_DEGRADED = AdmissionLimit(Admission.EXISTING_ONLY, AdmissionReason.DEGRADED)
+_PENDING = AdmissionLimit(Admission.EXISTING_ONLY, AdmissionReason.PENDING)
+
+
+# Module-level aliases avoid slow enum attribute lookups in the hot path.
+_FRESH, _IS_STALE, _IS_EXPIRED = Freshness.FRESH, Freshness.STALE, Freshness.EXPIRED
+_UNAVAILABLE, _IS_DEGRADED, _IS_PENDING = (
+    ProviderPhase.UNAVAILABLE,
+    ProviderPhase.DEGRADED,
+    ProviderPhase.PENDING,
+)
+_ALL, _EXISTING_ONLY = Drain.ALL, Drain.EXISTING_ONLY
+_LIVE = frozenset({Membership.ALIVE, Membership.SUSPECT})
+
+
+@dataclass(frozen=True, slots=True)
+class AdmissionRules:
+    """A network's admission settings. `strategy` selects load signals; `ttl_s` expires stale providers."""
+
+    admission: HysteresisPolicy
+    strategy: str
+    weights: Weights
+    ttl_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class SiteContext:
+    """The state of a provider's site, as an input to admission.
+
+    remote: the provider was learned through gossip.
+    member: the site's mesh membership, if any.
+    grace: the start-up grace period applies, so only a manual drain limits admission.
+    """
+
+    place: SiteLocation
+    verified: bool
+    remote: bool = False
+    member: SiteMember | None = None
+    grace: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderAdmission:
+    """The inputs and results of a provider's last admission step.
+
+    stable_until: the results remain valid until this time if the inputs do not change.
+    """
+
+    capacity: ProviderCapacity
+    site_context: SiteContext
+    rules: AdmissionRules
+    freshness: Freshness
+    admitted: AdmissionState
+    offers: tuple[Offer, ...]
+    stable_until: float
+
+
+def key_of(capacity: ProviderCapacity) -> ProviderKey:
+    return (capacity.network, capacity.site, capacity.provider)
+
+
+def admit_provider(
+    capacity: ProviderCapacity,
+    site_context: SiteContext,
+    admitted: AdmissionState,
+    previous: ProviderAdmission | None,
+    rules: AdmissionRules,
+    now: float,
+) -> ProviderAdmission:
+    """Compute a provider's admission and offers, returning *previous* itself if nothing changed."""
+    if (
+        previous is not None
+        and now < previous.stable_until
+        and _is_same(capacity, site_context, previous, rules)
+    ):
+        return previous
+    freshness = _FRESH if site_context.grace else report_freshness(capacity, site_context, rules.ttl_s, now)
+    sample = _sample(capacity, rules.strategy, now)
+    admitted = admit(admitted, sample, limit(capacity, site_context, freshness), rules.admission, now)
+    offers = None
+    if (
+        previous is not None
+        and previous.rules == rules
+        and previous.capacity == capacity
+        and previous.site_context == site_context
+        and previous.freshness is freshness
+        and previous.admitted.state is admitted.state
+        and previous.admitted.reason is admitted.reason
+    ):
+        if previous.admitted == admitted:
+            return previous
+        offers = previous.offers
+    if offers is None:
+        offers = tuple(_offers(capacity, site_context, freshness, admitted, rules.weights))
+    stable_until = _stable_until(capacity, site_context, admitted, rules)
+    return ProviderAdmission(capacity, site_context, rules, freshness, admitted, offers, stable_until)
+
+
+def _is_same(
+    capacity: ProviderCapacity, site_context: SiteContext, previous: ProviderAdmission, rules: AdmissionRules
+) -> bool:
+    """Compare the inputs by identity, as a fast path for unchanged providers."""
+    return previous.capacity is capacity and previous.site_context is site_context and previous.rules is rules
+
+
+def _stable_until(
+    capacity: ProviderCapacity, site_context: SiteContext, admitted: AdmissionState, rules: AdmissionRules
+) -> float:
+    """Return when an open provider's sample goes stale, or -inf if it needs evaluating every time."""
+    if not capacity.measured or site_context.grace or not is_stable(admitted, rules.admission):
+        return -math.inf
+    return capacity.at + capacity.fresh_for_s - capacity.age_s
+
+
+def report_freshness(
+    capacity: ProviderCapacity, site_context: SiteContext, ttl_s: float, now: float
+) -> Freshness:
+    """Classify a report: stale if it is old or its site is down, and expired *ttl_s* later."""
+    stale_s = capacity.age_s + (now - capacity.at) - capacity.fresh_for_s
+    if site_context.remote:
+        stale_s = max(stale_s, _downtime_s(site_context.member, capacity, now))
+    if stale_s <= 0:
+        return _FRESH
+    return _IS_EXPIRED if stale_s > ttl_s else _IS_STALE
+
+
+def _downtime_s(member: SiteMember | None, capacity: ProviderCapacity, now: float) -> float:
+    """Return the site's downtime in seconds: positive if it is down, negative otherwise."""
+    if member is not None and member.state in _LIVE:
+        return -1.0
+    return max(now - (capacity.at if member is None else member.since), _EPSILON_S)
+
+
+def limit(
+    capacity: ProviderCapacity, site_context: SiteContext, freshness: Freshness
+) -> AdmissionLimit | None:
+    """Return the strictest admission limit. Only manual drains apply during the start-up grace period."""
+    if capacity.drain is _ALL:
+        return _DRAINED
+    if not site_context.grace:
+        if capacity.phase is _UNAVAILABLE:
+            return _UNHEALTHY
+        if freshness is _IS_EXPIRED:
+            return _EXPIRED
+    if capacity.drain is _EXISTING_ONLY:
+        return _DRAINING
+    if site_context.grace:
+        return None
+    if freshness is _IS_STALE:
+        return _STALE
+    if capacity.phase is _IS_DEGRADED:
+        return _DEGRADED
+    return _PENDING if capacity.phase is _IS_PENDING else None
+
+
+def _sample(capacity: ProviderCapacity, strategy: str, now: float) -> LoadSample | None:
+    """Return the latest load sample. A provider without metrics gets an idle sample every second."""
+    if not capacity.measured:
+        return LoadSample(int(now), 0.0)
+    if capacity.reading is None:
+        return None
+    return LoadSample(capacity.reading, pressure(capacity.signals, strategy))
+
+
+def pressure(signals: Signals, strategy: str) -> float | None:
+    """Return the highest load signal that *strategy* uses, or None if all are missing."""
+    if strategy == "noMetrics":
+        return 0.0
+    queue, kv_cache = signals.queue, signals.kv_cache
+    if strategy == "queueDepth":
+        return queue
+    if strategy == "kvCachePressure" or queue is None:
+        return kv_cache
+    return queue if kv_cache is None else max(queue, kv_cache)
+
+
+def _offers(
+    capacity: ProviderCapacity,
+    site_context: SiteContext,
+    freshness: Freshness,
+    admitted: AdmissionState,
+    weights: Weights,
+) -> list[Offer]:
+    base = base_score(capacity.signals, weights)
+    return [
+        Offer(
+            kind=INFERENCE_MODEL,
+            name=model,
+            place=site_context.place,
+            cluster=capacity.cluster,
+            stable_id=stable_id(INFERENCE_MODEL, model, capacity.site, capacity.cluster),
+            provider=capacity.provider,
+            category=capacity.category,
+            access=capacity.access,
+            trusted=site_context.verified,
+            phase=ProviderPhase.AVAILABLE if site_context.grace else capacity.phase,
+            freshness=freshness,
+            admission=admitted.state,
+            reason=admitted.reason,
+            signals=capacity.signals,
+            base=base,
+            credential=capacity.credential,
+        )
+        for model in capacity.models
+    ]
+
+
+def by_capability(
+    previous: Mapping[ProviderKey, ProviderAdmission],
+) -> dict[tuple[str, str], tuple[Offer, ...]]:
+    """Group offers by (kind, name), in tuples shared by the rankings of all gateways."""
+    found: dict[tuple[str, str], list[Offer]] = {}
+    for provider in previous.values():
+        for offer in provider.offers:
+            found.setdefault((offer.kind, offer.name), []).append(offer)
+    return {capability: tuple(same) for capability, same in found.items()}

@@ -1,0 +1,198 @@
+"""Render each gateway's overlay and track its rollout.
+
+    desired -> rendered -> distributed -> accepted -> serving
+
+The operator observes the first three steps, and the gateway reports the last two. A ConfigMap that drifts is
+rewritten.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from grid.contract.names import label_value
+from grid.contract.overlay import Overlay
+from grid.contract.status import GatewayStatus, Loaded
+from grid.contract.write import write
+from grid.overlay.render import Offers, render
+from grid.overlay.target import RenderedOverlay
+from grid.reconcile.actions import RemoveOverlay, WriteOverlay
+from grid.reconcile.decide.gateways import Gateway, OverlayState
+from grid.reconcile.decide.networks import NetworkContext
+from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, by_capability
+from grid.reconcile.decide.retention import RetainedCandidates, add_stored_offers, routable_sites
+from grid.reconcile.observed_state import ObservedState, StoredOverlay
+from grid.scoring.gates import refuse
+from grid.scoring.offer import GatewayView
+from grid.scoring.rank import RankingPolicy
+
+# A revision label is a number, or `sha256:` and 64 digits.
+_LONGEST_LABEL = 80
+
+
+@dataclass(frozen=True, slots=True)
+class OverlayResult:
+    """The result of reconciling one gateway's overlay.
+
+    overlay_state: carried to the next reconcile.
+    phase: the last confirmed rollout step.
+    write: the ConfigMap write, if one is needed.
+    failed: the error of the last write attempt, or "".
+    accepted, serving: the revisions that the gateway reports, or "".
+    refused: why the gateway rejected its latest document, or "".
+    """
+
+    gateway: Gateway
+    rendered: RenderedOverlay
+    overlay_state: OverlayState
+    phase: str
+    write: WriteOverlay | None
+    failed: str = ""
+    accepted: str = ""
+    serving: str = ""
+    refused: str = ""
+
+
+def render_overlays(
+    context: NetworkContext, admissions: Mapping[ProviderKey, ProviderAdmission], wall_time: float
+) -> tuple[OverlayResult, ...]:
+    """Render the overlay of every gateway in one network."""
+    observed, offers = context.observed, by_capability(admissions)
+    results = []
+    for gateway in context.gateways:
+        previous = context.overlay_states[gateway.key]
+        if previous.retained.overdue and _any_eligible(offers, gateway.target.view):
+            # Local providers need a valid overlay, so only the unconfirmed candidates expire.
+            previous = replace(previous, retained=RetainedCandidates())
+        result = reconcile_overlay(
+            gateway,
+            _with_unconfirmed(offers, previous, gateway.target.view, context),
+            context.ranking,
+            previous,
+            context.stored.get(gateway.configmap),
+            observed.gateways.get((gateway.ref.namespace, gateway.ref.name)),
+            wall_time,
+        )
+        error = observed.write_errors.get(gateway.configmap, "") if result.write else ""
+        results.append(replace(result, failed=error) if error else result)
+    return tuple(results)
+
+
+def orphaned_overlays(observed: ObservedState, in_use: Container[tuple[str, str]]) -> Iterator[RemoveOverlay]:
+    """Yield deletions for unreferenced overlay ConfigMaps, except those of networks that failed to parse."""
+    unreadable = {label_value(name.removeprefix("GridNetwork ")) for name in observed.unreadable}
+    for stored in observed.stored:
+        if (stored.namespace, stored.name) not in in_use and label_value(stored.network) not in unreadable:
+            yield RemoveOverlay(stored.namespace, stored.name)
+
+
+def _with_unconfirmed(
+    offers: Offers, previous: OverlayState, view: GatewayView, context: NetworkContext
+) -> Offers:
+    """Add the stored candidates that retention or the start-up grace period keeps routable."""
+    sites, ranking = context.sites, context.ranking
+    if previous.retained.candidates:
+        routable = routable_sites(previous.retained, context.site_states) & sites.keys()
+        offers = add_stored_offers(offers, previous.retained.candidates, sites, ranking, view, routable)
+    if context.grace and previous.overlay is not None:
+        offers = add_stored_offers(offers, previous.overlay.candidates, sites, ranking, view)
+    return offers
+
+
+def _any_eligible(offers: Offers, view: GatewayView) -> bool:
+    return any(refuse(offer, view) is None for group in offers.values() for offer in group)
+
+
+def reconcile_overlay(
+    gateway: Gateway,
+    offers: Offers,
+    preference: RankingPolicy,
+    previous: OverlayState,
+    stored: StoredOverlay | None,
+    status: GatewayStatus | None,
+    now: float,
+) -> OverlayResult:
+    """Render a gateway's overlay and request a write if its ConfigMap differs."""
+    rendered = render(
+        gateway.target,
+        offers,
+        preference,
+        previous.overlay,
+        now,
+        previous.cache,
+        renew=not previous.retained.overdue,
+    )
+    if previous.overlay is None and previous.last_revision:
+        resumed = replace(rendered.overlay, revision=previous.last_revision + 1)
+        rendered = replace(rendered, overlay=resumed)
+    overlay = rendered.overlay
+    text = previous.text if previous.overlay is overlay else write(overlay, rendered.texts).decode()
+    is_stored = stored is not None and stored.text == text
+    # A renewal changes only timestamps, so the content still counts as distributed.
+    was_stored = (
+        stored is not None and stored.text == previous.text and _same_content(previous.overlay, overlay)
+    )
+    if stored is not None and is_stored:
+        text = stored.text or ""  # share the equal string to save memory
+    is_distributed = is_stored or was_stored
+    is_immutable = stored is not None and stored.immutable
+    is_changed = previous.settled and (stored is None or stored.text != previous.text or is_immutable)
+    distributed = overlay.label if is_distributed else previous.distributed
+    phase = _phase(overlay, is_distributed=is_distributed, status=status)
+    return OverlayResult(
+        gateway=gateway,
+        rendered=rendered,
+        overlay_state=OverlayState(
+            overlay, text, distributed, settled=is_stored, cache=previous.cache, retained=previous.retained
+        ),
+        phase=phase,
+        write=None
+        if is_stored
+        else _configmap(gateway, overlay, text, restored=is_changed, recreate=is_immutable),
+        accepted=_label(status.accepted) if status else "",
+        serving=_label(status.serving) if status else "",
+        refused=_rejection_reason(status) if status and phase == "Distributed" else "",
+    )
+
+
+def _configmap(
+    gateway: Gateway, overlay: Overlay, text: str, *, restored: bool, recreate: bool
+) -> WriteOverlay:
+    namespace, name = gateway.configmap
+    owner = gateway.network.metadata
+    return WriteOverlay(
+        namespace=namespace,
+        name=name,
+        network=owner.name,
+        gateway=gateway.ref.name,
+        owner=(owner.name, owner.uid),
+        revision=overlay.revision or 0,
+        digest=overlay.digest,
+        text=text,
+        restored=restored,
+        recreate=recreate,
+    )
+
+
+def _rejection_reason(status: GatewayStatus) -> str:
+    """Return the gateway's rejection reason if, by its own clock, it is newer than the last acceptance."""
+    last, accepted = status.last_rejection, status.accepted
+    return last.reason if last and (accepted is None or last.at > accepted.accepted_at) else ""
+
+
+def _label(loaded: Loaded | None) -> str:
+    return loaded.label[:_LONGEST_LABEL] if loaded else ""
+
+
+def _same_content(before: Overlay | None, overlay: Overlay) -> bool:
+    return before is not None and before.digest == overlay.digest
+
+
+def _phase(overlay: Overlay, *, is_distributed: bool, status: GatewayStatus | None) -> str:
+    if not is_distributed:
+        return "Rendered"
+    if status is None or status.accepted is None or status.accepted.digest != overlay.digest:
+        return "Distributed"
+    is_serving = status.serving is not None and status.serving.digest == overlay.digest
+    return "Serving" if is_serving else "Accepted"

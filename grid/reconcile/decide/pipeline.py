@@ -1,0 +1,95 @@
+"""Decide which actions bring the cluster in line with the observed state.
+
+    sites -> providers -> admission -> overlays -> statuses
+
+The result depends only on the arguments, never on which event triggered the reconcile. Once its actions are
+applied, deciding again yields none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from grid.mesh.model import ProviderCapacity
+from grid.reconcile.actions import Action
+from grid.reconcile.decide.admission import admit_providers
+from grid.reconcile.decide.discovery import site_removals, site_writes
+from grid.reconcile.decide.gateways import GatewayKey, OverlayState
+from grid.reconcile.decide.networks import network_context
+from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey
+from grid.reconcile.decide.overlays import OverlayResult, orphaned_overlays, render_overlays
+from grid.reconcile.decide.providers import evaluate_providers
+from grid.reconcile.decide.sites import evaluate_sites
+from grid.reconcile.decide.statuses import (
+    SiteStatusCache,
+    network_status,
+    provider_statuses,
+    site_statuses,
+    summarise,
+)
+from grid.reconcile.observed_state import ObservedState
+
+
+@dataclass(frozen=True, slots=True)
+class ReconcileState:
+    """State carried from one reconcile to the next. A new leader starts with an empty one.
+
+    configmaps: the (namespace, name) of each overlay in `overlays`.
+    """
+
+    providers: Mapping[ProviderKey, ProviderAdmission] = field(default_factory=dict)
+    overlays: Mapping[GatewayKey, OverlayState] = field(default_factory=dict)
+    configmaps: frozenset[tuple[str, str]] = frozenset()
+    site_statuses: SiteStatusCache = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """The result of one reconcile.
+
+    actions: the writes to apply, in order.
+    memory: the state for the next reconcile.
+    published: the local providers to gossip.
+    outcomes: each network's overlay results, for `explain`, metrics and /status.
+    """
+
+    actions: tuple[Action, ...]
+    memory: ReconcileState
+    published: tuple[ProviderCapacity, ...]
+    outcomes: Mapping[str, tuple[OverlayResult, ...]]
+
+
+def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Decision:
+    """Run the pipeline. *now* is monotonic Unix seconds."""
+    wall_time = now + observed.clock_offset_s
+    sites = evaluate_sites(observed)
+    providers = evaluate_providers(observed)
+    local = [capacity for provider in providers for capacity in provider.capacities]
+
+    actions: list[Action] = []
+    admissions: dict[ProviderKey, ProviderAdmission] = {}
+    outcomes: dict[str, tuple[OverlayResult, ...]] = {}
+    for network in observed.networks:
+        context = network_context(network, observed, sites, local, previous.overlays, now)
+        admitted = admit_providers(context, previous.providers, now)
+        overlays = render_overlays(context, admitted, wall_time)
+        actions += [overlay.write for overlay in overlays if overlay.write]
+        actions += network_status(network, overlays, summarise(context), wall_time)
+        admissions |= admitted
+        outcomes[network.metadata.name] = overlays
+
+    site_actions, site_cache = site_statuses(observed, sites, local, previous.site_statuses, wall_time)
+    actions += site_actions
+    actions += provider_statuses(providers, admissions, wall_time)
+
+    results = [overlay for overlays in outcomes.values() for overlay in overlays]
+    configmaps = frozenset(result.gateway.configmap for result in results)
+    actions += orphaned_overlays(observed, configmaps)
+    actions += site_writes(observed)
+    actions += site_removals(observed, now)
+
+    overlay_states = {result.gateway.key: result.overlay_state for result in results}
+    state = ReconcileState(admissions, overlay_states, configmaps, site_cache)
+    published = tuple(capacity for capacity in local if capacity.site == observed.site)
+    return Decision(tuple(actions), state, published, outcomes)

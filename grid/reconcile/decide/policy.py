@@ -1,0 +1,98 @@
+"""Convert a GridNetwork's spec to admission and ranking settings, and warn about ignored fields."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from grid.contract.overlay import Admission
+from grid.crd.durations import MIN_INTERVAL_S, is_duration, seconds
+from grid.crd.network import AdmissionPolicy, GridNetwork
+from grid.mesh.addresses import split_url
+from grid.overlay.target import SHORTEST_MAX_AGE_S
+from grid.reconcile.decide.offers import AdmissionRules
+from grid.reconcile.observed_state import SITE_SECRET
+from grid.scoring.admission import HysteresisPolicy, instantaneous
+from grid.scoring.rank import RankingPolicy, RoutingOrder
+from grid.scoring.signals import PRESETS, Weights
+
+STALE_CANDIDATE_TTL_S = 300.0
+_MISSING = {"existingOnly": Admission.EXISTING_ONLY, "excluded": Admission.NONE}
+
+
+def rules(network: GridNetwork) -> AdmissionRules:
+    """Return a network's admission settings, with defaults."""
+    scoring = network.spec.scoring_policy
+    return AdmissionRules(
+        admission=_admission(network.spec.admission_policy),
+        strategy=scoring.strategy if scoring else "combined",
+        weights=weights(network),
+        ttl_s=float(network.spec.stale_candidate_ttl_seconds or STALE_CANDIDATE_TTL_S),
+    )
+
+
+def preference(network: GridNetwork) -> RankingPolicy:
+    """Return a network's ranking settings, with defaults."""
+    scoring = network.spec.scoring_policy
+    order = RoutingOrder(network.spec.routing_policy or RoutingOrder.GEOGRAPHY_FIRST)
+    return RankingPolicy(order, weights(network), scoring.dead_band) if scoring else RankingPolicy(order)
+
+
+def weights(network: GridNetwork) -> Weights:
+    """Return a network's explicit scoring weights, or the preset for its strategy."""
+    scoring = network.spec.scoring_policy
+    if scoring is None:
+        return Weights()
+    if scoring.weights is None or scoring.strategy != "combined":
+        return PRESETS[scoring.strategy]
+    return Weights(**scoring.weights.model_dump())
+
+
+def startup_grace_s(network: GridNetwork) -> float:
+    return seconds(network.spec.startup_grace, 10.0)
+
+
+def spec_warnings(network: GridNetwork, namespace: str) -> Iterator[str]:
+    """Yield a warning for each invalid or ignored network setting. *namespace* is the operator's."""
+    for name, text in (
+        ("spec.swim.probeInterval", network.spec.swim.probe_interval),
+        ("spec.swim.suspicionTimeout", network.spec.swim.suspicion_timeout),
+    ):
+        if not is_duration(text):
+            yield f"{name} is not a valid duration"
+    if seconds(network.spec.metrics_refresh_interval, MIN_INTERVAL_S) < MIN_INTERVAL_S:
+        yield "spec.metricsRefreshInterval is below the minimum; using 100ms"
+    tls = network.spec.tls
+    for name, reference in (("caSecretRef", tls.ca_secret_ref), ("siteSecretRef", tls.site_secret_ref)):
+        if reference and (reference.namespace, reference.name) != (namespace, SITE_SECRET):
+            yield f"spec.tls.{name} is ignored: the operator uses the Secret {namespace}/{SITE_SECRET}"
+    if network.spec.region or network.spec.zone:
+        yield "spec.region and spec.zone are ignored: set them on the gateway's GridSite"
+    if network.spec.budget_policy and network.spec.budget_policy.tenants:
+        yield "budgetPolicy is informational: this version does not track spend"
+    if any(ref.consumer_config and ref.consumer_config.enabled for ref in network.spec.gateway_refs):
+        yield "consumerConfig is ignored: this version does not generate gateway configuration"
+    seen: set[tuple[str, str]] = set()
+    for place, ref in enumerate(network.spec.gateway_refs):
+        if (ref.namespace, ref.name) in seen:
+            yield f"spec.gatewayRefs[{place}] duplicates {ref.namespace}/{ref.name}"
+        seen.add((ref.namespace, ref.name))
+        if ref.status_endpoint and split_url(ref.status_endpoint) is None:
+            yield f"spec.gatewayRefs[{place}].statusEndpoint must have the form https://host:port/path"
+        if seconds(ref.max_age, SHORTEST_MAX_AGE_S) < SHORTEST_MAX_AGE_S:
+            yield f"spec.gatewayRefs[{place}].maxAge is below the minimum; using 10s"
+
+
+def _admission(policy: AdmissionPolicy | None) -> HysteresisPolicy:
+    if policy is None:
+        return HysteresisPolicy()
+    pressure = policy.pressure
+    made = HysteresisPolicy(
+        enter=pressure.enter_threshold,
+        exit=pressure.exit_threshold,
+        failures=pressure.failure_threshold,
+        successes=pressure.success_threshold,
+        minimum_state_s=seconds(pressure.minimum_state_duration, 10.0),
+        hold_down_s=seconds(pressure.recovery_hold_down, 30.0),
+        missing=_MISSING[policy.missing_metrics],
+    )
+    return instantaneous(made) if policy.mode == "instantaneous" else made

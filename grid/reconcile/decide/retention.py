@@ -1,0 +1,131 @@
+"""Keep the stored candidates of sites that a restarted operator has not heard from yet.
+
+Silence is no evidence against a peer while no peer at all gets through: the fault may be our own address.
+So stored candidates start to age at the first contact with the mesh, as if their sites had reported then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Mapping
+from dataclasses import dataclass, replace
+
+from grid.contract.names import INFERENCE_MODEL
+from grid.contract.overlay import Admission, Candidate
+from grid.crd.site import GridSite
+from grid.mesh.model import FRESH_FOR_S, Membership, ProviderCapacity
+from grid.overlay.render import Offers
+from grid.reconcile.decide.sites import SiteState, location_of
+from grid.reconcile.observed_state import ObservedState
+from grid.scoring.admission import AdmissionReason
+from grid.scoring.distance import SiteLocation, distance
+from grid.scoring.offer import Freshness, GatewayView, Offer
+from grid.scoring.rank import RankingPolicy
+from grid.scoring.signals import LOCALITY, BackendKind
+
+
+@dataclass(frozen=True, slots=True)
+class RetainedCandidates:
+    """One gateway's unconfirmed candidates.
+
+    contact_at: when the first peer was heard, None before. overdue: no peer was heard for as long as a report
+    lasts, so the overlay's validity is no longer renewed.
+    """
+
+    candidates: tuple[Candidate, ...] = ()
+    contact_at: float | None = None
+    overdue: bool = False
+
+
+def update(
+    before: RetainedCandidates,
+    observed: ObservedState,
+    network: str,
+    own: Iterable[ProviderCapacity],
+    ttl_s: float,
+    now: float,
+) -> RetainedCandidates:
+    """Drop the candidates that are superseded or expired, and close stale ones to new sessions."""
+    if not before.candidates or not observed.has_mesh(network):
+        return RetainedCandidates()
+    contact_at = before.contact_at
+    if contact_at is None and _has_contact(observed, network):
+        contact_at = now
+    declared = {(each.site, each.cluster) for each in own if each.network == network}
+    candidates = []
+    for candidate in before.candidates:
+        key = (network, candidate.site)
+        member = observed.members.get(key)
+        if candidate.site == observed.site or (candidate.site, candidate.cluster) in declared:
+            continue
+        if member is not None and (key in observed.reported or member.state is Membership.LEFT):
+            continue
+        stale_at = (now if contact_at is None else contact_at) + FRESH_FOR_S
+        if member is not None and member.state is Membership.DEAD:
+            stale_at = min(stale_at, member.since)
+        if now < stale_at:
+            candidates.append(candidate)
+        elif now <= stale_at + ttl_s:
+            candidates.append(replace(candidate, fresh=False, admission=Admission.EXISTING_ONLY))
+    overdue = contact_at is None and now > observed.started_at + FRESH_FOR_S + ttl_s
+    return RetainedCandidates(tuple(candidates), contact_at, overdue) if candidates else RetainedCandidates()
+
+
+def routable_sites(retained: RetainedCandidates, site_states: Mapping[str, SiteState]) -> set[str]:
+    """Return the retained sites whose gateway probes allow routing to them.
+
+    An operator that hears no peer and reaches no gateway may be the one that is cut off, so it keeps the
+    unreachable sites. A wrong certificate always counts.
+    """
+    sites = {candidate.site for candidate in retained.candidates} & site_states.keys()
+    verified = {site for site in sites if site_states[site].verified}
+    if verified or retained.contact_at is not None:
+        return verified
+    return {site for site in sites if site_states[site].phase == "Unreachable"}
+
+
+def _has_contact(observed: ObservedState, network: str) -> bool:
+    """Whether a peer was heard, or the mesh runs and has no peer to wait for."""
+    mesh = observed.meshes.get(network)
+    if observed.settled and mesh is not None and mesh.running:
+        return True
+    return any(name == network for name, _ in (*observed.members, *observed.reported))
+
+
+def add_stored_offers(
+    offers: Offers,
+    stored: Iterable[Candidate],
+    sites: Mapping[str, GridSite],
+    preference: RankingPolicy,
+    view: GatewayView,
+    routable: Container[str] | None = None,
+) -> Offers:
+    """Add offers for stored candidates whose providers have not reported since the operator started.
+
+    routable: the sites that pass the trust gate; None allows all.
+    """
+    known = {(offer.place.site, offer.cluster) for same in offers.values() for offer in same}
+    found = {capability: list(same) for capability, same in offers.items()}
+    for candidate in stored:
+        if candidate.kind != INFERENCE_MODEL or (candidate.site, candidate.cluster) in known:
+            continue
+        site = sites.get(candidate.site)
+        place = location_of(site) if site else SiteLocation(candidate.site)
+        locality = preference.weights.locality * LOCALITY[BackendKind.REMOTE][distance(view.place, place)]
+        is_open = candidate.admission is Admission.NEW_AND_EXISTING
+        offer = Offer(
+            kind=candidate.kind,
+            name=candidate.name,
+            place=place,
+            cluster=candidate.cluster,
+            stable_id=candidate.stable_id,
+            category=BackendKind.REMOTE,
+            freshness=Freshness.FRESH if candidate.fresh else Freshness.STALE,
+            admission=candidate.admission,
+            # A workload gateway would reopen a closed candidate that only awaits a sample.
+            reason=AdmissionReason.AWAITING_SAMPLE if is_open else AdmissionReason.STALE,
+            trusted=routable is None or candidate.site in routable,
+            base=(candidate.score or locality) - locality,
+            credential=candidate.credential,
+        )
+        found.setdefault((offer.kind, offer.name), []).append(offer)
+    return found

@@ -1,0 +1,209 @@
+"""Derive each GridSite's phase from its pins, probes and mesh membership.
+
+    Pending      not seen yet
+    Discovered   a mesh member without a known gateway address
+    Connecting   identity not verified
+    Active       presented a pinned certificate
+    Unreachable  was Active, then failed three probes
+    Left         announced that it left
+
+Only a verified certificate makes a site Active. A wrong certificate revokes that at once. One or two
+connection failures do not, nor does a problem with our own certificate.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from grid.crd.site import GridSite
+from grid.mesh.addresses import split
+from grid.mesh.model import Membership, SiteMember
+from grid.reconcile.decide.messages import PROBE_ERRORS
+from grid.reconcile.observed_state import (
+    CONNECTION_ERRORS,
+    IdentityCheck,
+    ObservedState,
+    SiteProbe,
+    TlsResult,
+)
+from grid.scoring.distance import SiteLocation
+from grid.scoring.health import ProviderPhase
+
+ACTIVE = "Active"
+# Allowed phase transitions. Active and Left are reachable from every phase.
+TRANSITIONS: dict[str, frozenset[str]] = {
+    "Pending": frozenset({"Discovered", "Connecting", "Active", "Left"}),
+    "Discovered": frozenset({"Connecting", "Active", "Left"}),
+    "Connecting": frozenset({"Discovered", "Active", "Left"}),
+    "Active": frozenset({"Discovered", "Connecting", "Unreachable", "Left"}),
+    "Unreachable": frozenset({"Discovered", "Connecting", "Active", "Left"}),
+    "Left": frozenset({"Discovered", "Connecting", "Active"}),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class SiteState:
+    """A site's phase and reason. Only verified sites get traffic; they may still have an error message."""
+
+    phase: str
+    reason: str
+    message: str = ""
+
+    @property
+    def verified(self) -> bool:
+        return self.phase == ACTIVE
+
+
+def location_of(site: GridSite) -> SiteLocation:
+    spec = site.spec
+    return SiteLocation(site.metadata.name, spec.region or "", spec.zone or "", spec.sovereignty_zone or "")
+
+
+def evaluate_sites(observed: ObservedState) -> dict[str, SiteState]:
+    """Return the state of every GridSite, by name."""
+    networks = {network.metadata.name for network in observed.networks}
+    with_status_endpoint = {
+        ref.local_site_name or network.metadata.name
+        for network in observed.networks
+        for ref in network.spec.gateway_refs
+        if ref.status_endpoint
+    }
+    states = {}
+    for site in observed.sites:
+        name, network = site.metadata.name, site.spec.grid_network_ref
+        state = evaluate_site(site, observed)
+        if site.metadata.deletion_message:
+            state = SiteState("Left", "BeingDeleted", site.metadata.deletion_message)
+        elif network not in networks and f"GridNetwork {network}" not in observed.unreadable:
+            state = SiteState(state.phase, "NetworkMissing", f"GridNetwork {network} does not exist")
+        elif state.reason == "AwaitingProbe" and site.endpoint is None and name not in with_status_endpoint:
+            message = "no gatewayEndpoint or statusEndpoint to probe; an edge site works without one"
+            state = SiteState(state.phase, "AwaitingAddress", message)
+        states[name] = state
+    return states
+
+
+def evaluate_site(site: GridSite, observed: ObservedState) -> SiteState:
+    """Derive a site's phase from its spec, probe results and membership."""
+    before = site.status.phase if site.status else "Pending"
+    member = observed.members.get((site.spec.grid_network_ref, site.metadata.name))
+    if _has_left(site, member, observed):
+        return SiteState("Left", "Left", "the site left the grid")
+    if site.metadata.name == observed.site:
+        return _local_state(site, before, observed.identity)
+    blocked = _check_spec(site, member)
+    if blocked is not None:
+        return blocked
+    probe = observed.site_probes.get(site.metadata.name)
+    if probe is not None and _is_local_failure(probe, observed.identity):
+        return _state_without_probe(site, before, member, observed.site)
+    return _state_from_probe(before, probe, member)
+
+
+def _has_left(site: GridSite, member: SiteMember | None, observed: ObservedState) -> bool:
+    """Check whether a site has left. Left persists across restarts if there is a mesh to rejoin through."""
+    if member is not None:
+        return member.state is Membership.LEFT
+    left = site.status is not None and site.status.phase == "Left"
+    return left and observed.has_mesh(site.spec.grid_network_ref) and site.metadata.name != observed.site
+
+
+# The local certificate is unreadable, as opposed to wrong.
+_UNREADABLE = frozenset({TlsResult.TRUST_MATERIAL_MISSING, TlsResult.TRUST_MATERIAL_INVALID})
+
+
+def _local_state(site: GridSite, before: str, identity: IdentityCheck | None) -> SiteState:
+    """Verify the local site from its mounted certificate, without needing any peer."""
+    if identity is None:
+        return SiteState(before, "AwaitingIdentityCheck")
+    if identity.found is TlsResult.VERIFIED:
+        return SiteState(ACTIVE, "IdentityVerified")
+    if identity.found in _UNREADABLE and before == ACTIVE and _status_is_current(site):
+        return SiteState(ACTIVE, identity.found, identity.detail)
+    return SiteState("Connecting", identity.found, identity.detail)
+
+
+def _check_spec(site: GridSite, member: SiteMember | None) -> SiteState | None:
+    """Return the state of a site whose spec does not allow a probe, or None if it does."""
+    trust = site.spec.trust
+    endpoint = site.endpoint
+    if endpoint is None and site.spec.role != "edge":
+        if member is None:
+            return SiteState("Pending", "AwaitingDiscovery")
+        return SiteState("Discovered", "GatewayAddressMissing", "the site's gateway address is not known yet")
+    if endpoint is not None and split(endpoint.address) is None:
+        return SiteState("Connecting", "GatewayAddressInvalid", "gatewayEndpoint.address must be host:port")
+    if endpoint is not None and endpoint.tls.mode == "Plaintext":
+        return SiteState(
+            "Connecting",
+            "IdentityVerificationRequired",
+            "tls.mode Plaintext cannot verify identity: use Mutual",
+        )
+    if trust is not None and trust.cert_fingerprint is not None:
+        return SiteState(
+            "Connecting",
+            TlsResult.TRUST_MATERIAL_INVALID,
+            "certFingerprint is not supported: use canonicalFingerprints",
+        )
+    if trust is None or trust.canonical_fingerprints is None:
+        return SiteState(
+            "Connecting",
+            TlsResult.TRUST_MATERIAL_MISSING,
+            "set trust.canonicalFingerprints to verify the site",
+        )
+    if endpoint is not None and endpoint.tls.server_name is None:
+        return SiteState(
+            "Connecting", TlsResult.TRUST_MATERIAL_MISSING, "set tls.serverName to verify the site"
+        )
+    return None
+
+
+# Probe results that a bad local certificate or CA can also cause.
+_AMBIGUOUS = frozenset({TlsResult.UNTRUSTED_ISSUER, TlsResult.TLS_PROTOCOL_ERROR})
+
+
+def _is_local_failure(probe: SiteProbe, identity: IdentityCheck | None) -> bool:
+    """Check whether our own TLS material failed the probe. A broken Secret must not close other sites."""
+    is_broken = identity is not None and identity.found is not TlsResult.VERIFIED
+    return probe.found is TlsResult.TRUST_MATERIAL_MISSING or (is_broken and probe.found in _AMBIGUOUS)
+
+
+def _state_without_probe(site: GridSite, before: str, member: SiteMember | None, own: str) -> SiteState:
+    """Keep a site's earlier verification while the local certificate is unusable."""
+    why = f"cannot probe the site because the local certificate is unusable: see GridSite {own}"
+    if before == "Unreachable" or (before == ACTIVE and _is_dead(member)):
+        return SiteState("Unreachable", "OwnIdentityUnusable", why)
+    if before == ACTIVE and _status_is_current(site):
+        return SiteState(ACTIVE, TlsResult.VERIFIED)
+    return SiteState("Connecting", "OwnIdentityUnusable", why)
+
+
+def _status_is_current(site: GridSite) -> bool:
+    """Check that the status is for the current generation, since edited pins have not been verified."""
+    return site.status is not None and site.status.observed_generation == site.metadata.generation
+
+
+def _state_from_probe(before: str, probe: SiteProbe | None, member: SiteMember | None) -> SiteState:
+    if probe is None:
+        # A restarted operator keeps the stored phase until its first probe.
+        if before == "Unreachable":
+            return SiteState(before, "AwaitingProbe")
+        return (
+            SiteState(ACTIVE, TlsResult.VERIFIED)
+            if before == ACTIVE
+            else SiteState("Connecting", "AwaitingProbe")
+        )
+    if probe.found is TlsResult.VERIFIED:
+        return SiteState(ACTIVE, TlsResult.VERIFIED)
+    if probe.found not in CONNECTION_ERRORS:
+        return SiteState("Connecting", probe.found, PROBE_ERRORS[probe.found])
+    if before not in {ACTIVE, "Unreachable"}:
+        return SiteState("Connecting", probe.found, PROBE_ERRORS[probe.found])
+    lost = probe.health.phase is ProviderPhase.UNAVAILABLE or _is_dead(member)
+    if before == "Unreachable" or lost:
+        return SiteState("Unreachable", probe.found, PROBE_ERRORS[probe.found])
+    return SiteState(ACTIVE, TlsResult.VERIFIED)
+
+
+def _is_dead(member: SiteMember | None) -> bool:
+    return member is not None and member.state is Membership.DEAD

@@ -1,0 +1,214 @@
+"""Probe site gateways over mTLS to verify their identity and read their /status.
+
+The certificate must chain to the grid's CA, name the site and match one of its pins. Each failure has its own
+reason, distinct from being unreachable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import hashlib
+import logging
+import ssl
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+
+from grid.contract.status import MAX_STATUS_BYTES, GatewayStatus, StatusRejected, read_status
+from grid.crd.network import GridNetwork
+from grid.crd.site import GridSite
+from grid.mesh.addresses import split, split_url
+from grid.reconcile.observe.identity import SiteIdentity
+from grid.reconcile.observe.periodic import PeriodicTasks
+from grid.reconcile.observed_state import SiteProbe, TlsResult
+from grid.scoring.health import HealthThresholds, ProbeResult, initial_health, record_probe
+from grid.seal.trust import LeafCertificate, parse_leaf
+
+log = logging.getLogger("grid.reconcile.reach")  # the released value of the `log` field
+EVERY_S = 2.0
+TIMEOUT_S = 5.0
+# One success verifies a site; three consecutive failures make it unreachable.
+_THRESHOLDS = HealthThresholds(failures=3, successes=1)
+# OpenSSL's X509_V_ERR codes (x509_vfy.h).
+_VERIFY = {
+    9: TlsResult.CERTIFICATE_NOT_YET_VALID,
+    10: TlsResult.CERTIFICATE_EXPIRED,
+    62: TlsResult.IDENTITY_MISMATCH,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeTarget:
+    """A gateway address to probe.
+
+    name: the expected DNS name; empty skips host name verification.
+    proves: the result determines the site's phase. At most one target per site does.
+    gateway: the (namespace, name) whose status is read at `path`; None for a handshake only.
+    """
+
+    site: str
+    host: str
+    port: int
+    name: str
+    pins: tuple[str, ...]
+    proves: bool = True
+    path: str = ""
+    gateway: tuple[str, str] | None = None
+
+
+# (site, gateway). The gateway is ("", "") for the site's gatewayEndpoint.
+TargetKey = tuple[str, tuple[str, str]]
+
+
+def probe_targets(
+    sites: Iterable[GridSite], networks: Iterable[GridNetwork], own: str
+) -> dict[TargetKey, ProbeTarget]:
+    """List the gateway endpoints of remote sites and the status endpoints of all gateways.
+
+    A site without a gateway endpoint is verified at its first status endpoint.
+    """
+    found: dict[TargetKey, ProbeTarget] = {}
+    pins: dict[str, tuple[str, ...]] = {}
+    for site in sites:
+        name, trust, endpoint = site.metadata.name, site.spec.trust, site.endpoint
+        if trust is None or not trust.canonical_fingerprints or trust.cert_fingerprint:
+            continue
+        pins[name] = trust.canonical_fingerprints
+        if name == own or endpoint is None or endpoint.tls.mode != "Mutual" or not endpoint.tls.server_name:
+            continue
+        place = split(endpoint.address)
+        if place is not None:
+            found[name, ("", "")] = ProbeTarget(name, *place, endpoint.tls.server_name, pins[name])
+    proved = {own, *(name for name, _ in found)}
+    for network in networks:
+        for ref in network.spec.gateway_refs:
+            site_name, gateway = ref.local_site_name or network.metadata.name, (ref.namespace, ref.name)
+            where = split_url(ref.status_endpoint or "")
+            if where is not None and site_name in pins:
+                (host, port), path = where
+                path = "/status" if path == "/" else path
+                proves = site_name not in proved
+                target = ProbeTarget(site_name, host, port, "", pins[site_name], proves, path, gateway)
+                found[site_name, gateway] = target
+                proved.add(site_name)
+    return found
+
+
+@dataclass(slots=True)
+class GatewayProber:
+    """Probes gateways periodically. Results are keyed by site, and statuses by (namespace, gateway)."""
+
+    identity: SiteIdentity
+    now: Callable[[], float]
+    on_change: Callable[[], None]
+    random: Callable[[], float]
+    every_s: float = EVERY_S
+    site_probes: dict[str, SiteProbe] = field(default_factory=dict)
+    gateways: dict[tuple[str, str], GatewayStatus] = field(default_factory=dict)
+    _tasks: PeriodicTasks[TargetKey, ProbeTarget] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._tasks = PeriodicTasks(self._probe, lambda target: self.every_s, self.random)  # noqa: ARG005
+
+    def sync(self, group: asyncio.TaskGroup, wanted: Mapping[TargetKey, ProbeTarget]) -> None:
+        """Probe exactly the *wanted* targets, and discard the results of others."""
+        self._tasks.sync(group, wanted)
+        for site in self.site_probes.keys() - {target.site for target in wanted.values() if target.proves}:
+            del self.site_probes[site]
+        asked = {target.gateway for target in wanted.values()}
+        for gateway in self.gateways.keys() - asked:
+            del self.gateways[gateway]
+
+    def stop(self) -> None:
+        self._tasks.stop()
+
+    async def _probe(self, _: TargetKey, target: ProbeTarget) -> None:
+        found, status = await probe_gateway(target, self.identity)
+        known = self._summary(target)
+        if target.proves:
+            before, now = self.site_probes.get(target.site), self.now()
+            verdict = ProbeResult.OK if found is TlsResult.VERIFIED else ProbeResult.NO_ANSWER
+            health = record_probe(before.health if before else initial_health(now), verdict, _THRESHOLDS, now)
+            self.site_probes[target.site] = SiteProbe(found, health)
+        if target.gateway is not None:
+            if status is None:
+                self.gateways.pop(target.gateway, None)
+            else:
+                self.gateways[target.gateway] = status
+        if known != self._summary(target):
+            self.on_change()
+
+    def _summary(self, target: ProbeTarget) -> tuple[object, ...]:
+        """Return the parts of a result whose change triggers a reconcile, excluding ages and counters."""
+        probe = self.site_probes.get(target.site) if target.proves else None
+        status = self.gateways.get(target.gateway) if target.gateway else None
+        loaded = (status.accepted, status.serving) if status else ()
+        return (
+            probe and (probe.found, probe.health.phase),
+            *(each.digest if each else None for each in loaded),
+        )
+
+
+async def probe_gateway(
+    target: ProbeTarget, identity: SiteIdentity
+) -> tuple[TlsResult, GatewayStatus | None]:
+    """Perform one TLS handshake and return its result, with the gateway's status if requested and valid."""
+    try:
+        context = identity.context(check_name=bool(target.name))
+    except (OSError, ValueError):
+        return TlsResult.TRUST_MATERIAL_MISSING, None
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            name = target.name or target.host
+            reader, writer = await asyncio.open_connection(
+                target.host, target.port, ssl=context, server_hostname=name
+            )
+            try:
+                return await _verify(target, reader, writer)
+            finally:
+                writer.close()
+    except ssl.SSLCertVerificationError as error:
+        return _VERIFY.get(error.verify_code, TlsResult.UNTRUSTED_ISSUER), None
+    except ssl.SSLError:
+        return TlsResult.TLS_PROTOCOL_ERROR, None
+    except TimeoutError:
+        return TlsResult.CONNECT_TIMEOUT, None
+    except (OSError, ValueError):
+        return TlsResult.CONNECTION_FAILED, None
+
+
+async def _verify(
+    target: ProbeTarget, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> tuple[TlsResult, GatewayStatus | None]:
+    leaf = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+    if leaf is None or _fingerprint(leaf) not in target.pins:
+        return TlsResult.PIN_MISMATCH, None
+    if _common_name(leaf) != target.site:
+        return TlsResult.IDENTITY_MISMATCH, None
+    return TlsResult.VERIFIED, await _status(target, reader, writer) if target.gateway else None
+
+
+async def _status(
+    target: ProbeTarget, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> GatewayStatus | None:
+    """GET the status over the connection whose certificate was just verified."""
+    writer.write(f"GET {target.path} HTTP/1.0\r\nHost: {target.host}:{target.port}\r\n\r\n".encode())
+    try:
+        head = await reader.readuntil(b"\r\n\r\n")
+        body = bytearray()
+        while len(body) <= MAX_STATUS_BYTES and (chunk := await reader.read(16 * 1024)):
+            body += chunk
+        return read_status(bytes(body)) if b" 200 " in head.split(b"\r\n", 1)[0] else None
+    except (StatusRejected, asyncio.IncompleteReadError, asyncio.LimitOverrunError, OSError):
+        return None
+
+
+@functools.lru_cache(maxsize=4096)
+def _common_name(der: bytes) -> str:
+    """Return a certificate's common name, which ties it to one site. Cached: every probe calls it."""
+    leaf = parse_leaf(ssl.DER_cert_to_PEM_cert(der).encode())
+    return leaf.common_name if isinstance(leaf, LeafCertificate) else ""
+
+
+def _fingerprint(der: bytes) -> str:
+    return hashlib.sha256(der).hexdigest()

@@ -1,0 +1,164 @@
+"""Load and validate the site's TLS identity from a mounted Secret.
+
+    tls.crt   the leaf: common name equal to the site, issued by ca.crt, unexpired, pinned in the GridSite
+    tls.key   the leaf's private key, which may appear in no other file
+    ca.crt    the grid's CA
+
+The operator never generates missing material, because a new CA would cut off every site. Errors name the file
+and never quote its content.
+"""
+
+from __future__ import annotations
+
+import ssl
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
+
+from grid.crd.site import GridSite
+from grid.reconcile.observed_state import IdentityCheck, TlsResult
+from grid.seal.trust import CertificateRejection, LeafCertificate, parse_leaf, verify
+
+CA, CERTIFICATE, KEY = "ca.crt", "tls.crt", "tls.key"
+# Fits a bundle of sixteen large CAs; a key or chain takes a few KiB.
+_MAX_BYTES = 256 * 1024
+_MAX_CHAIN = 4
+_SECRET = b"PRIVATE KEY"
+_REFUSED = {
+    CertificateRejection.TOO_LARGE: "is too large",
+    CertificateRejection.PRIVATE_KEY: "contains a private key: rotate it and keep only certificates here",
+    CertificateRejection.UNREADABLE: "contains no valid certificate",
+}
+_UNVERIFIED = {
+    CertificateRejection.WRONG_NAME: IdentityCheck(
+        TlsResult.IDENTITY_MISMATCH, "the common name of tls.crt does not match the site name"
+    ),
+    CertificateRejection.NO_PINS: IdentityCheck(
+        TlsResult.TRUST_MATERIAL_MISSING, "the local GridSite has no trust.canonicalFingerprints"
+    ),
+    CertificateRejection.NOT_PINNED: IdentityCheck(
+        TlsResult.PIN_MISMATCH, "tls.crt matches none of the local GridSite's trust.canonicalFingerprints"
+    ),
+}
+
+Stamp = tuple[tuple[int, int, int] | None, ...]
+
+
+@dataclass(slots=True)
+class SiteIdentity:
+    """The site's certificate, key and CA in `folder`, reloaded when a file changes."""
+
+    folder: Path
+    _stamp: Stamp = ()
+    _read: LeafCertificate | IdentityCheck | None = None
+    _contexts: dict[tuple[bool, bool], ssl.SSLContext] = field(default_factory=dict)
+
+    def context(self, *, check_name: bool, client_certificate: bool = True) -> ssl.SSLContext:
+        """Return a client TLS context that trusts only the grid's CA.
+
+        Raises OSError, including SSLError, if the files are unusable.
+        """
+        self._refresh()
+        made = self._contexts.get((check_name, client_certificate))
+        if made is None:
+            made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            made.minimum_version = ssl.TLSVersion.TLSv1_2
+            made.check_hostname = check_name
+            made.load_verify_locations(self.folder / CA)
+            if client_certificate:
+                made.load_cert_chain(self.folder / CERTIFICATE, self.folder / KEY)
+            self._contexts[check_name, client_certificate] = made
+        return made
+
+    def check(self, site: GridSite, now: float) -> IdentityCheck:
+        """Verify the certificate against *site*'s name and pins, at wall-clock time *now*."""
+        self._refresh()
+        if not isinstance(self._read, LeafCertificate):
+            return self._read or IdentityCheck(TlsResult.TRUST_MATERIAL_MISSING)
+        if now < self._read.not_before:
+            return IdentityCheck(TlsResult.CERTIFICATE_NOT_YET_VALID, "tls.crt is not valid yet")
+        if now > self._read.not_after:
+            return IdentityCheck(TlsResult.CERTIFICATE_EXPIRED, "tls.crt has expired")
+        trust = site.spec.trust
+        if trust is not None and trust.cert_fingerprint is not None:
+            return IdentityCheck(
+                TlsResult.TRUST_MATERIAL_INVALID,
+                "certFingerprint is not supported: use canonicalFingerprints",
+            )
+        pins = trust.canonical_fingerprints if trust else None
+        refused = verify(site.metadata.name, self._read, pins or ())
+        return IdentityCheck(TlsResult.VERIFIED) if refused is None else _UNVERIFIED[refused]
+
+    def _refresh(self) -> None:
+        stamp = tuple(_stamp(self.folder / name) for name in (CA, CERTIFICATE, KEY))
+        if stamp != self._stamp:
+            self._stamp, self._read = stamp, read_identity(self.folder)
+            self._contexts.clear()
+
+
+def read_identity(folder: Path) -> LeafCertificate | IdentityCheck:
+    """Return the leaf certificate if the three files are consistent, or else the error."""
+    texts: dict[str, bytes] = {}
+    for name in (CA, CERTIFICATE, KEY):
+        try:
+            with (folder / name).open("rb") as file:
+                texts[name] = file.read(_MAX_BYTES + 1)
+        except OSError:
+            return IdentityCheck(
+                TlsResult.TRUST_MATERIAL_MISSING, f"{name} cannot be read from the site's Secret"
+            )
+        if len(texts[name]) > _MAX_BYTES:
+            return _invalid(name, _REFUSED[CertificateRejection.TOO_LARGE])
+    leaf = parse_leaf(texts[CERTIFICATE])
+    if isinstance(leaf, CertificateRejection):
+        return _invalid(CERTIFICATE, _REFUSED[leaf])
+    if _SECRET in texts[CA].upper():
+        return _invalid(CA, _REFUSED[CertificateRejection.PRIVATE_KEY])
+    return _check_key_and_chain(texts) or leaf
+
+
+def _check_key_and_chain(texts: dict[str, bytes]) -> IdentityCheck | None:
+    """Check that the key matches the certificate and that the chain leads to the CA."""
+    try:
+        authorities = x509.load_pem_x509_certificates(texts[CA])
+    except ValueError:
+        return _invalid(CA, _REFUSED[CertificateRejection.UNREADABLE])
+    chain = x509.load_pem_x509_certificates(texts[CERTIFICATE])[:_MAX_CHAIN]
+    try:
+        key = load_pem_private_key(texts[KEY], None).public_key()
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        return _invalid(KEY, "contains no valid unencrypted private key")
+    whole = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    if key.public_bytes(*whole) != chain[0].public_key().public_bytes(*whole):
+        return _invalid(KEY, "does not match tls.crt")
+    for issuer in chain[1:]:
+        if not _is_issued(chain[0], issuer):
+            break
+        chain = chain[1:]
+    if not any(_is_issued(chain[0], authority) for authority in authorities):
+        return IdentityCheck(TlsResult.UNTRUSTED_ISSUER, "tls.crt was not issued by ca.crt")
+    return None
+
+
+def _is_issued(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
+
+
+def _invalid(name: str, why: str) -> IdentityCheck:
+    return IdentityCheck(TlsResult.TRUST_MATERIAL_INVALID, f"{name} {why}")
+
+
+def _stamp(path: Path) -> tuple[int, int, int] | None:
+    """Return a file's inode, mtime and size, following the symlink that a Secret mount swaps."""
+    try:
+        found = path.stat()
+    except OSError:
+        return None
+    return (found.st_ino, found.st_mtime_ns, found.st_size)

@@ -1,0 +1,80 @@
+"""Estimate P99 latency over the last minute from cumulative histogram buckets.
+
+Buckets count from the engine's start, so two scrapes are subtracted. Without new requests the last estimate
+is kept. Like Prometheus's `histogram_quantile`, it interpolates linearly and caps at the last finite bound.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+WINDOW_S = 60.0
+_SHARE = 0.99
+
+# (upper bound, cumulative count), ascending and ending with +Inf.
+Buckets = tuple[tuple[float, float], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LatencyWindow:
+    """A sliding window of histogram scrapes.
+
+    scrapes: (time, buckets), oldest first, covering the last minute plus one earlier scrape.
+    p99: in the buckets' unit; None before the first request.
+    """
+
+    scrapes: tuple[tuple[float, Buckets], ...] = ()
+    p99: float | None = None
+
+    def add(self, buckets: Buckets, now: float) -> LatencyWindow:
+        """Return the window with one more scrape. A counter reset restarts the window."""
+        fitting = self.scrapes and _follows(buckets, self.scrapes[-1][1])
+        scrapes = (*(self.scrapes if fitting else ()), (now, buckets))
+        while len(scrapes) > 1 and scrapes[1][0] <= now - WINDOW_S:
+            scrapes = scrapes[1:]
+        # The first scrape has no baseline, so use its lifetime totals.
+        asked = _since(buckets, scrapes[0][1]) if len(scrapes) > 1 else buckets
+        found = quantile(asked, _SHARE)
+        return LatencyWindow(scrapes, self.p99 if found is None else found)
+
+
+def cumulative(counted: Iterable[tuple[float, float]]) -> Buckets:
+    """Sum several series into one monotonic histogram, or return () if there is no +Inf bucket."""
+    found: dict[float, float] = {}
+    for bound, count in counted:
+        found[bound] = found.get(bound, 0.0) + count
+    if math.inf not in found:
+        return ()
+    highest, made = 0.0, []
+    for bound in sorted(found):
+        highest = max(highest, found[bound])
+        made.append((bound, highest))
+    return tuple(made)
+
+
+def quantile(buckets: Buckets, share: float) -> float | None:
+    """Return the *share* quantile, or None without observations or a finite bound."""
+    total = buckets[-1][1] if buckets else 0.0
+    if total <= 0 or len(buckets) < 2:
+        return None
+    wanted, low, below = share * total, 0.0, 0.0
+    for bound, count in buckets:
+        if count >= wanted:
+            return low if math.isinf(bound) else low + (bound - low) * (wanted - below) / (count - below)
+        low, below = bound, count
+    return low
+
+
+def _follows(buckets: Buckets, before: Buckets) -> bool:
+    return len(buckets) == len(before) and all(
+        bound == other and count >= counted
+        for (bound, count), (other, counted) in zip(buckets, before, strict=True)
+    )
+
+
+def _since(buckets: Buckets, before: Buckets) -> Buckets:
+    return tuple(
+        (bound, count - counted) for (bound, count), (_, counted) in zip(buckets, before, strict=True)
+    )

@@ -1,0 +1,223 @@
+"""Extract load signals from Prometheus text. `signalNames` overrides the built-in metric names.
+
+    queue                   a ratio, or a count divided by `queueCapacity`
+    KV cache, prefix hits   ratios, or hits divided by lookups
+    errors, health          gauges
+    P99 latency             a gauge, or histogram buckets for `latency` to compare across scrapes
+
+Only lines with a relevant metric name are parsed, which keeps large pages cheap. Negative and non-finite
+values are ignored.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from grid.crd.provider import MetricsConfig
+from grid.reconcile.observe.latency import Buckets, cumulative
+from grid.reconcile.observed_state import ScrapeReason
+from grid.scoring.signals import Signals
+
+# A vLLM page is about 60 KiB, and ten times that on a busy server.
+MAX_BYTES = 1024 * 1024
+# Maximum relevant lines per page. There is typically one series per model or pod.
+MAX_SERIES = 2_000
+
+_QUEUE_RATIOS = ("praxis_sim_queue_ratio",)
+_QUEUE_COUNTS = (
+    "llm_d_epp_average_queue_size",
+    "llm_d_router_epp_average_queue_size",
+    "inference_pool_average_queue_size",
+    "vllm:num_requests_waiting",
+)
+_KV = (
+    "llm_d_epp_average_kv_cache_utilization",
+    "llm_d_router_epp_average_kv_cache_utilization",
+    "inference_pool_average_kv_cache_utilization",
+    "vllm:kv_cache_usage_perc",
+    "vllm:gpu_cache_usage_perc",
+)
+_PREFIX_RATIOS = ("praxis_sim_prefix_hit_ratio", "vllm:gpu_prefix_cache_hit_rate")
+_PREFIX_COUNTS = (
+    ("vllm:prefix_cache_hits_total", "vllm:prefix_cache_queries_total"),
+    ("vllm:prefix_cache_hits", "vllm:prefix_cache_queries"),
+)
+_P99_MS = ("praxis_sim_latency_p99_milliseconds",)
+# End-to-end request latency. Pool metrics take precedence over engine metrics, and new names over old.
+_DURATIONS = (
+    "llm_d_epp_request_duration_seconds",
+    "llm_d_router_epp_request_duration_seconds",
+    "inference_objective_request_duration_seconds",
+    "inference_model_request_duration_seconds",
+    "vllm:e2e_request_latency_seconds",
+)
+_ERRORS = ("praxis_sim_error_ratio",)
+_READY = ("llm_d_epp_ready_endpoints", "llm_d_router_epp_ready_endpoints", "inference_pool_ready_pods")
+_BUILT_IN = (
+    *_QUEUE_RATIOS,
+    *_QUEUE_COUNTS,
+    *_KV,
+    *_PREFIX_RATIOS,
+    *(name for pair in _PREFIX_COUNTS for name in pair),
+    *_P99_MS,
+    *_ERRORS,
+    *_READY,
+)
+
+
+class ScrapeRejected(Exception):
+    """A metrics response is unusable. The previous sample stays in use until it is stale."""
+
+    def __init__(self, reason: ScrapeReason) -> None:
+        super().__init__(reason)
+        self.reason = reason
+
+
+@dataclass(frozen=True, slots=True)
+class ScrapeResult:
+    """The values extracted from one metrics page.
+
+    signals: everything except cost, which comes from the spec.
+    healthy: None if the page has no health signal.
+    buckets: the latency histogram in milliseconds, if there is no P99 gauge.
+    sampled_at: the newest sample timestamp in Unix seconds, if any.
+    """
+
+    signals: Signals
+    healthy: bool | None = None
+    buckets: Buckets = ()
+    sampled_at: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Sample:
+    """One Prometheus sample. `at` is its optional timestamp in Unix seconds."""
+
+    name: str
+    labels: Mapping[str, str]
+    value: float
+    at: float | None
+
+
+_Values = Mapping[str, tuple[float, ...]]
+
+
+def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:
+    """Parse a metrics page into signals. Raises ScrapeRejected."""
+    if len(data) > MAX_BYTES:
+        raise ScrapeRejected(ScrapeReason.OVERSIZED)
+    override = config.signal_names
+    names = (
+        override.queue_depth,
+        override.kv_cache_utilization,
+        override.prefix_cache_hit_ratio,
+        override.latency_p99_ms,
+        override.error_rate,
+        override.healthy,
+    )
+    try:
+        text = data.decode()
+        samples = list(_samples(text, {*_BUILT_IN, *filter(None, names)}))
+        p99_ms = _first(_values(samples, config.pool_name), override.latency_p99_ms, _P99_MS)
+        counted = () if p99_ms is not None else _durations(text, override.latency_p99_ms, config.pool_name)
+    except (ValueError, IndexError, KeyError):
+        # The parser raises these for malformed lines. UnicodeError is a ValueError.
+        raise ScrapeRejected(ScrapeReason.MALFORMED) from None
+    if config.pool_name is not None and all(each.labels.get("name") != config.pool_name for each in samples):
+        raise ScrapeRejected(ScrapeReason.POOL_MISSING)
+    values = _values(samples, config.pool_name)
+    signals = Signals(
+        queue=_queue(values, config),
+        kv_cache=_first(values, override.kv_cache_utilization, _KV),
+        prefix_hit=_prefix(values, override.prefix_cache_hit_ratio),
+        p99_ms=p99_ms,
+    )
+    stamps = [each.at for each in samples if each.at is not None]
+    return ScrapeResult(signals, _healthy(values, config), counted, max(stamps, default=None))
+
+
+def _values(samples: Iterable[_Sample], pool: str | None) -> _Values:
+    """Group finite, non-negative values by metric name, restricted to *pool* if given."""
+    found: dict[str, list[float]] = {}
+    for each in samples:
+        if math.isfinite(each.value) and each.value >= 0 and pool in {None, each.labels.get("name")}:
+            found.setdefault(each.name, []).append(each.value)
+    return {name: tuple(values) for name, values in found.items()}
+
+
+def _durations(text: str, override: str | None, pool: str | None) -> Buckets:
+    """Sum the series of the configured or first known latency histogram, in milliseconds.
+
+    Engines and endpoint pickers omit the pool label here, so unlabelled series count for the pool.
+    """
+    for name in (override,) if override else _DURATIONS:
+        to_ms = 1000.0 if name.endswith("_seconds") else 1.0
+        found = cumulative(
+            (float(each.labels["le"]) * to_ms, each.value)
+            for each in _samples(text, {f"{name}_bucket"})
+            if pool is None or each.labels.get("name", pool) == pool
+            if math.isfinite(each.value) and each.value >= 0
+        )
+        if found:
+            return found
+    return ()
+
+
+def _samples(text: str, names: Iterable[str]) -> Iterator[_Sample]:
+    wanted = re.compile(rf"^(?:{'|'.join(map(re.escape, sorted(names)))})[ \t{{][^\n]*$", re.MULTILINE)
+    lines = [found.group() for found, _ in zip(wanted.finditer(text), range(MAX_SERIES), strict=False)]
+    for family in text_string_to_metric_families("\n".join(lines) + "\n"):
+        for sample in family.samples:
+            at = None if sample.timestamp is None else float(sample.timestamp)
+            yield _Sample(sample.name, sample.labels, float(sample.value), at)
+
+
+def _first(
+    values: _Values,
+    override: str | None,
+    built_in: Iterable[str],
+    take: Callable[[Iterable[float]], float] = max,
+) -> float | None:
+    """Aggregate the configured metric, or else the first built-in one present. Defaults to the maximum."""
+    for name in (override,) if override else built_in:
+        if name in values:
+            return take(values[name])
+    return None
+
+
+def _queue(values: _Values, config: MetricsConfig) -> float | None:
+    override, capacity = config.signal_names.queue_depth, config.queue_capacity
+    if override is None:
+        ratio = _first(values, None, _QUEUE_RATIOS)
+        if ratio is not None:
+            return ratio
+    elif capacity is None:
+        return _first(values, override, ())
+    count = _first(values, override, _QUEUE_COUNTS, sum)
+    return None if count is None or capacity is None else count / capacity
+
+
+def _prefix(values: _Values, override: str | None) -> float | None:
+    ratio = _first(values, override, _PREFIX_RATIOS)
+    if ratio is not None or override is not None:
+        return ratio
+    for hits, lookups in _PREFIX_COUNTS:
+        if hits in values and sum(values.get(lookups, ())) > 0:
+            return sum(values[hits]) / sum(values[lookups])
+    return None
+
+
+def _healthy(values: _Values, config: MetricsConfig) -> bool | None:
+    """Derive health from the health gauge, else the ready endpoint count, else the error rate."""
+    override = config.signal_names
+    for name, built_in in ((override.healthy, ()), (None, _READY)):
+        found = _first(values, name, built_in)
+        if found is not None:
+            return found > 0
+    errors = _first(values, override.error_rate, _ERRORS)
+    return None if errors is None else errors < 1.0

@@ -1,0 +1,247 @@
+"""Scrape metrics from local providers and run their health checks.
+
+Each probe is a separate task with a timeout and a body size limit, so one bad provider cannot delay others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import ssl
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, field, replace
+
+import aiohttp
+
+from grid.crd.base import EndpointTls
+from grid.crd.durations import MIN_INTERVAL_S, seconds
+from grid.crd.network import GridNetwork
+from grid.crd.provider import InferenceProvider, MetricsConfig
+from grid.reconcile.observe.identity import SiteIdentity
+from grid.reconcile.observe.latency import LatencyWindow
+from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, ScrapeResult, read_exposition
+from grid.reconcile.observe.periodic import PeriodicTasks
+from grid.reconcile.observed_state import NO_ANSWER, UNTRUSTED, MetricsSample, ScrapeReason
+from grid.scoring.health import (
+    HealthState,
+    HealthThresholds,
+    ProbeResult,
+    ProviderPhase,
+    initial_health,
+    record_probe,
+)
+
+log = logging.getLogger("grid.reconcile.scrape")  # the released value of the `log` field
+HEALTH_EVERY_S = 5.0
+HEALTH_TIMEOUT_S = 5.0
+SCRAPE_EVERY_S = 15.0
+SCRAPE_TIMEOUT_S = 2.0
+# Larger pages are parsed in a thread. For smaller ones the hand-off costs more than parsing.
+_LARGE = 64 * 1024
+_REDIRECTS = 300
+# Consecutive scrape failures before the provider's status reports them.
+_FAILURE_THRESHOLD = 3
+_CONNECTION_ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderProbe:
+    """The settings of one periodic health check or scrape.
+
+    config: set for a scrape, None for a health check.
+    tls: trust only the grid's CA and optionally present the site certificate. None uses the system CAs.
+    """
+
+    url: str
+    every_s: float
+    timeout_s: float
+    thresholds: HealthThresholds = field(default_factory=HealthThresholds)
+    config: MetricsConfig | None = None
+    sets_health: bool = True
+    tls: EndpointTls | None = None
+
+
+def provider_probes(
+    providers: Iterable[InferenceProvider], networks: Mapping[str, GridNetwork]
+) -> dict[tuple[str, str], ProviderProbe]:
+    """Build the probe settings, keyed by (provider, "health" or "metrics")."""
+    found: dict[tuple[str, str], ProviderProbe] = {}
+    for provider in providers:
+        name, check, config = provider.metadata.name, provider.spec.health_check, provider.spec.metrics_config
+        if check is not None:
+            found[name, "health"] = ProviderProbe(
+                url=_url(check.endpoint or provider.spec.endpoint, check.path or "/health"),
+                every_s=max(MIN_INTERVAL_S, seconds(check.interval, HEALTH_EVERY_S)),
+                timeout_s=seconds(check.timeout, HEALTH_TIMEOUT_S),
+                thresholds=HealthThresholds(check.failure_threshold, check.success_threshold),
+                tls=check.tls,
+            )
+        if config is not None:
+            network = networks.get(provider.spec.grid_network_ref)
+            refresh = network.spec.metrics_refresh_interval if network else None
+            found[name, "metrics"] = ProviderProbe(
+                url=_url(config.metrics_endpoint or provider.spec.endpoint, config.path),
+                every_s=max(MIN_INTERVAL_S, seconds(refresh, SCRAPE_EVERY_S)),
+                timeout_s=seconds(config.timeout, SCRAPE_TIMEOUT_S),
+                config=config,
+                sets_health=check is None,
+                tls=config.tls,
+            )
+    return found
+
+
+def session() -> aiohttp.ClientSession:
+    """Create the HTTP session for probes, without cookies, proxies or decompression."""
+    return aiohttp.ClientSession(
+        connector=aiohttp.TCPConnector(limit=256),
+        cookie_jar=aiohttp.DummyCookieJar(),
+        headers={"Accept-Encoding": "identity"},
+        auto_decompress=False,
+    )
+
+
+def _verdict(error: Exception) -> ProbeResult:
+    return ProbeResult.UNTRUSTED if isinstance(error, aiohttp.ClientSSLError) else ProbeResult.NO_ANSWER
+
+
+def _url(base: str, path: str) -> str:
+    return base.rstrip("/") + "/" + path.lstrip("/")
+
+
+@dataclass(slots=True)
+class ProviderScraper:
+    """Runs health checks and scrapes, and stores their results by provider name.
+
+    now: monotonic Unix seconds; adding `clock_offset` gives wall-clock time.
+    on_change: called when a result changes.
+    on_scrape: called with each scrape's outcome, for metrics.
+    identity: the site's TLS material. Without it, probes that need it fail.
+    failing: each provider's last scrape error and consecutive failure count.
+    """
+
+    http: aiohttp.ClientSession
+    now: Callable[[], float]
+    on_change: Callable[[], None]
+    random: Callable[[], float]
+    on_scrape: Callable[[str], None] = lambda outcome: None  # noqa: ARG005
+    identity: SiteIdentity | None = None
+    clock_offset: Callable[[], float] = lambda: 0.0
+    failing: dict[str, tuple[str, int]] = field(default_factory=dict)
+    health: dict[str, HealthState] = field(default_factory=dict)
+    readings: dict[str, MetricsSample] = field(default_factory=dict)
+    latencies: dict[str, LatencyWindow] = field(default_factory=dict)
+    _tasks: PeriodicTasks[tuple[str, str], ProviderProbe] = field(init=False)
+    _completed: set[tuple[str, str]] = field(default_factory=set)
+
+    def __post_init__(self) -> None:
+        self._tasks = PeriodicTasks(self._probe, lambda probe: probe.every_s, self.random)
+
+    def sync(self, group: asyncio.TaskGroup, wanted: Mapping[tuple[str, str], ProviderProbe]) -> None:
+        """Run exactly the *wanted* probes, and discard the results of other providers."""
+        self._tasks.sync(group, wanted)
+        names = {name for name, _ in wanted}
+        for known in (self.health, self.readings, self.latencies, self.failing):
+            for name in known.keys() - names:
+                del known[name]
+        self._completed &= wanted.keys()
+
+    def stop(self) -> None:
+        self._tasks.stop()
+
+    def has_synced(self) -> bool:
+        """Check whether every probe has run at least once."""
+        return self._completed.issuperset(self._tasks.keys())
+
+    async def _probe(self, key: tuple[str, str], probe: ProviderProbe) -> None:
+        name = key[0]
+        before = self._summary(name), key in self._completed
+        if probe.config is None:
+            self._update_health(name, await self._check_health(probe), probe)
+        else:
+            await self._scrape(name, probe, probe.config)
+        self._completed.add(key)
+        if before != (self._summary(name), True):
+            self.on_change()
+
+    def scrape_errors(self) -> dict[str, str]:
+        """Return the scrape error of each provider that has failed several times in a row."""
+        return {name: why for name, (why, times) in self.failing.items() if times >= _FAILURE_THRESHOLD}
+
+    def _summary(self, name: str) -> tuple[ProviderPhase | None, int, bool]:
+        """Return the parts of a provider's results whose change triggers a reconcile."""
+        health, reading = self.health.get(name), self.readings.get(name)
+        failed = self.failing.get(name, ("", 0))[1] >= _FAILURE_THRESHOLD
+        return health.phase if health else None, reading.number if reading else 0, failed
+
+    async def _check_health(self, probe: ProviderProbe) -> ProbeResult:
+        try:
+            async with asyncio.timeout(probe.timeout_s), self._get(probe) as response:
+                return ProbeResult.OK if response.status < _REDIRECTS else ProbeResult.ERROR
+        except _CONNECTION_ERRORS as error:
+            return _verdict(error)
+
+    async def _scrape(self, name: str, probe: ProviderProbe, config: MetricsConfig) -> None:
+        try:
+            async with asyncio.timeout(probe.timeout_s):
+                found = await self._read(probe, config)
+        except ScrapeRejected as refused:
+            self._record_failure(name, refused.reason)
+            self._update_health(name, ProbeResult.ERROR, probe)
+            return
+        except _CONNECTION_ERRORS as error:
+            verdict = _verdict(error)
+            self._record_failure(name, UNTRUSTED if verdict is ProbeResult.UNTRUSTED else NO_ANSWER)
+            self._update_health(name, verdict, probe)
+            return
+        self.on_scrape("ok")
+        self.failing.pop(name, None)
+        self._store_sample(name, found)
+        self._update_health(name, ProbeResult.ERROR if found.healthy is False else ProbeResult.OK, probe)
+
+    def _record_failure(self, name: str, why: str) -> None:
+        self.on_scrape(why)
+        self.failing[name] = (why, self.failing.get(name, ("", 0))[1] + 1)
+
+    def _store_sample(self, name: str, found: ScrapeResult) -> None:
+        """Store a scrape's sample. One with an exporter timestamp ages from that time and counts once."""
+        before, now, signals = self.readings.get(name), self.now(), found.signals
+        if found.buckets:
+            latency = self.latencies.get(name, LatencyWindow()).add(found.buckets, now)
+            self.latencies[name] = latency
+            signals = replace(signals, p99_ms=latency.p99)
+        at = now if found.sampled_at is None else min(now, found.sampled_at - self.clock_offset())
+        if before is None or found.sampled_at is None or before.at != at:
+            self.readings[name] = MetricsSample(before.number + 1 if before else 1, at, signals)
+
+    async def _read(self, probe: ProviderProbe, config: MetricsConfig) -> ScrapeResult:
+        async with self._get(probe) as response:
+            if response.status >= _REDIRECTS:
+                raise ScrapeRejected(ScrapeReason.REFUSED)
+            body = bytearray()
+            async for chunk in response.content.iter_any():
+                body += chunk
+                if len(body) > MAX_BYTES:
+                    raise ScrapeRejected(ScrapeReason.OVERSIZED)
+        if len(body) > _LARGE:
+            return await asyncio.to_thread(read_exposition, bytes(body), config)
+        return read_exposition(bytes(body), config)
+
+    def _get(self, probe: ProviderProbe) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+        """GET without following redirects, so a provider cannot point the operator at another URL."""
+        return self.http.get(probe.url, allow_redirects=False, ssl=self._context(probe.tls))
+
+    def _context(self, tls: EndpointTls | None) -> ssl.SSLContext | bool:
+        """Return a probe's TLS context. Raises OSError if it needs site TLS files that are unusable."""
+        if tls is None:
+            return True
+        if self.identity is None:
+            raise FileNotFoundError("the site has no TLS identity")
+        return self.identity.context(
+            check_name=True, client_certificate=tls.client_certificate_secret_ref is not None
+        )
+
+    def _update_health(self, name: str, verdict: ProbeResult, probe: ProviderProbe) -> None:
+        if probe.sets_health:
+            before = self.health.get(name) or initial_health(self.now())
+            self.health[name] = record_probe(before, verdict, probe.thresholds, self.now())

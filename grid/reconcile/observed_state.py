@@ -1,0 +1,157 @@
+"""The immutable snapshot that `observe` produces and `decide` consumes.
+
+Timestamps are Unix seconds on the local clock. Other sites contribute only ages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from grid.contract.overlay import Overlay
+from grid.contract.status import GatewayStatus
+from grid.crd.network import GridNetwork
+from grid.crd.provider import InferenceProvider
+from grid.crd.site import GridSite
+from grid.mesh.model import MeshStatus, ProviderCapacity, SiteMember
+from grid.scoring.health import HealthState
+from grid.scoring.signals import Signals
+
+# The Secret with the site's certificate, in the operator's namespace, and its CA key.
+SITE_SECRET, CA_KEY = "site-tls", "ca.crt"
+# Scrape outcomes without a response; ScrapeReason has the others.
+NO_ANSWER: Final = "no_answer"
+UNTRUSTED: Final = "untrusted"
+
+
+@dataclass(frozen=True, slots=True)
+class MetricsSample:
+    """One scrape's signals, with a per-provider sequence number and the sample time."""
+
+    number: int
+    at: float
+    signals: Signals
+
+
+class ScrapeReason(StrEnum):
+    """Reasons why a metrics response is unusable, for metric labels and conditions."""
+
+    REFUSED = "refused"
+    OVERSIZED = "oversized"
+    MALFORMED = "malformed"
+    POOL_MISSING = "pool_missing"
+
+
+class TlsResult(StrEnum):
+    """The result of verifying a certificate. Connection failures and timeouts say nothing about trust."""
+
+    VERIFIED = "TlsVerified"
+    PIN_MISMATCH = "PinMismatch"
+    UNTRUSTED_ISSUER = "UntrustedIssuer"
+    IDENTITY_MISMATCH = "IdentityMismatch"
+    CERTIFICATE_EXPIRED = "CertificateExpired"
+    CERTIFICATE_NOT_YET_VALID = "CertificateNotYetValid"
+    TRUST_MATERIAL_MISSING = "TrustMaterialMissing"
+    TRUST_MATERIAL_INVALID = "TrustMaterialInvalid"
+    TLS_PROTOCOL_ERROR = "TlsProtocolError"
+    CONNECTION_FAILED = "ConnectionFailed"
+    CONNECT_TIMEOUT = "ConnectTimeout"
+
+
+@dataclass(frozen=True, slots=True)
+class IdentityCheck:
+    """The result of checking the local certificate, with an error message if it failed."""
+
+    found: TlsResult
+    detail: str = ""
+
+
+CONNECTION_ERRORS = frozenset({TlsResult.CONNECTION_FAILED, TlsResult.CONNECT_TIMEOUT})
+
+
+@dataclass(frozen=True, slots=True)
+class SiteProbe:
+    """A site's latest probe result and its count of consecutive successes or failures."""
+
+    found: TlsResult
+    health: HealthState
+
+
+@dataclass(frozen=True, slots=True)
+class StoredOverlay:
+    """An overlay ConfigMap as observed.
+
+    text: None if the data key is missing.
+    revision: from the annotation, or 0; used if the text is lost.
+    immutable: the API server rejects updates to it.
+    overlay: the parsed text; None if it is invalid or this process already tracks the gateway.
+    """
+
+    namespace: str
+    name: str
+    network: str
+    gateway: str
+    text: str | None
+    revision: int = 0
+    immutable: bool = False
+    overlay: Overlay | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ObservedState:
+    """Everything that one reconcile reads.
+
+    site, namespace: the operator's own.
+    networks, sites, providers: the custom resources, sorted by name.
+    unreadable: parse errors by `Kind name`.
+    health, readings, scrape_errors: probe results of local providers, by name.
+    capacities: the providers of other sites.
+    members, certificates: gossiped membership and PEM, by (network, site).
+    site_probes: gateway probe results by site.
+    identity: the local certificate check; None without a local GridSite.
+    gateways: the last /status by (namespace, gateway).
+    stored: the overlay ConfigMaps in readable namespaces.
+    forbidden_namespaces: the error for each namespace whose ConfigMaps are unreadable.
+    write_errors: the errors of failed overlay writes, by (namespace, name).
+    gateway: the local gateway's `host:port`, or "".
+    meshes: mesh status by network.
+    settled: the mesh has synced and every provider probe has run once.
+    clock_offset_s: wall-clock minus monotonic time. Ages use the latter, published timestamps the former.
+    reported: each (network, site) whose provider list has arrived, even if it is empty.
+    """
+
+    site: str
+    namespace: str = "grid-system"
+    networks: tuple[GridNetwork, ...] = ()
+    sites: tuple[GridSite, ...] = ()
+    providers: tuple[InferenceProvider, ...] = ()
+    unreadable: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    health: Mapping[str, HealthState] = field(default_factory=dict)
+    readings: Mapping[str, MetricsSample] = field(default_factory=dict)
+    scrape_errors: Mapping[str, str] = field(default_factory=dict)
+    capacities: tuple[ProviderCapacity, ...] = ()
+    members: Mapping[tuple[str, str], SiteMember] = field(default_factory=dict)
+    site_probes: Mapping[str, SiteProbe] = field(default_factory=dict)
+    identity: IdentityCheck | None = None
+    gateways: Mapping[tuple[str, str], GatewayStatus] = field(default_factory=dict)
+    stored: tuple[StoredOverlay, ...] = ()
+    forbidden_namespaces: Mapping[str, str] = field(default_factory=dict)
+    write_errors: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    gateway: str = ""
+    meshes: Mapping[str, MeshStatus] = field(default_factory=dict)
+    certificates: Mapping[tuple[str, str], bytes] = field(default_factory=dict)
+    started_at: float = 0.0
+    settled: bool = True
+    clock_offset_s: float = 0.0
+    reported: frozenset[tuple[str, str]] = frozenset()
+
+    def sites_of(self, network: str) -> tuple[GridSite, ...]:
+        return tuple(site for site in self.sites if site.spec.grid_network_ref == network)
+
+    def has_mesh(self, network: str) -> bool:
+        """Check whether *network* is configured for gossip, whether or not its mesh is running."""
+        return any(
+            each.metadata.name == network and each.spec.tls.swim_key_ref is not None for each in self.networks
+        )

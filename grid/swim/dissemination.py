@@ -1,0 +1,118 @@
+"""SWIM's dissemination component: choose the updates to piggyback, least transmitted first.
+
+Membership updates get the first quarter of a message, then the four lanes in rotating order, then membership
+updates again. Each lane therefore goes first once in four messages and cannot starve. Queues store only keys
+and sizes, so the value sent is always current.
+Sources: SWIM 2002, 4.1, and memberlist's TransmitLimitedQueue.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from grid.swim.messages import Lane
+
+LANES = tuple(Lane)
+UPDATES_SHARE = 4
+SMALLEST = 16
+"""Stop filling a message with fewer free bytes than this, or after skipping this many oversized updates."""
+
+
+@dataclass(frozen=True, slots=True)
+class RetransmitLimit:
+    """Transmissions per update. `own` applies to updates about `site`, which at first only this node has."""
+
+    each: int
+    site: str = ""
+    own: int = 0
+
+    def of(self, key: str) -> int:
+        return self.own if key == self.site else self.each
+
+
+class BroadcastQueue:
+    """Pending updates ordered by transmit count, then by arrival. `_tiers[n]` has those sent n times."""
+
+    __slots__ = ("_tiers", "transmits")
+
+    def __init__(self) -> None:
+        self.transmits: dict[str, int] = {}
+        self._tiers: list[dict[str, int]] = []
+
+    def __len__(self) -> int:
+        return len(self.transmits)
+
+    def put(self, key: str, size: int) -> None:
+        """Queue an update of *size* bytes, resetting its transmit count."""
+        self.drop(key)
+        self._add(key, size, 0)
+
+    def drop(self, key: str) -> None:
+        transmits = self.transmits.pop(key, None)
+        if transmits is not None:
+            del self._tiers[transmits][key]
+
+    def take(self, room: int, budget: RetransmitLimit) -> tuple[list[str], int]:
+        """Return the keys that fit and the bytes left, dequeuing those that reach the retransmit limit."""
+        taken = self._fitting(room)
+        for key, size, transmits in taken:
+            room -= size
+            self.drop(key)
+            if transmits + 1 < budget.of(key):
+                self._add(key, size, transmits + 1)
+        return [key for key, _, _ in taken], room
+
+    def _fitting(self, room: int) -> list[tuple[str, int, int]]:
+        taken: list[tuple[str, int, int]] = []
+        passed = 0
+        for transmits, tier in enumerate(self._tiers):
+            for key, size in tier.items():
+                if room < SMALLEST or passed >= SMALLEST:
+                    return taken
+                if size <= room:
+                    taken.append((key, size, transmits))
+                    room -= size
+                else:
+                    passed += 1
+        return taken
+
+    def _add(self, key: str, size: int, transmits: int) -> None:
+        while len(self._tiers) <= transmits:
+            self._tiers.append({})
+        self._tiers[transmits][key] = size
+        self.transmits[key] = transmits
+
+
+class Outbox:
+    """The broadcast queues: membership updates keyed by site, and lane facts keyed by origin."""
+
+    __slots__ = ("_turn", "_waiting", "lanes", "updates")
+
+    def __init__(self) -> None:
+        self.updates = BroadcastQueue()
+        self.lanes = {lane: BroadcastQueue() for lane in LANES}
+        self._waiting = (self.updates.transmits, *(queue.transmits for queue in self.lanes.values()))
+        self._turn = 0
+
+    @property
+    def is_empty(self) -> bool:
+        return not any(self._waiting)
+
+    def take(self, room: int, budget: RetransmitLimit) -> tuple[list[str], list[tuple[Lane, str]]]:
+        """Select the sites and (lane, origin) pairs to piggyback on one message."""
+        updates, unused = self.updates.take(room // UPDATES_SHARE, budget)
+        room -= room // UPDATES_SHARE - unused
+        facts: list[tuple[Lane, str]] = []
+        self._turn = (self._turn + 1) % len(LANES)
+        for lane in LANES[self._turn :] + LANES[: self._turn]:
+            if queue := self.lanes[lane]:
+                origins, room = queue.take(room, budget)
+                facts += [(lane, origin) for origin in origins]
+        if room >= SMALLEST and len(self.updates) > len(updates):
+            updates += [site for site in self.updates.take(room, budget)[0] if site not in updates]
+        return updates, facts
+
+    def forget(self, site: str) -> None:
+        self.updates.drop(site)
+        for queue in self.lanes.values():
+            queue.drop(site)

@@ -1,0 +1,87 @@
+"""The overlay-sync state machine: accept a document, or keep the last known good one. No I/O.
+
+Documents must pass the same `parse` as in the gateway. The last one written is the baseline for detecting
+rollbacks and file drift.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from grid.contract.overlay import Overlay, Scope
+from grid.contract.parse import parse
+from grid.contract.reasons import OverlayRejected, RejectReason
+
+
+class SyncOutcome(StrEnum):
+    """The result of a sync step, used as a metric label."""
+
+    ACCEPTED = "accepted"
+    UNCHANGED = "unchanged"
+    REJECTED = "rejected"
+    DELETED = "deleted"
+    RESTORED = "restored"
+
+
+@dataclass(frozen=True, slots=True)
+class SyncState:
+    """The last known good overlay.
+
+    good, overlay: its bytes and parsed form; None before the first.
+    accepted_at: when it was accepted.
+    refreshed_at: when the ConfigMap last confirmed it.
+    problem: the current error with the ConfigMap, or "".
+    """
+
+    good: bytes | None = None
+    overlay: Overlay | None = None
+    accepted_at: float = 0.0
+    refreshed_at: float = 0.0
+    problem: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class SyncStep:
+    """The next state, with the bytes to write and the rejection reason (`detail`), if any."""
+
+    state: SyncState
+    outcome: SyncOutcome
+    write: bytes | None = None
+    detail: str = ""
+
+
+def initial_state(existing: bytes | None, expected: Scope, now: float) -> SyncState:
+    """Use an existing output file as the rollback baseline, if it is valid."""
+    if existing is None:
+        return SyncState()
+    try:
+        return SyncState(good=existing, overlay=parse(existing, expected=expected), accepted_at=now)
+    except OverlayRejected:
+        return SyncState()
+
+
+def on_document(state: SyncState, text: str | None, expected: Scope, now: float) -> SyncStep:
+    """Validate the ConfigMap's *text*, which is None if the data key is missing."""
+    try:
+        if text is None:
+            raise OverlayRejected(RejectReason.MISSING_KEY)
+        data = text.encode("utf-8", "surrogatepass")
+        if data == state.good:
+            return SyncStep(replace(state, refreshed_at=now, problem=""), SyncOutcome.UNCHANGED)
+        overlay = parse(data, expected=expected, previous=state.overlay, now=now)
+    except OverlayRejected as refused:
+        return SyncStep(replace(state, problem=refused.reason), SyncOutcome.REJECTED, detail=refused.reason)
+    return SyncStep(SyncState(data, overlay, now, now), SyncOutcome.ACCEPTED, data)
+
+
+def on_delete(state: SyncState) -> SyncStep:
+    """Keep the last good overlay and report that the ConfigMap was deleted."""
+    return SyncStep(replace(state, problem=SyncOutcome.DELETED), SyncOutcome.DELETED)
+
+
+def check_drift(state: SyncState, on_disk: bytes | None) -> SyncStep | None:
+    """Return a step that restores the file if it differs from the last good overlay."""
+    if state.good is None or on_disk == state.good:
+        return None
+    return SyncStep(state, SyncOutcome.RESTORED, state.good)

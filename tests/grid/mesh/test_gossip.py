@@ -1,0 +1,179 @@
+"""What a network's gossip says here becomes members and capacities; what is said is said when it is due."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterable
+
+import pytest
+
+from grid.crdt.lww import Lww
+from grid.crdt.snapshot import Share
+from grid.mesh.gossip import (
+    MIN_LARGE_PUBLISH_S,
+    MIN_PUBLISH_S,
+    NAME_CONFLICT_S,
+    REFRESH_S,
+    GossipPublisher,
+    GossipReceiver,
+    LocalSiteInfo,
+)
+from grid.mesh.lanes import write_state
+from grid.mesh.model import Drain, Membership, ProviderCapacity, SiteMetadata
+from grid.scoring.health import ProviderPhase
+from grid.scoring.signals import Signals
+from grid.swim.messages import (
+    Event,
+    FactReceived,
+    Lane,
+    MemberAlive,
+    MemberDown,
+    MemberForgotten,
+    MemberLeft,
+    MemberSuspect,
+    MemberUp,
+    NameConflict,
+)
+from tests.kit.worlds import NOW, capacity
+
+EAST = "provider-east"
+PLACE = LocalSiteInfo(SiteMetadata("provider", "us-east"), "10.0.0.1:8443")
+
+
+def listener(*events: Event, age_s: float = 0.0, now: float = NOW) -> GossipReceiver:
+    made = GossipReceiver("production")
+    for event in events:
+        made.handle(event, age_s, now)
+    return made
+
+
+def told(*capacities: ProviderCapacity, revision: int = 1, now: float = NOW) -> FactReceived:
+    lanes = dict(GossipPublisher(EAST).due(capacities, LocalSiteInfo(), revision, now))
+    return FactReceived(Lane.STATE, EAST, revision, lanes[Lane.STATE], changed=True)
+
+
+UP = MemberUp(EAST, "10.0.0.1:7946")
+
+
+@pytest.mark.parametrize(
+    ("events", "state"),
+    [
+        pytest.param([UP], Membership.ALIVE, id="up"),
+        pytest.param([UP, MemberSuspect(EAST)], Membership.SUSPECT, id="suspect"),
+        pytest.param([UP, MemberSuspect(EAST), MemberAlive(EAST)], Membership.ALIVE, id="trusted again"),
+        pytest.param([UP, MemberSuspect(EAST), MemberDown(EAST)], Membership.DEAD, id="dead"),
+        pytest.param([UP, MemberDown(EAST), UP], Membership.ALIVE, id="back"),
+        pytest.param([UP, MemberLeft(EAST)], Membership.LEFT, id="left"),
+    ],
+)
+def test_a_member_is_what_was_heard_last(events: list[Event], state: Membership) -> None:
+    assert listener(*events).members[EAST].state is state
+
+
+def test_a_member_is_since_it_became_so_and_has_what_its_site_says() -> None:
+    lanes = dict(GossipPublisher(EAST).due((), PLACE, 1, NOW))
+    facts = [FactReceived(lane, EAST, 1, payload, changed=True) for lane, payload in lanes.items()]
+    before, after = listener(*facts, UP).members[EAST], listener(UP, *facts).members[EAST]
+    assert before == after
+    assert (after.since, after.address, after.facts.role, after.facts.region) == (
+        NOW,
+        "10.0.0.1:8443",
+        "provider",
+        "us-east",
+    )
+
+
+def test_capacities_are_as_old_as_their_way_and_the_same_objects_until_there_is_news() -> None:
+    made = listener(UP, told(capacity(at=NOW - 4)), age_s=2.0)
+    (found,) = made.capacities()
+    assert (found.site, found.provider, found.age_s, found.at) == (EAST, "sim-a", 6.0, NOW)
+    assert made.capacities() is made.capacities()
+    assert not made.handle(MemberAlive(EAST), 0.0, NOW)
+
+
+def test_a_refresh_makes_it_young_again() -> None:
+    made = listener(UP, told(capacity(at=NOW - 20)), age_s=5.0)
+    made.handle(told(capacity(at=NOW + 9), revision=2, now=NOW + 10), 0.5, NOW + 10)
+    (found,) = made.capacities()
+    assert (found.age_s, found.at) == (1.5, NOW + 10)
+
+
+def test_a_later_state_takes_away_what_is_not_in_it_also_of_an_origin_that_counts_anew() -> None:
+    made = listener(UP, told(capacity(provider="a"), capacity(provider="b"), revision=50))
+    made.handle(told(capacity(provider="b"), revision=51), 0.0, NOW)
+    assert [each.provider for each in made.capacities()] == ["b"]
+
+
+def test_what_left_offers_nothing_and_what_is_forgotten_is_gone() -> None:
+    made = listener(UP, told(capacity()), MemberLeft(EAST))
+    assert made.capacities() == ()
+    made.handle(MemberForgotten(EAST), 0.0, NOW)
+    assert (made.members, made.heard.snapshot.shares) == ({}, {})
+
+
+def test_one_bad_record_leaves_what_was_known() -> None:
+    made = listener(UP, told(capacity()))
+
+    bad = write_state(Share({"sim-a": Lww(b"nothing", 2, EAST)}), EAST)
+    assert not made.handle(FactReceived(Lane.STATE, EAST, 2, bad, changed=True), 0.0, NOW)
+    assert [each.provider for each in made.capacities()] == ["sim-a"]
+    assert made.refused == 1
+
+
+def test_a_name_is_taken_for_a_while() -> None:
+    made = listener(NameConflict("10.9.9.9:7946"))
+    assert made.taken_by(NOW) == "10.9.9.9:7946"
+    assert made.taken_by(NOW + NAME_CONFLICT_S) == ""
+
+
+def said(publisher: GossipPublisher, capacities: Iterable[ProviderCapacity], now: float) -> list[Lane]:
+    return [lane for lane, _ in publisher.due(capacities, PLACE, 1, now)]
+
+
+def test_at_first_all_is_said_and_then_only_the_refresh() -> None:
+    publisher = GossipPublisher(EAST)
+    assert said(publisher, [capacity()], NOW) == [Lane.METADATA, Lane.GATEWAY, Lane.STATE]
+    assert said(publisher, [capacity()], NOW + REFRESH_S - 0.1) == []
+    assert said(publisher, [capacity()], NOW + REFRESH_S) == [Lane.STATE]
+
+
+@pytest.mark.parametrize(
+    "changed",
+    [
+        pytest.param([capacity(phase=ProviderPhase.UNAVAILABLE)], id="unhealthy"),
+        pytest.param([capacity(drain=Drain.ALL)], id="drained"),
+        pytest.param([], id="removed"),
+        pytest.param([capacity(), capacity(provider="sim-b")], id="one more"),
+        pytest.param([capacity(models=("other",))], id="another model"),
+    ],
+)
+def test_what_matters_is_said_at_once(changed: list[ProviderCapacity]) -> None:
+    publisher = GossipPublisher(EAST)
+    said(publisher, [capacity()], NOW)
+    assert said(publisher, changed, NOW + 0.01) == [Lane.STATE]
+
+
+def test_new_readings_are_said_soon_and_not_each() -> None:
+    publisher = GossipPublisher(EAST)
+    said(publisher, [capacity(reading=1)], NOW)
+    newer = dataclasses.replace(capacity(reading=2), signals=Signals(queue=0.9), at=NOW + 0.1)
+    assert said(publisher, [newer], NOW + 0.1) == []
+    assert said(publisher, [newer], NOW + MIN_PUBLISH_S) == [Lane.STATE]
+
+
+def test_readings_of_a_large_site_are_said_less_often_and_what_matters_at_once() -> None:
+    many = [capacity(provider=f"sim-{number:03}") for number in range(50)]
+    publisher = GossipPublisher(EAST)
+    said(publisher, many, NOW)
+    newer = [dataclasses.replace(many[0], reading=2), *many[1:]]
+    assert said(publisher, newer, NOW + MIN_PUBLISH_S) == []
+    assert said(publisher, newer, NOW + MIN_LARGE_PUBLISH_S) == [Lane.STATE]
+    drained = [dataclasses.replace(many[0], drain=Drain.ALL), *many[1:]]
+    assert said(publisher, drained, NOW + MIN_LARGE_PUBLISH_S + 0.01) == [Lane.STATE]
+
+
+def test_a_place_is_said_again_when_it_changes() -> None:
+    publisher = GossipPublisher(EAST)
+    said(publisher, [], NOW)
+    moved = dataclasses.replace(PLACE, gateway="10.0.0.2:8443")
+    assert [lane for lane, _ in publisher.due([], moved, 2, NOW + 1)] == [Lane.GATEWAY]

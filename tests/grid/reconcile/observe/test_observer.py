@@ -1,0 +1,46 @@
+"""What is watched is what the resources name."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from grid.kube.api import GRID_NETWORK
+from grid.mesh.interface import NullMesh
+from grid.reconcile.observe.gateway_probe import GatewayProber
+from grid.reconcile.observe.identity import SiteIdentity
+from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
+from grid.reconcile.observe.observer import Observer
+from tests.kit.eventually import eventually
+from tests.kit.fake_kube import FakeKube
+from tests.kit.resources import gateway, network
+
+SYSTEM = "grid-system"
+
+
+async def test_a_namespace_that_lets_nobody_in_is_asked_no_more_once_no_gateway_is_there(
+    tmp_path: Path,
+) -> None:
+    kube, identity = FakeKube(closed={"shut"}), SiteIdentity(tmp_path)
+    await kube.apply(GRID_NETWORK, network("production", gateway("a"), gateway("b", namespace="shut")))
+    async with session() as http, asyncio.TaskGroup() as group:
+        scraper = ProviderScraper(http, lambda: 1.0, lambda: None, lambda: 0.0)
+        gateway_prober = GatewayProber(identity, lambda: 1.0, lambda: None, lambda: 0.0)
+        observer = Observer(
+            *(kube, "here", SYSTEM, NullMesh(), scraper, gateway_prober, identity),
+            wake=lambda: None,
+            now=lambda: 1.0,
+            random=lambda: 0.0,
+        )
+
+        def forbidden() -> set[str]:
+            observer.sync_targets(group)
+            return {name for name, reflector in observer.configmaps.items() if reflector.forbidden}
+
+        observer.start(group)
+        await eventually(lambda: forbidden() == {"shut"}, "it is not let in")
+        await kube.apply(GRID_NETWORK, network("production", gateway("a")))
+        await eventually(lambda: forbidden() == set(), "it asks no more")
+        assert set(observer.configmaps) == {SYSTEM}
+        for task in asyncio.all_tasks() - {asyncio.current_task()}:
+            task.cancel()

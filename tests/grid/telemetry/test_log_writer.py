@@ -1,0 +1,33 @@
+"""Whoever logs never waits for who reads."""
+
+from __future__ import annotations
+
+import os
+from io import FileIO
+
+from grid.telemetry.log_writer import BackgroundLogWriter
+from tests.kit.eventually import eventually
+
+
+async def test_a_reader_that_hangs_costs_lines_and_no_time() -> None:
+    reader, writer = os.pipe()
+    with FileIO(reader, "rb") as read, FileIO(writer, "wb") as output:
+        aside = BackgroundLogWriter(output, most=10)
+        for _ in range(100):
+            aside.write("x" * 4095 + "\n")
+        assert aside.dropped >= 60, "a pipe holds 16 of them, and 10 wait"
+
+        def comes_through() -> bool:
+            aside.write("last\n")
+            return b"last\n" in (read.read(65536) or b"")
+
+        await eventually(comes_through, "it is heard again")
+        aside.close()
+
+
+def test_a_stream_that_takes_nothing_ends_nothing() -> None:
+    with FileIO("/dev/full", "wb") as output:
+        aside = BackgroundLogWriter(output)
+        aside.write("a\n")
+        aside.close()
+        assert aside.dropped == 1
