@@ -1,4 +1,4 @@
-"""What `grid/deploy` deploys is one grid: three clusters, pods behind load balancers, and a leader that hands over."""
+"""Three clusters deployed from `grid/deploy` form a mesh and survive a leader handover."""
 
 from __future__ import annotations
 

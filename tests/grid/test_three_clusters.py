@@ -1,4 +1,4 @@
-"""Three clusters, an operator each, joined through seeds: what west offers, edge-control's edge is told."""
+"""A provider in one cluster reaches another cluster's overlay through gossip."""
 
 from __future__ import annotations
 
@@ -266,7 +266,7 @@ async def test_an_operator_that_restarts_takes_nothing_from_the_overlay(three: G
     assert three.control.operator is not None
     await three.control.operator.kill()
     again = await three.control.start()
-    await soon(again.leads, True)
+    await soon(again.is_leader, True)
 
     async def knows() -> dict[str, str]:
         assert await three.told() == ["gateway-east-a", "gateway-west-a"]
@@ -361,7 +361,7 @@ async def test_a_leader_that_was_stopped_past_its_lease_takes_nothing_from_the_o
     assert three.control.operator is not None
     await three.control.operator.kill()
     leader = await three.control.start(GRID_LEASE_S="2")
-    await soon(leader.leads, True)
+    await soon(leader.is_leader, True)
     await soon(three.control.members, {EAST: "alive", WEST: "alive"})
     before = await incarnation(three.control)
     leader.process.send_signal(signal.SIGSTOP)

@@ -1,4 +1,4 @@
-"""Histories of CRDT writes at three sites that sometimes hear of each other, as hypothesis strategies.
+"""Hypothesis strategies for CRDT write and merge histories at three sites.
 
 Values made at random are not what a CRDT is promised to merge: two registers with one stamp and two
 values cannot come about. A history can, and every one that comes about is within reach here.

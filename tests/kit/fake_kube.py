@@ -1,4 +1,4 @@
-"""A Kube in memory: versions, watches, conflicts and old versions behave as in an API server; faults by order.
+"""An in-memory KubeApi with resourceVersions, watches, conflicts and injectable errors.
 
 It is held to the same contract tests as the real client. Status is a subresource: applying an object leaves it.
 """

@@ -1,4 +1,4 @@
-"""A grid of three clusters for tests: an API each in a process of its own, an operator each, one shared key.
+"""A three-cluster test grid, with an API server and operator per cluster and a shared key.
 
 Operators speak to each other on loopback addresses of their own; provider sites have a gateway as far as a TLS
 handshake goes. edge-control is an edge site, and the only one that renders an overlay.
@@ -23,7 +23,7 @@ from grid.kube.client import KubeClient, connect
 from tests.kit.certs import Authority, Leaf
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, prepare
 from tests.kit.embedded_cluster import EmbeddedCluster
-from tests.kit.operators import Operator, door, identity, operator, told
+from tests.kit.operators import Operator, identity, operator, tls_gateway, told
 from tests.kit.resources import gateway
 
 EAST, WEST, CONTROL, EDGE = "provider-east", "provider-west", "edge-control", "edge-us-east"
@@ -184,7 +184,7 @@ async def grid(folder: Path, *, declared: bool = True, swim_port: int = 7946) ->
         doors, ports = {}, {}
         for name in (EAST, WEST):
             doors[name] = await stack.enter_async_context(contextlib.AsyncExitStack())
-            ports[name] = await doors[name].enter_async_context(door(authority, leaves[name]))
+            ports[name] = await doors[name].enter_async_context(tls_gateway(authority, leaves[name]))
         sites = {}
         clusters = {name: EmbeddedCluster(folder / name) for name in (EAST, WEST, CONTROL)}
         for cluster in clusters.values():

@@ -1,4 +1,4 @@
-"""Sites as processes, followed by what they print: who lives for them, and what others say."""
+"""Run mesh nodes as processes and track their members and facts from their output."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MEMORY_KB = 24 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class MeshCommand:
     """A site to start. within: a command that runs another, in a namespace of its own."""
 
     name: str
@@ -28,7 +28,7 @@ class Start:
 
 
 @dataclass(slots=True)
-class Running:
+class MeshProcess:
     """name: its site. living, facts: as it last said."""
 
     name: str
@@ -56,7 +56,7 @@ def resident_kb(pid: str = "self") -> int:
     return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS"))
 
 
-async def started(start: Start) -> Running:
+async def started(start: MeshCommand) -> MeshProcess:
     argv = (
         *start.within,
         sys.executable,
@@ -66,13 +66,15 @@ async def started(start: Start) -> Running:
         start.name,
         *start.seeds,
     )
-    return Running(start.name, await asyncio.create_subprocess_exec(*argv, stdin=PIPE, stdout=PIPE, cwd=ROOT))
+    return MeshProcess(
+        start.name, await asyncio.create_subprocess_exec(*argv, stdin=PIPE, stdout=PIPE, cwd=ROOT)
+    )
 
 
 @asynccontextmanager
-async def all_started(starts: Iterable[Start]) -> AsyncIterator[list[Running]]:
+async def all_started(starts: Iterable[MeshCommand]) -> AsyncIterator[list[MeshProcess]]:
     """Killed at the end, those that still run."""
-    running: list[Running] = []
+    running: list[MeshProcess] = []
     async with asyncio.TaskGroup() as group:
         try:
             for start in starts:
@@ -87,7 +89,7 @@ async def all_started(starts: Iterable[Start]) -> AsyncIterator[list[Running]]:
                 await one.process.wait()
 
 
-def is_one(some: Iterable[Running]) -> bool:
+def is_one(some: Iterable[MeshProcess]) -> bool:
     some = list(some)
     names = {one.name for one in some}
     return all(one.living == names - {one.name} for one in some)

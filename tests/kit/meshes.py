@@ -1,4 +1,4 @@
-"""Meshes on loopback sockets, quick enough to watch: a site each, its node, and what was reported."""
+"""Mesh nodes with short timeouts on loopback sockets, recording their events."""
 
 from __future__ import annotations
 

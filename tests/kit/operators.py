@@ -1,4 +1,4 @@
-"""Operators for tests: their certificates, their processes, and the API they work on read as values."""
+"""Certificates, processes and API readers for operator tests."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def identity(folder: Path, authority: Authority, leaf: Leaf) -> Path:
 
 
 @contextlib.asynccontextmanager
-async def door(authority: Authority, leaf: Leaf) -> AsyncIterator[int]:
+async def tls_gateway(authority: Authority, leaf: Leaf) -> AsyncIterator[int]:
     """A site's gateway as far as a handshake goes: mutual TLS on a port of loopback."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(leaf.certificate, leaf.key)
@@ -70,11 +70,11 @@ class Operator:
         async with self.client() as http:
             return await http.get(path)
 
-    async def explained(self, network: str, gateway: str) -> str:
+    async def explain(self, network: str, gateway: str) -> str:
         async with self.client() as http:
             return (await http.post("/explain", json={"network": network, "gateway": gateway})).text
 
-    async def leads(self) -> bool | None:
+    async def is_leader(self) -> bool | None:
         """None while it does not answer."""
         try:
             return bool((await self.get("/status")).json()["leads"])

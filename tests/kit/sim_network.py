@@ -1,4 +1,4 @@
-"""A network of real nodes in virtual time: a heap of what happens next, and one seed for all chance.
+"""A seeded discrete-event network simulator for SWIM nodes.
 
     network = SimNetwork(seed=1, tuning=tuned(1.0, 5.0), weather=Weather(loss=0.05))
     network.grow(128); network.run(60); assert network.is_one()

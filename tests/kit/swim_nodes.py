@@ -1,4 +1,4 @@
-"""One node spoken to by hand: what it is told, and what of its outputs a test looks at."""
+"""Send scripted messages to one SWIM node and inspect its outputs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Worlds for tests, and a stand-in for the API: what was decided is carried out on the World itself.
+"""Build ObservedStates for tests, and apply actions to them in place of an API server.
 
 The grid is the lab's: two edges and two providers, one pair in us-east and one in eu-west, seen from edge-control.
 """

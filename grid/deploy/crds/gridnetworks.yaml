@@ -38,8 +38,7 @@ spec:
       status: {}
     schema:
       openAPIV3Schema:
-        description: A grid of sites, with the gateways that receive routing overlays and the policy for ranking
-          providers.
+        description: A grid of sites, with the gateways that receive routing overlays and the ranking policy.
         type: object
         required:
         - spec
@@ -221,8 +220,8 @@ spec:
                   message: weights requires strategy combined
                 nullable: true
               admissionPolicy:
-                description: Load-based admission control. missingMetrics applies to providers whose metrics show
-                  no load signal.
+                description: Load-based admission. missingMetrics applies to providers whose metrics show no load
+                  signal.
                 type: object
                 properties:
                   mode:

@@ -1,4 +1,4 @@
-"""Canonical JSON has RFC 8785's bytes: its published numbers, its key order, its string escapes."""
+"""RFC 8785 number formats, key order and string escapes."""
 
 from __future__ import annotations
 

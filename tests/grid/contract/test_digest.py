@@ -1,4 +1,4 @@
-"""A digest covers what routes and nothing else; a stable id names a candidate and not its place."""
+"""Fields covered by the content digest, and stable candidate ids."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Older documents keep their meaning: opaque ids, an order for tiers, open unless they say otherwise."""
+"""Parsing of the legacy envelope and flat overlay formats."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""RFC 3339 in UTC outside, Unix seconds inside; nothing that merely looks like a date is one."""
+"""Conversion between RFC 3339 timestamps and Unix seconds."""
 
 from __future__ import annotations
 

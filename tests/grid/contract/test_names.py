@@ -1,4 +1,4 @@
-"""A ConfigMap's name is a DNS label whatever the gateway is called, and long names stay apart."""
+"""Overlay ConfigMap names are valid DNS labels and do not collide when truncated."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What may name something in an overlay, and how a revision is called."""
+"""Identifier validation and revision labels."""
 
 from __future__ import annotations
 

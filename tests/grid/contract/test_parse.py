@@ -1,4 +1,4 @@
-"""Any bytes are an Overlay, or OverlayRejected with the reason a table here names; never another error."""
+"""Overlay validation: any input parses or raises OverlayRejected with the right reason."""
 
 from __future__ import annotations
 
@@ -225,7 +225,7 @@ def test_history_says_nothing_between_formats() -> None:
 
 
 def test_a_rejection_says_where_and_never_what() -> None:
-    with pytest.raises(OverlayRejected, match=r"^invalid_credential: credential holds more") as refused:
+    with pytest.raises(OverlayRejected, match=r"^invalid_credential: credential has unknown") as refused:
         parse(encoded(document([candidate(credential={**REFERENCE, "s3cret": "s3cret"})])))
     assert "s3cret" not in str(refused.value)
 

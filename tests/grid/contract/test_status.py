@@ -1,4 +1,4 @@
-"""A gateway's status is its schema and nothing more: any bytes are one, or StatusRejected."""
+"""Encoding and validation of the gateway status schema."""
 
 from __future__ import annotations
 

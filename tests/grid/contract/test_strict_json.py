@@ -1,4 +1,4 @@
-"""JSON is decoded whole or refused with its reason, in time and space its size bounds."""
+"""Size, depth and syntax limits for untrusted JSON."""
 
 from __future__ import annotations
 

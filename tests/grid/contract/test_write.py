@@ -1,4 +1,4 @@
-"""What is written is read back as it was, and the same overlay is always the same bytes."""
+"""Overlay serialisation is deterministic and round-trips."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_an_empty_overlay_is_written_as_such() -> None:
 
 @pytest.mark.parametrize("missing", ["revision", "generated_at", "valid_until"])
 def test_an_overlay_without_its_revision_or_times_is_not_written(missing: str) -> None:
-    with pytest.raises(ValueError, match="with its revision"):
+    with pytest.raises(ValueError, match="requires revision"):
         write(dataclasses.replace(made(), **{missing: None}))  # type: ignore[arg-type]
 
 

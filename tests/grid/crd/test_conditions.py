@@ -1,4 +1,4 @@
-"""A condition keeps the time it came to be as long as its status stays."""
+"""A condition keeps its lastTransitionTime while its status is unchanged."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A duration is a whole number and a unit; what is none leaves the default in force."""
+"""Duration parsing and fallback to defaults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The committed CRDs are the views' own, and whatever the published ones store ours store too."""
+"""The committed CRDs match the models and accept everything that the published CRDs accept."""
 
 from __future__ import annotations
 

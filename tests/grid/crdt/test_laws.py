@@ -1,4 +1,4 @@
-"""The three laws, for every CRDT: any order, any repetition and any grouping of merges give the same."""
+"""Every CRDT merge is commutative, associative and idempotent."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def test_a_counter_saturates_and_is_bounded() -> None:
     assert merged.value == 2**63 - 1
     crowd = GCounter({f"s{n:04}": 1 for n in range(1000)})
     assert len(GCounter().merge(crowd).slots) == 256
-    with pytest.raises(ValueError, match="shrink"):
+    with pytest.raises(ValueError, match="negative amount"):
         GCounter().add("east", -1)
 
 

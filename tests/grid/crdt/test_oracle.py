@@ -1,4 +1,4 @@
-"""The add-wins set and the registers against brute force: every event is kept, and the answer worked out anew.
+"""Compare the OR-Set and LWW registers with a brute-force model that replays all events.
 
 Sites crash and lose all but the count they wrote ahead, and are cloned: an old copy of one goes on in its place.
 """

@@ -1,4 +1,4 @@
-"""The base as a lab applies it: file after file in the order of their names, on a cluster that runs it."""
+"""Apply the manifests in file name order and run the operator from them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is deployed is accepted by a real API, and each account may do exactly what its program does."""
+"""The API server accepts the manifests, and RBAC grants only the needed permissions."""
 
 from __future__ import annotations
 

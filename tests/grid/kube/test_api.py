@@ -1,4 +1,4 @@
-"""The Kube port's contract: the real client against a real API, and the fake that tests use, alike."""
+"""KubeApi contract tests, run against both the real client and the fake."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Waiting doubles to its cap, with full jitter, and at least as long as the server asks."""
+"""Exponential backoff with jitter, a cap and Retry-After."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a server may answer beside what it should: each is a fault, and never anything else."""
+"""Malformed API responses and kubeconfigs raise KubeError."""
 
 from __future__ import annotations
 
@@ -180,11 +180,11 @@ contexts: [{name: here, context: {cluster: c, user: u}}]
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        pytest.param("hunter2", "is no kubeconfig", id="another file"),
-        pytest.param("- 1", "is no kubeconfig", id="a list"),
-        pytest.param("", "is no kubeconfig", id="nothing"),
-        pytest.param("{", "is no kubeconfig", id="no YAML"),
-        pytest.param(RUBBISH, "its certificates: NO_CERTIFICATE_OR_CRL_FOUND", id="a CA that is none"),
+        pytest.param("hunter2", "is not a valid kubeconfig", id="another file"),
+        pytest.param("- 1", "is not a valid kubeconfig", id="a list"),
+        pytest.param("", "is not a valid kubeconfig", id="nothing"),
+        pytest.param("{", "is not a valid kubeconfig", id="no YAML"),
+        pytest.param(RUBBISH, "config: NO_CERTIFICATE_OR_CRL_FOUND", id="a CA that is none"),
     ],
 )
 async def test_a_file_that_is_no_kubeconfig_is_named_and_not_shown(
@@ -200,5 +200,5 @@ async def test_a_file_that_is_no_kubeconfig_is_named_and_not_shown(
 
 async def test_outside_a_cluster_it_says_what_to_give(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    with pytest.raises(KubeError, match="no --kubeconfig or --context is given"):
+    with pytest.raises(KubeError, match="pass --kubeconfig or --context"):
         await connect()

@@ -1,4 +1,4 @@
-"""One leads; another takes over when the first is silent for the lease's length, and never before."""
+"""Lease acquisition, renewal, expiry and release."""
 
 from __future__ import annotations
 

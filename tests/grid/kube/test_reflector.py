@@ -1,4 +1,4 @@
-"""A mirror holds what the API holds, through ends, old versions, storms and answers that overtake events."""
+"""The reflector stays in sync through closed watches, 410s, error bursts and reordered events."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ async def test_a_kind_that_is_not_there_yet_says_what_to_do() -> None:
     async with asyncio.TaskGroup() as group:
         task = group.create_task(reflector.run())
         await paused.wait()
-        assert "CustomResourceDefinition is to be applied first" in reflector.last_error
+        assert "apply its CustomResourceDefinition first" in reflector.last_error
         task.cancel()
 
 

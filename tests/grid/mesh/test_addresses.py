@@ -1,4 +1,4 @@
-"""An address is a host and a port or nothing; numbers are known at once, names are looked up and remembered."""
+"""Address parsing and cached DNS resolution."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is remembered is read back; any other text is nothing remembered."""
+"""Checkpoints round-trip, and invalid text reads as empty."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a network's gossip says here becomes members and capacities; what is said is said when it is due."""
+"""Translation of SWIM events to members and capacities, and publish scheduling."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a site says in a lane is what others hold, removals included; what is bad is refused and harms nothing."""
+"""Lane payloads round-trip, and invalid ones leave the stored values intact."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def test_a_certificate_with_a_key_beside_it_is_discarded(tmp_path: Path) -> None
     heard = LaneStore("production")
     both = leaf.certificate.read_bytes() + leaf.key.read_bytes()
     assert not heard.handle(said(Lane.CERT, both))
-    assert not heard.handle(said(Lane.CERT, b"no certificate"))
+    assert not heard.handle(said(Lane.CERT, b"no valid certificate"))
     assert heard.certs == {}
     assert heard.refused == {LaneRejection.CERTIFICATE: 2}
 

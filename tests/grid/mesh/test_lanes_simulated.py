@@ -1,4 +1,4 @@
-"""After any mishaps every site holds of every other what that one has: removals, lost memories and all."""
+"""Lane state converges after simulated failures, removals and lost checkpoints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One pod is marked: the leader's, whoever was before it and whatever else its label says."""
+"""Only the leader's Pod has the mesh label."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a site says of itself comes from its resource, its Service and its certificate, and never a key."""
+"""The metadata, address and certificate that a site gossips."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The mesh as an operator runs it: keys from Secrets, a node a network, a goodbye only where a network goes."""
+"""Starting, rekeying and stopping SWIM nodes from GridNetworks and Secrets."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ async def test_what_one_offers_the_other_has() -> None:
 async def test_who_leads_again_has_heard_nobody_yet() -> None:
     """What it does not know of would be taken for gone, and every overlay be written without it."""
     async with pair() as (east, west):
-        await eventually(west.mesh.heard, "it has met the other")
+        await eventually(west.mesh.has_synced, "it has met the other")
         west.mesh.stop()
         await eventually(lambda: west.mesh.opened is None, "it is closed")
         assert west.mesh.members() == {}
@@ -154,7 +154,7 @@ async def test_who_leads_again_has_heard_nobody_yet() -> None:
             return west.mesh.opened is not None
 
         await eventually(is_open, "it is open again")
-        await eventually(west.mesh.heard, "it has met the other again")
+        await eventually(west.mesh.has_synced, "it has met the other again")
         assert west.sees("east") is Membership.ALIVE
 
 
@@ -274,7 +274,7 @@ async def test_seeds_without_a_key_are_no_mesh() -> None:
 
 
 def keys_of(one: Site) -> tuple[bytes, ...]:
-    return one.mesh._lines["production"].keys
+    return one.mesh._sessions["production"].keys
 
 
 async def test_keys_rotate_under_traffic_and_nobody_is_suspected() -> None:

@@ -1,4 +1,4 @@
-"""What a scrape says of a mesh is what its nodes hold."""
+"""Mesh metrics reflect the SWIM nodes' state."""
 
 from __future__ import annotations
 

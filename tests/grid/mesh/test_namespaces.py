@@ -1,4 +1,4 @@
-"""Five hosts with network stacks of their own: parted, healed and under loss, they stay one grid or become one."""
+"""Five hosts in network namespaces converge after partitions and packet loss."""
 
 from __future__ import annotations
 

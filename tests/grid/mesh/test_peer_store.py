@@ -1,4 +1,4 @@
-"""What a node's next run should know outlives it, and two writers undo nothing of each other's."""
+"""Checkpoints survive restarts and concurrent writers."""
 
 from __future__ import annotations
 

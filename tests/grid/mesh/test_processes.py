@@ -1,4 +1,4 @@
-"""Real processes on loopback addresses of their own: killed, stopped, continued and flooded, they stay one grid."""
+"""Mesh processes converge after being killed, paused and flooded."""
 
 from __future__ import annotations
 

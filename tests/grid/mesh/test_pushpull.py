@@ -1,4 +1,4 @@
-"""A frame a side over TCP, bounded in bytes, time and places."""
+"""Size, time and connection limits of TCP push/pull."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a site tells is heard as it was told, older by its way; any other bytes are refused."""
+"""Provider records round-trip with their age, and invalid ones are rejected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A Secret is a ring, or it is said why not, and no byte of it is."""
+"""Reading gossip keys from a Secret without leaking them in errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real sockets: sites find each other, notice loss, rotate keys, and hear nothing from who does not belong."""
+"""Joining, failure detection, key rotation and authentication over real sockets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rendering is deterministic, per perspective, bounded, and counts revisions by content."""
+"""Determinism, size limits and revisions of rendered overlays."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whoever asks for an explanation is led to the replica that leads, or told why not."""
+"""The explain client finds the leader or reports why it cannot."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def test_a_replica_that_follows_says_who_leads() -> None:
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:{port}", "not an address", "http://[::1"])
 async def test_nobody_there_is_said(url: str) -> None:
-    with pytest.raises(ExplainError, match="does not answer"):
+    with pytest.raises(ExplainError, match="cannot reach"):
         await request_explanation(url.format(port=free_port()), QUESTION)
 
 
@@ -88,9 +88,9 @@ async def test_the_leader_is_where_its_pod_is(address: str, spec: dict[str, Any]
 @pytest.mark.parametrize(
     ("holder", "status", "why"),
     [
-        pytest.param("", {"podIP": "10.0.0.7"}, "no operator leads", id="nobody leads"),
+        pytest.param("", {"podIP": "10.0.0.7"}, "no operator holds", id="nobody leads"),
         pytest.param("another-9", {}, "cannot find the leader", id="its pod is gone"),
-        pytest.param("grid-operator-abc-x1-17", {}, "no address yet", id="its pod has no address"),
+        pytest.param("grid-operator-abc-x1-17", {}, "no IP address yet", id="its pod has no address"),
     ],
 )
 async def test_what_keeps_it_from_being_found_is_said(holder: str, status: dict[str, Any], why: str) -> None:
@@ -100,5 +100,5 @@ async def test_what_keeps_it_from_being_found_is_said(holder: str, status: dict[
 
 async def test_an_api_that_refuses_is_said() -> None:
     kube = FakeKube(faults=[KubeError(403, "Forbidden")])
-    with pytest.raises(ExplainError, match="403 Forbidden; give its address with --url"):
+    with pytest.raises(ExplainError, match="403 Forbidden; pass its address with --url"):
         await find_leader_url(kube, SYSTEM)

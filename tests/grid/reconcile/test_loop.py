@@ -1,4 +1,4 @@
-"""The loop over an API that storms, ends its watches and holds broken objects: it converges, and then is quiet."""
+"""The reconcile loop converges and goes idle despite API errors and invalid objects."""
 
 from __future__ import annotations
 
@@ -115,8 +115,8 @@ async def test_it_writes_what_should_be_and_then_nothing(tmp_path: Path) -> None
             lambda: operator.status(GRID_NETWORK, "production").get("phase") == "Initializing", "a phase"
         )
         writes = await quiet(operator)
-        turned = operator.loop.turned_at
-        await eventually(lambda: operator.loop.turned_at > turned + 0.5, "more turns")
+        turned = operator.loop.reconciled_at
+        await eventually(lambda: operator.loop.reconciled_at > turned + 0.5, "more turns")
         assert writes_of(operator) == writes
         assert list(operator.loop.not_ready()) == []
         assert operator.clusters() == [], "no site is verified"
@@ -125,9 +125,9 @@ async def test_it_writes_what_should_be_and_then_nothing(tmp_path: Path) -> None
 async def quiet(operator: Running) -> int:
     """The number of writes, once it does not grow for ten turns."""
     count, since = -1, 0.0
-    while count != writes_of(operator) or operator.loop.turned_at < since + 0.5:
+    while count != writes_of(operator) or operator.loop.reconciled_at < since + 0.5:
         if count != writes_of(operator):
-            count, since = writes_of(operator), operator.loop.turned_at
+            count, since = writes_of(operator), operator.loop.reconciled_at
         await asyncio.sleep(0.01)
     return count
 
@@ -264,7 +264,7 @@ async def test_who_does_not_lead_writes_nothing_and_is_ready(tmp_path: Path) -> 
     async with running(tmp_path) as leader:
         await eventually(lambda: leader.loop.last is not None, "it leads")
         async with running(tmp_path, leader.kube, "two") as follower:
-            await eventually(lambda: follower.loop.observer.reads, "it reads")
+            await eventually(lambda: follower.loop.observer.resources_synced, "it reads")
             looks = leases(leader)
             await eventually(lambda: leases(leader) > looks + 10, "both have looked at the lease")
             assert not follower.elector.is_leader
@@ -288,7 +288,7 @@ async def test_what_a_turn_found_can_be_explained(tmp_path: Path) -> None:
             "  -  here by gateway-here: refused, site_not_active",
         ]
         _, other = operator.loop.explain("production", "edge-us-east", "other-model")
-        assert other == "nobody offers other-model; there are: shared-model"
+        assert other == "no provider offers other-model; models: shared-model"
         assert list(operator.loop.gateways()) == ["edge-us-east of production"]
         assert list(operator.loop.explain("production", "nobody")) == []
         said = json.loads(json.dumps(operator.loop.status()))["overlays"][0]

@@ -1,4 +1,4 @@
-"""What a person needs to start an operator, or to ask one, is in its help."""
+"""Help and output of the grid-operator command."""
 
 from __future__ import annotations
 

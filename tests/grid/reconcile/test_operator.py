@@ -1,4 +1,4 @@
-"""The operator as processes on a real API, with real simulators and TLS: the control plane's main job."""
+"""Operator processes against an API server, with simulators and TLS."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from grid.sync.file import read
 from tests.kit import simulators
 from tests.kit.certs import Authority
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
-from tests.kit.operators import DEADLINE_S, free_port, identity, operator, overlay_of, told
+from tests.kit.operators import DEADLINE_S, free_port, identity, operator, overlay_of, tls_gateway, told
 from tests.kit.resources import gateway
 
 EAST, WEST = "provider-east", "provider-west"
@@ -73,7 +73,7 @@ async def grid(tmp_path: Path) -> AsyncIterator[Grid]:
         cluster = await stack.enter_async_context(contextlib.AsyncExitStack())
         address = free_port()
         api = await cluster.enter_async_context(embedded_api(tmp_path / "cluster", address))
-        west = await stack.enter_async_context(door(authority, theirs))
+        west = await stack.enter_async_context(tls_gateway(authority, theirs))
         await prepare(api.client)
         ports = {name: free_port() for name in ("sim-a", "sim-b", "sim-c", "sim-d")}
         for edge, region in zip(EDGES, ("us-east", "eu-west"), strict=True):

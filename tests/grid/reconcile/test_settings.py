@@ -1,4 +1,4 @@
-"""A process knows where it is from its environment, or does not begin."""
+"""Parsing and validation of the operator's environment."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Admission follows pressure with hysteresis; a limit holds at once; one odd sample moves nothing."""
+"""Hysteresis and limits in the admission state machine."""
 
 from __future__ import annotations
 

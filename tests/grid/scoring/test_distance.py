@@ -1,4 +1,4 @@
-"""Distance comes from what both sites say; what is not said is unknown and never near."""
+"""Locality tiers, including sites without a region or zone."""
 
 from __future__ import annotations
 

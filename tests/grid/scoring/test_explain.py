@@ -1,4 +1,4 @@
-"""`explain` says for every offer where it stands and why; the parts it names make the score."""
+"""The explain output lists every offer, and its score components add up."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every gate refuses what the document says it refuses, in the document's order, whatever the score."""
+"""Hard gates reject offers in the documented order, regardless of score."""
 
 from __future__ import annotations
 

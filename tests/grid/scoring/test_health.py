@@ -1,4 +1,4 @@
-"""Health moves on consecutive results only, and says since when."""
+"""Health phases change only after consecutive probe results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Order as the plan's tests name it; total, stable, the same however the offers come in, and steady under wiggle."""
+"""Ranking is total, independent of input order and stable under metric noise."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each signal is 0..1 with 1 best, a missing one is neutral, and the weights are the documented ones."""
+"""Signal normalisation, missing values and default weights."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is sealed opens with any key of the ring, in its own grid; everything else is dropped by its reason."""
+"""Gossip encryption, key rotation and drop reasons."""
 
 from __future__ import annotations
 
@@ -94,8 +94,8 @@ def test_any_bytes_behind_the_magic_are_not_authentic(datagram: bytes) -> None:
         pytest.param("grid", [b"short"], "key 0 has 5 bytes", id="too short"),
         pytest.param("grid", [NEW, b"x" * 64], "key 1 has 64 bytes", id="hex digits where bytes belong"),
         pytest.param("grid", [bytes(32)], "all zeros", id="zeros"),
-        pytest.param("grid", [NEW, NEW], "twice", id="one key twice"),
-        pytest.param("", [NEW], "id of its grid", id="no grid"),
+        pytest.param("grid", [NEW, NEW], "duplicate", id="one key twice"),
+        pytest.param("", [NEW], "grid id", id="no grid"),
     ],
 )
 def test_a_malformed_key_refuses_to_start_and_is_not_shown(grid: str, keys: list[bytes], why: str) -> None:

@@ -1,4 +1,4 @@
-"""A site is who its pinned certificate says; a private key is discarded before it is looked at."""
+"""Certificate pinning and rejection of private keys."""
 
 from __future__ import annotations
 

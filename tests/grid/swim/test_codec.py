@@ -1,4 +1,4 @@
-"""Messages survive the wire, any bytes are a message or malformed, and what is unknown is skipped by rule."""
+"""Round trips, malformed input and forward compatibility of the wire format."""
 
 from __future__ import annotations
 

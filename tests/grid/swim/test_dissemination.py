@@ -1,4 +1,4 @@
-"""The least told goes first, every piece as often as its budget says, and no lane waits for another."""
+"""Piggyback order, retransmit limits and fairness between lanes."""
 
 from __future__ import annotations
 

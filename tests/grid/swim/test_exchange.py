@@ -1,4 +1,4 @@
-"""Push/pulls: who makes one when, what it carries, and what is believed of it."""
+"""Scheduling, content and merging of push/pull exchanges."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The highest revision of each origin and lane is held with its age; large ones are announced and fetched."""
+"""Fact revisions and ages, and fetching of large payloads."""
 
 from __future__ import annotations
 

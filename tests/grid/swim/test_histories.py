@@ -1,4 +1,4 @@
-"""Whatever happens to a grid, once it stops happening there is one membership, and equal facts everywhere."""
+"""Membership and facts converge after random failure histories."""
 
 from __future__ import annotations
 

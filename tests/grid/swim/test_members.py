@@ -1,4 +1,4 @@
-"""Claims are totally ordered, so that any order of hearing gives one table; the gone give way when it is full."""
+"""Precedence of membership updates and tombstone eviction."""
 
 from __future__ import annotations
 
@@ -67,9 +67,9 @@ def test_any_order_of_hearing_gives_one_table(heard: list[MemberUpdate], chance:
         table = MembershipList(8)
         for one in order:
             held = table.get(one.site)
-            if held is None or one.overrides(held.claim):
+            if held is None or one.overrides(held.update):
                 table.put(one, encode_update(one), 0.0)
-        return next(iter(table)).claim, table.digest, len(table.living)
+        return next(iter(table)).update, table.digest, len(table.living)
 
     again = heard * 2
     chance.shuffle(again)

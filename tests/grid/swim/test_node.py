@@ -1,4 +1,4 @@
-"""One node spoken to by hand: what it answers, to whom, and what it never does."""
+"""One SWIM node's responses to scripted messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real nodes on a simulated network: they find each other, the dead and the cut off, whatever the weather."""
+"""Joins, failures and partitions on a simulated lossy network."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The laws, at sizes one can check by hand."""
+"""The SWIM scaling formulas at small group sizes."""
 
 from __future__ import annotations
 

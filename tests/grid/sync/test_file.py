@@ -1,4 +1,4 @@
-"""A replacement is whole or not at all, and leaves nothing beside the file."""
+"""File replacement is atomic and leaves no temporary files."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ def test_what_is_no_file_is_neither_read_nor_replaced(tmp_path: Path, *, is_link
     if is_link:
         path = tmp_path / "link"
         path.symlink_to(pipe)
-    with pytest.raises(OSError, match="is no regular file"):
+    with pytest.raises(OSError, match="not a regular file"):
         file.read(path)
-    with pytest.raises(OSError, match="is no regular file"):
+    with pytest.raises(OSError, match="not a regular file"):
         file.replace(path, b"one")
     assert pipe.is_fifo()
     assert path.is_symlink() is is_link

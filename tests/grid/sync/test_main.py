@@ -1,4 +1,4 @@
-"""The command itself, as a process, against a real API: first document, changes, bad start, signals, rights."""
+"""grid-overlay-sync as a process: start-up, updates, signals and permissions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The file is only ever replaced by a good document; whatever else comes, the last good one stays."""
+"""Only a valid overlay replaces the last known good one."""
 
 from __future__ import annotations
 

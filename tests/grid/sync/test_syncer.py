@@ -1,4 +1,4 @@
-"""The follower over a fake API and a real file: writes, restores, survives storms, and writes nothing twice."""
+"""Writes, drift repair and reconnects with a fake API and a real file."""
 
 from __future__ import annotations
 

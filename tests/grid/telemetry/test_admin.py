@@ -1,4 +1,4 @@
-"""Admin pages answer from memory, on addresses that are not the world's."""
+"""Admin endpoints, cross-site protection and allowed bind addresses."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ async def client() -> AsyncIterator[httpx.AsyncClient]:
         await server.close()
 
 
-NOT_FOUND = "not found; there are:\nGET /livez\nGET /readyz\nGET /metrics\nGET /status\nPOST /drain\n"
+NOT_FOUND = (
+    "not found; available endpoints:\nGET /livez\nGET /readyz\nGET /metrics\nGET /status\nPOST /drain\n"
+)
 
 
 @pytest.mark.parametrize(

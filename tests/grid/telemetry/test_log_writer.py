@@ -1,4 +1,4 @@
-"""Whoever logs never waits for who reads."""
+"""Logging does not block when the reader stalls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Only listed facts reach a line, and a line stays one bounded JSON object."""
+"""Log lines are bounded JSON with allow-listed fields only."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Series are as many as the configuration allows, whatever a client sends."""
+"""Metric values and label cardinality limits."""
 
 from __future__ import annotations
 

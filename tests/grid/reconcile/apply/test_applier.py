@@ -1,4 +1,4 @@
-"""A round of writes: objects beside each other, one object's in order, and never longer than its time."""
+"""Concurrency, per-object order and the time limit of writes."""
 
 from __future__ import annotations
 

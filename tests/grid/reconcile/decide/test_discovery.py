@@ -1,4 +1,4 @@
-"""Sites come from the mesh only where a network says so, never with trust, and addresses follow their gossip."""
+"""Opt-in site discovery and gossiped gateway addresses."""
 
 from __future__ import annotations
 

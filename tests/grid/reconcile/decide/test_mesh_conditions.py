@@ -1,4 +1,4 @@
-"""A network says how its membership stands, and a site what the mesh holds of it and what it announced."""
+"""Mesh conditions in GridNetwork and GridSite statuses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every reason that needs a person has its own sentence."""
+"""Every unhealthy condition reason has its own message."""
 
 from __future__ import annotations
 

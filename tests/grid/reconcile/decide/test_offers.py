@@ -1,4 +1,4 @@
-"""Freshness needs a living site and young facts; the hardest limit holds; pressure is what is looked at."""
+"""Report freshness, admission limits and pressure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From one World to the next: what is decided, carried out and decided again."""
+"""Repeated decide-and-apply cycles over an in-memory grid."""
 
 from __future__ import annotations
 
@@ -332,7 +332,7 @@ def test_a_gateway_of_no_known_site_sees_everything_from_nowhere_and_says_so() -
     assert condition(world, "ConsumerSitesKnown") == (
         "False",
         "GridSiteMissing",
-        "edge-us-east: there is no GridSite edge-us-east",
+        "edge-us-east: GridSite edge-us-east does not exist",
     )
     assert condition(settle(base)[0], "ConsumerSitesKnown") == ("True", "AllKnown", "")
 
@@ -357,7 +357,7 @@ def test_a_site_of_a_network_that_is_not_there_says_so() -> None:
     assert (ready.status, ready.reason, ready.message) == (
         "False",
         "NetworkMissing",
-        "there is no GridNetwork produktion",
+        "GridNetwork produktion does not exist",
     )
     scrape_errors = {"GridNetwork produktion": ("spec: is none",)}
     known, _ = settle(dataclasses.replace(base, sites=(*base.sites, lost), unreadable=scrape_errors))
@@ -419,7 +419,7 @@ def test_two_gateways_whose_configmaps_have_one_name_do_not_fight_over_it() -> N
     assert condition(world, "GatewaysServed") == (
         "False",
         "GatewaysNotServed",
-        "shop-eu: its ConfigMap grid-overlay-prod-shop-eu is that of a gateway of prod-shop; rename one",
+        "shop-eu: ConfigMap grid-overlay-prod-shop-eu is used by a gateway of prod-shop; rename one",
     )
     world, _ = settle(dataclasses.replace(world, networks=world.networks[:1]), before.memory)
     assert [(each.network, each.gateway) for each in world.stored] == [("prod", "shop-eu")]
@@ -436,12 +436,12 @@ def test_duplicates_and_slips_are_conditions() -> None:
     assert condition(world, "CandidatesDistinct") == (
         "False",
         "DuplicateProviders",
-        "left out, since another has the same model, site and routingClusterRef: sim-z",
+        "omitted as duplicates of the same model, site and routingClusterRef: sim-z",
     )
     assert condition(world, "SpecHonoured") == (
         "False",
         "SpecInvalid",
-        "spec.swim.probeInterval is no duration",
+        "spec.swim.probeInterval is not a valid duration",
     )
 
 
@@ -449,7 +449,11 @@ def test_too_many_candidates_are_a_condition() -> None:
     many = tuple(capacity(EAST, provider=f"p{n}", cluster=f"c{n}") for n in range(1030))
     world, _ = settle(lab(*many))
     found = condition(world, "CandidatesBounded")
-    assert found == ("False", "TooManyCandidates", "edge-us-east left out 6, edge-eu-west left out 6")
+    assert found == (
+        "False",
+        "TooManyCandidates",
+        "edge-us-east: 6 candidates dropped, edge-eu-west: 6 candidates dropped",
+    )
 
 
 def test_objects_that_cannot_be_read_are_named() -> None:
@@ -488,7 +492,7 @@ def test_of_a_gateway_named_twice_the_first_is_served() -> None:
     world, decision = settle(dataclasses.replace(lab(), networks=(twice,)))
     assert overlay(world).max_age_s == 300.0
     assert len(decision.outcomes["production"]) == 1
-    assert condition(world, "SpecHonoured")[2] == "spec.gatewayRefs[1] is grid-system/edge-us-east once more"
+    assert condition(world, "SpecHonoured")[2] == "spec.gatewayRefs[1] duplicates grid-system/edge-us-east"
 
 
 def test_a_gateway_whose_name_no_overlay_can_hold_is_left_out() -> None:
@@ -542,19 +546,21 @@ def test_a_network_of_a_long_name_that_cannot_be_read_keeps_its_overlays_too() -
 def test_a_gateway_in_a_namespace_that_cannot_be_read_waits_and_the_others_do_not() -> None:
     """What stands there is not known: a document written over it might be an older one."""
     there = read_network(network("production", gateway("edge-us-east"), gateway("other", namespace="closed")))
-    closed = dataclasses.replace(lab(), networks=(there,), closed={"closed": "Forbidden"})
+    closed = dataclasses.replace(lab(), networks=(there,), forbidden_namespaces={"closed": "Forbidden"})
     world, decision = settle(closed)
     assert told(world) == [EAST, WEST]
     assert [a.namespace for a in decision.actions if isinstance(a, WriteOverlay)] == ["grid-system"]
     assert condition(world, "GatewaysServed")[2] == "other: ConfigMaps of closed cannot be read (Forbidden)"
-    opened, decision = settle(dataclasses.replace(world, closed={}), decision.memory, NOW + 1)
+    opened, decision = settle(dataclasses.replace(world, forbidden_namespaces={}), decision.memory, NOW + 1)
     assert [a.namespace for a in decision.actions if isinstance(a, WriteOverlay)] == ["closed"]
     assert condition(opened, "GatewaysServed")[0] == "True"
 
 
 def restarted(world: ObservedState, **changes: Any) -> ObservedState:
     """The same API seen by an operator that has just begun and heard nothing yet."""
-    return dataclasses.replace(world, **{"capacities": (), "members": {}, "reached": {}, **GRACE, **changes})
+    return dataclasses.replace(
+        world, **{"capacities": (), "members": {}, "site_probes": {}, **GRACE, **changes}
+    )
 
 
 def test_a_new_operator_narrows_nothing_before_it_has_heard_the_grid() -> None:
@@ -668,7 +674,7 @@ def test_progress_is_what_the_gateway_says(accepted: str | None, serving: str | 
     assert (east.phase, west.phase) == (phase, "Distributed")
     assert east.rendered_revision == east.distributed_revision == "1"
     assert east.serving_revision == {"same": "1", "other": "0", None: ""}[serving]
-    refused = ("RefusedByGateway", "the last document it was given: clock_skew")
+    refused = ("RefusedByGateway", "the gateway rejected the last overlay: clock_skew")
     assert (east.reason, east.message) == (refused if phase == "Distributed" else ("", ""))
 
 

@@ -1,4 +1,4 @@
-"""A network's resource becomes the numbers it says, and its defaults where it says nothing."""
+"""Admission and ranking settings from a GridNetwork, with defaults."""
 
 from __future__ import annotations
 
@@ -78,8 +78,8 @@ def test_slips_are_named() -> None:
         "consumerConfig is ignored: this version does not generate gateway configuration"
     ]
     assert list(policy.spec_warnings(bad, "grid-system")) == [
-        "spec.swim.suspicionTimeout is no duration",
-        "spec.gatewayRefs[2] is grid-system/a once more",
+        "spec.swim.suspicionTimeout is not a valid duration",
+        "spec.gatewayRefs[2] duplicates grid-system/a",
     ]
 
 
@@ -91,12 +91,12 @@ def test_slips_are_named() -> None:
         ),
         pytest.param(
             {"tls": {"siteSecretRef": {"namespace": "ours", "name": "other"}}},
-            ["spec.tls.siteSecretRef is not used: what is mounted is ours/site-tls"],
+            ["spec.tls.siteSecretRef is ignored: the operator uses the Secret ours/site-tls"],
             id="another Secret",
         ),
         pytest.param(
             {"tls": {"caSecretRef": {"namespace": "theirs", "name": "site-tls"}}},
-            ["spec.tls.caSecretRef is not used: what is mounted is ours/site-tls"],
+            ["spec.tls.caSecretRef is ignored: the operator uses the Secret ours/site-tls"],
             id="another namespace's",
         ),
         pytest.param(
@@ -111,14 +111,14 @@ def test_slips_are_named() -> None:
         ),
         pytest.param(
             {"gatewayRefs": [{**gateway("a"), "statusEndpoint": "https://127.0.0.1:99010/status"}]},
-            ["spec.gatewayRefs[0].statusEndpoint is no https://host:port/path"],
+            ["spec.gatewayRefs[0].statusEndpoint must have the form https://host:port/path"],
             id="a port that is none",
         ),
         pytest.param(
             {"gatewayRefs": [{**gateway("a"), "maxAge": "300ms"}], "metricsRefreshInterval": "15ms"},
             [
                 "spec.metricsRefreshInterval is below the minimum; using 100ms",
-                "spec.gatewayRefs[0].maxAge is under 10s, which is taken instead",
+                "spec.gatewayRefs[0].maxAge is below the minimum; using 10s",
             ],
             id="units too small",
         ),

@@ -1,4 +1,4 @@
-"""The first thing that is wrong with a provider names its phase; a sound one is judged by its probes."""
+"""Provider phases from spec errors and probe results."""
 
 from __future__ import annotations
 
@@ -150,7 +150,7 @@ def test_a_provider_that_was_deleted_offers_nothing_though_a_finalizer_holds_it(
     document["metadata"] |= {"deletionTimestamp": "2026-07-25T12:00:00Z", "finalizers": ["a.example/hold"]}
     found = evaluate_provider(read_provider(document), NETWORKS, SITES, ObservedState(site="here"))
     assert (found.phase, found.reason, found.capacities) == (ProviderPhase.UNAVAILABLE, "BeingDeleted", ())
-    assert found.message == "it was deleted, and is held by its finalizers: a.example/hold"
+    assert found.message == "deletion is waiting for finalizers: a.example/hold"
 
 
 def test_a_wrong_declaration_offers_nothing_however_healthy() -> None:
@@ -220,8 +220,8 @@ def test_until_a_new_operator_has_probed(generation: int, phase: ProviderPhase) 
 def test_what_is_asked_for_and_not_done_is_named() -> None:
     asked = provider("p", healthCheck={"interval": "often"}, metricsConfig={"timeout": "5"})
     assert list(spec_warnings(read_provider(asked))) == [
-        "healthCheck.interval is no duration",
-        "metricsConfig.timeout is no duration",
+        "healthCheck.interval is not a valid duration",
+        "metricsConfig.timeout is not a valid duration",
     ]
     assert list(spec_warnings(read_provider(provider("p", healthCheck={}, metricsConfig={})))) == []
 
@@ -232,9 +232,7 @@ def test_what_is_asked_for_and_not_done_is_named() -> None:
         pytest.param({"backendKind": "cloud_managed"}, [], id="a known kind"),
         pytest.param(
             {"backendKind": "Local"},
-            [
-                "backendKind is none of local, remote, cloud_managed and api_provider: its place does not count"
-            ],
+            ["backendKind is not local, remote, cloud_managed or api_provider, so locality is not scored"],
             id="a kind by another name",
         ),
         pytest.param(

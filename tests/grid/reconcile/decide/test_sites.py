@@ -1,4 +1,4 @@
-"""A site is Active only by proof; what is unknown keeps what was proved, what is wrong takes it away."""
+"""GridSite phase transitions from pins, probes and membership."""
 
 from __future__ import annotations
 
@@ -237,7 +237,7 @@ def test_standing(what: GridSite, seen: ObservedState, phase: str, reason: str) 
             id="our certificate is another",
         ),
         pytest.param(
-            IdentityCheck(TlsResult.TRUST_MATERIAL_INVALID, "tls.crt holds a private key"),
+            IdentityCheck(TlsResult.TRUST_MATERIAL_INVALID, "tls.crt contains a private key"),
             "Active",
             "Active",
             "TrustMaterialInvalid",
@@ -284,7 +284,7 @@ def test_a_refusal_says_nothing_while_what_we_ask_with_is_broken(
     found: TlsResult, what: GridSite, member: Membership | None, phase: str, reason: str
 ) -> None:
     """A private key where our certificate belongs closes nobody else's site."""
-    broken = IdentityCheck(TlsResult.TRUST_MATERIAL_INVALID, "tls.crt holds a private key")
+    broken = IdentityCheck(TlsResult.TRUST_MATERIAL_INVALID, "tls.crt contains a private key")
     seen = dataclasses.replace(world(reach(found, 9), member), identity=broken)
     after = evaluate_site(what, seen)
     assert (after.phase, after.reason) == (phase, reason)

@@ -1,4 +1,4 @@
-"""Statuses are written when they say something new, and an event tells what moved."""
+"""Statuses are written only on change, with Events for transitions."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_network_phase(standings: list[SiteState], phase: str) -> None:
 
 
 def test_a_site_that_is_routed_to_and_has_something_wrong_is_not_ready() -> None:
-    found = SiteState("Active", "TrustMaterialInvalid", "tls.crt holds a private key")
+    found = SiteState("Active", "TrustMaterialInvalid", "tls.crt contains a private key")
     write, event = site_status(read_site(site("a")), found, SiteGossip(), NOW)
     assert isinstance(write, WriteStatus)
     assert (write.status["phase"], write.status["conditions"][0]["status"]) == ("Active", "False")
@@ -163,14 +163,14 @@ def test_a_member_that_becomes_suspect_is_written_and_no_event() -> None:
 
 def test_a_provider_that_offers_nothing_says_nothing_of_admission() -> None:
     judged = ProviderState(
-        read_provider(provider("p")), ProviderPhase.PENDING, "NetworkMissing", "there is no GridNetwork x"
+        read_provider(provider("p")), ProviderPhase.PENDING, "NetworkMissing", "GridNetwork x does not exist"
     )
     write, event = provider_status(judged, None, NOW)
     assert isinstance(write, WriteStatus)
     assert "admission" not in write.status
     assert [each["type"] for each in write.status["conditions"]] == ["Ready", "SpecHonoured"]
     assert event == Emit(
-        "InferenceProvider", "p", "uid-p", "NetworkMissing", "there is no GridNetwork x", warning=True
+        "InferenceProvider", "p", "uid-p", "NetworkMissing", "GridNetwork x does not exist", warning=True
     )
 
 
@@ -245,7 +245,7 @@ def test_whether_metrics_are_read(read: bool | None, unread: str, expected: tupl
         ProviderPhase.AVAILABLE,
         capacities=offered,
         read=read,
-        unread=unread,
+        scrape_error=unread,
     )
     write = next(iter(provider_status(judged, None, NOW)))
     assert isinstance(write, WriteStatus)

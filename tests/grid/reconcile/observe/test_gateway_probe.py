@@ -1,4 +1,4 @@
-"""A handshake proves a site by CA, name and pin; each way it fails has its own reason."""
+"""Gateway verification by CA, name and pin, with a reason for each failure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Our own certificate is ours only if name, issuer, key, time and pin all say so; and nothing of a key is ever told."""
+"""Validation of the site certificate's name, issuer, key, validity and pin."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_what_fits_together_is_us(mine: Mine) -> None:
 
 BROKEN: list[tuple[str, Callable[[Mine], object], TlsResult, str]] = [
     (
-        "no certificate",
+        "no valid certificate",
         lambda m: (m.folder / "tls.crt").unlink(),
         TlsResult.TRUST_MATERIAL_MISSING,
         "tls.crt cannot",
@@ -76,43 +76,43 @@ BROKEN: list[tuple[str, Callable[[Mine], object], TlsResult, str]] = [
         "a private key where the certificate belongs",
         lambda m: m.replace("tls.crt", m.key()),
         TlsResult.TRUST_MATERIAL_INVALID,
-        "tls.crt holds a private key",
+        "tls.crt contains a private key",
     ),
     (
         "a private key behind the certificate",
         lambda m: m.replace("tls.crt", m.certificate() + m.key()),
         TlsResult.TRUST_MATERIAL_INVALID,
-        "tls.crt holds a private key",
+        "tls.crt contains a private key",
     ),
     (
         "a private key beside the CA",
         lambda m: m.replace("ca.crt", m.authority.path.read_bytes() + m.key()),
         TlsResult.TRUST_MATERIAL_INVALID,
-        "ca.crt holds a private key",
+        "ca.crt contains a private key",
     ),
     (
         "no certificate in the file",
         lambda m: m.replace("tls.crt", b"-----BEGIN CERTIFICATE-----\nx\n-----END CERTIFICATE-----\n"),
         TlsResult.TRUST_MATERIAL_INVALID,
-        "no certificate that can be read",
+        "no valid certificate",
     ),
     (
         "an empty file",
         lambda m: m.replace("tls.crt", b""),
         TlsResult.TRUST_MATERIAL_INVALID,
-        "no certificate",
+        "no valid certificate",
     ),
     (
         "a CA that is none",
         lambda m: m.replace("ca.crt", b"\x00\xff"),
         TlsResult.TRUST_MATERIAL_INVALID,
-        "ca.crt holds no",
+        "ca.crt contains no",
     ),
     (
         "a key that is none",
         lambda m: m.replace("tls.key", b"\xff"),
         TlsResult.TRUST_MATERIAL_INVALID,
-        "no private key",
+        "no valid unencrypted private key",
     ),
     (
         "a flood",
@@ -124,7 +124,7 @@ BROKEN: list[tuple[str, Callable[[Mine], object], TlsResult, str]] = [
         "another's key",
         lambda m: m.replace("tls.key", m.stranger.leaf("mine").key.read_bytes()),
         TlsResult.TRUST_MATERIAL_INVALID,
-        "tls.key is not the key",
+        "tls.key does not match",
     ),
     (
         "another CA's leaf",
@@ -142,7 +142,7 @@ BROKEN: list[tuple[str, Callable[[Mine], object], TlsResult, str]] = [
         "a leaf that is not pinned",
         lambda m: swap(m, m.authority.leaf("mine", file="renewed")),
         TlsResult.PIN_MISMATCH,
-        "none of the certificates",
+        "matches none",
     ),
     (
         "a leaf whose time is over",

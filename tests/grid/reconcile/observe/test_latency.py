@@ -1,4 +1,4 @@
-"""P99 is that of the last minute's requests, whatever came before; and never more than the buckets can say."""
+"""Sliding-window P99 from histogram buckets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Known engines are read without configuration, own names before them, lies and noise are as good as nothing."""
+"""Built-in metric names, overrides and invalid values in Prometheus text."""
 
 from __future__ import annotations
 

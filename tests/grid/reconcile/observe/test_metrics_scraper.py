@@ -1,4 +1,4 @@
-"""Whatever a provider answers, hangs on or lies about costs its own round, and becomes health and a reading."""
+"""Health checks and scrapes of healthy, slow and misbehaving providers."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ async def asking(**wanted: ProviderProbe) -> AsyncIterator[ProviderScraper]:
             group, {(name, "metrics" if probe.config else "health"): probe for name, probe in wanted.items()}
         )
         try:
-            await eventually(scraper.heard, "everything asked once")
+            await eventually(scraper.has_synced, "everything asked once")
             yield scraper
         finally:
             scraper.stop()
@@ -259,7 +259,7 @@ async def test_what_is_not_wanted_any_more_is_forgotten() -> None:
     ):
         scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0)
         scraper.sync(group, {("a", "metrics"): metrics(url), ("b", "health"): health(url)})
-        await eventually(scraper.heard, "both asked")
+        await eventually(scraper.has_synced, "both asked")
         scraper.sync(group, {("b", "health"): health(url)})
         assert (set(scraper.health), set(scraper.readings)) == ({"b"}, set())
         scraper.stop()
@@ -305,7 +305,7 @@ async def test_probes_over_the_grids_tls(
         scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0, identity=mine)
         probe = dataclasses.replace(health(url), tls=EndpointTls.model_validate(tls))
         scraper.sync(group, {("p", "health"): probe})
-        await eventually(scraper.heard, "asked once")
+        await eventually(scraper.has_synced, "asked once")
         scraper.stop()
     assert scraper.health["p"].phase is phase
 
@@ -314,7 +314,7 @@ async def test_a_certificate_nobody_here_trusts_is_told_from_silence(tmp_path: P
     context = server_context(Authority(tmp_path).leaf("127.0.0.1"))
     async with (
         serving(said("200 OK"), context) as url,
-        asking(p=health(url), q=dataclasses.replace(metrics(url), judges_health=False)) as scraper,
+        asking(p=health(url), q=dataclasses.replace(metrics(url), sets_health=False)) as scraper,
     ):
         await eventually(lambda: "q" in scraper.scrape_errors(), "three scrapes in a row")
         assert (scraper.health["p"].phase, scraper.health["p"].last) == (
@@ -345,7 +345,7 @@ def test_plans_are_the_resources() -> None:
     found = provider_probes([declared, read_provider(provider("bare"))], {"production": grid})
     assert found["p", "health"] == ProviderProbe("http://p:8000/live", 0.3, 1.0, HealthThresholds(5, 2))
     scrape = found["p", "metrics"]
-    assert (scrape.url, scrape.every_s, scrape.timeout_s, scrape.judges_health) == (
+    assert (scrape.url, scrape.every_s, scrape.timeout_s, scrape.sets_health) == (
         "http://m:9/m",
         1.0,
         2.0,
@@ -353,4 +353,4 @@ def test_plans_are_the_resources() -> None:
     )
     assert {name for name, _ in found} == {"p"}
     alone = read_provider(provider("q", metricsConfig={}))
-    assert provider_probes([alone], {})["q", "metrics"].judges_health
+    assert provider_probes([alone], {})["q", "metrics"].sets_health

@@ -1,4 +1,4 @@
-"""What is watched is what the resources name."""
+"""ConfigMap watches follow the namespaces that resources reference."""
 
 from __future__ import annotations
 

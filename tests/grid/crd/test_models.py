@@ -1,4 +1,4 @@
-"""Objects become values with their defaults; what the API server would not store names every problem."""
+"""Defaults and validation errors of the resource models."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ def test_every_problem_is_named_at_once() -> None:
 
 @pytest.mark.parametrize("document", [{}, {"metadata": 1}, {"metadata": {"name": 1}}])
 def test_an_object_without_a_name_says_so(document: Mapping[str, Any]) -> None:
-    with pytest.raises(ResourceInvalid, match="without a name"):
+    with pytest.raises(ResourceInvalid, match="unnamed"):
         read_site(document)
 
 
