@@ -260,7 +260,7 @@ async def test_a_seed_that_is_none_is_said_and_the_others_are_called() -> None:
         west.sync(wanted("nowhere", east.address, "host:port"))
         await eventually(lambda: east.sees("west") is Membership.ALIVE, "the good one is called")
         assert west.reason() == "SeedsUnusable"
-        assert west.mesh.statuses()["production"].message == "no host:port: nowhere, host:port"
+        assert west.mesh.statuses()["production"].message == "seeds must be host:port: nowhere, host:port"
 
 
 async def test_seeds_without_a_key_are_no_mesh() -> None:

@@ -33,7 +33,7 @@ def remote(state: Membership | None, since: float = NOW - 10) -> SiteContext:
 
 
 @pytest.mark.parametrize(
-    ("what", "standpoint", "freshness"),
+    ("what", "site_context", "freshness"),
     [
         pytest.param(capacity(), HERE, Freshness.FRESH, id="measured here, now"),
         pytest.param(capacity(at=NOW - 30), HERE, Freshness.FRESH, id="30 s old"),
@@ -63,7 +63,7 @@ GRACE = dataclasses.replace(HERE, grace=True)
 
 
 @pytest.mark.parametrize(
-    ("what", "standpoint", "freshness", "reason"),
+    ("what", "site_context", "freshness", "reason"),
     [
         pytest.param(capacity(), HERE, Freshness.FRESH, None, id="none"),
         pytest.param(

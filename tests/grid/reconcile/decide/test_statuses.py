@@ -77,7 +77,7 @@ ALIVE = {
 
 
 @pytest.mark.parametrize(
-    ("standing", "heard", "kept"),
+    ("standing", "synced", "kept"),
     [
         pytest.param(ACTIVE, False, True, id="before the mesh has been heard"),
         pytest.param(ACTIVE, True, False, id="once nobody there knows it"),
