@@ -1,64 +1,54 @@
-"""KINDS: every kind of resource, in one visible place. There is no discovery of plug-ins.
-
-Modules of kinds that a lab does not use are not imported: a lab of services alone starts as if
-there were no others.
-"""
+"""The registry of resource kinds, and the desired resources that they produce together."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from importlib import import_module
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TypeAlias
 
+from forge.kinds import (
+    authority,
+    certificate,
+    certificate_secret,
+    cluster,
+    image,
+    image_load,
+    load_balancer,
+    network,
+    secret,
+    service,
+)
+from forge.kinds.steps import kind as step
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import PlanContext, ResourceKind
 from forge.plan.resources import ClusterResource, StepResource
 from forge.plan.values import Desired, Key
-
-if TYPE_CHECKING:  # reading the model takes longer than everything a run without changes does
-    from forge.spec.model import Environment
+from forge.spec.model import Environment
+from forge.stack.dependencies import RERUN_TYPES, with_dependencies
+from forge.stack.flatten import flatten
 
 Settle: TypeAlias = "Callable[[Environment, PlanContext, Key], Desired]"
 """What a kind whose values may come late has beside its four verbs."""
 
-KINDS: Mapping[str, str] = {
-    "network": "forge.kinds.network",
-    "image": "forge.kinds.image",
-    "authority": "forge.kinds.authority",
-    "certificate": "forge.kinds.certificate",
-    "secret": "forge.kinds.secret",
-    "cluster": "forge.kinds.cluster",
-    "balancer": "forge.kinds.load_balancer",
-    "load": "forge.kinds.image_load",
-    "certificate-secret": "forge.kinds.certificate_secret",
-    "step": "forge.kinds.steps.kind",
-    "service": "forge.kinds.service",
+KINDS: Mapping[str, ResourceKind] = {
+    "network": network,
+    "image": image,
+    "authority": authority,
+    "certificate": certificate,
+    "secret": secret,
+    "cluster": cluster,
+    "balancer": load_balancer,
+    "load": image_load,
+    "certificate-secret": certificate_secret,
+    "step": step,
+    "service": service,
 }
 """kind -> its module, in the order in which plans list them."""
 
 
-class _ByName(Mapping[str, ResourceKind]):
-    """kind -> its module, imported when it is asked for."""
-
-    def __getitem__(self, name: str) -> ResourceKind:
-        return cast("ResourceKind", import_module(KINDS[name]))  # a module with the four verbs
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(KINDS)
-
-    def __len__(self) -> int:
-        return len(KINDS)
-
-
-BY_NAME: Mapping[str, ResourceKind] = _ByName()
-
-
 def desire(spec: Environment, context: PlanContext) -> dict[Key, Desired]:
     """Everything the file asks for, by key, in the order of KINDS, with all it waits for."""
-    from forge.stack.dependencies import with_dependencies
-
-    desired = {d.key: d for name in _used(spec) for d in BY_NAME[name].desire(spec, context)}
+    desired = {d.key: d for name in _used(spec) for d in KINDS[name].desire(spec, context)}
     return with_dependencies(spec, desired, steps(spec, context.files), context.files)
 
 
@@ -67,14 +57,12 @@ def steps(spec: Environment, files: Files | None = None) -> tuple[tuple[Key, Ste
     template files are read for what they read in turn."""
     if not spec.spec.clusters:
         return ()
-    from forge.stack.flatten import flatten
-
     return flatten(spec, files)
 
 
 def settle(spec: Environment, context: PlanContext, desired: Desired) -> Desired:
     """The thing with all its values, now that what it is made of is there. Raises ForgeError."""
-    settled: Settle | None = getattr(BY_NAME[desired.key.kind], "resolve", None)
+    settled: Settle | None = getattr(KINDS[desired.key.kind], "resolve", None)
     return desired if settled is None else _kept(settled(spec, context, desired.key), desired)
 
 
@@ -88,8 +76,6 @@ def looks(desired: Desired) -> bool:
     authority may be another one now."""
     if desired.key.kind == "certificate":
         return True
-    from forge.stack.dependencies import RERUN_TYPES
-
     return (
         desired.key.kind == "step"
         and isinstance(desired.resource, StepResource)

@@ -12,6 +12,7 @@ from typing import TypeVar
 from forge import catalog
 from forge.app.recorder import Recorder
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
+from forge.kinds import fault as faults
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import Fault
@@ -22,6 +23,7 @@ from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAd
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import HealthCheck, ServiceResource, StepResource
 from forge.plan.values import Change, Condition, Desired, Key, Observed, Phase, Step, Verb
+from forge.spec.fields import seconds
 
 T = TypeVar("T")
 
@@ -91,7 +93,7 @@ class Actor:
         self._host = tools.host
         self._tools = tools
         self._recorder = recorder
-        self._desired = dict(desired)
+        self.desired = dict(desired)
         self._observed = observed
         self._cancel = cancel
         self._limits = limits
@@ -99,7 +101,7 @@ class Actor:
     def act(self, step: Step, progress: Progress) -> None:
         """Does one step. Raises ForgeError; Interrupted when the run was cancelled meanwhile."""
         key = step.change.key
-        limit_s = max(self._limits.timeout_s, _own_limit_s(self._desired.get(key)))
+        limit_s = max(self._limits.timeout_s, _own_limit_s(self.desired.get(key)))
         cancel = StepCancel(self._cancel, time.monotonic() + limit_s)
         try:
             if step.change.verb is Verb.REMOVE:
@@ -116,13 +118,11 @@ class Actor:
     def _remove(self, key: Key, progress: Progress, cancel: Cancel) -> None:
         self._recorder.removing(key)
         site = self._made_before(key, self._site(progress, cancel))
-        catalog.BY_NAME[key.kind].remove(self._observed[key], site)
+        catalog.KINDS[key.kind].remove(self._observed[key], site)
         self._recorder.removed(key)
 
     def _restore(self, key: Key, progress: Progress, cancel: Cancel) -> None:
         """Ends a workload's fault."""
-        from forge.kinds import fault as faults
-
         for fault in (f for f in self._recorder.state.faults if f.key == key):
             ended = partial(faults.restore, fault, self._site(progress, cancel))
             if self._try(ended, progress, cancel) is not None:
@@ -139,9 +139,9 @@ class Actor:
         if step.change.key.kind == FAULT:
             self._restore(step.change.key, progress, cancel)
             return
-        desired = self._desired[step.change.key]
+        desired = self.desired[step.change.key]
         if desired.resource is None or step.change.verb is Verb.UPDATE or desired.follows:
-            desired = self._desired[step.change.key] = self._tools.settle(desired)
+            desired = self.desired[step.change.key] = self._tools.settle(desired)
         if step.change.verb is Verb.UPDATE and self._is_as_it_should(desired):
             progress("unchanged")
             return
@@ -173,7 +173,7 @@ class Actor:
         return found.fingerprint == desired.fingerprint and not self._tools.is_outdated(desired)
 
     def _apply(self, change: Change, desired: Desired, site: ApplyContext) -> ApplyResult:
-        kind = catalog.BY_NAME[desired.key.kind]
+        kind = catalog.KINDS[desired.key.kind]
         found = self._observed.get(desired.key)
         made = kind.apply(change, desired, found, site)
         return made if isinstance(made, ApplyResult) else ApplyResult(made)
@@ -196,7 +196,7 @@ class Actor:
     def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
         """Blocks until the service has reached condition. Raises Unhealthy FG0402 with its last log
         lines when it cannot any more, Interrupted when the run is cancelled."""
-        desired = self._desired[key]
+        desired = self.desired[key]
         resource = desired.resource
         if not isinstance(resource, ServiceResource):
             return
@@ -247,8 +247,6 @@ def _own_limit_s(desired: Desired | None) -> float:
     timeout = resource.step.timeout if isinstance(resource, StepResource) else None
     if timeout is None or not isinstance(resource, StepResource):
         return 0.0
-    from forge.spec.fields import seconds
-
     return seconds(timeout) * (1 + resource.step.retries) + _MARGIN_S
 
 

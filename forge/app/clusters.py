@@ -4,23 +4,30 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from forge.app import wish as wishes
 from forge.app.lab import Lab
 from forge.app.up import DEFAULTS, Request
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
+from forge.host import kubeconfigs as files
+from forge.host.clusters import kubeconfig as private_kubeconfig
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.kubeconfigs import (
+    KubeconfigDocument,
+    combine_kubeconfigs,
+    conflicting_entries,
+    merge_entries,
+    remove_entries,
+)
 from forge.plan.reports.clusters import ClusterSummary
 from forge.plan.values import Key, Observed, Owner, Recorded
 from forge.state.model import State
-
-if TYPE_CHECKING:
-    from forge.plan.interfaces import resource_kind
-    from forge.plan.interfaces.progress import Cancel
-    from forge.plan.kubeconfigs import KubeconfigDocument
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,13 +74,10 @@ def kubeconfig(
 
 
 def _document(found: Found, names: Sequence[str], *, network: bool) -> KubeconfigDocument:
-    from forge.host.clusters import kubeconfig as files
-    from forge.plan.kubeconfigs import combine_kubeconfigs
-
     documents = []
     for name in _chosen(found, names):
         access = found.doors.clusters.access(name)
-        config = files.read(access.kubeconfig, access.context)
+        config = private_kubeconfig.read(access.kubeconfig, access.context)
         documents.append(json.loads((config.at(access.network_server) if network else config).text()))
     return combine_kubeconfigs(documents)
 
@@ -106,9 +110,6 @@ def merge(
 
     Raises NotOurs FG0777 where names are taken, OperationFailed FG0778, FG0786; nothing was changed then.
     """
-    from forge.host import kubeconfigs as files
-    from forge.plan.kubeconfigs import conflicting_entries, merge_entries
-
     found = _found(lab, request)
     owner, new = found.state.owner, _document(found, names, network=network)
     file = files.users_file(environ, Path.home()).absolute()
@@ -154,9 +155,6 @@ def _merged_into(lab: Lab) -> tuple[str, ...]:
 def unmerge(lab: Lab, owner: Owner, note: Callable[[str], None]) -> None:
     """Takes the environment's clusters out of every kubeconfig they were put into. What cannot be
     changed is told and left: stale entries do no harm to anything that `down` does."""
-    from forge.host import kubeconfigs as files
-    from forge.plan.kubeconfigs import remove_entries
-
     for file in _merged_into(lab):
         try:
             if Path(file).exists():
@@ -176,8 +174,6 @@ def load_images(
     request: Request = DEFAULTS,
 ) -> tuple[tuple[str, str], ...]:
     """Brings images of this machine onto every node of a cluster; gives each with its id."""
-    from forge.app import wish as wishes
-
     found = _found(lab, request)
     _chosen(found, [name])
     opened = request.opened(lab, found.state.owner)
@@ -201,8 +197,6 @@ def _prefixed(note: Callable[[str], None], prefix: str) -> Callable[[str], None]
 def kubectl(lab: Lab, name: str, request: Request = DEFAULTS) -> tuple[str, dict[str, str]]:
     """The user's kubectl, and the environment in which it speaks to a cluster of this lab alone. Raises
     ToolMissing FG0779."""
-    import shutil
-
     found = _found(lab, request)
     (chosen,) = _chosen(found, [name])
     access = found.doors.clusters.access(chosen)

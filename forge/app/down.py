@@ -28,6 +28,7 @@ from forge.plan.order import removal_order
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Plan
 from forge.state import registry
+from forge.state.lock import sweep as sweep_directory
 from forge.state.model import State
 from forge.state.store import StateStore
 
@@ -146,6 +147,4 @@ def _forget(store: StateStore, kept: Collection[str]) -> None:
 
 def sweep(lab: Lab) -> None:
     """After `down` let go of its lock: removes the state directory, if nothing else is in it."""
-    from forge.state.lock import sweep as sweep_directory
-
     sweep_directory(lab.state_dir)

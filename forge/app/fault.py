@@ -9,25 +9,24 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
+from forge.app.act import StepCancel
 from forge.app.lab import Lab, now
 from forge.app.recorder import Recorder
 from forge.app.up import DEFAULTS, Listener, Request, up
 from forge.errors import ForgeError, UsageError
+from forge.kinds import fault as faults
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import API_VERSION, Fault, FaultMode, FaultTarget, TargetType, matching_faults, parse
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.objects import Object
+from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Phase, Plan
 from forge.state.model import State
-
-if TYPE_CHECKING:
-    from forge.plan.interfaces import resource_kind
-    from forge.plan.interfaces.host import Host
-    from forge.plan.interfaces.kube import Kube
-    from forge.plan.interfaces.progress import Cancel
-    from forge.plan.objects import Object
-    from forge.plan.reports.run import RunOutcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,8 +73,6 @@ def hold(
     Raises UsageError FG0780, FG0781, FG0783 (nothing was changed then), Unhealthy FG0782, LockHeld.
     What was held down before it failed stays held down, and is listed.
     """
-    from forge.app.act import StepCancel
-
     command = f"praxis-forge fault {how}"
     limit = StepCancel(cancel, time.monotonic() + timeout_s)
     with _scene(lab, command, listener, limit, grace_s, request) as scene:
@@ -103,8 +100,6 @@ def restore(
 def let_go(scene: Scene, observed: Mapping[Key, Observed]) -> None:
     """Before `down`: gives workloads of others, in clusters that stay, their replicas back. What cannot
     be restored is told: nobody else will remember it."""
-    from forge.kinds import fault as faults
-
     state = scene.state
     ours = {ref.uid for record in state.resources.values() for ref in record.objects}
     for fault in state.faults:
@@ -249,8 +244,6 @@ def _cluster(scene: Scene, key: Key, how: FaultMode) -> Act:
 
 
 def _workload(scene: Scene, target: FaultTarget, how: FaultMode) -> Act:
-    from forge.kinds import fault as faults
-
     if Key("cluster", target.cluster) not in scene.state.resources:
         raise _unknown(scene, target.cluster)
     kube = scene.doors.kube(target.cluster)

@@ -10,17 +10,17 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from forge.errors import ForgeError, OperationFailed, ToolMissing, UsageError
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.progress import Cancel
+from forge.spec.model import EnvironmentSpec
+from forge.state.lock import locked
+from forge.state.model import State
+from forge.state.registry import lost
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
-
-if TYPE_CHECKING:
-    from forge.plan.interfaces.host import Host
-    from forge.plan.interfaces.progress import Cancel
-    from forge.spec.model import EnvironmentSpec
-    from forge.state.model import State
 
 FILE = "forge.yaml"
 DIRECTORY = ".forge"
@@ -50,8 +50,6 @@ class Lab:
 
     @property
     def store(self) -> StateStore:
-        from forge.state.registry import lost
-
         return StateStore(self.state_dir, lost)
 
     def state(self) -> State:
@@ -76,8 +74,6 @@ class Lab:
         is_cancelled: Callable[[], bool] = lambda: False,
     ) -> Iterator[None]:
         """Holds the environment's locks while something is changed."""
-        from forge.state.lock import locked
-
         with locked(
             self.state_dir,
             environment,

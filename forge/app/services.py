@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from forge.app import lab as labs
 from forge.app.lab import Lab, now
@@ -147,8 +147,6 @@ def execute(
 
 
 def _only(request: Request, names: Sequence[str]) -> Request:
-    from dataclasses import replace
-
     if not names:
         raise UsageError("FG0408", "no service named", hint="name at least one, or use `up`", changed=False)
     return replace(request, only=tuple(Key("service", name) for name in dict.fromkeys(names)))

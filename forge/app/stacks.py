@@ -6,7 +6,6 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from forge.app import up as use_case
 from forge.app import wish as wishes
@@ -14,17 +13,15 @@ from forge.app.lab import Lab
 from forge.app.up import DEFAULTS, Listener, Prepared, Request
 from forge.app.wish import Note
 from forge.errors import UsageError
-from forge.plan.objects import ObjectRef
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Owner, Plan, Recorded
+from forge.spec.load import load
 from forge.stack.conditions import current_pods
 from forge.stack.readiness import ObjectStatus, Readiness, has_pods, readiness
 from forge.stack.workloads import pod_selector
-
-if TYPE_CHECKING:
-    from forge.plan.interfaces.kube import Kube
-    from forge.plan.interfaces.progress import Cancel
-    from forge.plan.objects import Object
-    from forge.plan.reports.run import RunOutcome
 
 _AT_ONCE = 8
 
@@ -41,8 +38,6 @@ class StackLine:
 
 def stacks(lab: Lab) -> tuple[StackLine, ...]:
     """The stacks of the file. Raises ConfigErrors."""
-    from forge.spec.load import load
-
     spec = load(lab.config, environ=os.environ).environment.spec
     return tuple(
         StackLine(

@@ -6,32 +6,34 @@ import os
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from forge import catalog
 from forge.app import lab as labs
 from forge.app import wish as wishes
+from forge.app.act import Actor, Limits, Tools
 from forge.app.doors import Doors, Opener
 from forge.app.lab import Lab, now
 from forge.app.look import Sight, look
+from forge.app.recorder import Recorder
 from forge.app.restarts import Restarts
 from forge.app.wish import Wish
+from forge.apply import Work, apply
 from forge.errors import ForgeError, UsageError
+from forge.kinds.steps import kind as step
 from forge.plan.diff import diff
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import Fault, TargetType, faulted_uids, with_fault_causes, with_faults_restored
-from forge.plan.interfaces.resource_kind import ApplyResult, PlanContext
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.interfaces.resource_kind import ApplyResult
 from forge.plan.order import order
 from forge.plan.reports.run import RunOutcome, StepEvent
+from forge.plan.resources import ServiceResource
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Step, Verb
-
-if TYPE_CHECKING:
-    from forge.app.recorder import Recorder
-    from forge.plan.interfaces import resource_kind
-    from forge.plan.interfaces.host import Host
-    from forge.plan.interfaces.progress import Cancel, Progress
-    from forge.spec.model import Environment
-    from forge.state.model import State
+from forge.spec.load import load
+from forge.state.model import State
+from forge.state.registry import Entry, register
 
 DEFAULT_PARALLEL = 8
 """Actions at once. Most of an action is waiting for an engine; eight keep two cores busy."""
@@ -106,8 +108,6 @@ def plan(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -> 
 
 def _tell_taken_ports(prepared: Prepared, note: Callable[[str], None]) -> None:
     """All that new services would meet: a run ends at the first one, and what waits for it is not tried."""
-    from forge.plan.resources import ServiceResource
-
     new = [s.change.key for s in prepared.plan.steps if s.change.verb is Verb.CREATE]
     services = [r for k in new if isinstance(r := prepared.wish.desired[k].resource, ServiceResource)]
     ports = [(port.bind, port.host) for service in services for port in service.ports]
@@ -119,10 +119,8 @@ def _tell_taken_ports(prepared: Prepared, note: Callable[[str], None]) -> None:
 def _missing_tool(prepared: Prepared) -> ForgeError | None:
     """The first program that a step of the plan runs and that is not on this machine."""
     spec = prepared.wish.spec
-    if spec is None or not spec.spec.clusters:
+    if not spec.spec.clusters:
         return None
-    from forge.kinds.steps import kind as step
-
     making = {s.change.key for s in prepared.plan.steps if s.change.verb is not Verb.REMOVE}
     return step.missing_tool(spec, prepared.opened.doors(prepared.wish.runtime).tools.find, making)
 
@@ -133,29 +131,22 @@ def up(lab: Lab, listener: Listener, cancel: Cancel, request: Request = DEFAULTS
     Raises ForgeError for what stops the run before it begins (nothing was changed); how each step
     ended is in the outcome. A cancelled run has saved its state.
     """
-    name = _name(lab, request)
+    name = _name(lab)
     with lab.locked(name, "praxis-forge up", listener.note, cancel.is_set):
         state = lab.store.read_or_new(name)
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
-        if prepared.plan.is_empty and _is_recorded(prepared):
-            return prepared.plan, RunOutcome((), {}, {}, {})
         if missing := _missing_tool(prepared):
             raise missing
-        prepared = _with_values(prepared, listener.note, request)
         _tell_taken_ports(prepared, listener.note)
         return _run(prepared, listener, cancel, request)
 
 
-def _name(lab: Lab, request: Request) -> str:
-    """The environment's name, for the lock: of the remembered wish, or of the file."""
+def _name(lab: Lab) -> str:
+    """Return the name to lock. A lab that has resources cannot be renamed."""
     state = lab.store.read()
-    if state is not None:
-        known = wishes.remembered(lab, state, request.opened(lab, state.owner).doors)
-        if known is not None:
-            return known.environment
-    from forge.spec.load import load
-
+    if state is not None and state.resources:
+        return state.owner.environment
     return load(lab.config, environ=os.environ).environment.metadata.name
 
 
@@ -163,11 +154,7 @@ def _prepare(
     lab: Lab, state: State | None, note: Callable[[str], None], request: Request, pull: Cancel | None = None
 ) -> Prepared:
     opened = request.opened(lab, state.owner if state is not None else Owner("", ""))
-    wish = wishes.remembered(lab, state, opened.doors)
-    if wish is not None:
-        host = opened.host(wish.runtime)
-    else:
-        wish, host = wishes.read(lab, state, opened, note, pull)
+    wish, host = wishes.read(lab, state, opened, note, pull)
     owner = state.owner if state is not None else Owner(wish.environment, "")
     recorded = state.resources if state is not None else {}
     faults = state.faults if state is not None else ()
@@ -228,30 +215,19 @@ def _watched(observed: Mapping[Key, Observed], wish: Wish, only: tuple[Key, ...]
     return observed if not only else {k: o for k, o in observed.items() if k in wish.desired}
 
 
-def _is_recorded(prepared: Prepared) -> bool:
-    """Whether the record already says that all of this stands, so that nothing need be written."""
+def _is_no_op(prepared: Prepared) -> bool:
+    """Whether the plan is empty and the last run succeeded, so that this run needs no journal entry."""
     state, wish = prepared.state, prepared.wish
-    if state is None or not wish.from_cache or state.last_operation is None:
+    if not prepared.plan.is_empty or state is None or state.last_operation is None:
         return False
-    return state.last_operation.outcome == "done" and state.runtime == wish.runtime and not state.faults
-
-
-def _with_values(prepared: Prepared, note: Callable[[str], None], request: Request) -> Prepared:
-    """The same plan with every value at hand, for a run that has something to do."""
-    if not prepared.wish.from_cache:
-        return prepared
-    wish, host = wishes.read(prepared.lab, prepared.state, prepared.opened, note)
-    wish = _meant(wish, prepared.state.faults if prepared.state is not None else (), request)
-    return replace(prepared, wish=wish, host=host, plan=replace(prepared.plan, desired=wish.desired))
+    return state.last_operation.outcome == "done" and (state.runtime, state.allocation) == (
+        wish.runtime,
+        wish.allocation,
+    )
 
 
 def _run(prepared: Prepared, listener: Listener, cancel: Cancel, request: Request) -> tuple[Plan, RunOutcome]:
     """Carries the plan out; gives it with what became known only on the way, once all is done."""
-    from forge.app.act import Actor, Limits, Tools
-    from forge.app.recorder import Recorder
-    from forge.apply import Work, apply
-    from forge.state.registry import Entry, register
-
     wish, lab, plan = prepared.wish, prepared.lab, prepared.plan
     state = prepared.state
     if state is None:
@@ -259,7 +235,9 @@ def _run(prepared: Prepared, listener: Listener, cancel: Cancel, request: Reques
     if not state.generation:
         state = replace(state, kept=lab.store.kept())
     recorder = Recorder(lab.store, state, now)
-    recorder.began("up", wish.runtime, wish.allocation)
+    no_op = _is_no_op(prepared)
+    if not no_op:
+        recorder.began("up", wish.runtime, wish.allocation)
     owner = recorder.state.owner
     entry = Entry(owner.environment, owner.environment_id, str(lab.state_dir), str(lab.config), wish.runtime)
     register(entry)
@@ -280,14 +258,9 @@ def _run(prepared: Prepared, listener: Listener, cancel: Cancel, request: Reques
     work = Work(act, actor.await_gate, listener.event, time.monotonic)
     outcome = apply(plan.steps, wish.desired, work, parallel=request.parallel, cancel=cancel)
     _forget_ended(recorder, prepared, outcome)
-    _end(recorder, outcome)
-    if not outcome.is_complete:
-        return plan, outcome
-    settled = late.all_settled()
-    if not request.only:
-        wishes.remember(lab, settled, recorder.state, prepared.opened.doors)
-    desired = {k: settled.desired.get(k, d) if d.resource is None else d for k, d in plan.desired.items()}
-    return replace(plan, desired=desired), outcome
+    if not no_op:
+        _end(recorder, outcome)
+    return replace(plan, desired=actor.desired), outcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -302,20 +275,11 @@ class Late:
         return wishes.known(self.recorder.state, self.doors)
 
     def settle(self, desired: Desired) -> Desired:
-        spec = self.prepared.wish.spec
-        return desired if spec is None else catalog.settle(spec, self._context(spec), desired)
-
-    def all_settled(self) -> Wish:
-        """The wish with what the run has brought about, for the next run to remember."""
-        wish = self.prepared.wish
-        if wish.spec is None or not (wish.clusters or any(d.follows for d in wish.desired.values())):
-            return wish
-        return replace(wish, desired=catalog.desire(wish.spec, self._context(wish.spec)))
-
-    def _context(self, spec: Environment) -> PlanContext:
         wish, lab = self.prepared.wish, self.prepared.lab
-        state = self.recorder.state
-        return wishes.context_of(lab, spec, wish.runtime, wish.allocation, state, self.doors)
+        context = wishes.context_of(
+            lab, wish.spec, wish.runtime, wish.allocation, self.recorder.state, self.doors
+        )
+        return catalog.settle(wish.spec, context, desired)
 
 
 def _forget_ended(recorder: Recorder, prepared: Prepared, outcome: RunOutcome) -> None:

@@ -1,47 +1,33 @@
-"""What the file asks for, as Desired values: read anew, or remembered from the last `up`.
-
-Reading YAML, checking it and settling every value takes longer than all the rest of an `up` that
-has nothing to do. So `up` leaves the outcome beside the state: keys, names, fingerprints and needs,
-which is all that a diff takes, and never a value of the file. It is used only while the file's
-bytes, those of the files it names, this Forge, the runtime, the allocation and all that templates
-read are the same.
-"""
+"""Build the desired state from forge.yaml: choose the runtime, allocate addresses and resolve values."""
 
 from __future__ import annotations
 
-import hashlib
-import json
 import os
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, field, replace
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass, replace
 
-from forge import __version__
+from forge import catalog
 from forge.app.lab import Lab, choose_runtime
 from forge.errors import UsageError
+from forge.kinds.service import services_with_address
+from forge.plan.allocate import AllocationRequest, allocate, is_allocated
 from forge.plan.facts import RuntimeFacts
-from forge.plan.interfaces.files import Seen
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import PlanContext
-from forge.plan.resources import ClusterResource, Driver
-from forge.plan.values import Allocation, Condition, Desired, Key, Need
-
-if TYPE_CHECKING:
-    from forge.plan.allocate import AllocationRequest
-    from forge.plan.interfaces import resource_kind
-    from forge.plan.interfaces.host import Host
-    from forge.plan.interfaces.progress import Cancel
-    from forge.spec.model import Environment
-    from forge.state.model import State
+from forge.plan.resources import ClusterResource
+from forge.plan.values import Allocation, Desired, Key
+from forge.spec.load import load
+from forge.spec.model import Environment
+from forge.state.model import State
 
 Note = Callable[[str], None]
-Doors = Callable[[str], "resource_kind.LabAdapters"]
+Doors = Callable[[str], resource_kind.LabAdapters]
 """runtime -> the ports beside the host's."""
 
 DEFAULT_POOL = 20
 """Load-balancer addresses of a cluster where the file says nothing of them."""
-
-_FACTUAL = frozenset({"authority", "certificate", "secret"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,73 +40,14 @@ class Opened:
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """environment: its name. digest: of the file's bytes. from_cache: resources are None then.
-    inputs: names of the variables it used. clusters: those that are wanted, also from the cache.
-    read: files that were read for it. spec: the file itself; None from the cache."""
+    """The resources that forge.yaml describes, with the runtime and addresses chosen for them."""
 
     environment: str
     runtime: str
-    digest: str
     allocation: Allocation
     desired: Mapping[Key, Desired]
-    inputs: tuple[str, ...] = ()
-    from_cache: bool = False
-    clusters: Mapping[Key, ClusterResource] = field(default_factory=dict)
-    read: tuple[Seen, ...] = ()
-    spec: Environment | None = None
-
-
-def remembered(lab: Lab, state: State | None, doors: Doors) -> Wish | None:
-    """The wish of the last `up`, if nothing it depends on has changed since; None otherwise."""
-    if state is None or not state.runtime or lab.options.runtime not in (None, "auto", state.runtime):
-        return None
-    try:
-        document = json.loads(_cache(lab).read_text(encoding="utf-8"))
-        names = tuple(document["inputs"])
-        facts = known(state, doors(state.runtime)) if document["factual"] else RuntimeFacts()
-        if document["key"] != _cache_key(lab, file_digest(lab), state, names, facts):
-            return None
-        read = tuple(Seen.parse(entry) for entry in document["read"])
-        if read and not all(map(doors(state.runtime).files.is_current, read)):
-            return None
-        desired = {d.key: d for d in map(_from_json, document["desired"])}
-        clusters = {c.key: c.resource for c in map(_cluster_from_json, document["clusters"])}
-        return Wish(
-            document["environment"],
-            state.runtime,
-            document["digest"],
-            state.allocation,
-            desired,
-            from_cache=True,
-            clusters=clusters,
-        )
-    except (OSError, ValueError, KeyError, TypeError):
-        return None
-
-
-def remember(lab: Lab, wish: Wish, state: State, doors: Doors) -> None:
-    """Leaves the wish for the next run. A failure to do so costs time, nothing else. What was settled
-    only while the lab was made is settled now for good."""
-    factual = bool(wish.clusters) or any(k.kind in _FACTUAL for k in wish.desired)
-    facts = known(state, doors(wish.runtime)) if factual else RuntimeFacts()
-    document = {
-        "key": _cache_key(lab, wish.digest, state, wish.inputs, facts),
-        "factual": factual,
-        "inputs": list(wish.inputs),
-        "environment": wish.environment,
-        "digest": wish.digest,
-        "read": [seen.to_json() for seen in wish.read],
-        "clusters": [_cluster_to_json(key, c) for key, c in wish.clusters.items()],
-        "desired": [_to_json(d) for d in wish.desired.values()],
-    }
-    path = _cache(lab)
-    try:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        temporary = path.with_suffix(".tmp")
-        temporary.write_text(json.dumps(document), encoding="utf-8")
-        temporary.replace(path)
-    except OSError:
-        path.unlink(missing_ok=True)
+    clusters: Mapping[Key, ClusterResource]
+    spec: Environment
 
 
 def read(
@@ -129,9 +56,6 @@ def read(
     """The wish as the file says it now, with every address chosen. Looks at the machine for room
     only when something new needs some. pull: see `choose_runtime`.
     Raises ConfigErrors, UsageError, OperationFailed."""
-    from forge import catalog
-    from forge.spec.load import load
-
     loaded = load(lab.config, environ=os.environ)
     for warning in loaded.warnings:
         note(f"warning: {warning.place}: {warning.message}")
@@ -149,18 +73,7 @@ def read(
     doors = opened.doors(runtime)
     context = context_of(lab, spec, runtime, allocation, state, doors)
     desired = catalog.desire(spec, context)
-    wish = Wish(
-        spec.metadata.name,
-        runtime,
-        loaded.digest,
-        allocation,
-        desired,
-        tuple(loaded.inputs),
-        clusters=catalog.clusters(desired),
-        read=doors.files.seen() if _reads_files(spec) else (),
-        spec=spec,
-    )
-    return wish, host
+    return Wish(spec.metadata.name, runtime, allocation, desired, catalog.clusters(desired), spec), host
 
 
 def _holds(state: State) -> bool:
@@ -203,14 +116,7 @@ def known(state: State, doors: resource_kind.LabAdapters) -> RuntimeFacts:
     )
 
 
-def file_digest(lab: Lab) -> str:
-    """SHA-256 of the file's bytes, in hex. Raises OSError."""
-    return hashlib.sha256(lab.config.read_bytes()).hexdigest()
-
-
 def _allocation(spec: Environment, runtime: str, state: State | None, host: Host) -> Allocation:
-    from forge.plan.allocate import allocate, is_allocated
-
     wanted = _wanted(spec, runtime)
     recorded = state.allocation if state is not None else Allocation()
     if is_allocated(wanted, recorded):
@@ -220,9 +126,6 @@ def _allocation(spec: Environment, runtime: str, state: State | None, host: Host
 
 def _wanted(spec: Environment, runtime: str) -> AllocationRequest:
     """What needs room. KIND clusters are on the lab network, where an embedded one has its block."""
-    from forge.kinds.service import services_with_address
-    from forge.plan.allocate import AllocationRequest
-
     services = services_with_address(spec, runtime)
     network = spec.spec.network
     own = tuple(c.name for c in spec.spec.clusters if c.driver != "existing")
@@ -238,70 +141,3 @@ def _wanted(spec: Environment, runtime: str) -> AllocationRequest:
         embedded=own if runtime == "embedded" else (),
         pool_size=(balancer.pool_size if balancer is not None else DEFAULT_POOL) if pooled and own else 0,
     )
-
-
-def _cache(lab: Lab) -> Path:
-    return lab.state_dir / "cache" / "wish.json"
-
-
-def _cache_key(lab: Lab, digest: str, state: State, inputs: tuple[str, ...], facts: RuntimeFacts) -> str:
-    """inputs: names; their values go into the hash, and nowhere else."""
-    allocation = state.allocation
-    parts = [__version__, digest, state.runtime, str(lab.config), str(lab.state_dir), str(allocation.subnet)]
-    parts += [f"{name}={os.environ.get(name)}" for name in inputs]
-    for given in (allocation.addresses, allocation.pools, allocation.blocks):
-        parts += [f"{name}={address}" for name, address in sorted(given.items())]
-    parts.append(
-        json.dumps([facts.captures, facts.fingerprints, facts.previous, facts.secrets], sort_keys=True)
-    )
-    return hashlib.sha256("\0".join(parts).encode()).hexdigest()
-
-
-def _to_json(desired: Desired) -> dict[str, Any]:
-    return {
-        "key": str(desired.key),
-        "name": desired.name,
-        "fingerprint": desired.fingerprint,
-        "needs": [[str(need.key), need.condition.value] for need in desired.needs],
-        "start": desired.start,
-        "gated": desired.gated,
-        "replacesWith": [str(key) for key in desired.replaces_with],
-        "owned": desired.owned,
-        "inPlace": desired.in_place,
-        "follows": [str(key) for key in desired.follows],
-        "watched": list(desired.watched),
-    }
-
-
-def _from_json(value: Mapping[str, Any]) -> Desired:
-    return Desired(
-        key=Key.parse(value["key"]),
-        name=value["name"],
-        fingerprint=value["fingerprint"],
-        resource=None,
-        needs=tuple(Need(Key.parse(key), Condition(condition)) for key, condition in value["needs"]),
-        start=value["start"],
-        gated=value["gated"],
-        replaces_with=tuple(Key.parse(key) for key in value["replacesWith"]),
-        owned=value["owned"],
-        in_place=value["inPlace"],
-        follows=tuple(map(Key.parse, value["follows"])),
-        watched=tuple(value["watched"]),
-    )
-
-
-@dataclass(frozen=True, slots=True)
-class _Cluster:
-    key: Key
-    resource: ClusterResource
-
-
-def _cluster_to_json(key: Key, cluster: ClusterResource) -> dict[str, Any]:
-    return {"key": str(key), **asdict(cluster)}
-
-
-def _cluster_from_json(value: dict[str, Any]) -> _Cluster:
-    fields = {k: v for k, v in value.items() if k != "key"}
-    fields["driver"] = Driver(fields["driver"])
-    fields["images"] = {k: tuple(v) for k, v in fields["images"].items()}
-    return _Cluster(Key.parse(value["key"]), ClusterResource(**fields))

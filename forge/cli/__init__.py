@@ -1,1 +1,1 @@
-"""The command line: one file a group of commands. Flags in, one call of app, print. No decisions here."""
+"""The command line: parse flags, call `forge.app`, print the result."""

@@ -9,15 +9,15 @@ import threading
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from forge.cli import streams
-from forge.cli.options import Common
+from forge.cli.options import GlobalFlags
 from forge.errors import ForgeError
+from forge.render.problems import annotation, error_text, problem_json
+from forge.render.run import error_json
 from forge.render.style import Style, wants_colour
-
-if TYPE_CHECKING:
-    from forge.spec.problems import Problem
+from forge.spec.problems import Problem
 
 API_VERSION = "forge.praxis.dev/output/v1alpha1"
 
@@ -25,8 +25,8 @@ API_VERSION = "forge.praxis.dev/output/v1alpha1"
 class Console:
     """One command's output. Lines may come from several threads."""
 
-    def __init__(self, common: Common) -> None:
-        self.is_json = common.output == "json"
+    def __init__(self, flags: GlobalFlags) -> None:
+        self.is_json = flags.output == "json"
         self.out = Style(wants_colour(os.environ, is_terminal=sys.stdout.isatty()))
         self.err = Style(wants_colour(os.environ, is_terminal=sys.stderr.isatty()))
         self.is_live = sys.stderr.isatty() and os.environ.get("TERM") != "dumb" and not self.is_json
@@ -68,8 +68,6 @@ class Console:
         """An error as text on stderr, or as JSON on stdout."""
         self.annotate(getattr(error, "problems", ()))
         if self.is_json and error.code != "FG0418":
-            from forge.render.run import error_json
-
             self._json("Error", self._error_data(error) or error_json(error))
             return
         self.text_error(error)
@@ -77,14 +75,10 @@ class Console:
     def annotate(self, problems: Iterable[Problem]) -> None:
         """On GitHub's runners: shows each problem beside the line of the file it is about."""
         if os.environ.get("GITHUB_ACTIONS") == "true":
-            from forge.render.problems import annotation
-
             for problem in problems:
                 self.progress(annotation(problem))
 
     def text_error(self, error: ForgeError) -> None:
-        from forge.render.problems import error_text
-
         with self._lock:
             streams.mention(sys.stderr, error_text(error, coloured=self.err.coloured))
 
@@ -97,8 +91,6 @@ class Console:
         problems = getattr(error, "problems", None)
         if problems is None:
             return None
-        from forge.render.problems import problem_json
-
         return {"message": error.what, "problems": [problem_json(p) for p in problems]}
 
     def _json(self, status: str, data: dict[str, Any]) -> None:

@@ -1,70 +1,75 @@
-"""`praxis-forge`: the command tree. Each command parses its flags, makes one call, prints."""
+"""The `praxis-forge` command tree."""
 
 from __future__ import annotations
 
 import errno
-import sys
 from collections.abc import Sequence
-from typing import Final
+from typing import Annotated, Final
 
-import click
+import typer
 
 from forge import __version__
-from forge.cli.lazy import LazyGroup
-from forge.cli.options import EVERYWHERE, Common, common
-from forge.cli.streams import lost
+from forge.cli import completion
+from forge.cli.commands import cluster, config, environment, evidence, explain, fault, host, service, stack
+from forge.cli.options import GLOBAL_FLAGS, GlobalFlags, global_flags
 
-_ENVIRONMENT: Final = "forge.cli.environment"
-COMMANDS: Final = {
-    "plan": (_ENVIRONMENT, "plan", "Show what `up` would change, and why. Touches nothing."),
-    "up": (_ENVIRONMENT, "up", "Make the machine what the file says. Safe to interrupt and repeat."),
-    "status": (_ENVIRONMENT, "status", "What is asked for, recorded and there, side by side."),
-    "down": (_ENVIRONMENT, "down", "Remove everything that `up` made, and only that."),
-    "service": ("forge.cli.service", "group", "List, start, stop, restart services; logs; exec."),
-    "cluster": ("forge.cli.cluster", "group", "Clusters: list, kubeconfig, load-image, kubectl."),
-    "stack": ("forge.cli.stack", "group", "Stacks: list, plan, apply, status."),
-    "apply": ("forge.cli.stack", "apply_alias", "The same as `up`; with CLUSTER [STACK], `stack apply`."),
-    "graph": ("forge.cli.graph", "graph", "What waits for what, as text, Mermaid or Graphviz."),
-    "config": ("forge.cli.config", "group", "Check the file, show it, its JSON schema, start one."),
-    "doctor": (_ENVIRONMENT, "doctor", "Check that this machine has what the file needs."),
-    "ls": ("forge.cli.host", "list_environments", "The environments of this host."),
-    "gc": ("forge.cli.host", "collect_garbage", "Take away what environments left whose folder is gone."),
-    "fault": ("forge.cli.fault", "group", "Hold things down on purpose, and bring them back."),
-    "evidence": ("forge.cli.evidence", "group", "Prove that nothing was restarted, or find what was."),
-    "explain": ("forge.cli.explain", "explain", "What an error code means and what to do."),
-}
-
-SETTINGS: Final = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
-EXIT_CODES: Final = (
-    "Exit codes: 0 done, 1 failed (what was done is recorded), 2 usage or configuration, "
-    "3 there are changes (plan --detailed-exitcode, evidence diff), 4 doctor found errors, 5 lock held, "
-    "6 timed out or unhealthy, 7 engine or tool missing, 8 not owned by this environment, "
-    "129/130/143 stopped by a signal after the state was saved."
+PROGRAM: Final = "praxis-forge"
+_EXIT_CODES: Final = (
+    "Exit codes: 0 success, 1 failure (progress is saved), 2 usage or configuration error, "
+    "3 changes found (plan --detailed-exitcode, evidence diff), 4 doctor found errors, 5 lock held, "
+    "6 timed out or unhealthy, 7 engine or tool missing, 8 resource not owned by this lab, "
+    "129/130/143 stopped by a signal after saving the state."
 )
+_STDOUT_ERRORS: Final = (errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO)
+"""These can only come from stdout, because every other writer converts its errors to ForgeError."""
 
-_UNWRITABLE: Final = (errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO)
-"""What standard output answers when nobody reads it or nothing fits: all other writers translate theirs."""
+app = typer.Typer(
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
+    epilog=_EXIT_CODES,
+    rich_markup_mode=None,
+    pretty_exceptions_enable=False,
+)
+app.add_typer(environment.app)
+app.add_typer(service.app, name="service", no_args_is_help=True)
+app.add_typer(cluster.app, name="cluster", no_args_is_help=True)
+app.add_typer(stack.app, name="stack", no_args_is_help=True)
+app.add_typer(config.app, name="config", no_args_is_help=True)
+app.add_typer(fault.app, name="fault", no_args_is_help=True)
+app.add_typer(evidence.app, name="evidence", no_args_is_help=True)
+app.add_typer(host.app)
+app.add_typer(explain.app)
+app.add_typer(completion.app)
 
 
-@click.command(cls=LazyGroup, commands_at=COMMANDS, context_settings=SETTINGS, epilog=EXIT_CODES)
-@click.version_option(__version__, prog_name="praxis-forge", message="%(prog)s %(version)s")
-@common(*EVERYWHERE)
-def root(flags: Common) -> None:
-    """Bring up a lab from one file, and take it down again, whatever happened in between."""
-    click.get_current_context().obj = flags
+def _print_version(context: typer.Context, requested: bool) -> None:
+    if requested and not context.resilient_parsing:
+        typer.echo(f"{PROGRAM} {__version__}")
+        raise typer.Exit
+
+
+@app.callback()
+@global_flags(*GLOBAL_FLAGS)
+def root(
+    _flags: GlobalFlags,
+    _version: Annotated[
+        bool,
+        typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version and exit."),
+    ] = False,
+) -> None:
+    """Create, update and remove a lab of Kubernetes clusters and services described in forge.yaml."""
 
 
 def run(arguments: Sequence[str]) -> int:
-    """The command line as a function: prints, and gives the exit code."""
+    """Run the command line and return its exit code."""
     try:
-        result = root.main(args=list(arguments), prog_name="praxis-forge", standalone_mode=False)
-    except click.ClickException as error:
-        error.show(sys.stderr)
-        return error.exit_code
-    except click.Abort:
-        return 130
+        typer.main.get_command(app).main(args=list(arguments) or ["--help"], prog_name=PROGRAM)
+    except SystemExit as stop:
+        # typer exits with 1 on a closed pipe, but `--help | head` is not a failure.
+        return 0 if isinstance(stop.__context__, BrokenPipeError) else int(stop.code or 0)
     except OSError as error:
-        if error.errno not in _UNWRITABLE:
+        from forge.cli.streams import report_write_error
+
+        if error.errno not in _STDOUT_ERRORS:
             raise
-        return lost(error)
-    return result if isinstance(result, int) else 0
+        return report_write_error(error)
+    return 0

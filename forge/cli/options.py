@@ -1,112 +1,114 @@
-"""The flags that many commands take, before or after the command's name; each has a FORGE_ variable."""
+"""Flags shared by several commands."""
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable
-from dataclasses import dataclass, fields
-from functools import wraps
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Annotated, Any, Literal, get_type_hints
 
-import click
+import typer
+from typer import Option
 
-F = TypeVar("F", bound=Callable[..., Any])
-
-RUNTIMES = ("auto", "docker", "podman", "embedded")
-FORMATS = ("text", "json")
+Command = Callable[..., None]
 
 
 @dataclass(frozen=True, slots=True)
-class Common:
-    """The flags of every command; None where one was not given."""
+class GlobalFlags:
+    """Flags that are accepted both before and after the command name."""
 
-    config: Path | None = None
-    state_dir: Path | None = None
-    runtime: str | None = None
-    output: str | None = None
-    lock_timeout: float | None = None
+    config: Annotated[
+        Path | None,
+        Option(
+            "-c",
+            "--config",
+            envvar="FORGE_CONFIG",
+            help="Lab file. Default: the nearest forge.yaml in this directory or a parent.",
+        ),
+    ] = None
+    state_dir: Annotated[
+        Path | None,
+        Option(envvar="FORGE_STATE_DIR", help="State directory. Default: .forge beside the lab file."),
+    ] = None
+    runtime: Annotated[
+        Literal["auto", "docker", "podman", "embedded"] | None,
+        Option(envvar="FORGE_RUNTIME", help="Override spec.runtime.provider."),
+    ] = None
+    output: Annotated[
+        Literal["text", "json"],
+        Option("-o", "--output", envvar="FORGE_OUTPUT", help="Format of the result on stdout."),
+    ] = "text"
+    lock_timeout: Annotated[
+        float,
+        Option(
+            min=0,
+            envvar="FORGE_LOCK_TIMEOUT",
+            metavar="SECONDS",
+            help="How long to wait for another command to release the lab's lock.",
+        ),
+    ] = 300.0
 
-    def over(self, earlier: Common) -> Common:
-        """These flags, with what they leave open taken from *earlier*."""
-        own = {f.name: getattr(self, f.name) for f in fields(self)}
-        return Common(**{name: getattr(earlier, name) if v is None else v for name, v in own.items()})
 
+GLOBAL_FLAGS = get_type_hints(GlobalFlags, include_extras=True)
+LAB = ("config", "state_dir")
+"""The flags that select a lab."""
 
-_PATH = click.Path(path_type=Path)
-
-_COMMON: dict[str, Callable[[F], F]] = {
-    "config": click.option(
-        "-c",
-        "--config",
-        type=_PATH,
-        envvar="FORGE_CONFIG",
-        help="The environment's file; by default the nearest forge.yaml from here upwards.",
+Parallel = Annotated[
+    int,
+    Option(
+        "-p",
+        "--parallel",
+        min=1,
+        max=256,
+        envvar="FORGE_PARALLEL",
+        metavar="N",
+        help="Maximum number of concurrent actions.",
     ),
-    "state_dir": click.option(
-        "--state-dir",
-        type=_PATH,
-        envvar="FORGE_STATE_DIR",
-        help="Where the state is kept; by default .forge beside the file.",
-    ),
-    "runtime": click.option(
-        "--runtime",
-        type=click.Choice(RUNTIMES),
-        envvar="FORGE_RUNTIME",
-        help="Instead of spec.runtime.provider.",
-    ),
-    "output": click.option(
-        "-o",
-        "--output",
-        type=click.Choice(FORMATS),
-        envvar="FORGE_OUTPUT",
-        help="Results as text or as JSON; JSON is then the only thing on stdout.",
-    ),
-    "lock_timeout": click.option(
-        "--lock-timeout",
-        type=click.FloatRange(min=0),
-        envvar="FORGE_LOCK_TIMEOUT",
+]
+Timeout = Annotated[
+    float,
+    Option(
+        min=0.1,
+        envvar="FORGE_TIMEOUT",
         metavar="SECONDS",
-        help="How long to wait for another command on this environment (300).",
+        help="Time limit for each action, and for each service to become ready.",
     ),
-}
+]
+DryRun = Annotated[bool, Option("--dry-run", help="Show the changes without making them.")]
+
+PARALLEL = 8
+TIMEOUT_S = 600.0
+PASS_THROUGH = {"ignore_unknown_options": True, "allow_interspersed_args": False}
+"""Context settings of a command that hands its trailing arguments to another program."""
 
 
-def common(*names: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Adds the named flags, which reach the function as one `flags: Common`, over those that stood
-    before the command's name."""
+def global_flags(*names: str) -> Callable[[Command], Command]:
+    """Add the named global flags to a command, which receives them merged in its first parameter."""
 
-    def decorate(function: Callable[..., None]) -> Callable[..., None]:
-        @wraps(function)
-        def command(**values: Any) -> None:
-            own = Common(**{name: values.pop(name) for name in names})
-            earlier = click.get_current_context().find_root().obj
-            function(flags=own.over(earlier) if isinstance(earlier, Common) else own, **values)
+    def decorate(function: Command) -> Command:
+        def command(context: typer.Context, **values: Any) -> None:
+            function(read_flags(context), **{k: v for k, v in values.items() if k not in names})
 
-        for name in reversed(names):
-            command = _COMMON[name](command)
+        keyword, defaults = inspect.Parameter.KEYWORD_ONLY, GlobalFlags()
+        _, *own = inspect.signature(function, eval_str=True).parameters.values()
+        shared = [
+            inspect.Parameter(name, keyword, default=getattr(defaults, name), annotation=GLOBAL_FLAGS[name])
+            for name in names
+        ]
+        context = inspect.Parameter("context", keyword, annotation=typer.Context)
+        command.__name__, command.__doc__ = function.__name__, function.__doc__
+        vars(command)["__signature__"] = inspect.Signature([*own, *shared, context])
         return command
 
     return decorate
 
 
-parallel = click.option(
-    "-p",
-    "--parallel",
-    type=click.IntRange(1, 256),
-    default=8,
-    show_default=True,
-    envvar="FORGE_PARALLEL",
-    metavar="N",
-    help="Actions at once.",
-)
-timeout = click.option(
-    "--timeout",
-    type=click.FloatRange(min=0.1),
-    default=600.0,
-    show_default=True,
-    envvar="FORGE_TIMEOUT",
-    metavar="SECONDS",
-    help="For one action, and for one service to become ready.",
-)
-dry_run = click.option("--dry-run", is_flag=True, help="Show what would be done, and touch nothing.")
-EVERYWHERE = tuple(_COMMON)
+def read_flags(context: typer.Context) -> GlobalFlags:
+    """Merge the global flags: after the command name wins over before it, and both over FORGE_* variables."""
+    flags = GlobalFlags(**{k: v for k, v in context.find_root().params.items() if k in GLOBAL_FLAGS})
+    for name in GLOBAL_FLAGS:
+        source = context.get_parameter_source(name)
+        if source is not None and source.name == "COMMANDLINE":
+            flags = replace(flags, **{name: context.params[name]})
+    return flags

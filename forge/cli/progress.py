@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import threading
 from contextlib import suppress
-from typing import TYPE_CHECKING
+
+from rich.console import Console as RichConsole
+from rich.live import Live
 
 from forge.cli.console import Console, clock
 from forge.plan.reports.run import StepEvent
-
-if TYPE_CHECKING:
-    from rich.live import Live
-
-    from forge.render.live import Board
+from forge.render.live import Board
+from forge.render.run import event_line
 
 
 class Progress:
@@ -28,8 +27,6 @@ class Progress:
         if self._console.is_live:
             self._opened().take(event)
             return
-        from forge.render.run import event_line
-
         self._console.progress(event_line(event, clock(), self._console.err))
 
     def close(self) -> None:
@@ -42,11 +39,6 @@ class Progress:
     def _opened(self) -> Board:
         with self._opening:
             if self._board is None:
-                from rich.console import Console as RichConsole
-                from rich.live import Live
-
-                from forge.render.live import Board
-
                 self._board = Board()
                 self._live = Live(
                     console=RichConsole(stderr=True), get_renderable=self._board.text, refresh_per_second=10

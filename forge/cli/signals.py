@@ -12,8 +12,9 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 from types import FrameType
+
+import psutil
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -49,27 +50,11 @@ def stopping(note: Callable[[str], None]) -> Iterator[Stop]:
             signal.signal(number, handler)
 
 
-def ignore() -> None:
-    """For the end of a command. Python gives signals their own way back before it has ended: one that comes
-    then would kill, and the exit code would not be the command's."""
-    for number in SIGNALS:
-        signal.signal(number, signal.SIG_IGN)
-
-
 def _kill_children() -> None:
-    """Kills what this process started: a child is listed with the thread that started it, and one
-    that leads a process group (a health check's command) takes its own children along."""
-    for pid in _children():
+    """SIGKILL each child process, and its whole process group if it leads one, as a health check does."""
+    for child in psutil.Process().children():
         with suppress(ProcessLookupError, PermissionError):
-            if os.getpgid(pid) == pid:
-                os.killpg(pid, signal.SIGKILL)
+            if os.getpgid(child.pid) == child.pid:
+                os.killpg(child.pid, signal.SIGKILL)
             else:
-                os.kill(pid, signal.SIGKILL)
-
-
-def _children() -> list[int]:
-    found: list[int] = []
-    for listing in Path("/proc/self/task").glob("*/children"):
-        with suppress(OSError):  # a thread that ended meanwhile
-            found += [int(pid) for pid in listing.read_text(encoding="ascii").split()]
-    return found
+                os.kill(child.pid, signal.SIGKILL)

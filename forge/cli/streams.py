@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import TextIO
 
 from forge.errors import OperationFailed
+from forge.render.problems import error_text
 
 
 def say(stream: TextIO, text: str) -> bool:
@@ -47,16 +48,16 @@ def when_unread(stream: TextIO, then: Callable[[], None]) -> None:
     def watch() -> None:
         poller = select.poll()
         poller.register(stream.fileno(), 0)  # errors alone, which are always told
-        poller.poll()
-        then()
+        # macOS cannot poll a terminal and reports POLLNVAL at once.
+        if any(events & (select.POLLERR | select.POLLHUP) for _, events in poller.poll()):
+            then()
 
-    threading.Thread(target=watch, name="reader", daemon=True).start()
+    if hasattr(select, "poll"):
+        threading.Thread(target=watch, name="reader", daemon=True).start()
 
 
-def lost(error: OSError) -> int:
+def report_write_error(error: OSError) -> int:
     """The exit code after standard output refused what the command line itself says (help, a version)."""
-    from forge.render.problems import error_text
-
     _silence(sys.stdout)
     if isinstance(error, BrokenPipeError):
         return 0

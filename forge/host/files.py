@@ -1,8 +1,7 @@
-"""Files of an environment by the paths forge.yaml writes: fenced in, remembered as they were, replaced whole.
+"""Files of an environment by the paths forge.yaml writes: fenced in, replaced whole.
 
 `.forge/...` is the state directory, wherever that is. Everything else is relative to the file's folder
-and stays inside spec.root, symbolic links followed: a link that leads out is refused, not read. What was
-read is remembered by its time and size, so that a later command can tell whether it may be trusted still.
+and stays inside spec.root, symbolic links followed: a link that leads out is refused, not read.
 """
 
 from __future__ import annotations
@@ -10,13 +9,11 @@ from __future__ import annotations
 import hashlib
 import os
 import tempfile
-import threading
 from collections.abc import Callable
 from pathlib import Path, PurePosixPath
 from typing import TypeVar
 
 from forge.errors import OperationFailed
-from forge.plan.interfaces.files import Seen
 
 MAX_BYTES = 64 * 1024 * 1024
 """One file that is read whole; a large manifest has a megabyte."""
@@ -31,14 +28,10 @@ class LabFiles:
         self._folder = folder
         self._state_dir = state_dir
         self._fence = fence or folder
-        self._seen: dict[str, Seen] = {}
-        self._lock = threading.Lock()
 
     def within(self, root: str) -> LabFiles:
-        """The same files with the fence at spec.root (`.`, `..`) and one memory of what was seen."""
-        other = LabFiles(self._folder, self._state_dir, self._folder / root)
-        other._seen, other._lock = self._seen, self._lock
-        return other
+        """The same files with the fence at spec.root (`.`, `..`)."""
+        return LabFiles(self._folder, self._state_dir, self._folder / root)
 
     @property
     def config_dir(self) -> Path:
@@ -75,7 +68,6 @@ class LabFiles:
     def read(self, path: str) -> bytes:
         place = self.path(path)
         try:
-            self._see(path, place)
             with place.open("rb") as file:
                 data = file.read(MAX_BYTES + 1)
         except OSError as error:
@@ -87,7 +79,6 @@ class LabFiles:
     def digest(self, path: str) -> str:
         place = self.path(path)
         try:
-            self._see(path, place)
             with place.open("rb") as file:
                 return hashlib.file_digest(file, "sha256").hexdigest()
         except OSError as error:
@@ -111,24 +102,11 @@ class LabFiles:
     def folder(self, path: str) -> tuple[str, ...] | None:
         place = self.path(path)
         try:
-            self._see(path, place)
             return tuple(sorted(entry.name for entry in place.iterdir()))
         except (FileNotFoundError, NotADirectoryError):
             return None
         except OSError as error:
             raise self._unreadable(path, error.strerror or str(error)) from None
-
-    def _see(self, path: str, place: Path) -> None:
-        seen = _as_it_is(path, place)
-        with self._lock:
-            self._seen.setdefault(path, seen)
-
-    def seen(self) -> tuple[Seen, ...]:
-        with self._lock:
-            return tuple(self._seen.values())
-
-    def is_current(self, seen: Seen) -> bool:
-        return _as_it_is(seen.path, self._place(seen.path)[0]) == seen
 
     def write(self, path: str, data: bytes, mode: int = 0o644) -> None:
         whole, fence = self._place(path)
@@ -161,14 +139,6 @@ class LabFiles:
                 hint="check that its folder is one, and that it may be written",
                 changed=False,
             ) from None
-
-
-def _as_it_is(path: str, place: Path) -> Seen:
-    try:
-        status = place.stat()
-    except (OSError, ValueError):
-        return Seen(path, -1, -1)
-    return Seen(path, status.st_mtime_ns, status.st_size)
 
 
 def _replace(target: Path, data: bytes, mode: int) -> None:

@@ -1,20 +1,19 @@
-"""Who may work on an environment: one lock a state directory, one a name on this host.
+"""Allow one changing command per lab: one lock per state directory and one per lab name on this host.
 
-flock on a file: it cannot go stale, since it ends with its process. The file holds who has it, for
-the message of whoever waits. (The filelock library does the same; importing it costs a third of
-what a whole `up` without changes may take, as it brings asyncio along.)
+The locks are flocks, so they end with their process. Each lock file names its holder for waiting commands.
 """
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
+
+from filelock import FileLock, Timeout
 
 from forge.errors import LockHeld, OperationFailed
 
@@ -83,12 +82,8 @@ def sweep(directory: Path) -> None:
     lock = directory / "lock"
     with suppress(OSError):
         if [path.name for path in directory.iterdir()] == [lock.name]:
-            descriptor = os.open(lock, os.O_RDWR | os.O_CLOEXEC)
-            try:
-                if _try(descriptor) and _stands_at(lock, descriptor):
-                    lock.unlink()
-            finally:
-                os.close(descriptor)
+            with FileLock(lock, blocking=False):  # Timeout is an OSError
+                lock.unlink()
         directory.rmdir()
 
 
@@ -100,44 +95,28 @@ def host_directory() -> Path:
 
 @contextmanager
 def _hold(path: Path, holder: Holder, wait: Callable[[Path], None]) -> Iterator[None]:
-    descriptor = _acquire(path, wait)
-    try:
-        with suppress(OSError):  # on a full disk nobody learns who holds it, and it is held all the same
+    def write_holder(descriptor: int) -> None:
+        with suppress(OSError):  # `down` must work on a full disk
             os.ftruncate(descriptor, 0)
-            os.pwrite(descriptor, json.dumps(_fields(holder)).encode(), 0)
+            os.pwrite(descriptor, json.dumps(asdict(holder)).encode(), 0)
+
+    lock = FileLock(path, mode=0o600, blocking=False, on_acquired=write_holder)
+    while not _try_acquire(lock, path):
+        wait(path)
+    try:
         yield
     finally:
+        # Unlink before releasing: a waiter that then locks the deleted file notices and retries.
         path.unlink(missing_ok=True)
-        os.close(descriptor)
+        lock.release()
 
 
-def _acquire(path: Path, wait: Callable[[Path], None]) -> int:
-    """The descriptor of the locked file that stands at path. A holder removes its file when it
-    ends, so what was waited for may be a file that is gone: then the wait begins again."""
-    while True:
-        descriptor = _open(path)
-        try:
-            while not _try(descriptor):
-                wait(path)
-            if _stands_at(path, descriptor):
-                return descriptor
-        except BaseException:
-            os.close(descriptor)
-            raise
-        os.close(descriptor)
-
-
-def _stands_at(path: Path, descriptor: int) -> bool:
-    try:
-        return os.path.samestat(path.stat(), os.fstat(descriptor))
-    except FileNotFoundError:
-        return False
-
-
-def _open(path: Path) -> int:
+def _try_acquire(lock: FileLock, path: Path) -> bool:
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        lock.acquire()
+    except Timeout:
+        return False
     except OSError as error:
         raise OperationFailed(
             "FG0205",
@@ -146,23 +125,7 @@ def _open(path: Path) -> int:
             hint="make its directory writable, or set XDG_STATE_HOME or --state-dir to one that is",
             changed=False,
         ) from error
-
-
-def _try(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
     return True
-
-
-def _fields(holder: Holder) -> dict[str, object]:
-    return {
-        "pid": holder.pid,
-        "command": holder.command,
-        "since": holder.since,
-        "directory": holder.directory,
-    }
 
 
 def _holder_text(path: Path) -> str:

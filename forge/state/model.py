@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 from forge.errors import ForgeError, OperationFailed
@@ -131,8 +132,6 @@ def from_json(
 
 def _allocation(network: Mapping[str, Any]) -> Allocation:
     """Raises ValueError for what is no address, range or subnet: programs are told them."""
-    from ipaddress import ip_address, ip_network
-
     subnet = network["subnet"]
     found = Allocation(
         None if subnet is None else str(subnet),

@@ -1,72 +1,83 @@
-"""What Forge's commands cost, against a bare interpreter, interleaved in one run.
+"""Wall time of Forge's commands, side by side with the last release.
 
-Every round runs `python -c pass` and each command once; the ratio is taken round by round, so that
-a machine whose speed drifts in between does not matter. Wall time of the whole process.
+Each version runs from its own source tree against its own grid-edge lab on the embedded runtime. The ratio is
+taken round by round, so drift in the machine's speed cancels out.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
-ROUNDS = 15
-FORGE = str(Path(sys.executable).with_name("praxis-forge"))
-MINIMAL = Path(__file__).parents[2] / "environments" / "minimal"
-GOALS = {"--version": 6.0, "--help": 6.0, "no-op up, embedded": 12.0, "no-op up, Docker": 25.0}
+import pytest
+
+from tests.kit import grid_labs, release
+from tests.kit.backends import free_port
+
+ROUNDS = 11
+BUDGET = 3
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        env = {**os.environ, "XDG_STATE_HOME": f"{folder}/xdg"}
-        commands = {"--version": [FORGE, "--version"], "--help": [FORGE, "--help"]}
-        up = [FORGE, "-c", str(copy_of_minimal(folder, "embedded")), "--runtime", "embedded", "up"]
-        subprocess.run(up, env=env, check=True, capture_output=True)
-        commands["no-op up, embedded"] = up
-        large = _large(folder)
-        commands["config validate, 200 services"] = [FORGE, "-c", str(large), "config", "validate"]
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as cleanup:
         try:
-            report(measure(commands, env))
-        finally:
-            subprocess.run([*up[:-1], "down"], env=env, check=True, capture_output=True)
+            old = release.unpack(Path(folder, "old"))
+        except pytest.skip.Exception as reason:
+            print(f"not measured: {reason}")
+            return
+        old_config = old / "environments/grid-edge/forge.yaml"
+        old_config.write_text(
+            re.sub(r"host: 844\d", lambda _: f"host: {free_port()}", old_config.read_text())
+        )
+        shared = {**os.environ, "XDG_STATE_HOME": f"{folder}/xdg", "FORGE_RUNTIME": "embedded"}
+        shared.pop("PYTHONDONTWRITEBYTECODE", None)
+        versions = [
+            {**shared, "PYTHONPATH": str(source), "FORGE_CONFIG": str(config)}
+            for source, config in ((old, old_config), (release.ROOT, grid_labs.copied(Path(folder, "new"))))
+        ]
+        print(f"{'command':32} {release.COMMIT:>8} {'current':>8} {'ratio':>7}  budget")
+        compare("--help", versions, ["--help"], f"{BUDGET}x")
+        compare(
+            "config validate, 200 services",
+            versions,
+            ["-c", str(_large(folder)), "config", "validate"],
+            "1 s",
+        )
+        for env in versions:
+            cleanup.callback(timed, env, ["down"])
+            timed(env, ["up"])
+        compare("no-op up of grid-edge", versions, ["up"], f"{BUDGET}x", expect="No changes")
 
 
-def measure(commands: Mapping[str, Sequence[str]], env: Mapping[str, str]) -> Mapping[str, list[float]]:
-    """Name -> seconds of each round; `bare` is the interpreter alone."""
-    all_ = {"bare": [sys.executable, "-c", "pass"], **commands}
-    times: dict[str, list[float]] = {name: [] for name in all_}
-    for _ in range(ROUNDS + 1):
-        for name, command in all_.items():
-            begun = time.perf_counter()
-            subprocess.run(command, env=dict(env), check=True, capture_output=True)
-            times[name].append(time.perf_counter() - begun)
-    return {name: values[1:] for name, values in times.items()}
+def compare(
+    name: str, versions: list[dict[str, str]], arguments: list[str], budget: str, expect: str = ""
+) -> None:
+    _warm_up, *rounds = ([timed(env, arguments, expect) for env in versions] for _ in range(ROUNDS + 1))
+    old, new = (statistics.median(column) * 1000 for column in zip(*rounds, strict=True))
+    ratio = statistics.median(after / before for before, after in rounds)
+    print(f"{name:32} {old:6.0f}ms {new:6.0f}ms {ratio:6.1f}x  {budget}", flush=True)
 
 
-def report(times: Mapping[str, list[float]]) -> None:
-    bare = times["bare"]
-    print(f"{'command':32} {'min':>8} {'median':>8} {'ratio':>7}  goal")
-    for name, values in times.items():
-        ratio = statistics.median(value / base for value, base in zip(values, bare, strict=True))
-        goal = f"<= {GOALS[name]:.0f}x" if name in GOALS else "<= 1 s" if "200" in name else ""
-        middle = statistics.median(values)
-        print(f"{name:32} {min(values) * 1000:6.1f}ms {middle * 1000:6.1f}ms {ratio:6.1f}x  {goal}")
-
-
-def copy_of_minimal(folder: str, name: str) -> Path:
-    """The minimal lab in a folder of its own, on ports of its own."""
-    target = Path(folder) / name
-    (target / "app").mkdir(parents=True)
-    for file in (MINIMAL / "app").glob("*.py"):
-        (target / "app" / file.name).write_bytes(file.read_bytes())
-    text = (MINIMAL / "forge.yaml").read_text().replace("name: minimal", f"name: bench-{name}")
-    (target / "forge.yaml").write_text(text.replace("host: 1808", "host: 2808"))
-    return target / "forge.yaml"
+def timed(env: dict[str, str], arguments: list[str], expect: str = "") -> float:
+    start = time.perf_counter()
+    done = subprocess.run(
+        [sys.executable, "-m", "forge", *arguments],
+        cwd=env["PYTHONPATH"],
+        env=env,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    assert expect in done.stdout, done.stdout
+    return time.perf_counter() - start
 
 
 def _large(folder: str) -> Path:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -159,21 +157,3 @@ def test_no_private_byte_is_said_anywhere(lab: Forge) -> None:
     said += [file.read_text(errors="replace") for file in files]
     for body in bodies:
         assert not any(body in text for text in said)
-
-
-def test_an_up_without_changes_loads_no_cryptography(lab: Forge) -> None:
-    lab("up")
-    script = (
-        "import sys; from forge.cli.main import run; run(['up']); sys.exit('cryptography' in sys.modules)"
-    )
-    done = subprocess.run(
-        [sys.executable, "-c", script],
-        cwd=lab.folder,
-        env=lab.environ,
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=False,
-    )
-    assert done.returncode == 0, done.stderr
-    assert "No changes" in done.stdout

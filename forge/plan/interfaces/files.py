@@ -2,27 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Protocol
-
-
-@dataclass(frozen=True, slots=True)
-class Seen:
-    """The mtime and size of a path when it was read; -1 if it did not exist."""
-
-    path: str
-    mtime_ns: int
-    size: int
-
-    def to_json(self) -> list[str | int]:
-        return [self.path, self.mtime_ns, self.size]
-
-    @classmethod
-    def parse(cls, value: Sequence[Any]) -> Seen:
-        path, mtime_ns, size = value
-        return cls(str(path), int(mtime_ns), int(size))
+from typing import Protocol
 
 
 class Files(Protocol):
@@ -55,14 +36,6 @@ class Files(Protocol):
 
     def folder(self, path: str) -> tuple[str, ...] | None:
         """List a directory in sorted order, or return None if the path is not a directory."""
-        ...
-
-    def seen(self) -> tuple[Seen, ...]:
-        """Return the paths read or listed so far."""
-        ...
-
-    def is_current(self, seen: Seen) -> bool:
-        """Whether the path is unchanged since it was read."""
         ...
 
     def write(self, path: str, data: bytes, mode: int = 0o644) -> None:

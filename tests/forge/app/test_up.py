@@ -59,17 +59,7 @@ def test_up_then_plan_is_empty_and_up_again_changes_nothing(lab: FakeLab) -> Non
     assert _state(lab).generation == generation
 
 
-def test_a_run_without_changes_reads_no_file(lab: FakeLab, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The outcome of reading is remembered, as long as the file's bytes are the same."""
-    lab.up()
-    with monkeypatch.context() as patch:
-        patch.setitem(__import__("sys").modules, "forge.spec.load", None)
-        assert lab.up()[0].is_empty
-    lab.write(file(WEB, DB) + "\n")
-    assert lab.up()[0].is_empty
-
-
-def test_what_is_remembered_holds_no_value_of_the_file(lab: FakeLab) -> None:
+def test_the_state_directory_holds_no_env_value(lab: FakeLab) -> None:
     lab.write(file("name: web, env: {TOKEN: 'canary-5f1d'}, args: ['serve']"))
     lab.up()
     for path in (lab.folder / ".forge").rglob("*"):

@@ -207,7 +207,7 @@ def test_a_since_that_cannot_be_read_says_what_can(running: Forge) -> None:
 def test_init_writes_a_file_that_comes_up(tmp_path: Path) -> None:
     forge = Forge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg"), "FORGE_RUNTIME": "embedded"})
     forge("config", "init")
-    assert "exists already" in forge("config", "init", check=2).stderr
+    assert "already exists" in forge("config", "init", check=2).stderr
     forge("config", "validate")
     assert "to create" in forge("plan", "--runtime", "embedded").stdout
     schema = json.loads(forge("config", "schema").stdout)

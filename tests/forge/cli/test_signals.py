@@ -40,7 +40,7 @@ def test_the_second_signal_kills_the_children_of_every_thread(session: bool) -> 
 IN_A_LINE = """
 import os, signal, sys
 from forge.cli.console import Console
-from forge.cli.options import Common
+from forge.cli.options import GlobalFlags
 from forge.cli.signals import stopping
 class Interrupted:
     def __init__(self, stream):
@@ -52,7 +52,7 @@ class Interrupted:
             os.kill(os.getpid(), signal.SIGINT)
         return self.stream.write(text)
 sys.stderr = Interrupted(sys.stderr)
-console = Console(Common())
+console = Console(GlobalFlags())
 with stopping(console.note_from_signal) as stop:
     console.note("a line")
     sys.exit(stop.signal_number)

@@ -117,19 +117,3 @@ def test_removing_leaves_no_empty_folders_of_the_state(files: LabFiles, folder: 
     files.remove(".forge/runtime/east/deep/config")
     files.remove("own.yaml")
     assert list(folder.iterdir()) == []
-
-
-def test_what_was_seen_can_be_told_from_what_is(files: LabFiles, folder: Path) -> None:
-    files.read("own.yaml")
-    files.within("..").folder(".")
-    with pytest.raises(OperationFailed):
-        files.read("none.yaml")
-    seen = {one.path: one for one in files.seen()}
-    assert set(seen) == {"own.yaml", ".", "none.yaml"}
-    assert all(files.is_current(one) for one in seen.values())
-    (folder / "none.yaml").write_text("new")
-    assert not files.is_current(seen["none.yaml"])
-    assert not files.is_current(seen["."])
-    assert files.is_current(seen["own.yaml"])
-    (folder / "own.yaml").write_text("own, and longer")
-    assert not files.is_current(seen["own.yaml"])

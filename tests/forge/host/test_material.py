@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import ssl
 import subprocess
-import sys
 import threading
 from collections.abc import Callable
 from dataclasses import replace
@@ -525,24 +524,6 @@ def test_killed_at_any_point_the_next_run_converges(
             assert left <= {".forge", ".forge/secrets"}, (point, verb)
         point += 1
     assert point > 5
-
-
-def test_a_run_with_nothing_to_do_loads_no_cryptography(made: DiskDesk) -> None:
-    script = (
-        "import sys; from pathlib import Path\n"
-        "from forge.host.material.store import open_material\n"
-        "from forge.plan.values import Key, Owner\n"
-        f"material = open_material(Path({str(made.state_dir)!r}))\n"
-        "keys = [Key('authority', 'ca'), Key('certificate', 'web'), Key('secret', 'token')]\n"
-        "assert len(material.observe(Owner('a', 'b'), keys)) == 3\n"
-        "assert material.fingerprints()[0]\n"
-        "assert 'cryptography' not in sys.modules, 'cryptography was loaded'\n"
-        "assert 'pydantic' not in sys.modules, 'pydantic was loaded'\n"
-    )
-    done = subprocess.run(
-        [sys.executable, "-c", script], capture_output=True, text=True, timeout=60, check=False
-    )
-    assert done.returncode == 0, done.stderr
 
 
 def test_records_hold_nothing_of_a_value(made: DiskDesk) -> None:

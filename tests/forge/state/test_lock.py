@@ -15,6 +15,7 @@ import pytest
 
 from forge.errors import LockHeld
 from forge.state.lock import host_directory, locked, sweep
+from tests.kit import release
 
 HOLD = """
 import sys
@@ -32,9 +33,13 @@ def _own_host_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @contextmanager
-def holder(directory: Path) -> Iterator[subprocess.Popen[str]]:
+def holder(directory: Path, source: Path = release.ROOT) -> Iterator[subprocess.Popen[str]]:
     process = subprocess.Popen(
-        [sys.executable, "-c", HOLD, str(directory)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", HOLD, str(directory)],
+        cwd=source,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
     )
     assert process.stdout is not None
     assert process.stdout.readline() == "held\n"
@@ -58,6 +63,25 @@ def test_a_second_command_names_the_first_and_gives_up(tmp_path: Path, where: st
     assert raised.value.exit_code == 5
     assert f"process {process.pid} (praxis-forge up" in raised.value.why
     assert len(told) == 1
+
+
+@pytest.mark.parametrize("shared", ["state directory", "name"])
+@pytest.mark.parametrize("first", ["released", "current"])
+def test_the_lock_excludes_the_last_release_both_ways(tmp_path: Path, first: str, shared: str) -> None:
+    sources = [release.unpack(tmp_path / "release"), release.ROOT]
+    holding, waiting = sources if first == "released" else reversed(sources)
+    directory, name = ("a", "other") if shared == "state directory" else ("b", "lab")
+    script = HOLD.replace('"lab"', repr(name)).replace("timeout_s=5", "timeout_s=0")
+    argv = [sys.executable, "-c", script, str(tmp_path / directory)]
+
+    def attempt() -> subprocess.CompletedProcess[str]:
+        return subprocess.run(argv, cwd=waiting, input="", capture_output=True, text=True, check=False)
+
+    with holder(tmp_path / "a", holding) as process:
+        refused = attempt()
+    assert f"held by process {process.pid} (praxis-forge up" in refused.stderr
+    assert str(waiting / "forge/state/lock.py") in refused.stderr
+    assert attempt().stdout == "held\n"
 
 
 def test_environments_of_other_names_are_not_in_the_way(tmp_path: Path) -> None:

@@ -1,34 +1,42 @@
-"""ls, gc: what is on this host, whatever folder one is in."""
+"""Commands for all labs on this host: ls and gc."""
 
 from __future__ import annotations
 
-import click
+import typer
 
-from forge.cli.command import command
-from forge.cli.options import Common, common, dry_run
+from forge.cli.options import (
+    DryRun,
+    GlobalFlags,
+    global_flags,
+)
+from forge.cli.session import session
+
+app = typer.Typer()
 
 
-@click.command("ls")
-@common("output")
-def list_environments(flags: Common) -> None:
-    """The environments of this host: those you brought up, and all that the engine has things of."""
+@app.command("ls")
+@global_flags("output")
+def list_environments(flags: GlobalFlags) -> None:
+    """List the labs on this host.
+
+    Includes labs that only the container engine knows about.
+    """
     from forge.app.environments import environments
     from forge.render.environments import environments_json, environments_lines
 
-    with command(flags) as (_, console):
+    with session(flags) as (_, console):
         found = environments(console.note)
         console.result(environments_lines(found, console.out), environments_json(found))
 
 
-@click.command("gc")
-@dry_run
-@common("output")
-def collect_garbage(flags: Common, *, dry_run: bool) -> None:
-    """Take away what environments left whose folder is gone. Others, and their folders, are not touched."""
+@app.command("gc")
+@global_flags("output")
+def collect_garbage(flags: GlobalFlags, *, dry_run: DryRun = False) -> None:
+    """Remove resources of labs whose state directory was deleted."""
     from forge.app.environments import collect
     from forge.render.environments import environment_json
 
-    with command(flags) as (_, console):
+    with session(flags) as (_, console):
         gone = collect(console.note, dry_run=dry_run)
         word = "would remove" if dry_run else "removed"
         lines = [

@@ -1,30 +1,32 @@
-"""config validate, show, schema, init."""
+"""The `config` commands."""
 
 from __future__ import annotations
 
 import json
 import os
+from typing import Annotated
 
-import click
+import typer
+from typer import Option
 
-from forge.cli.command import command
-from forge.cli.options import Common, common
+from forge.cli.options import (
+    GlobalFlags,
+    global_flags,
+)
+from forge.cli.session import session
 from forge.errors import OperationFailed, UsageError
 
-
-@click.group()
-def group() -> None:
-    """Check the file, show it, its JSON schema, or start a new one."""
+app = typer.Typer(help="Validate, show or create forge.yaml, or print its schema.")
 
 
-@group.command()
-@common("config", "output")
-def validate(flags: Common) -> None:
-    """Check the file: every problem at once, each with its place."""
+@app.command()
+@global_flags("config", "output")
+def validate(flags: GlobalFlags) -> None:
+    """Check forge.yaml and report every problem with its location."""
     from forge.render.problems import problem_json, problems_text
     from forge.spec.load import load
 
-    with command(flags) as (lab, console):
+    with session(flags) as (lab, console):
         loaded = load(lab.config, environ=os.environ)
         console.annotate(loaded.warnings)
         if loaded.warnings and not console.is_json:
@@ -33,37 +35,43 @@ def validate(flags: Common) -> None:
         console.result((f"{lab.config}: valid",), data)
 
 
-@group.command()
-@click.option("--resolved", is_flag=True, help="With defaults and derived names filled in.")
-@click.option("--reveal", is_flag=True, help="With the values of env and the like.")
-@common("config", "output")
-def show(flags: Common, *, resolved: bool, reveal: bool) -> None:
-    """Print the file as Forge reads it. Values that may be secret are masked."""
+@app.command()
+@global_flags("config", "output")
+def show(
+    flags: GlobalFlags,
+    *,
+    resolved: Annotated[bool, Option("--resolved", help="Fill in defaults and derived names.")] = False,
+    reveal: Annotated[bool, Option("--reveal", help="Show masked values, such as env.")] = False,
+) -> None:
+    """Print the parsed forge.yaml, with possible secrets masked."""
     from forge.spec import show as dump
     from forge.spec.load import load
 
-    with command(flags) as (lab, console):
+    with session(flags) as (lab, console):
         loaded = load(lab.config, environ=os.environ)
         text = dump.show(loaded, resolved=resolved, reveal=reveal)
         console.result((text.rstrip("\n"),), dump.config(loaded, resolved=resolved, reveal=reveal))
 
 
-@group.command()
+@app.command()
 def schema() -> None:
-    """Print the JSON schema of the file, for editors."""
+    """Print the JSON schema of forge.yaml, for editors."""
     from forge.spec.schema import schema as build
 
-    click.echo(json.dumps(build(), indent=2, ensure_ascii=False))
+    typer.echo(json.dumps(build(), indent=2, ensure_ascii=False))
 
 
-@group.command()
-@click.option("--force", is_flag=True, help="Write over a file that is there.")
-@common("config", "output")
-def init(flags: Common, *, force: bool) -> None:
-    """Write a small file to start from. Its two services come up as they are."""
+@app.command()
+@global_flags("config", "output")
+def init(
+    flags: GlobalFlags,
+    *,
+    force: Annotated[bool, Option("--force", help="Overwrite an existing file.")] = False,
+) -> None:
+    """Write a starter forge.yaml with two working services."""
     from forge.spec.init import name_from, starter
 
-    with command(flags) as (lab, console):
+    with session(flags) as (lab, console):
         text = starter(name_from(lab.root.name))
         try:
             with lab.config.open("w" if force else "x", encoding="utf-8") as file:
@@ -71,8 +79,8 @@ def init(flags: Common, *, force: bool) -> None:
         except FileExistsError as error:
             raise UsageError(
                 "FG0415",
-                f"{lab.config} exists already",
-                hint="use --force to write over it, or name another with --config",
+                f"{lab.config} already exists",
+                hint="use --force to overwrite it, or choose another path with --config",
                 changed=False,
             ) from error
         except OSError as error:

@@ -1,18 +1,61 @@
-"""The end of a run: the summary, every failure with its last log lines, where things answer."""
+"""Runs what changes an environment: progress while it goes, signals, and the end of it."""
 
 from __future__ import annotations
 
-from click.exceptions import Exit
+import time
+from collections.abc import Callable
 
-from forge.cli.command import exit_code
+from typer import Exit
+
+from forge.app.up import Listener
 from forge.cli.console import Console
+from forge.cli.progress import Progress
+from forge.cli.session import exit_code
+from forge.cli.signals import Stop, stopping
+from forge.errors import LockHeld
 from forge.plan.reports.run import RunOutcome
+from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Plan
-from forge.render.plan import plan_json
+from forge.render.plan import plan_json, plan_lines
 from forge.render.run import outcome_json, summary_lines
 
+Call = Callable[[Listener, Stop], tuple[Plan, RunOutcome] | None]
 
-def finish(
+
+def run_plan(verb: str, console: Console, call: Call, *, if_nothing: str = "Nothing to do.") -> None:
+    """Makes the call and prints how it ended. Raises Exit where it was not all done.
+
+    A call that gives None found nothing to do at all, and nothing says so.
+    """
+    begun, progress = time.monotonic(), Progress(console)
+    with stopping(console.note_from_signal) as stop:
+        listener = Listener(console.note, lambda plan: _print_plan(plan, console), progress)
+        try:
+            ended = call(listener, stop)
+        except LockHeld as error:
+            if not stop.signal_number:
+                raise
+            console.error(error)
+            raise Exit(128 + stop.signal_number) from error
+        finally:
+            progress.close()
+    if ended is None:
+        console.result((if_nothing,), {"plan": None})
+        return
+    plan, outcome = ended
+    if plan.is_empty and outcome.is_complete:
+        console.result((), {"plan": plan_json(plan)})
+        return
+    _print_outcome(verb, plan, outcome, time.monotonic() - begun, console, stop.signal_number)
+
+
+def _print_plan(plan: Plan, console: Console) -> None:
+    """The plan before a run: what it will change and, where there is nothing, that."""
+    for line in plan_lines(plan, console.out, with_kept=False):
+        console.line(line)
+
+
+def _print_outcome(
     verb: str, plan: Plan, outcome: RunOutcome, took: float, console: Console, signal_number: int = 0
 ) -> None:
     """Prints how it ended; raises Exit with the code where it was not all done."""
@@ -55,8 +98,6 @@ def _endpoints(verb: str, plan: Plan) -> list[str]:
 
 
 def _published(desired: Desired) -> list[str]:
-    from forge.plan.resources import ServiceResource
-
     resource = desired.resource
     if not desired.start or not isinstance(resource, ServiceResource):
         return []

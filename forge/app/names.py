@@ -1,0 +1,28 @@
+"""List a lab's names for shell completion, without contacting an engine or a cluster."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+
+from forge.app.lab import Lab
+from forge.errors import ForgeError
+from forge.spec.load import load
+
+
+def known_names(lab: Lab, cluster: str | None = None) -> set[tuple[str, str]]:
+    """Return (kind, name) pairs from forge.yaml and the state, skipping whichever is unreadable.
+
+    With *cluster*, only that cluster's stacks are included.
+    """
+    names: set[tuple[str, str]] = set()
+    with suppress(ForgeError):
+        state = lab.state()
+        names |= {(key.kind, key.name) for key in state.resources}
+        names |= {("fault", fault.name) for fault in state.faults}
+    with suppress(ForgeError):
+        spec = load(lab.config, environ=os.environ).environment.spec
+        names |= {("service", service.name) for service in spec.services}
+        names |= {("cluster", c.name) for c in spec.clusters}
+        names |= {("stack", stack) for c in spec.clusters if cluster in (None, c.name) for stack in c.stacks}
+    return names

@@ -1,0 +1,172 @@
+"""Commands for a whole lab: plan, up, apply, status, down, doctor and graph."""
+
+from __future__ import annotations
+
+import time
+from typing import Annotated, Literal
+
+import typer
+from typer import Option
+
+from forge.cli.commands.stack import ClusterFilter, StackFilter, apply_stacks
+from forge.cli.options import (
+    LAB,
+    PARALLEL,
+    TIMEOUT_S,
+    DryRun,
+    GlobalFlags,
+    Parallel,
+    Timeout,
+    global_flags,
+)
+from forge.cli.session import session
+
+app = typer.Typer()
+
+
+@app.command()
+@global_flags(*LAB, "runtime", "output")
+def plan(
+    flags: GlobalFlags,
+    *,
+    detailed_exitcode: Annotated[
+        bool, Option("--detailed-exitcode", help="Exit with 3 if there are changes.")
+    ] = False,
+) -> None:
+    """Show what `up` would change, and why."""
+    if _show_plan(flags) and detailed_exitcode:
+        raise typer.Exit(3)
+
+
+def _show_plan(flags: GlobalFlags) -> bool:
+    """Print the plan and return whether it has changes."""
+    from forge.app import up as use_case
+    from forge.render.plan import plan_json, plan_lines
+
+    with session(flags) as (lab, console):
+        prepared = use_case.plan(lab, console.note)
+        console.result(plan_lines(prepared.plan, console.out), plan_json(prepared.plan))
+    return not prepared.plan.is_empty
+
+
+@app.command()
+@global_flags(*LAB, "runtime", "output", "lock_timeout")
+def up(
+    flags: GlobalFlags,
+    *,
+    parallel: Parallel = PARALLEL,
+    timeout: Timeout = TIMEOUT_S,
+    dry_run: DryRun = False,
+) -> None:
+    """Create or update the lab described in forge.yaml.
+
+    Safe to interrupt and to repeat.
+    """
+    _up(flags, parallel=parallel, timeout=timeout, dry_run=dry_run)
+
+
+@app.command()
+@global_flags(*LAB, "runtime", "output", "lock_timeout")
+def apply(
+    flags: GlobalFlags,
+    *,
+    cluster: ClusterFilter = None,
+    stack: StackFilter = None,
+    parallel: Parallel = PARALLEL,
+    timeout: Timeout = TIMEOUT_S,
+    dry_run: DryRun = False,
+) -> None:
+    """Same as `up`, or as `stack apply` when given a cluster."""
+    if cluster is None:
+        _up(flags, parallel=parallel, timeout=timeout, dry_run=dry_run)
+    else:
+        apply_stacks(flags, cluster, stack, parallel, timeout, dry_run=dry_run)
+
+
+def _up(flags: GlobalFlags, *, parallel: int, timeout: float, dry_run: bool) -> None:
+    from forge.app import up as use_case
+    from forge.cli.runner import run_plan
+
+    if dry_run:
+        _show_plan(flags)
+        return
+    with session(flags) as (lab, console):
+        request = use_case.Request(parallel=parallel, timeout_s=timeout)
+        run_plan("up", console, lambda listener, cancel: use_case.up(lab, listener, cancel, request))
+
+
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, dry_run: DryRun = False) -> None:
+    """Remove every resource that `up` created.
+
+    Works without a valid forge.yaml.
+    """
+    from forge.app import down as use_case
+    from forge.cli.runner import run_plan
+
+    with session(flags) as (lab, console):
+        run_plan(
+            "down",
+            console,
+            lambda listener, cancel: use_case.down(lab, listener, cancel, parallel=parallel, dry_run=dry_run),
+            if_nothing=f"Nothing is up here: there is no state in {lab.state_dir}.",
+        )
+        use_case.sweep(lab)
+
+
+@app.command()
+@global_flags(*LAB, "runtime", "output")
+def status(flags: GlobalFlags) -> None:
+    """Show the desired and actual state of each resource.
+
+    Exits with 6 if a resource is unhealthy or has drifted, and with 2 if forge.yaml is invalid.
+    """
+    from forge.app.status import status as use_case
+    from forge.render.status import status_json, status_lines
+
+    with session(flags) as (lab, console):
+        found = use_case(lab, console.note)
+        if found.config_error is not None and not console.is_json:
+            console.text_error(found.config_error)
+        console.result(status_lines(found, time.time(), console.out), status_json(found))
+    if found.config_error is not None:
+        raise typer.Exit(found.config_error.exit_code)
+    if found.is_up and not found.ok:
+        raise typer.Exit(6)
+
+
+@app.command()
+@global_flags(*LAB, "runtime", "output")
+def doctor(flags: GlobalFlags) -> None:
+    """Check that this machine can run the lab.
+
+    Exits with 4 if it cannot.
+    """
+    from forge.app.doctor import doctor as use_case
+    from forge.render.doctor import findings_json, findings_lines
+
+    with session(flags) as (lab, console):
+        report = use_case(lab, console.note)
+        if report.config_error is not None and not console.is_json:
+            console.text_error(report.config_error)
+        data = {"runtime": report.runtime, "findings": findings_json(report.findings)}
+        console.result(findings_lines(report.findings, console.out), data)
+    if report.has_errors:
+        raise typer.Exit(4)
+
+
+@app.command()
+@global_flags(*LAB, "runtime", "output")
+def graph(
+    flags: GlobalFlags,
+    *,
+    style: Annotated[Literal["text", "mermaid", "dot"], Option("--format", help="Graph syntax.")] = "text",
+) -> None:
+    """Show the dependency graph as text, Mermaid or Graphviz."""
+    from forge.app.graph import graph as use_case
+    from forge.render.graph import graph_json, graph_lines
+
+    with session(flags) as (lab, console):
+        wish = use_case(lab, console.note)
+        console.result(graph_lines(wish.desired, style), graph_json(wish.desired))

@@ -1,0 +1,162 @@
+"""The `service` commands."""
+
+from __future__ import annotations
+
+import sys
+import time
+from typing import Annotated
+
+import typer
+from typer import Argument, Option
+
+from forge.cli.completion import names_of
+from forge.cli.options import (
+    LAB,
+    PARALLEL,
+    PASS_THROUGH,
+    TIMEOUT_S,
+    GlobalFlags,
+    Parallel,
+    Timeout,
+    global_flags,
+)
+from forge.cli.session import session
+
+app = typer.Typer(help="List, start and stop services, read logs and run commands.")
+ServiceNames = Annotated[
+    list[str], Argument(metavar="NAME", help="Service names.", autocompletion=names_of("service"))
+]
+
+
+@app.command("list")
+@global_flags(*LAB, "output")
+def list_(flags: GlobalFlags) -> None:
+    """List the lab's services and their state."""
+    from forge.app.services import services
+    from forge.render.status import services_json, services_lines
+
+    with session(flags) as (lab, console):
+        rows = [(line.name, line.live) for line in services(lab)]
+        console.result(services_lines(rows, time.time(), console.out), services_json(rows))
+
+
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def start(
+    flags: GlobalFlags, *, names: ServiceNames, parallel: Parallel = PARALLEL, timeout: Timeout = TIMEOUT_S
+) -> None:
+    """Start services and their dependencies, and wait until ready."""
+    from forge.app import services
+    from forge.app.up import Request
+    from forge.cli.runner import run_plan
+
+    with session(flags) as (lab, console):
+        request = Request(parallel=parallel, timeout_s=timeout)
+        run_plan(
+            "start", console, lambda listener, cancel: services.start(lab, names, listener, cancel, request)
+        )
+
+
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def restart(
+    flags: GlobalFlags, *, names: ServiceNames, parallel: Parallel = PARALLEL, timeout: Timeout = TIMEOUT_S
+) -> None:
+    """Restart services, leaving their dependencies running."""
+    from forge.app import services
+    from forge.app.up import Request
+    from forge.cli.runner import run_plan
+
+    with session(flags) as (lab, console):
+        request = Request(parallel=parallel, timeout_s=timeout)
+        run_plan(
+            "restart",
+            console,
+            lambda listener, cancel: services.restart(lab, names, listener, cancel, request),
+        )
+
+
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def stop(
+    flags: GlobalFlags,
+    *,
+    names: ServiceNames,
+    grace: Annotated[
+        float, Option(min=0, metavar="SECONDS", help="Time between a service's SIGTERM and SIGKILL.")
+    ] = 10.0,
+) -> None:
+    """Stop services until `up` or `service start`."""
+    from forge.app import services
+    from forge.app.up import Listener
+
+    with session(flags) as (lab, console):
+        listener = Listener(console.note, lambda _: None, lambda _: None)
+        stopped = services.stop(lab, names, listener, grace_s=grace)
+        lines = [f"stopped {name}" for name in stopped] or ["nothing was running"]
+        console.result(lines, {"stopped": list(stopped)})
+
+
+@app.command()
+@global_flags(*LAB, "output")
+def logs(
+    flags: GlobalFlags,
+    *,
+    names: Annotated[
+        list[str] | None,
+        Argument(metavar="NAME", help="Services. Default: all.", autocompletion=names_of("service")),
+    ] = None,
+    follow: Annotated[bool, Option("-f", "--follow", help="Stream new lines, across restarts.")] = False,
+    tail: Annotated[
+        int | None, Option("-n", "--tail", min=0, metavar="N", help="Show the last N lines of each service.")
+    ] = None,
+    since: Annotated[
+        str | None, Option(metavar="WHEN", help="Show lines newer than 10s, 5m, 2h or 2026-01-31T12:00:00Z.")
+    ] = None,
+    timestamps: Annotated[bool, Option("-t", "--timestamps", help="Show the time of each line.")] = False,
+    no_prefix: Annotated[bool, Option("--no-prefix", help="Omit the service name.")] = False,
+) -> None:
+    """Show service logs.
+
+    With --output json, prints one object per line.
+    """
+    from forge.app import logs as use_case
+    from forge.cli import streams
+    from forge.cli.signals import stopping
+    from forge.render.logs import LogStyle, log_json, log_line, parse_since
+
+    with session(flags) as (lab, console):
+        instant = None if since is None else parse_since(since, time.time())
+        request = use_case.LogRequest(tuple(names or ()), tail, instant, follow)
+        look = LogStyle(
+            use_case.longest_name(lab, request.names), timestamps=timestamps, prefix=not no_prefix
+        )
+        with stopping(lambda _: None) as stopped:
+            if follow:
+                streams.when_unread(sys.stdout, stopped.set)
+            for line in use_case.logs(lab, request, stopped):
+                text = log_json(line) if console.is_json else log_line(line, look, console.out)
+                if not streams.say(sys.stdout, text):
+                    return
+    if stopped.signal_number:
+        raise typer.Exit(128 + stopped.signal_number)
+
+
+@app.command("exec", context_settings=PASS_THROUGH)
+@global_flags(*LAB)
+def exec_(
+    flags: GlobalFlags,
+    *,
+    name: Annotated[str, Argument(metavar="NAME", help="Service name.", autocompletion=names_of("service"))],
+    argv: Annotated[list[str], Argument(metavar="COMMAND", help="The command and its arguments.")],
+) -> None:
+    """Run a command in a running service.
+
+    The command sees the service's files and environment. Forge exits with its exit code.
+    """
+    from forge.app import services
+
+    with session(flags) as (lab, _):
+        tty = sys.stdin.isatty() and sys.stdout.isatty()
+        code = services.execute(lab, name, argv[argv[0] == "--" :], tty=tty)
+    raise typer.Exit(code)

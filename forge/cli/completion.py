@@ -1,0 +1,44 @@
+"""Shell completion scripts, and completion of service, cluster and stack names."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated, Literal
+
+import typer
+from typer.completion import shell_complete
+
+from forge.cli.options import read_flags
+from forge.cli.session import find_lab
+from forge.errors import ForgeError
+
+app = typer.Typer()
+
+
+@app.command()
+def completion(
+    context: typer.Context,
+    shell: Annotated[Literal["bash", "zsh", "fish"], typer.Argument(metavar="SHELL", help="Your shell.")],
+) -> None:
+    """Print a shell completion script.
+
+    For example, add to ~/.bashrc: eval "$(praxis-forge completion bash)"
+    """
+    shell_complete(
+        context.find_root().command, {}, "praxis-forge", "_PRAXIS_FORGE_COMPLETE", f"source_{shell}"
+    )
+
+
+def names_of(*kinds: str) -> Callable[[typer.Context], list[str]]:
+    """Build a completion callback for names of the given kinds. It never prints an error."""
+
+    def complete(context: typer.Context) -> list[str]:
+        from forge.app.names import known_names
+
+        try:
+            names = known_names(find_lab(read_flags(context)), context.params.get("cluster"))
+        except ForgeError:
+            return []
+        return sorted({name for kind, name in names if kind in kinds})
+
+    return complete

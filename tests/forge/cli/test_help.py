@@ -1,0 +1,49 @@
+"""Help text, usage errors and the precedence of global flags."""
+
+from __future__ import annotations
+
+import pytest
+
+from forge.cli.main import run
+from tests.kit.command_tree import COMMANDS
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_every_command_and_flag_has_complete_help(name, capsys, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    assert run([*name.split(), "-h"]) == 0
+    text = capsys.readouterr().out
+    assert text.startswith(f"Usage: praxis-forge {name}")
+    assert "..." not in text.partition("Commands:")[2], "a summary is cut off"
+    assert all(part.help for part in (COMMANDS[name], *COMMANDS[name].params))
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "text"),
+    [
+        ("", 0, "Commands:"),
+        ("service", 2, "Commands:"),
+        ("--version", 0, "praxis-forge 0."),
+        ("stauts", 2, "Did you mean 'status'"),
+        ("up --paralel 3", 2, "--parallel"),
+        ("service stop", 2, "Missing argument"),
+    ],
+)
+def test_usage(line, code, text, capsys) -> None:
+    assert run(line.split()) == code
+    assert text in capsys.readouterr()[bool(code)]
+
+
+@pytest.mark.parametrize(
+    ("line", "written"),
+    [
+        ("config init", "variable"),
+        ("-c before config init", "before"),
+        ("-c before config init -c after", "after"),
+    ],
+)
+def test_the_last_flag_wins_over_the_variable(line, written, tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("FORGE_CONFIG", "variable")
+    assert run(line.split()) == 0
+    assert [path.name for path in tmp_path.iterdir()] == [written]
