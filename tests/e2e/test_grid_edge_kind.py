@@ -1,20 +1,29 @@
-"""The grid-edge lab passes its scenarios on real KIND and leaves nothing behind."""
+"""The grid-edge lab passes its scenarios on real KIND and leaves nothing behind.
+
+As with Docker Desktop, the host has no route to the lab network and no Linux-only calls.
+"""
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 
 import pytest
 
-from e2e.lab.grid_lab import GridLab
+from e2e.lab.grid_lab import ADMIN_PORT, EAST, EDGE, GATEWAY_PORT, GridLab
+from e2e.lab.kube import CORE
 from e2e.runner.scenario import Scenario
 from e2e.scenarios import boundary, control_plane_outage, failover
+from forge.host.clusters import nodes
+from forge.host.clusters.address_probe import AddressProbe
 from forge.host.engine import Engine
 from tests.kind.fixtures import left_over, use_test_node
-from tests.kit.grid_labs import brought_up, copied, run_one, transcript
+from tests.kit.desktop import block_host_to_bridge, without_linux_calls
+from tests.kit.grid_labs import brought_up, copied, run_one, substitute, transcript
 from tests.kit.praxis_image import prepared
 
 pytestmark = pytest.mark.kind
+SUBNET = "10.63.0.0/22"
 
 
 @pytest.fixture(scope="module")
@@ -22,16 +31,30 @@ def lab(docker: Engine, kind, tmp_path_factory: pytest.TempPathFactory) -> Itera
     folder = tmp_path_factory.mktemp("grid")
     config = copied(folder)
     use_test_node(config, webhook_delay_s=10, announce_delay_s=30)
-    with pytest.MonkeyPatch.context() as patch:
+    substitute(config, r"\n  network:\n", rf"\g<0>    subnet: {SUBNET}\n")
+    with pytest.MonkeyPatch.context() as patch, block_host_to_bridge(SUBNET):
         for name, value in kind.env.items():
             patch.setenv(name, value)
         patch.setenv("XDG_STATE_HOME", str(folder / "xdg"))
         patch.setenv("GRID_BASE", prepared(docker, folder))
+        patch.setenv("PYTHONPATH", without_linux_calls(folder)["PYTHONPATH"])
         before = left_over(docker)
         with brought_up(config, "docker") as lab:
             yield lab
         assert left_over(docker) == before
         assert not lab.state.exists()
+
+
+def test_the_host_cannot_reach_the_lab_network(lab: GridLab) -> None:
+    with pytest.raises(OSError, match="Network is unreachable"):
+        socket.create_connection((lab.addresses[EDGE], ADMIN_PORT), 5)
+
+
+def test_forge_probes_load_balancers_from_a_node(lab: GridLab, docker) -> None:
+    (ingress,) = lab.kube(EAST).get(f"{CORE}/services/provider-gateway")["status"]["loadBalancer"]["ingress"]
+    probe = AddressProbe(docker, nodes.find(docker)[f"grid-{EAST}"])
+    assert not all(probe.is_pending(ingress["ip"], GATEWAY_PORT) for _ in range(10))
+    assert probe.is_pending(ingress["ip"], GATEWAY_PORT + 1)
 
 
 @pytest.mark.parametrize(

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import socket
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Interface, ip_address
 from typing import Final
 
 from forge.host.clusters import ready, recovery
+from forge.host.clusters.address_probe import AddressProbe
 from forge.host.clusters.api import Api, Silent, Stranger
 from forge.host.clusters.folder import Folder
 from forge.host.clusters.nodes import Node
@@ -26,19 +25,14 @@ _LEASE: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube
 
 @dataclass(frozen=True, slots=True)
 class NodeBoot:
-    """started: node name -> Unix time of its last start. gateways: of the nodes' container networks."""
+    """One boot of a cluster. started: node name -> Unix time of its last start."""
 
     started: Mapping[str, float]
-    gateways: frozenset[IPv4Interface]
 
     @classmethod
     def inspect(cls, engine: Engine, nodes: Sequence[Node]) -> NodeBoot:
         found = engine.inspect_containers([node.id for node in nodes])
-        networks = [network for container in found for network in container.networks.values()]
-        return cls(
-            {container.name: container.started_at or 0.0 for container in found},
-            frozenset(IPv4Interface((n.gateway, n.ip_prefix_length)) for n in networks if n.gateway),
-        )
+        return cls({container.name: container.started_at or 0.0 for container in found})
 
     @property
     def seconds_left(self) -> float:
@@ -66,7 +60,7 @@ class NodeBoot:
                 raise ready.stopped(cluster)
         return missing
 
-    def pending_workloads(self, api: Api) -> str:
+    def pending_workloads(self, api: Api, probe: AddressProbe) -> str:
         """Name a pod, controller or load-balancer address that is not back yet; empty when all are."""
         try:
             pods, services, lease = (api.get(path) for path in ("/api/v1/pods", "/api/v1/services", _LEASE))
@@ -77,19 +71,6 @@ class NodeBoot:
         if missing := recovery.pending(self.started, pods[1]["items"], lease[1]):
             return missing
         for address, port in recovery.load_balancer_ports(services[1]["items"], pods[1]["items"]):
-            if self._is_unreachable(address, port):
+            if probe.is_pending(address, port):
                 return f"load balancer address {address}:{port} to accept connections"
         return ""
-
-    def _is_unreachable(self, address: str, port: int) -> bool:
-        """Dial only where this machine is the network's gateway, so nothing takes the default route."""
-        gateway = next((g.ip for g in self.gateways if ip_address(address) in g.network), None)
-        if gateway is None:
-            return False
-        with socket.socket() as probe:
-            try:
-                probe.bind((str(gateway), 0))
-            except OSError:
-                return False  # the engine runs in a VM or is rootless
-            probe.settimeout(1.0)
-            return probe.connect_ex((address, port)) != 0

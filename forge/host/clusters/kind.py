@@ -24,6 +24,7 @@ from typing import Final
 from forge.errors import ForgeError, OperationFailed
 from forge.host import command
 from forge.host.clusters import asked, kind_command, kubeconfig, marker, nodes, ready
+from forge.host.clusters.address_probe import AddressProbe
 from forge.host.clusters.api import Api, Silent, Stranger
 from forge.host.clusters.asked import Asked
 from forge.host.clusters.boot import NodeBoot
@@ -206,10 +207,9 @@ class KindClusters:
         ready.wait(api, ready.Wanted(wanted.name, count), progress, cancel)
         boot = NodeBoot.inspect(self._engine, present)
         restarted = boot.started != before.started or boot.is_new(one.folder)
+        pending = partial(boot.pending_workloads, api, AddressProbe(self._engine, present))
         # A pod that stays broken must not fail the start: a later step may be its fix.
-        if restarted and (
-            late := boot.wait(wanted.name, partial(boot.pending_workloads, api), progress, cancel)
-        ):
+        if restarted and (late := boot.wait(wanted.name, pending, progress, cancel)):
             progress(f"warning: gave up waiting for {late}")
         boot.record(one.folder)
 

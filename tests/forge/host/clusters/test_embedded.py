@@ -132,7 +132,7 @@ class TestEmbeddedClusters(ClustersContract):
         code = (
             "import sys, threading; from pathlib import Path\n"
             "from forge.host.clusters.drivers import open_clusters\n"
-            "from forge.plan.lab_resources import ClusterResource, Driver\n"
+            "from forge.plan.resources import ClusterResource, Driver\n"
             "from forge.plan.values import Key, Owner\n"
             "wanted = ClusterResource('east', 'forge-east', Driver.EMBEDDED, block=sys.argv[2])\n"
             "clusters = open_clusters('embedded', Path(sys.argv[1]), None)\n"

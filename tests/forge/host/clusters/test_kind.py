@@ -268,7 +268,7 @@ def _creating(state_dir: Path, docker: Engine, wanted: ClusterResource, owner: O
     code = (
         "import sys, threading; from pathlib import Path\n"
         "from forge.host.clusters.drivers import open_clusters\n"
-        "from forge.plan.lab_resources import ClusterResource, Driver\n"
+        "from forge.plan.resources import ClusterResource, Driver\n"
         "from forge.plan.values import Key, Owner\n"
         "folder, socket, full, image, network, name, identity, mark = sys.argv[1:]\n"
         "wanted = ClusterResource('east', full, Driver.KIND, node_image=image, network=network)\n"
