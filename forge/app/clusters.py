@@ -14,8 +14,8 @@ from forge.app import wish as wishes
 from forge.app.lab import Lab
 from forge.app.up import DEFAULTS, Request
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
-from forge.host import kubeconfigs as files
-from forge.host.clusters import kubeconfig as private_kubeconfig
+from forge.host.kube import kubeconfig as private_kubeconfig
+from forge.host.kube import user_kubeconfig as files
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.kubeconfigs import (

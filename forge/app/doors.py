@@ -44,7 +44,7 @@ class Doors:
 
     @property
     def balancers(self) -> Balancers:
-        from forge.host.balancers import MetalLB
+        from forge.host.metallb.install import MetalLB
 
         return self._open("balancers", MetalLB)
 
@@ -62,7 +62,7 @@ class Doors:
 
     @property
     def tools(self) -> Tools:
-        from forge.host.tools import LabTools
+        from forge.host.tools.adapter import LabTools
 
         return self._open("tools", lambda: LabTools(self._lab.root, self._state_dir))
 

@@ -155,7 +155,7 @@ def _detect(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Can
         return "embedded"
     made = [c for c in spec.clusters if c.driver != "existing"] if spec is not None else []
     if made:
-        from forge.host.clusters.tools import missing_node_images, pull_node_image
+        from forge.host.clusters.kind.preflight import missing_node_images, pull_node_image
 
         try:
             for image in missing_node_images((c.node_image, c.kind_config) for c in made):

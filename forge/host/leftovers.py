@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from forge.host.clusters import nodes
+from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.containers import force_remove
 from forge.host.engine.errors import operation_failed

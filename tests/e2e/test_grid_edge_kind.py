@@ -14,8 +14,8 @@ from e2e.lab.grid_lab import ADMIN_PORT, EAST, EDGE, GATEWAY_PORT, GridLab
 from e2e.lab.kube import CORE
 from e2e.runner.scenario import Scenario
 from e2e.scenarios import boundary, control_plane_outage, failover
-from forge.host.clusters import nodes
-from forge.host.clusters.address_probe import AddressProbe
+from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.engine import Engine
 from tests.kind.fixtures import left_over, use_test_node
 from tests.kit.desktop import block_host_to_bridge, without_linux_calls

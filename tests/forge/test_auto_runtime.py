@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.host.clusters.tools import default_node_image
+from forge.host.clusters.kind.preflight import default_node_image
 from tests.kit.praxis_forge import Forge
 from tests.kit.registry import registry
 

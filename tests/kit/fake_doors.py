@@ -7,9 +7,9 @@ from pathlib import Path
 
 from forge.app.lab import Lab
 from forge.app.up import Request
-from forge.host.balancers import MetalLB
 from forge.host.files import LabFiles
-from forge.host.tools import LabTools
+from forge.host.metallb.install import MetalLB
+from forge.host.tools.adapter import LabTools
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
 from forge.plan.interfaces.files import Files

@@ -10,7 +10,7 @@ from typing import Any
 
 from forge.errors import OperationFailed
 from forge.host.files import LabFiles
-from forge.host.tools import LabTools
+from forge.host.tools.adapter import LabTools
 from forge.kinds.steps import kind
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.clusters import ClusterAccess

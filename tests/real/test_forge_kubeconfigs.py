@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from forge.host.clusters import kubeconfig
+from forge.host.kube import kubeconfig
 from forge.host.kube.client import KubernetesClient
 from forge.host.kube.session import ApiSession
 from tests.kit.kube_contract import KubeContract

@@ -53,7 +53,7 @@ def kubeconfig(
 ) -> None:
     """Print a kubeconfig for the clusters. It contains private keys."""
     from forge.app import clusters as use_case
-    from forge.host import kubeconfigs
+    from forge.host.kube import user_kubeconfig
 
     with session(flags) as (lab, console):
         if merge and out_file is not None:
@@ -68,10 +68,10 @@ def kubeconfig(
             return
         document = use_case.kubeconfig(lab, names or (), network=network)
         if out_file is not None:
-            kubeconfigs.export(out_file.absolute(), document)
+            user_kubeconfig.export(out_file.absolute(), document)
             console.result([f"wrote {out_file}"], {"file": str(out_file.absolute())})
             return
-        console.result([kubeconfigs.text(document).rstrip("\n")], {"kubeconfig": document})
+        console.result([user_kubeconfig.text(document).rstrip("\n")], {"kubeconfig": document})
 
 
 @app.command("load-image")

@@ -9,8 +9,8 @@ from kubernetes.client import ApiException
 from urllib3.exceptions import HTTPError, NewConnectionError
 from urllib3.exceptions import TimeoutError as RequestTimeout
 
-from forge.host.clusters.kubeconfig import Config, Unusable
 from forge.host.kube.api_client import CONNECT_TIMEOUT_S, ContextApiClient, connection_failure
+from forge.host.kube.kubeconfig import Config, Unusable
 
 
 class Silent(Exception):

@@ -14,14 +14,16 @@ from pathlib import Path
 from typing import assert_never
 
 from forge.errors import OperationFailed
-from forge.host.clusters import asked, embedded, existing, kubeconfig, node_pods
-from forge.host.clusters.asked import Asked
+from forge.host.clusters import embedded, existing, targets
 from forge.host.clusters.embedded import EmbeddedClusters
 from forge.host.clusters.existing import ExistingClusters, Identify
-from forge.host.clusters.folder import Folder
-from forge.host.clusters.kind import KindClusters
+from forge.host.clusters.kind import pod_faults
+from forge.host.clusters.kind.driver import KindClusters
+from forge.host.clusters.state_files import Folder
+from forge.host.clusters.targets import Asked
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.errors import operation_failed
+from forge.host.kube import kubeconfig
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, Driver
@@ -73,7 +75,7 @@ class ClustersHere:
     def observe(
         self, owner: Owner, wanted: Mapping[Key, ClusterResource], recorded: Mapping[Key, Recorded]
     ) -> Mapping[Key, Observed]:
-        these = asked.all_of(self._state_dir, wanted, recorded, self._default)
+        these = targets.all_of(self._state_dir, wanted, recorded, self._default)
         self._names |= {one.key: one.full_name for one in these}
         by_driver = {d: [one for one in these if one.driver is d] for d in Driver}
         looks = [(self._driver(driver).observe, group) for driver, group in by_driver.items() if group]
@@ -163,11 +165,11 @@ class ClustersHere:
 
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with _in_words(f"cannot pause pods in cluster {name}"):
-            node_pods.pause(self._engine, self._by_name(name).full_name, pods)
+            pod_faults.pause(self._engine, self._by_name(name).full_name, pods)
 
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with _in_words(f"cannot kill pods in cluster {name}"):
-            node_pods.kill(self._engine, self._by_name(name).full_name, pods)
+            pod_faults.kill(self._engine, self._by_name(name).full_name, pods)
 
     def _by_name(self, name: str) -> Asked:
         return self._asked(Key("cluster", name), "", self._default)

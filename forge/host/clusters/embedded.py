@@ -23,10 +23,11 @@ from forge.embedded.process.client import Client
 from forge.embedded.process.spec import Backoff, ProcessSpec, Restart, Status
 from forge.embedded.process.spec import Phase as ProcessPhase
 from forge.errors import ForgeError, OperationFailed
-from forge.host.clusters import asked, kubeconfig, marker, ready
+from forge.host.clusters import owner_marker, readiness, targets
 from forge.host.clusters.api import Api, Silent, Stranger
-from forge.host.clusters.asked import Asked
-from forge.host.clusters.folder import About, Folder
+from forge.host.clusters.state_files import About, Folder
+from forge.host.clusters.targets import Asked
+from forge.host.kube import kubeconfig
 from forge.plan.allocate import BlockLayout, block_layout
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource
@@ -77,16 +78,16 @@ class EmbeddedClusters:
         folder = Folder(self._state_dir, wanted.name)
         self._make_room(key, wanted, owner, folder)
         if cancel.is_set():
-            raise ready.stopped(wanted.name)
-        about = replace(asked.begun(wanted, owner, fingerprint), port=_free_port(_place(wanted).api))
+            raise readiness.stopped(wanted.name)
+        about = replace(targets.begun(wanted, owner, fingerprint), port=_free_port(_place(wanted).api))
         folder.write(about)
         try:
             _write_images(folder, wanted)
             status = self._client.create(_spec(folder, wanted, about), owner.environment_id, _GRACE_S)
             api = self._answering(folder, wanted, status, progress, cancel)
-            identity = marker.write(api, owner, fingerprint)
+            identity = owner_marker.write(api, owner, fingerprint)
             config = kubeconfig.read(folder.kubeconfig)
-            folder.write(asked.finished(about, identity, config.server))
+            folder.write(targets.finished(about, identity, config.server))
             return identity
         except (Silent, Stranger, kubeconfig.Unusable) as error:
             self._clear(wanted.name, owner, folder)
@@ -98,10 +99,10 @@ class EmbeddedClusters:
     def _make_room(self, key: Key, wanted: ClusterResource, owner: Owner, folder: Folder) -> None:
         about = folder.about()
         if about is not None and about.owner != owner:
-            raise asked.not_ours(
+            raise targets.not_ours(
                 f"cannot make {key}",
                 wanted.full_name,
-                f"it belongs to {asked.whose(about.owner)} of the same state directory",
+                f"it belongs to {targets.whose(about.owner)} of the same state directory",
                 "give this environment a state directory of its own (--state-dir)",
             )
         self._clear(wanted.name, owner, folder)
@@ -119,9 +120,9 @@ class EmbeddedClusters:
         config = self._config(folder, wanted, status, cancel)
         folder.write_file("kubeconfig", config.text())
         api = Api(config)
-        ready.wait(
+        readiness.wait(
             api,
-            ready.Wanted(wanted.name, 1),
+            readiness.Wanted(wanted.name, 1),
             progress,
             cancel,
             alive=lambda: self._death(wanted.name, status),
@@ -143,7 +144,7 @@ class EmbeddedClusters:
                 if time.monotonic() > until:
                     raise _did_not_start(wanted.name, "it wrote no kubeconfig in time", ()) from error
             if cancel.wait(pause):
-                raise ready.stopped(wanted.name)
+                raise readiness.stopped(wanted.name)
             pause = min(0.05, pause * 1.5)
 
     def _death(self, name: str, begun: Status) -> ForgeError | None:
@@ -185,8 +186,8 @@ class EmbeddedClusters:
         if about is None:
             return
         if about.owner != owner:
-            raise asked.not_ours(
-                "cannot remove it", one.full_name, f"it belongs to {asked.whose(about.owner)}", ""
+            raise targets.not_ours(
+                "cannot remove it", one.full_name, f"it belongs to {targets.whose(about.owner)}", ""
             )
         self._clear(one.key.name, about.owner, one.folder)
         if self._is_last_to_use:
@@ -292,13 +293,13 @@ def _look(one: Asked, status: Status | None) -> Observed:
     )
 
 
-def _marker(api: Api, status: Status) -> marker.Marker | None:
+def _marker(api: Api, status: Status) -> owner_marker.Marker | None:
     """Waits a little for one that is just coming up. Raises Silent, Stranger."""
     is_young = status.started_at is None or time.time() - status.started_at < _YOUNG_S
     until = time.monotonic() + (_GRACE_S if is_young or status.phase is ProcessPhase.STARTING else 0.0)
     while True:
         try:
-            return marker.read(api, _LOOK_S)
+            return owner_marker.read(api, _LOOK_S)
         except Silent as error:
             if error.hangs or time.monotonic() >= until:
                 raise

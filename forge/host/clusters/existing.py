@@ -14,10 +14,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge.errors import ForgeError, OperationFailed
-from forge.host.clusters import asked, kubeconfig
-from forge.host.clusters.asked import Asked
-from forge.host.clusters.folder import Folder
-from forge.host.clusters.kubeconfig import Config, Unusable
+from forge.host.clusters import targets
+from forge.host.clusters.state_files import Folder
+from forge.host.clusters.targets import Asked
+from forge.host.kube import kubeconfig
+from forge.host.kube.kubeconfig import Config, Unusable
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -65,17 +66,17 @@ class ExistingClusters:
         folder = Folder(self._state_dir, wanted.name)
         before = folder.about()
         if before is not None and before.owner != owner:
-            raise asked.not_ours(
+            raise targets.not_ours(
                 f"cannot take {key}",
                 wanted.full_name,
-                f"it belongs to {asked.whose(before.owner)} of the same state directory",
+                f"it belongs to {targets.whose(before.owner)} of the same state directory",
                 "give this environment a state directory of its own (--state-dir)",
             )
         known = before.id if before is not None and before.context == wanted.context else ""
         identity = self._settle(folder, wanted, known)
-        about = asked.begun(wanted, owner, fingerprint)
+        about = targets.begun(wanted, owner, fingerprint)
         server = kubeconfig.read(folder.kubeconfig).server
-        folder.write(asked.finished(about, identity, server))
+        folder.write(targets.finished(about, identity, server))
         return identity
 
     def start(self, one: Asked, wanted: ClusterResource) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from forge.errors import OperationFailed
-from forge.host.clusters.folder import Folder
+from forge.host.clusters.state_files import Folder
 
 _KEY_FILE = "inputs.key"
 _DIGEST_FILE = "inputs.json"

@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import IO
 
 from forge.errors import OperationFailed
-from forge.host.clusters.nodes import Node
+from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine
 from forge.host.images.pull import qualify
 from forge.plan.interfaces.progress import Cancel

@@ -22,8 +22,8 @@ from typing import IO, TypeVar
 
 from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.host import command
-from forge.host.clusters import nodes
-from forge.host.clusters.nodes import Node
+from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine, EngineError
 from forge.host.images import kind_nodes
 from forge.host.images.build import build_image

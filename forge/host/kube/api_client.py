@@ -21,7 +21,7 @@ from kubernetes.client.rest import RESTResponse
 from kubernetes.config.config_exception import ConfigException
 from kubernetes.config.kube_config import KubeConfigLoader
 
-from forge.host.clusters.kubeconfig import Config, Unusable
+from forge.host.kube.kubeconfig import Config, Unusable
 
 CONNECT_TIMEOUT_S = 5.0
 _READ_TIMEOUT_S = 30.0

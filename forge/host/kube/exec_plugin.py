@@ -22,7 +22,7 @@ from kubernetes.config.exec_provider import ExecProvider
 from kubernetes.config.kube_config import ConfigNode
 
 from forge.errors import OperationFailed, ToolMissing
-from forge.host.clusters.kubeconfig import Config, Unusable
+from forge.host.kube.kubeconfig import Config, Unusable
 from forge.host.kube.threads import CallAbandoned, call_until
 
 TIMEOUT_S = 60.0

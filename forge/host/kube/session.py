@@ -18,8 +18,7 @@ from kubernetes.dynamic.discovery import LazyDiscoverer
 from urllib3.exceptions import HTTPError, ProtocolError, ReadTimeoutError
 
 from forge.errors import ForgeError, Interrupted
-from forge.host.clusters import kubeconfig
-from forge.host.kube import errors, exec_plugin
+from forge.host.kube import errors, exec_plugin, kubeconfig
 from forge.host.kube.api_client import ContextApiClient, connection_failure
 from forge.host.kube.retry import ApiFailure, RetryBudget
 from forge.host.kube.threads import CallAbandoned, call_until

@@ -22,10 +22,10 @@ import pytest
 from forge.embedded.process import procfs, wire
 from forge.embedded.process.client import Client
 from forge.errors import OperationFailed
-from forge.host.clusters import kubeconfig
 from forge.host.clusters.api import Api
 from forge.host.clusters.drivers import open_clusters
 from forge.host.embedded import EmbeddedHost
+from forge.host.kube import kubeconfig
 from forge.plan.allocate import block_layout
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.resources import ClusterResource, Driver

@@ -15,8 +15,8 @@ import pytest
 import yaml
 
 from forge.errors import ForgeError, NotOurs, OperationFailed
-from forge.host.clusters import kubeconfig
 from forge.host.clusters.drivers import open_clusters
+from forge.host.kube import kubeconfig
 from forge.plan.interfaces.clusters import Clusters
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase

@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 
 from forge.errors import Interrupted, OperationFailed
-from forge.host.balancers import MetalLB
 from forge.host.clusters.drivers import open_clusters
 from forge.host.engine import Engine
 from forge.host.images.loader import open_images
 from forge.host.images.pull import qualify
 from forge.host.kube.client import open_kube
+from forge.host.metallb.install import MetalLB
 from forge.plan.interfaces.clusters import Images
 from forge.plan.resources import (
     BalancerResource,

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from forge.host import leftovers
-from forge.host.clusters import nodes
 from forge.host.clusters.drivers import open_clusters
+from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner

@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from forge.errors import ForgeError, OperationFailed
-from forge.host.clusters.kubeconfig import extract, read
 from forge.host.kube import exec_plugin
 from forge.host.kube.client import open_kube
+from forge.host.kube.kubeconfig import extract, read
 from forge.host.kube.session import ApiSession
 from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.scripted_api import failure, scripted

@@ -15,10 +15,10 @@ from kubernetes.client import ApiException
 from urllib3.exceptions import ConnectTimeoutError, NewConnectionError, ProtocolError, ReadTimeoutError
 
 from forge.errors import OperationFailed
-from forge.host.clusters import marker
+from forge.host.clusters import owner_marker
 from forge.host.clusters.api import Api
-from forge.host.clusters.kubeconfig import Config
 from forge.host.kube.client import KubernetesClient
+from forge.host.kube.kubeconfig import Config
 from forge.host.kube.retry import ApiFailure, RetryBudget
 from forge.host.kube.session import ApiSession
 from forge.plan.objects import ObjectRef
@@ -417,5 +417,5 @@ def test_the_owner_marker_is_written_although_etcd_times_out():
         return posts.pop(0) if method == "POST" else (200, {"metadata": {"uid": "u1"}})
 
     with scripted(script) as api:
-        assert marker.write(Api(Config("east", {"server": api.url}, {})), OWNER, "f") == "u1"
+        assert owner_marker.write(Api(Config("east", {"server": api.url}, {})), OWNER, "f") == "u1"
     assert [line.split()[0] for line in sent(api)] == ["POST", "POST", "PUT"]

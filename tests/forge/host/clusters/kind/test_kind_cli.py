@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from forge.errors import ToolMissing
-from forge.host.clusters import kind_command
+from forge.host.clusters.kind import kind_cli
 from forge.host.command import Ended
 from forge.host.engine import Engine
 from forge.plan.resources import ClusterResource, Driver
@@ -45,7 +45,7 @@ WANTED = ClusterResource("east", "forge-east", Driver.KIND)
 def test_the_configuration(fields: dict[str, object], expected: dict[str, object]) -> None:
     wanted = ClusterResource("east", "forge-east", Driver.KIND, **fields)  # type: ignore[arg-type]  # of a table
     own = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4", "name": "forge-east"}
-    assert json.loads(kind_command.configuration(wanted)) == own | expected
+    assert json.loads(kind_cli.configuration(wanted)) == own | expected
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_the_configuration(fields: dict[str, object], expected: dict[str, object
 )
 def test_how_many_nodes_are_waited_for(config: dict[str, object], count: int) -> None:
     wanted = ClusterResource("east", "forge-east", Driver.KIND, workers=2, kind_config=config)
-    assert kind_command.node_count(wanted) == count
+    assert kind_cli.node_count(wanted) == count
 
 
 def test_without_a_network_plugin_no_node_is_waited_for() -> None:
@@ -65,8 +65,8 @@ def test_without_a_network_plugin_no_node_is_waited_for() -> None:
     bare = ClusterResource(
         "east", "forge-east", Driver.KIND, kind_config={"networking": {"disableDefaultCNI": True}}
     )
-    assert kind_command.has_network_of_its_own(plain)
-    assert not kind_command.has_network_of_its_own(bare)
+    assert kind_cli.has_network_of_its_own(plain)
+    assert not kind_cli.has_network_of_its_own(bare)
 
 
 def test_nothing_of_the_callers_leads_kind_elsewhere() -> None:
@@ -79,7 +79,7 @@ def test_nothing_of_the_callers_leads_kind_elsewhere() -> None:
         "KUBECONFIG": "/home/me/.kube/config",
         "HTTPS_PROXY": "http://proxy",
     }
-    assert kind_command.environment(outer, Engine("docker", "/run/docker.sock"), "lab-net") == {
+    assert kind_cli.environment(outer, Engine("docker", "/run/docker.sock"), "lab-net") == {
         "PATH": "/bin",
         "HOME": "/home/me",
         "DOCKER_CONFIG": "/config",
@@ -96,7 +96,7 @@ def test_kind_is_found_on_path_or_by_name(tmp_path: Path, named: str) -> None:
     binary.write_text("")
     binary.chmod(0o755)
     environ = {named: str(binary), "PATH": "/nowhere"} if named else {"PATH": str(tmp_path)}
-    assert kind_command.program(environ) == str(binary)
+    assert kind_cli.program(environ) == str(binary)
 
 
 @pytest.mark.parametrize(
@@ -108,13 +108,13 @@ def test_kind_is_found_on_path_or_by_name(tmp_path: Path, named: str) -> None:
 )
 def test_without_kind_it_says_what_to_do(environ: dict[str, str], why: str) -> None:
     with pytest.raises(ToolMissing, match=why) as missing:
-        kind_command.program(environ)
+        kind_cli.program(environ)
     assert (missing.value.code, missing.value.exit_code) == ("FG0700", 7)
 
 
 def test_its_steps_are_told_once_each() -> None:
     told: list[str] = []
-    tell = kind_command.steps(told.append)
+    tell = kind_cli.steps(told.append)
     for line in (
         'Creating cluster "east" ...',
         " • Preparing nodes 📦 📦   ...",
@@ -143,6 +143,6 @@ def test_its_steps_are_told_once_each() -> None:
     ],
 )
 def test_a_failure_is_pasteable_and_says_why(lines: tuple[str, ...], why: str, may_pass: bool) -> None:
-    failed = kind_command.failed("forge-east", Ended(("kind", "create", "a b"), 1, lines))
+    failed = kind_cli.failed("forge-east", Ended(("kind", "create", "a b"), 1, lines))
     assert (failed.code, failed.why, failed.may_pass, failed.changed) == ("FG0702", why, may_pass, False)
     assert failed.detail == ("$ kind create 'a b'", *lines)

@@ -8,11 +8,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from forge.host.clusters import ready, recovery
-from forge.host.clusters.address_probe import AddressProbe
+from forge.host.clusters import readiness
 from forge.host.clusters.api import Api, Silent, Stranger
-from forge.host.clusters.folder import Folder
-from forge.host.clusters.nodes import Node
+from forge.host.clusters.kind import recovery
+from forge.host.clusters.kind.address_probe import AddressProbe
+from forge.host.clusters.kind.nodes import Node
+from forge.host.clusters.state_files import Folder
 from forge.host.engine import Engine
 from forge.plan.interfaces.progress import Cancel, Progress
 
@@ -57,7 +58,7 @@ class NodeBoot:
                 progress(f"waiting for {missing}")
                 reported = missing
             if cancel.wait(1.0):
-                raise ready.stopped(cluster)
+                raise readiness.stopped(cluster)
         return missing
 
     def pending_workloads(self, api: Api, probe: AddressProbe) -> str:

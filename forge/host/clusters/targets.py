@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from forge.errors import NotOurs
-from forge.host.clusters import folder
-from forge.host.clusters.folder import About, Folder
+from forge.host.clusters import state_files
+from forge.host.clusters.state_files import About, Folder
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded
 
@@ -62,7 +62,7 @@ def all_of(
     """The clusters that are wanted, recorded or have a folder. default: the driver of one that has no
     folder to say it."""
     records = {key: record for key, record in recorded.items() if key.kind == "cluster"}
-    keys = {*wanted, *records, *(Key("cluster", name) for name in folder.known(state_dir))}
+    keys = {*wanted, *records, *(Key("cluster", name) for name in state_files.known(state_dir))}
     asked = []
     for key in sorted(keys):
         place = Folder(state_dir, key.name)

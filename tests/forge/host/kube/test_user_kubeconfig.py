@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from forge.errors import OperationFailed
-from forge.host.kubeconfigs import change, export, read, users_file
+from forge.host.kube.user_kubeconfig import change, export, read, users_file
 
 ONE: dict[str, Any] = {"clusters": [{"name": "a", "cluster": {"server": "https://a"}}]}
 

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from forge.errors import Interrupted, OperationFailed, ToolMissing
-from forge.host.tools import LabTools
+from forge.host.tools.adapter import LabTools
 from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.certs import Authority
 from tests.kit.embedded_node import eventually

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from forge.host.clusters import nodes
-from forge.host.clusters.nodes import Node
+from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.nodes import Node
 from forge.plan.values import Owner
 
 ME, OTHER = Owner("lab", "0" * 32), Owner("other", "1" * 32)

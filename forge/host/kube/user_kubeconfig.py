@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from forge.errors import OperationFailed
-from forge.host.clusters import kubeconfig
+from forge.host.kube import kubeconfig
 from forge.plan.kubeconfigs import KubeconfigDocument, is_empty
 
 LOCK_S = 10.0

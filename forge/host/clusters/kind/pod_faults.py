@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from forge.errors import OperationFailed
-from forge.host.clusters import nodes
+from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine
 
 # Each script takes containerd filters as arguments. A container may exit at any moment, so success is

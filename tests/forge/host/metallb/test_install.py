@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from forge.errors import Interrupted, OperationFailed
-from forge.host.balancers import MetalLB
+from forge.host.metallb.install import MetalLB
 from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
 from tests.kit.fake_kube_api import FakeCluster, FakeKube

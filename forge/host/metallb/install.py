@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from forge.errors import Interrupted, OperationFailed
-from forge.host import pinned
+from forge.host.metallb import manifest_cache
 from forge.plan import metallb
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -56,7 +56,7 @@ class MetalLB:
         progress: Progress,
         cancel: Cancel,
     ) -> None:
-        objects = documents(pinned.read(manifest, os.environ, progress), manifest)
+        objects = documents(manifest_cache.read(manifest, os.environ, progress), manifest)
         progress(f"applying MetalLB ({len(objects)} objects)")
         kube.apply(objects, owner=owner, progress=progress, cancel=cancel)
         for name in (o["metadata"]["name"] for o in objects if o.get("kind") == "Deployment"):

@@ -6,7 +6,7 @@ import socket
 from collections.abc import Sequence
 from ipaddress import IPv4Interface, ip_address
 
-from forge.host.clusters import nodes
+from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine
 
 _KUBELET_PORT = 10250

@@ -2,8 +2,9 @@
 
 import pytest
 
-from forge.host.clusters import marker, recovery
+from forge.host.clusters import owner_marker
 from forge.host.clusters.api import Silent
+from forge.host.clusters.kind import recovery
 
 STARTED = {"node": 60.5}
 BEFORE, AFTER = "1970-01-01T00:00:59Z", "1970-01-01T00:01:01Z"
@@ -64,7 +65,7 @@ class FailingApi:
         return self.status, {"kind": "Status", "code": self.status}
 
 
-@pytest.mark.parametrize("read", [marker.read, marker.uid])
+@pytest.mark.parametrize("read", [owner_marker.read, owner_marker.uid])
 @pytest.mark.parametrize("status", [403, 429, 500, 503])
 def test_a_booting_api_is_not_taken_for_a_cluster_without_a_marker(read, status):
     assert not read(FailingApi(404))

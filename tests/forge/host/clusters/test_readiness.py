@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from forge.errors import Interrupted, OperationFailed, Unhealthy
-from forge.host.clusters import ready
+from forge.host.clusters import readiness
 from forge.host.clusters.api import Silent
 
 
@@ -41,7 +41,7 @@ def whole(**other: list[Any]) -> Answers:
     return Answers(**{**fresh, **other})
 
 
-WANTED = ready.Wanted("east", 1)
+WANTED = readiness.Wanted("east", 1)
 
 
 @pytest.mark.parametrize(
@@ -64,18 +64,18 @@ WANTED = ready.Wanted("east", 1)
     ],
 )  # fmt: skip
 def test_what_is_missing(api: Any, count: int, missing: str) -> None:
-    assert ready.look(api, ready.Wanted("east", count)) == missing
+    assert readiness.look(api, readiness.Wanted("east", count)) == missing
 
 
 def test_it_returns_once_all_is_there() -> None:
     api: Any = whole(readyz=[Silent("no"), 500, 200], nodes=[nodes(), nodes(node("a"))])
-    ready.wait(api, WANTED, print, threading.Event())
+    readiness.wait(api, WANTED, print, threading.Event())
 
 
 def test_what_never_comes_is_named() -> None:
     api: Any = whole(default=[404])
     with pytest.raises(Unhealthy, match="the default ServiceAccount") as late:
-        ready.wait(api, WANTED, print, threading.Event(), timeout_s=0.0)
+        readiness.wait(api, WANTED, print, threading.Event(), timeout_s=0.0)
     assert (late.value.code, late.value.exit_code) == ("FG0703", 6)
 
 
@@ -84,7 +84,7 @@ def test_cancelled_it_stops() -> None:
     cancel.set()
     api: Any = whole(readyz=[500])
     with pytest.raises(Interrupted):
-        ready.wait(api, WANTED, print, cancel)
+        readiness.wait(api, WANTED, print, cancel)
 
 
 def test_a_long_wait_says_what_for_and_says_it_once() -> None:
@@ -97,11 +97,11 @@ def test_a_long_wait_says_what_for_and_says_it_once() -> None:
         threading.Timer(0.6, cancel.set).start()
 
     with pytest.raises(Interrupted):
-        ready.wait(api, WANTED, tell, cancel)
+        readiness.wait(api, WANTED, tell, cancel)
     assert told == ["waiting for the default ServiceAccount"]
 
 
 def test_what_has_died_is_not_waited_for() -> None:
     api: Any = whole(readyz=[500])
     with pytest.raises(OperationFailed, match="it died"):
-        ready.wait(api, WANTED, print, threading.Event(), lambda: OperationFailed("FG0710", "it died"))
+        readiness.wait(api, WANTED, print, threading.Event(), lambda: OperationFailed("FG0710", "it died"))

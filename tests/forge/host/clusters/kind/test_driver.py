@@ -14,11 +14,12 @@ from typing import Any
 import pytest
 
 from forge.errors import Interrupted, NotOurs, OperationFailed, ToolMissing
-from forge.host.clusters import kubeconfig, nodes
-from forge.host.clusters.boot import NodeBoot
 from forge.host.clusters.drivers import open_clusters
+from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.engine import Engine
 from forge.host.engine.labels import resource_labels
+from forge.host.kube import kubeconfig
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner, Phase

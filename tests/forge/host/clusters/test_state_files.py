@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.host.clusters.folder import About, Folder, known
+from forge.host.clusters.state_files import About, Folder, known
 from forge.plan.resources import Driver
 
 ABOUT = About(Driver.KIND, "forge-east", "lab", "0" * 32, "f" * 32, port=6443)

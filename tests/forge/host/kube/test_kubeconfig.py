@@ -13,8 +13,8 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.host.clusters import kubeconfig
-from forge.host.clusters.kubeconfig import Config, Unusable
+from forge.host.kube import kubeconfig
+from forge.host.kube.kubeconfig import Config, Unusable
 
 
 def encoded(text: str) -> str:

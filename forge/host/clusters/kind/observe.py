@@ -10,10 +10,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from forge.host.clusters import kubeconfig, marker, nodes
+from forge.host.clusters import owner_marker
 from forge.host.clusters.api import Api, Silent, Stranger
-from forge.host.clusters.asked import Asked
-from forge.host.clusters.nodes import Node
+from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.nodes import Node
+from forge.host.clusters.targets import Asked
+from forge.host.kube import kubeconfig
 from forge.plan.values import Observed, Owner, Phase
 
 LOOK_S = 2.0
@@ -48,10 +50,10 @@ class Look:
             return self.one.silent(told.owner, f"its API is at {nodes.server(self.present)} now")
         return told
 
-    def _told(self, found: marker.Marker | str | None) -> Observed:
+    def _told(self, found: owner_marker.Marker | str | None) -> Observed:
         """What the API said: a marker, or the cluster's id where it has none."""
         one = self.one
-        if isinstance(found, marker.Marker):
+        if isinstance(found, owner_marker.Marker):
             about = one.about
             if about is not None and not about.made and about.owner == found.owner:
                 return one.unfinished(found.owner, "its creation was cut off")
@@ -60,8 +62,8 @@ class Look:
             return one.observed(one.about.owner, Phase.RUNNING, "its ConfigMap forge-owner is missing")
         return one.unfinished(self._by_network(), "its creation was cut off")
 
-    def _marker(self, api: Api) -> marker.Marker | str | None:
-        return marker.read(api, LOOK_S) or marker.uid(api)
+    def _marker(self, api: Api) -> owner_marker.Marker | str | None:
+        return owner_marker.read(api, LOOK_S) or owner_marker.uid(api)
 
     def _silent(self, detail: str) -> Observed:
         return self.one.silent(self._by_network(), detail)

@@ -23,16 +23,18 @@ from typing import Final
 
 from forge.errors import ForgeError, OperationFailed
 from forge.host import command
-from forge.host.clusters import asked, kind_command, kubeconfig, marker, nodes, ready
-from forge.host.clusters.address_probe import AddressProbe
+from forge.host.clusters import owner_marker, readiness, targets
 from forge.host.clusters.api import Api, Silent, Stranger
-from forge.host.clusters.asked import Asked
-from forge.host.clusters.boot import NodeBoot
-from forge.host.clusters.folder import About, Folder
-from forge.host.clusters.kind_look import LOOK_S, Look
-from forge.host.clusters.nodes import Node
+from forge.host.clusters.kind import kind_cli, nodes
+from forge.host.clusters.kind.address_probe import AddressProbe
+from forge.host.clusters.kind.boot import NodeBoot
+from forge.host.clusters.kind.nodes import Node
+from forge.host.clusters.kind.observe import LOOK_S, Look
+from forge.host.clusters.state_files import About, Folder
+from forge.host.clusters.targets import Asked
 from forge.host.engine import Engine, EngineError
 from forge.host.images.pull import ensure_image
+from forge.host.kube import kubeconfig
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -83,11 +85,11 @@ class KindClusters:
         progress: Progress,
         cancel: Cancel,
     ) -> str:
-        kind_command.require_local_engine(self._engine, wanted.name)
-        program = kind_command.program(os.environ)
+        kind_cli.require_local_engine(self._engine, wanted.name)
+        program = kind_cli.program(os.environ)
         self._make_room(key, wanted, owner)
         folder = Folder(self._state_dir, wanted.name)
-        about = asked.begun(wanted, owner, fingerprint)
+        about = targets.begun(wanted, owner, fingerprint)
         folder.write(about)
         begun = False
         try:
@@ -134,7 +136,7 @@ class KindClusters:
         waits = False
         while not self._turns.acquire(timeout=0.1):
             if cancel.is_set():
-                raise ready.stopped(name)
+                raise readiness.stopped(name)
             if not waits:
                 progress("waiting until another cluster is made")
                 waits = True
@@ -152,25 +154,25 @@ class KindClusters:
         self, program: str, wanted: ClusterResource, progress: Progress, cancel: Cancel
     ) -> kubeconfig.Config:
         if cancel.is_set():
-            raise ready.stopped(wanted.name)
+            raise readiness.stopped(wanted.name)
         with tempfile.TemporaryDirectory(prefix="praxis-kind-") as place:
             folder = Path(place)
             file, access = folder / "kind.yaml", folder / "kubeconfig"
-            file.write_text(kind_command.configuration(wanted), encoding="utf-8")
+            file.write_text(kind_cli.configuration(wanted), encoding="utf-8")
             argv = [program, "create", "cluster", "--name", wanted.full_name]
             argv += ["--config", str(file), "--kubeconfig", str(access)]
             argv += ["--image", wanted.node_image] if wanted.node_image else []
-            env = kind_command.environment(os.environ, self._engine, wanted.network)
+            env = kind_cli.environment(os.environ, self._engine, wanted.network)
             env["KUBECONFIG"] = str(access)
-            ended = command.run(argv, env, folder, kind_command.steps(progress), cancel)
+            ended = command.run(argv, env, folder, kind_cli.steps(progress), cancel)
             if ended.code is None:
-                raise ready.stopped(wanted.name)
+                raise readiness.stopped(wanted.name)
             if ended.code:
-                raise kind_command.failed(wanted.full_name, ended)
+                raise kind_cli.failed(wanted.full_name, ended)
             try:
                 return kubeconfig.read(access)
             except kubeconfig.Unusable as error:
-                raise kind_command.failed(wanted.full_name, ended, str(error)) from error
+                raise kind_cli.failed(wanted.full_name, ended, str(error)) from error
 
     def _finish(
         self,
@@ -183,19 +185,19 @@ class KindClusters:
     ) -> str:
         folder.write_file("kubeconfig", config.text())
         api = Api(config)
-        count = kind_command.node_count(wanted) if kind_command.has_network_of_its_own(wanted) else 0
-        ready.wait(api, ready.Wanted(wanted.name, count), progress, cancel)
+        count = kind_cli.node_count(wanted) if kind_cli.has_network_of_its_own(wanted) else 0
+        readiness.wait(api, readiness.Wanted(wanted.name, count), progress, cancel)
         identity = _marked(api, about)
         made = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
         NodeBoot.inspect(self._engine, made).record(folder)
-        folder.write(asked.finished(about, identity, nodes.network_server(made)))
+        folder.write(targets.finished(about, identity, nodes.network_server(made)))
         return identity
 
     def start(self, one: Asked, wanted: ClusterResource, progress: Progress, cancel: Cancel) -> None:
         present = nodes.find(self._engine, one.full_name).get(one.full_name, ())
         if not present:
             raise _gone(one)
-        count = kind_command.node_count(wanted) if kind_command.has_network_of_its_own(wanted) else 0
+        count = kind_cli.node_count(wanted) if kind_cli.has_network_of_its_own(wanted) else 0
         before = NodeBoot.inspect(self._engine, present)
         if not all(node.running for node in present):
             progress("starting its nodes")
@@ -204,7 +206,7 @@ class KindClusters:
             progress("restarting its nodes")
             nodes.restart(self._engine, present)
         api = Api(self._with_address(one))
-        ready.wait(api, ready.Wanted(wanted.name, count), progress, cancel)
+        readiness.wait(api, readiness.Wanted(wanted.name, count), progress, cancel)
         boot = NodeBoot.inspect(self._engine, present)
         restarted = boot.started != before.started or boot.is_new(one.folder)
         pending = partial(boot.pending_workloads, api, AddressProbe(self._engine, present))
@@ -277,7 +279,7 @@ def _pending_api(api: Api) -> str:
 
 def _marked(api: Api, about: About) -> str:
     try:
-        return marker.write(api, about.owner, about.fingerprint)
+        return owner_marker.write(api, about.owner, about.fingerprint)
     except (Silent, Stranger) as error:
         failed = OperationFailed(
             "FG0703", f"cluster {about.full_name!r} stopped answering", why=str(error), hint="run `up` again"
@@ -287,10 +289,10 @@ def _marked(api: Api, about: About) -> str:
 
 
 def _not_ours(what: str, full_name: str, owner: Owner | None) -> ForgeError:
-    return asked.not_ours(
+    return targets.not_ours(
         what,
         full_name,
-        f"kind has a cluster of that name, and it belongs to {asked.whose(owner)}",
+        f"kind has a cluster of that name, and it belongs to {targets.whose(owner)}",
         "choose another spec.runtime.clusterPrefix, or remove it yourself: "
         f"kind delete cluster --name {full_name}",
     )

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from forge.errors import OperationFailed
-from forge.host.clusters.kind_command import program
+from forge.host.clusters.kind.kind_cli import program
 from forge.host.engine import Engine
 from forge.host.images.pull import ensure_image
 from forge.plan.interfaces.progress import Cancel, Progress

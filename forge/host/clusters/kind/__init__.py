@@ -1,0 +1,1 @@
+"""KIND clusters: the kind command, node containers and recovery after a restart."""

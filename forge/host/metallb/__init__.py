@@ -1,0 +1,1 @@
+"""MetalLB, which gives LoadBalancer Services their addresses."""

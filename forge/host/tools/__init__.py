@@ -1,0 +1,1 @@
+"""External commands (helm, kustomize, exec steps) and HTTP requests that stack steps use."""

@@ -1,0 +1,107 @@
+"""Follow a step's command: collect its output, mask secrets, and stop it on cancellation."""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+from collections import deque
+from collections.abc import Collection
+from contextlib import suppress
+
+from forge.embedded.process import spawn
+from forge.errors import Interrupted
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.interfaces.tools import CommandResult
+
+KEPT_LINES = 40
+"""Last lines of a command that are kept: enough for a traceback."""
+MAX_LINE = 2000
+MAX_OUTPUT = 64 * 1024 * 1024
+"""Bytes of standard output that are kept whole, for `kubectl kustomize`."""
+_TICK_S = 0.1
+_GRACE_S = 5.0
+_SHORTEST_MASK = 4
+"""Texts shorter than this are no secrets, and masking them would eat the output."""
+_CHUNK = 64 * 1024
+
+
+class CommandMonitor:
+    """A command under way: its lines as they come, its output, its end."""
+
+    def __init__(
+        self, child: spawn.Child, secrets: Collection[str], progress: Progress, cancel: Cancel
+    ) -> None:
+        self._child = child
+        self._secrets = sorted((s for s in secrets if len(s) >= _SHORTEST_MASK), key=len, reverse=True)
+        self._progress = progress
+        self._cancel = cancel
+        self._lines: deque[str] = deque(maxlen=KEPT_LINES)
+        self._output = bytearray()
+        self._open = {child.stdout: bytearray(), child.stderr: bytearray()}
+
+    def end(self, program: str) -> CommandResult:
+        """Waits for it. Raises Interrupted FG0757 once cancel is set; it and its group are gone then."""
+        try:
+            stopped = not self._follow()
+            if stopped:
+                self._stop()
+            self._drain()
+        finally:
+            self._child.kill_group()
+            code = self._child.collect()
+            for pipe in (self._child.stdout, self._child.stderr):
+                os.close(pipe)
+        if stopped:
+            raise Interrupted("FG0757", f"the command {program!r} was stopped", signal_number=2)
+        return CommandResult(code, tuple(self._lines), bytes(self._output))
+
+    def _follow(self) -> bool:
+        while not _is_readable(self._child.exited, 0.0):
+            if self._cancel.is_set():
+                return False
+            waiting = [self._child.exited, *self._open]
+            readable, _, _ = select.select(waiting, [], [], _TICK_S)
+            for pipe in readable:
+                if pipe in self._open:
+                    self._take(pipe)
+        return True
+
+    def _stop(self) -> None:
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._child.pid, signal.SIGTERM)
+        _is_readable(self._child.exited, _GRACE_S)
+
+    def _drain(self) -> None:
+        """What is left to read. Whoever holds the pipes open beyond its end is not waited for."""
+        for pipe in tuple(self._open):
+            while pipe in self._open and _is_readable(pipe, 0.0):
+                self._take(pipe)
+        for rest in self._open.values():
+            self._line(bytes(rest))
+
+    def _take(self, pipe: int) -> None:
+        piece = os.read(pipe, _CHUNK)
+        if not piece:
+            self._line(bytes(self._open.pop(pipe)))
+            return
+        if pipe == self._child.stdout and len(self._output) < MAX_OUTPUT:
+            self._output += piece
+        *whole, rest = (bytes(self._open[pipe]) + piece).split(b"\n")
+        for line in whole:
+            self._line(line)
+        self._open[pipe] = bytearray(rest[-MAX_LINE * 4 :])
+
+    def _line(self, line: bytes) -> None:
+        text = line.decode("utf-8", "replace").rstrip()
+        if not text:
+            return
+        for secret in self._secrets:
+            text = text.replace(secret, "***")
+        text = text[:MAX_LINE]
+        self._lines.append(text)
+        self._progress(text[:200])
+
+
+def _is_readable(descriptor: int, wait_s: float) -> bool:
+    return bool(select.select([descriptor], [], [], wait_s)[0])
