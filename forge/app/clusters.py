@@ -78,7 +78,9 @@ def _document(found: Found, names: Sequence[str], *, network: bool) -> Kubeconfi
     for name in _chosen(found, names):
         access = found.doors.clusters.access(name)
         config = private_kubeconfig.read(access.kubeconfig, access.context)
-        documents.append(json.loads((config.at(access.network_server) if network else config).text()))
+        documents.append(
+            json.loads((config.with_server(access.network_server) if network else config).text())
+        )
     return combine_kubeconfigs(documents)
 
 

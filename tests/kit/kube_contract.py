@@ -1,7 +1,6 @@
-"""What every Kube keeps, by the words of forge/plan/interfaces: one class of tests for all of them.
+"""Contract tests for implementations of the Kubernetes interface.
 
-A test module subclasses KubeContract and gives a fixture `kube`, on a cluster where nothing but what a
-new one has is there, or what other tests of the class left in namespaces of their own.
+Subclass KubeContract and provide a `kube` fixture. Each test uses its own namespace.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""An API server that says what a test tells it to, over plain HTTP: for faults no real one shows on demand."""
+"""A scripted plain-HTTP API server, for failures that a real one cannot produce on demand."""
 
 from __future__ import annotations
 

@@ -1,18 +1,8 @@
-"""Clusters as this machine has them: made, found, started, stopped and removed, by their driver.
+"""Create, observe, start, stop and remove KIND, embedded and existing clusters.
 
-    drivers.py     the Clusters port: each cluster to its driver
-    kind.py        KIND clusters;  kind_command.py: the command;  kind_look.py: what is seen of them
-    nodes.py       their node containers on the engine
-    embedded.py    embedded clusters, each a daemon under the environment's supervisor
-    existing.py    clusters that are there and stay
-    folder.py      <state_dir>/clusters/<name>/: what is kept of each
-    kubeconfig.py  access files;  api.py: the few requests that making a cluster takes
-    ready.py       the wait until it is ready;  marker.py: whose it is
+Forge owns a cluster only if the state records it and the cluster confirms it: by the ConfigMap
+kube-system/forge-owner or, while its API is down, by the labels of its nodes' network. A name proves nothing.
 
-A cluster is ours when the state file records it and the cluster says so too: by the ConfigMap
-kube-system/forge-owner, or, while its API does not answer, by its node containers' network, which
-carries our labels. A name proves nothing.
-
-What was made whole and does not answer is STOPPED, whatever the reason: it is started again, and
-nothing of it is lost. Only what was never finished is BROKEN, and goes before it is made anew.
+A fully created cluster that is unreachable counts as STOPPED and is restarted without data loss. Only a
+partly created one is BROKEN and gets replaced.
 """

@@ -10,28 +10,28 @@ from urllib3.exceptions import HTTPError, NewConnectionError
 from urllib3.exceptions import TimeoutError as RequestTimeout
 
 from forge.host.kube.api_client import CONNECT_TIMEOUT_S, ContextApiClient, connection_failure
-from forge.host.kube.kubeconfig import Config, Unusable
+from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 
 
-class Silent(Exception):
+class ApiUnreachable(Exception):
     """The API server did not respond. timed_out: it hangs, as opposed to not listening yet."""
 
-    def __init__(self, why: str, *, hangs: bool = False) -> None:
+    def __init__(self, why: str, *, timed_out: bool = False) -> None:
         super().__init__(why)
-        self.hangs = hangs
+        self.timed_out = timed_out
 
 
-class Stranger(Exception):
+class WrongCluster(Exception):
     """Another cluster responded: its CA differs, or it rejects our client certificate."""
 
 
-class Api:
+class ClusterApi:
     """Each method returns the status and the JSON body, or None for other bodies.
 
-    They raise Silent or Stranger.
+    They raise ApiUnreachable or WrongCluster.
     """
 
-    def __init__(self, context: Config) -> None:
+    def __init__(self, context: KubeContext) -> None:
         self._context = context
 
     def get(self, path: str, timeout_s: float = CONNECT_TIMEOUT_S) -> tuple[int, Any]:
@@ -50,13 +50,13 @@ class Api:
                 request = client.param_serialize(method, path, header_params=headers, body=body)
                 response = client.call_api(*request, _request_timeout=(timeout_s, timeout_s))
                 data = response.read()
-        except (ApiException, HTTPError, OSError, Unusable) as error:
+        except (ApiException, HTTPError, OSError, InvalidKubeconfig) as error:
             if "CERTIFICATE_VERIFY_FAILED" in str(error):
-                raise Stranger(f"{server} has a certificate from another CA") from error
-            hangs = isinstance(error, RequestTimeout) and not isinstance(error, NewConnectionError)
-            raise Silent(f"{server}: {connection_failure(error)}", hangs=hangs) from error
+                raise WrongCluster(f"{server} has a certificate from another CA") from error
+            timed_out = isinstance(error, RequestTimeout) and not isinstance(error, NewConnectionError)
+            raise ApiUnreachable(f"{server}: {connection_failure(error)}", timed_out=timed_out) from error
         if response.status == 401:
-            raise Stranger(f"{server} rejects Forge's client certificate")
+            raise WrongCluster(f"{server} rejects Forge's client certificate")
         try:
             return response.status, json.loads(data)
         except ValueError:

@@ -1,7 +1,7 @@
-"""The Clusters port over this machine: each cluster to its driver.
+"""Dispatch each cluster operation to the KIND, embedded or existing driver.
 
-Which driver a cluster has is read from its folder once it was begun, so that `down` works without
-forge.yaml, and a driver that was changed in the file still finds what the old one made.
+The driver is read from the cluster's stored metadata, so `down` works without forge.yaml and after the driver
+was changed there.
 """
 
 from __future__ import annotations
@@ -19,11 +19,12 @@ from forge.host.clusters.embedded import EmbeddedClusters
 from forge.host.clusters.existing import ExistingClusters, Identify
 from forge.host.clusters.kind import pod_faults
 from forge.host.clusters.kind.driver import KindClusters
-from forge.host.clusters.state_files import Folder
-from forge.host.clusters.targets import Asked
+from forge.host.clusters.state_files import ClusterDirectory
+from forge.host.clusters.targets import ClusterTarget
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.errors import operation_failed
 from forge.host.kube import kubeconfig
+from forge.host.kube.client import open_kube
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, Driver
@@ -33,14 +34,11 @@ from forge.plan.values import Key, Observed, Owner, Recorded
 def open_clusters(
     runtime: str, state_dir: Path, identify: Identify | None = None, socket: str | None = None
 ) -> Clusters:
-    """runtime: as in forge.yaml. identify: asks an EXISTING cluster who it is; None: forge/host/kube
-    does. socket: path of the engine's; None: where the docker command finds it."""
-    return ClustersHere(runtime, state_dir, identify or _identify, socket)
+    """Create the cluster adapter. *identify* overrides the lookup of an existing cluster's ID."""
+    return ClusterDrivers(runtime, state_dir, identify or _identify, socket)
 
 
 def _identify(access: ClusterAccess) -> str:
-    from forge.host.kube.client import open_kube
-
     kube = open_kube(access)
     try:
         return kube.identity()
@@ -48,9 +46,8 @@ def _identify(access: ClusterAccess) -> str:
         kube.close()
 
 
-class ClustersHere:
-    """state_dir: the environment's `.forge`. Nothing is reached before it is needed: without KIND
-    clusters no engine is asked."""
+class ClusterDrivers:
+    """The cluster adapter of one state directory. It contacts the container engine only for KIND clusters."""
 
     def __init__(self, runtime: str, state_dir: Path, identify: Identify, socket: str | None = None) -> None:
         self._state_dir = state_dir.absolute()
@@ -59,7 +56,7 @@ class ClustersHere:
         self._socket = socket
         self._names: dict[Key, str] = {}
         self._known_kind: KindClusters | None = None
-        self._embedded = EmbeddedClusters(self._state_dir, is_last_to_use=runtime != "embedded")
+        self._embedded = EmbeddedClusters(self._state_dir, owns_supervisor=runtime != "embedded")
         self._existing = ExistingClusters(self._state_dir, identify)
 
     @cached_property
@@ -75,13 +72,13 @@ class ClustersHere:
     def observe(
         self, owner: Owner, wanted: Mapping[Key, ClusterResource], recorded: Mapping[Key, Recorded]
     ) -> Mapping[Key, Observed]:
-        these = targets.all_of(self._state_dir, wanted, recorded, self._default)
-        self._names |= {one.key: one.full_name for one in these}
-        by_driver = {d: [one for one in these if one.driver is d] for d in Driver}
-        looks = [(self._driver(driver).observe, group) for driver, group in by_driver.items() if group]
-        with ThreadPoolExecutor(max(1, len(looks))) as pool:
-            with _in_words("cannot look at clusters"):
-                found = list(pool.map(lambda pair: pair[0](owner, pair[1]), looks))
+        clusters = targets.collect(self._state_dir, wanted, recorded, self._default)
+        self._names |= {target.key: target.full_name for target in clusters}
+        by_driver = {d: [target for target in clusters if target.driver is d] for d in Driver}
+        jobs = [(self._driver(driver).observe, group) for driver, group in by_driver.items() if group]
+        with ThreadPoolExecutor(max(1, len(jobs))) as pool:
+            with _engine_errors("cannot inspect clusters"):
+                found = list(pool.map(lambda pair: pair[0](owner, pair[1]), jobs))
             return {key: observed for part in found for key, observed in part.items()}
 
     def _driver(self, driver: Driver) -> KindClusters | EmbeddedClusters | ExistingClusters:
@@ -105,7 +102,7 @@ class ClustersHere:
     ) -> str:
         match wanted.driver:
             case Driver.KIND:
-                with _in_words(f"cannot make {key}"):
+                with _engine_errors(f"cannot create {key}"):
                     return self._kind.create(key, wanted, owner, fingerprint, progress, cancel)
             case Driver.EMBEDDED:
                 return self._embedded.create(key, wanted, owner, fingerprint, progress, cancel)
@@ -114,65 +111,65 @@ class ClustersHere:
         assert_never(wanted.driver)
 
     def start(self, observed: Observed, wanted: ClusterResource, progress: Progress, cancel: Cancel) -> None:
-        one = self._asked(observed.key, wanted.full_name, wanted.driver)
-        match one.driver:
+        target = self._target(observed.key, wanted.full_name, wanted.driver)
+        match target.driver:
             case Driver.KIND:
-                with _in_words(f"cannot start {observed.key}"):
-                    self._kind.start(one, wanted, progress, cancel)
+                with _engine_errors(f"cannot start {observed.key}"):
+                    self._kind.start(target, wanted, progress, cancel)
             case Driver.EMBEDDED:
-                self._embedded.start(one, wanted, progress, cancel)
+                self._embedded.start(target, wanted, progress, cancel)
             case Driver.EXISTING:
-                self._existing.start(one, wanted)
+                self._existing.start(target, wanted)
 
     def stop(self, key: Key, full_name: str) -> None:
-        one = self._asked(key, full_name, self._default)
-        with _in_words(f"cannot stop {key}"):
-            self._driver(one.driver).stop(one)
+        target = self._target(key, full_name, self._default)
+        with _engine_errors(f"cannot stop {key}"):
+            self._driver(target.driver).stop(target)
 
     def remove(self, observed: Observed, full_name: str, cancel: Cancel) -> None:  # noqa: ARG002 - it takes seconds at most
-        one = self._asked(observed.key, full_name, self._default)
-        match one.driver:
+        target = self._target(observed.key, full_name, self._default)
+        match target.driver:
             case Driver.KIND:
-                with _in_words(f"cannot remove {observed.key}"):
-                    self._kind.remove(one, observed.owner)
+                with _engine_errors(f"cannot remove {observed.key}"):
+                    self._kind.remove(target, observed.owner)
             case Driver.EMBEDDED:
-                self._embedded.remove(one, observed.owner)
+                self._embedded.remove(target, observed.owner)
             case Driver.EXISTING:
-                self._existing.remove(one)
+                self._existing.remove(target)
 
-    def _asked(self, key: Key, full_name: str, default: Driver) -> Asked:
-        folder = Folder(self._state_dir, key.name)
-        about = folder.about()
-        if about is None:
+    def _target(self, key: Key, full_name: str, default: Driver) -> ClusterTarget:
+        folder = ClusterDirectory(self._state_dir, key.name)
+        metadata = folder.read_metadata()
+        if metadata is None:
             name = full_name or self._names.get(key, key.name)
-            return Asked(key, name, default, folder, None, is_recorded=True)
-        return Asked(key, about.full_name, about.driver, folder, about, is_recorded=True)
+            return ClusterTarget(key, name, default, folder, None, is_recorded=True)
+        return ClusterTarget(key, metadata.full_name, metadata.driver, folder, metadata, is_recorded=True)
 
     def access(self, name: str) -> ClusterAccess:
-        folder = Folder(self._state_dir, name)
-        about = folder.about()
-        if about is None or not about.made:
-            why = "it was not made yet" if about is None else "its creation has not ended"
+        folder = ClusterDirectory(self._state_dir, name)
+        metadata = folder.read_metadata()
+        if metadata is None or not metadata.made:
+            why = "it has not been created" if metadata is None else "its creation has not finished"
             raise _no_access(name, why)
         try:
             config = kubeconfig.read(folder.kubeconfig)
-        except kubeconfig.Unusable as error:
+        except kubeconfig.InvalidKubeconfig as error:
             raise _no_access(name, str(error)) from error
-        return existing.access_of(folder, config, about.network_server or config.server)
+        return existing.access_of(folder, config, metadata.network_server or config.server)
 
     def driver(self, name: str) -> Driver:
         return self._by_name(name).driver
 
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
-        with _in_words(f"cannot pause pods in cluster {name}"):
+        with _engine_errors(f"cannot pause pods in cluster {name}"):
             pod_faults.pause(self._engine, self._by_name(name).full_name, pods)
 
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
-        with _in_words(f"cannot kill pods in cluster {name}"):
+        with _engine_errors(f"cannot kill pods in cluster {name}"):
             pod_faults.kill(self._engine, self._by_name(name).full_name, pods)
 
-    def _by_name(self, name: str) -> Asked:
-        return self._asked(Key("cluster", name), "", self._default)
+    def _by_name(self, name: str) -> ClusterTarget:
+        return self._target(Key("cluster", name), "", self._default)
 
     def update_images(self, wanted: ClusterResource) -> None:
         if wanted.driver is Driver.EMBEDDED:
@@ -180,8 +177,8 @@ class ClustersHere:
 
 
 @contextmanager
-def _in_words(what: str) -> Iterator[None]:
-    """An engine's refusal as an error people can read."""
+def _engine_errors(what: str) -> Iterator[None]:
+    """Convert container engine errors into Forge errors."""
     try:
         yield
     except EngineError as refused:
@@ -191,7 +188,7 @@ def _in_words(what: str) -> Iterator[None]:
 def _no_access(name: str, why: str) -> OperationFailed:
     return OperationFailed(
         "FG0706",
-        f"there is no access to cluster {name!r}",
+        f"cannot access cluster {name!r}",
         why=why,
         hint="run `praxis-forge up`",
         changed=False,

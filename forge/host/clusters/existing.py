@@ -1,8 +1,7 @@
-"""Clusters that are there and stay: a context of the user's kubeconfig, checked and remembered.
+"""Use an existing cluster through a context of the user's kubeconfig.
 
-Nothing in such a cluster is made, marked or removed here. Forge keeps an access file with that one context,
-and the cluster's id: a context that leads elsewhere than before is refused, since what was applied
-there would be looked for, and pruned, in another cluster.
+This driver changes nothing in the cluster. It stores a copy of the context and the cluster's ID, and rejects
+a context that later points to another cluster, where Forge would prune the wrong objects.
 """
 
 from __future__ import annotations
@@ -15,128 +14,127 @@ from pathlib import Path
 
 from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import targets
-from forge.host.clusters.state_files import Folder
-from forge.host.clusters.targets import Asked
+from forge.host.clusters.state_files import ClusterDirectory
+from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
-from forge.host.kube.kubeconfig import Config, Unusable
+from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 Identify = Callable[[ClusterAccess], str]
-"""Access -> uid of the kube-system namespace of the cluster that it leads to. Raises ForgeError."""
+"""Returns the uid of a cluster's kube-system namespace. Raises ForgeError."""
 
 
 class ExistingClusters:
-    """identify: asks the cluster behind an access file; users come with certificates and tokens of every
-    kind, which Forge's client for stacks knows."""
+    """The driver for `driver: existing`."""
 
     def __init__(self, state_dir: Path, identify: Identify) -> None:
         self._state_dir = state_dir
         self._identify = identify
 
-    def observe(self, owner: Owner, these: Sequence[Asked]) -> dict[Key, Observed]:  # noqa: ARG002 - each says its own
-        present = [one for one in these if one.about is not None]
+    def observe(self, owner: Owner, clusters: Sequence[ClusterTarget]) -> dict[Key, Observed]:  # noqa: ARG002 - the metadata names the owner
+        present = [target for target in clusters if target.metadata is not None]
         if not present:
             return {}
         with ThreadPoolExecutor(len(present)) as pool:
-            return {look.key: look for look in pool.map(self._look, present)}
+            return {observation.key: observation for observation in pool.map(self._observe_one, present)}
 
-    def _look(self, one: Asked) -> Observed:
-        about = one.about
-        if about is None:
-            raise ValueError(f"nothing is known of {one.key}")
+    def _observe_one(self, target: ClusterTarget) -> Observed:
+        metadata = target.metadata
+        if metadata is None:
+            raise ValueError(f"no metadata for {target.key}")
         try:
-            now = kubeconfig.extract(about.context, os.environ)
-            if not about.made or now != kubeconfig.read(one.folder.kubeconfig):
-                return _kept(one.silent(about.owner, f"context {about.context!r} has changed"))
-            identity = self._identify(access_of(one.folder, now, now.server))
-        except Unusable as error:
-            return _kept(one.silent(about.owner, str(error)))
+            now = kubeconfig.extract(metadata.context, os.environ)
+            if not metadata.made or now != kubeconfig.read(target.folder.kubeconfig):
+                return _as_external(
+                    target.as_stopped(metadata.owner, f"context {metadata.context!r} has changed")
+                )
+            identity = self._identify(access_of(target.folder, now, now.server))
+        except InvalidKubeconfig as error:
+            return _as_external(target.as_stopped(metadata.owner, str(error)))
         except ForgeError as error:
-            return _kept(one.silent(about.owner, _silence(error)))
-        if identity != about.id:
-            why = f"context {about.context!r} leads to another cluster than before"
-            return _kept(one.unfinished(about.owner, why))
-        return _kept(one.observed(about.owner, Phase.RUNNING, identity=identity))
+            return _as_external(target.as_stopped(metadata.owner, _describe_failure(error)))
+        if identity != metadata.id:
+            why = f"context {metadata.context!r} now points to a different cluster"
+            return _as_external(target.as_broken(metadata.owner, why))
+        return _as_external(target.observation(metadata.owner, Phase.RUNNING, identity=identity))
 
     def create(self, key: Key, wanted: ClusterResource, owner: Owner, fingerprint: str) -> str:
-        """Nothing but the access file and what is remembered. Raises OperationFailed FG0708 where the
-        context is missing or silent, FG0709 where it is another cluster."""
-        folder = Folder(self._state_dir, wanted.name)
-        before = folder.about()
+        """Store the context. Raises FG0708 for an unusable context, FG0709 for another cluster."""
+        folder = ClusterDirectory(self._state_dir, wanted.name)
+        before = folder.read_metadata()
         if before is not None and before.owner != owner:
             raise targets.not_ours(
-                f"cannot take {key}",
+                f"cannot use {key}",
                 wanted.full_name,
-                f"it belongs to {targets.whose(before.owner)} of the same state directory",
-                "give this environment a state directory of its own (--state-dir)",
+                f"it belongs to {targets.describe_owner(before.owner)} in the same state directory",
+                "give this environment its own state directory (--state-dir)",
             )
         known = before.id if before is not None and before.context == wanted.context else ""
-        identity = self._settle(folder, wanted, known)
-        about = targets.begun(wanted, owner, fingerprint)
+        identity = self._copy_context(folder, wanted, known)
+        metadata = targets.initial_metadata(wanted, owner, fingerprint)
         server = kubeconfig.read(folder.kubeconfig).server
-        folder.write(targets.finished(about, identity, server))
+        folder.write(targets.mark_created(metadata, identity, server))
         return identity
 
-    def start(self, one: Asked, wanted: ClusterResource) -> None:
-        """Its access file as the context is now. Raises as `create` does."""
-        about = one.about
-        if about is None:
-            raise _missing(wanted.context or "", "there is nothing to start")
-        self._settle(one.folder, wanted, about.id)
-        server = kubeconfig.read(one.folder.kubeconfig).server
-        one.folder.write(replace(about, network_server=server))
+    def start(self, target: ClusterTarget, wanted: ClusterResource) -> None:
+        """Refresh the stored copy of the context. Raises like `create`."""
+        metadata = target.metadata
+        if metadata is None:
+            raise _unusable_context(wanted.context or "", "Forge has no record of this cluster")
+        self._copy_context(target.folder, wanted, metadata.id)
+        server = kubeconfig.read(target.folder.kubeconfig).server
+        target.folder.write(replace(metadata, network_server=server))
 
-    def _settle(self, folder: Folder, wanted: ClusterResource, known: str) -> str:
-        """Writes the access file; gives the cluster's id. The file of before stays where it fails."""
+    def _copy_context(self, folder: ClusterDirectory, wanted: ClusterResource, known: str) -> str:
+        """Verify and store the context, and return the cluster's ID. A failure keeps the previous copy."""
         context = wanted.context or ""
         try:
             config = kubeconfig.extract(context, os.environ)
-        except Unusable as error:
-            raise _missing(context, str(error)) from error
+        except InvalidKubeconfig as error:
+            raise _unusable_context(context, str(error)) from error
         trial = folder.write_file("kubeconfig.trial", config.text())
         try:
-            reached = replace(access_of(folder, config, config.server), kubeconfig=trial)
-            identity = self._identify(reached)
+            access = replace(access_of(folder, config, config.server), kubeconfig=trial)
+            identity = self._identify(access)
             if known and identity != known:
-                raise _elsewhere(wanted.name, context)
+                raise _different_cluster(wanted.name, context)
             trial.replace(folder.kubeconfig)
         finally:
             trial.unlink(missing_ok=True)
-            if folder.about() is None and not folder.kubeconfig.exists():
+            if folder.read_metadata() is None and not folder.kubeconfig.exists():
                 folder.remove()
         return identity
 
-    def stop(self, one: Asked) -> None:
+    def stop(self, target: ClusterTarget) -> None:
         raise OperationFailed(
             "FG0707",
-            f"cluster {one.key.name!r} is not stopped",
-            why="it is an existing cluster, which Forge neither made nor ends",
+            f"cannot stop cluster {target.key.name!r}",
+            why="Forge does not start or stop clusters with `driver: existing`",
             changed=False,
         )
 
-    def remove(self, one: Asked) -> None:
-        """Forge's traces on this machine; the cluster stays."""
-        one.folder.remove()
+    def remove(self, target: ClusterTarget) -> None:
+        """Delete Forge's local files only."""
+        target.folder.remove()
 
 
-def access_of(folder: Folder, config: Config, network_server: str) -> ClusterAccess:
+def access_of(folder: ClusterDirectory, config: KubeContext, network_server: str) -> ClusterAccess:
     return ClusterAccess(folder.kubeconfig, config.context, config.server, network_server, config.ca)
 
 
-def _silence(error: ForgeError) -> str:
-    """Why nothing is known of it, in one line."""
+def _describe_failure(error: ForgeError) -> str:
     if error.code in ("FG0741", "FG0751", "FG0753"):
         return f"{error.what}: {error.why}"
-    return f"its API does not answer: {error.why or error.what}"
+    return f"its API is unreachable: {error.why or error.what}"
 
 
-def _kept(found: Observed) -> Observed:
+def _as_external(found: Observed) -> Observed:
     return replace(found, kept=True)
 
 
-def _missing(context: str, why: str) -> OperationFailed:
+def _unusable_context(context: str, why: str) -> OperationFailed:
     return OperationFailed(
         "FG0708",
         f"the kubeconfig context {context!r} cannot be used",
@@ -146,11 +144,11 @@ def _missing(context: str, why: str) -> OperationFailed:
     )
 
 
-def _elsewhere(name: str, context: str) -> OperationFailed:
+def _different_cluster(name: str, context: str) -> OperationFailed:
     return OperationFailed(
         "FG0709",
-        f"cluster {name!r} is not the one it was",
-        why=f"context {context!r} leads to another cluster than when this environment first used it",
-        hint="restore the context; or, if the new one is meant, run `praxis-forge down` and `up`",
+        f"cluster {name!r} has been replaced",
+        why=f"context {context!r} points to a different cluster than when this environment first used it",
+        hint="restore the context, or run `praxis-forge down` and `up` to use the new cluster",
         changed=False,
     )

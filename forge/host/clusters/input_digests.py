@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from forge.errors import OperationFailed
-from forge.host.clusters.state_files import Folder
+from forge.host.clusters.state_files import ClusterDirectory
 
 _KEY_FILE = "inputs.key"
 _DIGEST_FILE = "inputs.json"
@@ -23,7 +23,7 @@ class InputDigests:
     """Workload uid -> input id -> digest. Missing or damaged files count as empty. Not thread-safe."""
 
     def __init__(self, state_dir: Path, cluster: str) -> None:
-        self._folder = Folder(state_dir, cluster)
+        self._folder = ClusterDirectory(state_dir, cluster)
         self._digests: dict[str, dict[str, str]]
         try:
             self._key = (self._folder.path / _KEY_FILE).read_bytes()

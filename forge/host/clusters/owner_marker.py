@@ -1,6 +1,6 @@
-"""Whose a cluster is, as the cluster itself says: the ConfigMap kube-system/forge-owner.
+"""Read and write the ConfigMap kube-system/forge-owner, which names a cluster's environment.
 
-It also tells the cluster's id, so that one request answers both.
+It also holds the cluster's ID, so one request returns both.
 """
 
 from __future__ import annotations
@@ -10,73 +10,73 @@ from dataclasses import dataclass
 from typing import Any
 
 from forge.errors import OperationFailed
-from forge.host.clusters.api import Api, Silent
+from forge.host.clusters.api import ApiUnreachable, ClusterApi
 from forge.host.kube.retry import MIN_ATTEMPTS
 from forge.plan.values import Owner
 
 NAME = "forge-owner"
-_MAPS = "/api/v1/namespaces/kube-system/configmaps"
+_CONFIGMAPS = "/api/v1/namespaces/kube-system/configmaps"
 
 
 @dataclass(frozen=True, slots=True)
-class Marker:
-    """id: uid of the cluster's kube-system namespace."""
+class OwnerMarker:
+    """The marker's content. id: the uid of the kube-system namespace."""
 
     owner: Owner
     fingerprint: str
     id: str
 
 
-def read(api: Api, timeout_s: float = 5.0) -> Marker | None:
-    """The marker, None where the cluster has none. Raises Silent, Stranger."""
-    data = (_get(api, f"{_MAPS}/{NAME}", timeout_s) or {}).get("data") or {}
+def read(api: ClusterApi, timeout_s: float = 5.0) -> OwnerMarker | None:
+    """Return the marker, or None if there is none. Raises ApiUnreachable, WrongCluster."""
+    data = (_get(api, f"{_CONFIGMAPS}/{NAME}", timeout_s) or {}).get("data") or {}
     if not data.get("environment-id"):
         return None
-    return Marker(
+    return OwnerMarker(
         Owner(data.get("environment", ""), data["environment-id"]),
         data.get("fingerprint", ""),
         data.get("cluster-id", ""),
     )
 
 
-def write(api: Api, owner: Owner, fingerprint: str) -> str:
-    """Marks the cluster; gives its id. Raises Silent, Stranger, OperationFailed."""
+def write(api: ClusterApi, owner: Owner, fingerprint: str) -> str:
+    """Write the marker and return the cluster's ID. Raises ApiUnreachable, WrongCluster, OperationFailed."""
     for attempt in range(1, MIN_ATTEMPTS):
         try:
             return _write_once(api, owner, fingerprint)
-        except (Silent, OperationFailed):  # a failure here would discard a new cluster
+        except (ApiUnreachable, OperationFailed):  # a failure here would discard a new cluster
             time.sleep(0.2 * attempt)
     return _write_once(api, owner, fingerprint)
 
 
-def _write_once(api: Api, owner: Owner, fingerprint: str) -> str:
+def _write_once(api: ClusterApi, owner: Owner, fingerprint: str) -> str:
     identity = uid(api)
     body = _body(owner, fingerprint, identity)
-    status, said = api.post(_MAPS, body)
+    status, response = api.post(_CONFIGMAPS, body)
     if status == 409:
-        status, said = api.put(f"{_MAPS}/{NAME}", body)
+        status, response = api.put(f"{_CONFIGMAPS}/{NAME}", body)
     if status not in (200, 201):
         raise OperationFailed(
             "FG0703",
-            "cannot mark the cluster as ours",
-            why=f"its API answers {status}: {(said or {}).get('message', '')}",
+            "cannot write the ownership ConfigMap kube-system/forge-owner",
+            why=f"the API server returned {status}: {(response or {}).get('message', '')}",
             hint="run `praxis-forge up` again",
         )
     return identity
 
 
-def uid(api: Api) -> str:
-    """Of the kube-system namespace, empty while there is none. Raises Silent, Stranger."""
+def uid(api: ClusterApi) -> str:
+    """Return the uid of kube-system; empty until it exists. Raises ApiUnreachable, WrongCluster."""
     found = _get(api, "/api/v1/namespaces/kube-system")
     return str(found["metadata"]["uid"]) if found else ""
 
 
-def _get(api: Api, path: str, timeout_s: float = 5.0) -> Any:
+def _get(api: ClusterApi, path: str, timeout_s: float = 5.0) -> Any:
     """Only a 404 means absent. A booting API server answers 403, 429 or 5xx, and a cluster that seems
     to have no marker is replaced."""
     status, found = api.get(path, timeout_s)
     if status not in (200, 404):
-        raise Silent(f"HTTP {status}")
+        raise ApiUnreachable(f"HTTP {status}")
     return found if status == 200 else None
 
 

@@ -1,8 +1,7 @@
-"""The wait until a cluster is ready: its API, its nodes, and what pods need of their namespace.
+"""Wait for a cluster's API server, nodes and default ServiceAccount.
 
-kind's own `--wait` looks at the control planes only, and leaves before a ServiceAccount exists, so that the
-first pod is refused. Looks begin at a few milliseconds, since an embedded cluster needs no more, and slow
-down to four a second.
+kind's `--wait` covers only control planes and returns before the ServiceAccount exists, so the first pod
+would be rejected. Polling starts at 10 ms, for embedded clusters, and slows to 250 ms.
 """
 
 from __future__ import annotations
@@ -13,71 +12,73 @@ from dataclasses import dataclass
 from typing import Any
 
 from forge.errors import ForgeError, Interrupted, Unhealthy
-from forge.host.clusters.api import Api, Silent, Stranger
+from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.plan.interfaces.progress import Cancel, Progress
 
-_NO_ANSWER = "its API to answer"
-_FIRST_S = 0.01
-_SLOWEST_S = 0.25
+_NO_RESPONSE = "its API to answer"
+_FIRST_INTERVAL_S = 0.01
+_MAX_INTERVAL_S = 0.25
 TIMEOUT_S = 300.0
 """A KIND cluster of several nodes takes one to two minutes on a small machine."""
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
-    """nodes: that must be Ready; 0 where there is no CNI to make them so."""
+class ReadinessGoal:
+    """A cluster's name and how many nodes must be Ready; 0 if it has no CNI yet."""
 
     name: str
     nodes: int
 
 
 def wait(
-    api: Api,
-    wanted: Wanted,
+    api: ClusterApi,
+    wanted: ReadinessGoal,
     progress: Progress,
     cancel: Cancel,
     alive: Callable[[], ForgeError | None] = lambda: None,
     timeout_s: float = TIMEOUT_S,
 ) -> None:
-    """Returns once it is ready. alive: gives the error where waiting has no sense any more.
-    Raises that, Interrupted when cancelled, Unhealthy FG0703 naming what was missing."""
-    until, pause, said = time.monotonic() + timeout_s, _FIRST_S, ""
-    while missing := look(api, wanted):
+    """Poll until the cluster is ready. Raises Unhealthy FG0703 on timeout, and Interrupted.
+
+    *alive* can end the wait early by returning an error to raise.
+    """
+    deadline, pause, reported = time.monotonic() + timeout_s, _FIRST_INTERVAL_S, ""
+    while missing := pending(api, wanted):
         if error := alive():
             raise error
-        if time.monotonic() > until:
-            raise _late(wanted.name, missing, timeout_s)
+        if time.monotonic() > deadline:
+            raise _timeout_error(wanted.name, missing, timeout_s)
         # A booting node's connection errors alternate; report only the first.
-        topic = _NO_ANSWER if missing.startswith(_NO_ANSWER) else missing
-        if topic != said and pause >= _SLOWEST_S:
+        topic = _NO_RESPONSE if missing.startswith(_NO_RESPONSE) else missing
+        if topic != reported and pause >= _MAX_INTERVAL_S:
             progress(f"waiting for {missing}")
-            said = topic
+            reported = topic
         if cancel.wait(pause):
-            raise stopped(wanted.name)
-        pause = min(_SLOWEST_S, pause * 1.5)
+            raise interrupted(wanted.name)
+        pause = min(_MAX_INTERVAL_S, pause * 1.5)
 
 
-def look(api: Api, wanted: Wanted) -> str:
-    """What is still missing, in words; empty for nothing."""
+def pending(api: ClusterApi, wanted: ReadinessGoal) -> str:
+    """Describe what is not ready yet; empty if the cluster is ready."""
     try:
         if api.get("/readyz")[0] != 200:
             return "its API to become ready"
-        missing = _nodes(api.get("/api/v1/nodes")[1], wanted.nodes)
+        missing = _pending_nodes(api.get("/api/v1/nodes")[1], wanted.nodes)
         if missing:
             return missing
         account = api.get("/api/v1/namespaces/default/serviceaccounts/default")[0]
         return "" if account == 200 else "the default ServiceAccount"
-    except (Silent, Stranger) as error:
-        return f"{_NO_ANSWER} ({error})"
+    except (ApiUnreachable, WrongCluster) as error:
+        return f"{_NO_RESPONSE} ({error})"
 
 
-def _nodes(listed: Any, wanted: int) -> str:
+def _pending_nodes(listed: Any, wanted: int) -> str:
     found = (listed or {}).get("items") or []
     unready = [n["metadata"]["name"] for n in found if not _is_ready(n)]
     if wanted == 0:
         return ""
     if len(found) < wanted:
-        return f"its nodes ({len(found)} of {wanted} are there)"
+        return f"its nodes ({len(found)} of {wanted} registered)"
     return f"node {', '.join(sorted(unready))} to become Ready" if unready else ""
 
 
@@ -86,14 +87,14 @@ def _is_ready(node: Any) -> bool:
     return any(c.get("type") == "Ready" and c.get("status") == "True" for c in conditions)
 
 
-def stopped(name: str) -> Interrupted:
-    return Interrupted("FG0704", f"making cluster {name!r} was stopped", signal_number=2)
+def interrupted(name: str) -> Interrupted:
+    return Interrupted("FG0704", f"the start of cluster {name!r} was interrupted", signal_number=2)
 
 
-def _late(name: str, missing: str, timeout_s: float) -> Unhealthy:
+def _timeout_error(name: str, missing: str, timeout_s: float) -> Unhealthy:
     return Unhealthy(
         "FG0703",
         f"cluster {name!r} did not become ready in {timeout_s:.0f} s",
-        why=f"it still waits for {missing}",
-        hint="look at its nodes: praxis-forge cluster kubectl " + name + " -- get nodes,pods -A",
+        why=f"still waiting for {missing}",
+        hint="inspect its nodes: praxis-forge cluster kubectl " + name + " -- get nodes,pods -A",
     )

@@ -1,11 +1,11 @@
-"""What is kept of one cluster, in <state_dir>/clusters/<name>/: the folder goes with the cluster.
+"""A cluster's files in <state_dir>/clusters/<name>/, which are removed with the cluster.
 
-about.json    what was begun or made: driver, names, owner, fingerprint, id
-kubeconfig    Forge's own access to it (0600), once it is made
-node-starts.json  KIND: when its nodes last started
-inputs.*      digests of what its workloads were started with, and their key
-images.json   embedded: what stands for which image
-data/         embedded: the daemon's own
+about.json        driver, names, owner, fingerprint and cluster ID
+kubeconfig        Forge's credentials, mode 0600
+node-starts.json  KIND: when the nodes last started
+inputs.*          digests of the workloads' inputs, and their key
+images.json       embedded: the command that runs in place of each image
+data/             embedded: the daemon's store
 """
 
 from __future__ import annotations
@@ -25,9 +25,12 @@ _ATTEMPTS = 20
 
 
 @dataclass(frozen=True, slots=True)
-class About:
-    """made: whether its creation ended. id: uid of its kube-system namespace, empty before that.
-    context: of the user's kubeconfig, for EXISTING. port: of an embedded API."""
+class ClusterMetadata:
+    """The content of about.json; the field names are the stored keys.
+
+    made: creation finished. id: the uid of kube-system, once known. context: an existing cluster's context in
+    the user's kubeconfig. port: an embedded API server's port.
+    """
 
     driver: Driver
     full_name: str
@@ -45,8 +48,8 @@ class About:
         return Owner(self.environment, self.environment_id)
 
 
-class Folder:
-    """path: of one cluster. Nothing is there before `begin`."""
+class ClusterDirectory:
+    """One cluster's state directory, created on the first write."""
 
     def __init__(self, state_dir: Path, name: str) -> None:
         self.path = state_dir / "clusters" / name
@@ -55,29 +58,29 @@ class Folder:
     def kubeconfig(self) -> Path:
         return self.path / "kubeconfig"
 
-    def about(self) -> About | None:
-        """None where nothing is known, or what is there cannot be read."""
+    def read_metadata(self) -> ClusterMetadata | None:
+        """Read about.json; None if it is missing or invalid."""
         try:
             raw = json.loads((self.path / "about.json").read_text(encoding="utf-8"))
-            return About(**{**raw, "driver": Driver(raw["driver"])})
+            return ClusterMetadata(**{**raw, "driver": Driver(raw["driver"])})
         except (OSError, ValueError, TypeError, KeyError):
             return None
 
-    def write(self, about: About) -> None:
-        self.write_file("about.json", json.dumps(asdict(about), indent=1).encode())
+    def write(self, metadata: ClusterMetadata) -> None:
+        self.write_file("about.json", json.dumps(asdict(metadata), indent=1).encode())
 
     def write_file(self, name: str, data: bytes) -> Path:
-        """Replaces a file of the folder by rename, readable for its owner alone."""
-        self._make()
-        fresh, file = self.path / f"{name}.{os.getpid()}.new", self.path / name
-        handle = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+        """Replace a file atomically, with mode 0600."""
+        self._create()
+        temporary, file = self.path / f"{name}.{os.getpid()}.new", self.path / name
+        handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         with os.fdopen(handle, "wb") as opened:
             opened.write(data)
-        fresh.replace(file)
+        temporary.replace(file)
         return file
 
-    def _make(self) -> None:
-        """Again where another cluster's removal took the folder of all away in between."""
+    def _create(self) -> None:
+        """Create the directory, retrying if another cluster's removal deletes the parent meanwhile."""
         for _ in range(_ATTEMPTS):
             with contextlib.suppress(FileNotFoundError, FileExistsError):
                 self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -85,13 +88,13 @@ class Folder:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     def remove(self) -> None:
-        """All of it, and the folder of all clusters with the last one."""
+        """Delete the directory, and its parent if that is then empty."""
         shutil.rmtree(self.path, ignore_errors=True)
         with contextlib.suppress(OSError):
             self.path.parent.rmdir()
 
 
-def known(state_dir: Path) -> Iterator[str]:
-    """Names of the clusters that have a folder."""
+def cluster_names(state_dir: Path) -> Iterator[str]:
+    """Yield the names of the clusters that have a directory."""
     with contextlib.suppress(OSError):
         yield from sorted(p.name for p in (state_dir / "clusters").iterdir() if p.is_dir())

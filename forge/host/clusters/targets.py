@@ -1,4 +1,4 @@
-"""What a driver is asked to look at: one cluster by its key, with what is known of it beforehand."""
+"""Combine forge.yaml, the state and the cluster directories into the clusters that drivers act on."""
 
 from __future__ import annotations
 
@@ -8,31 +8,32 @@ from pathlib import Path
 
 from forge.errors import NotOurs
 from forge.host.clusters import state_files
-from forge.host.clusters.state_files import About, Folder
+from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
-    """about: what its folder says, None where it has none. is_recorded: by the state file, or by its
-    folder, which is a record of its own."""
+class ClusterTarget:
+    """A cluster to observe or change. is_recorded: it is in the state file or has stored metadata."""
 
     key: Key
     full_name: str
     driver: Driver
-    folder: Folder
-    about: About | None
+    folder: ClusterDirectory
+    metadata: ClusterMetadata | None
     is_recorded: bool
 
     @property
-    def is_whole(self) -> bool:
-        """Whether one of that name was once made to its end, and is remembered."""
-        return self.about is not None and self.about.made and self.about.full_name == self.full_name
+    def was_created(self) -> bool:
+        """Whether the metadata shows that a cluster of this name was fully created."""
+        return self.metadata is not None and self.metadata.made and self.metadata.full_name == self.full_name
 
-    def observed(self, owner: Owner | None, phase: Phase, detail: str = "", identity: str = "") -> Observed:
-        about = self.about
-        known = about if about is not None and owner == about.owner else None
+    def observation(
+        self, owner: Owner | None, phase: Phase, detail: str = "", identity: str = ""
+    ) -> Observed:
+        metadata = self.metadata
+        known = metadata if metadata is not None and owner == metadata.owner else None
         return Observed(
             self.key,
             owner,
@@ -42,52 +43,52 @@ class Asked:
             detail=detail,
         )
 
-    def unfinished(self, owner: Owner | None, detail: str) -> Observed:
-        """Half made: BROKEN, so that it goes before it is made anew."""
-        return self.observed(owner, Phase.BROKEN, detail)
+    def as_broken(self, owner: Owner | None, detail: str) -> Observed:
+        """Report the cluster as BROKEN, so that it is replaced."""
+        return self.observation(owner, Phase.BROKEN, detail)
 
-    def silent(self, owner: Owner | None, detail: str) -> Observed:
-        """Not answering: STOPPED where it was whole once, since then it only needs a start."""
-        if not self.is_whole:
-            return self.unfinished(owner, detail)
-        return self.observed(owner, Phase.STOPPED, detail)
+    def as_stopped(self, owner: Owner | None, detail: str) -> Observed:
+        """Report an unreachable cluster as STOPPED, or as BROKEN if it was never fully created."""
+        if not self.was_created:
+            return self.as_broken(owner, detail)
+        return self.observation(owner, Phase.STOPPED, detail)
 
 
-def all_of(
+def collect(
     state_dir: Path,
     wanted: Mapping[Key, ClusterResource],
     recorded: Mapping[Key, Recorded],
     default: Driver,
-) -> list[Asked]:
-    """The clusters that are wanted, recorded or have a folder. default: the driver of one that has no
-    folder to say it."""
+) -> list[ClusterTarget]:
+    """List the clusters that are desired, recorded or have a directory. default: the fallback driver."""
     records = {key: record for key, record in recorded.items() if key.kind == "cluster"}
-    keys = {*wanted, *records, *(Key("cluster", name) for name in state_files.known(state_dir))}
-    asked = []
+    keys = {*wanted, *records, *(Key("cluster", name) for name in state_files.cluster_names(state_dir))}
+    targets = []
     for key in sorted(keys):
-        place = Folder(state_dir, key.name)
-        about = place.about()
-        name, driver = _named(wanted.get(key), records.get(key), about, default)
+        directory = ClusterDirectory(state_dir, key.name)
+        metadata = directory.read_metadata()
+        name, driver = _name_and_driver(wanted.get(key), records.get(key), metadata, default)
         if name:
-            asked.append(Asked(key, name, driver, place, about, key in records or about is not None))
-    return asked
+            targets.append(
+                ClusterTarget(key, name, driver, directory, metadata, key in records or metadata is not None)
+            )
+    return targets
 
 
-def _named(
-    wanted: ClusterResource | None, record: Recorded | None, about: About | None, default: Driver
+def _name_and_driver(
+    wanted: ClusterResource | None, record: Recorded | None, metadata: ClusterMetadata | None, default: Driver
 ) -> tuple[str, Driver]:
-    """What stands goes before what is wanted: a cluster whose driver or name was changed in the file is
-    still the old one."""
-    if about is not None:
-        return about.full_name, about.driver
+    """Prefer stored metadata, so that a cluster is still found after its name or driver was edited."""
+    if metadata is not None:
+        return metadata.full_name, metadata.driver
     if wanted is not None:
         return wanted.full_name, wanted.driver
     return (record.name if record is not None else ""), default
 
 
-def begun(wanted: ClusterResource, owner: Owner, fingerprint: str) -> About:
-    """What is written down before anything is made."""
-    return About(
+def initial_metadata(wanted: ClusterResource, owner: Owner, fingerprint: str) -> ClusterMetadata:
+    """Build the metadata that is stored before creation starts."""
+    return ClusterMetadata(
         wanted.driver,
         wanted.full_name,
         owner.environment,
@@ -97,13 +98,19 @@ def begun(wanted: ClusterResource, owner: Owner, fingerprint: str) -> About:
     )
 
 
-def finished(about: About, identity: str, network_server: str) -> About:
-    return replace(about, made=True, id=identity, network_server=network_server)
+def mark_created(metadata: ClusterMetadata, identity: str, network_server: str) -> ClusterMetadata:
+    return replace(metadata, made=True, id=identity, network_server=network_server)
 
 
 def not_ours(what: str, name: str, why: str, hint: str) -> NotOurs:
-    return NotOurs("FG0701", f"{what}: cluster {name!r} is not ours", why=why, hint=hint, changed=False)
+    return NotOurs(
+        "FG0701",
+        f"{what}: cluster {name!r} does not belong to this environment",
+        why=why,
+        hint=hint,
+        changed=False,
+    )
 
 
-def whose(owner: Owner | None) -> str:
-    return "no environment of Forge" if owner is None else f"environment {owner.environment!r}"
+def describe_owner(owner: Owner | None) -> str:
+    return "no Forge environment" if owner is None else f"environment {owner.environment!r}"

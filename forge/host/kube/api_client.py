@@ -21,7 +21,7 @@ from kubernetes.client.rest import RESTResponse
 from kubernetes.config.config_exception import ConfigException
 from kubernetes.config.kube_config import KubeConfigLoader
 
-from forge.host.kube.kubeconfig import Config, Unusable
+from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 
 CONNECT_TIMEOUT_S = 5.0
 _READ_TIMEOUT_S = 30.0
@@ -33,17 +33,17 @@ _LOADER_LOCK = threading.Lock()
 class ContextApiClient(ApiClient):
     """An ApiClient that never retries. Resolve an `exec` user first, with exec_plugin.py."""
 
-    def __init__(self, context: Config) -> None:
-        """Raises Unusable."""
+    def __init__(self, context: KubeContext) -> None:
+        """Raises InvalidKubeconfig."""
         try:
             configuration, tls = _load(context)
             _configure_proxy(configuration)
             super().__init__(configuration)
             self._impersonation = tuple(_impersonation_headers(context.user))
         except ssl.SSLError:
-            raise Unusable("a certificate or key is not valid PEM, or they do not match") from None
+            raise InvalidKubeconfig("a certificate or key is not valid PEM, or they do not match") from None
         except (ConfigException, OSError, ValueError, TypeError, AttributeError) as error:
-            raise Unusable(str(error)) from None
+            raise InvalidKubeconfig(str(error)) from None
         self.user_agent = "praxis-forge"
         self.rest_client.pool_manager.connection_pool_kw["ssl_context"] = tls
 
@@ -80,9 +80,9 @@ def _yaml_compatible_json(body: Any) -> bytes:
     return _NOT_PRINTABLE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode()
 
 
-def _load(context: Config) -> tuple[Configuration, ssl.SSLContext]:
+def _load(context: KubeContext) -> tuple[Configuration, ssl.SSLContext]:
     if "://" not in context.server:  # kubectl uses plain HTTP then, and sends no credentials
-        context = replace(context.at(f"http://{context.server}"), user={})
+        context = replace(context.with_server(f"http://{context.server}"), user={})
     if not context.server.startswith(("https://", "http://")):
         raise ValueError(f"the server is not an HTTP or HTTPS URL: {context.server}")
     user = {**context.user, "token": _token(context.user), "tokenFile": "", "auth-provider": "", "exec": ""}

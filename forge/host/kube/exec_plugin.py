@@ -22,7 +22,7 @@ from kubernetes.config.exec_provider import ExecProvider
 from kubernetes.config.kube_config import ConfigNode
 
 from forge.errors import OperationFailed, ToolMissing
-from forge.host.kube.kubeconfig import Config, Unusable
+from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.host.kube.threads import CallAbandoned, call_until
 
 TIMEOUT_S = 60.0
@@ -48,11 +48,11 @@ _cache: dict[str, ExecCredential] = {}
 _locks: dict[str, threading.Lock] = {}
 
 
-def get_credential(context: Config, rejected: ExecCredential | None = None) -> ExecCredential | None:
+def get_credential(context: KubeContext, rejected: ExecCredential | None = None) -> ExecCredential | None:
     """Return the cached credential, or run the plugin if it has expired or is the *rejected* one.
 
     Returns None without a plugin, or if the user has a static credential, which kubectl prefers too.
-    Raises Unusable, ToolMissing FG0741, OperationFailed FG0753.
+    Raises InvalidKubeconfig, ToolMissing FG0741, OperationFailed FG0753.
     """
     plugin = context.user.get("exec")
     if not plugin or any(context.user.get(key) for key in ("token", "tokenFile", "client-certificate-data")):
@@ -85,17 +85,19 @@ def _run(plugin: Any, cluster: Mapping[str, Any]) -> ExecCredential:
 
 def _provider(plugin: Any, cluster: Mapping[str, Any], *, interactive: bool) -> ExecProvider:
     if not isinstance(plugin, dict) or not plugin.get("command"):
-        raise Unusable("exec has no command")
+        raise InvalidKubeconfig("exec has no command")
     if plugin.get("apiVersion") not in _VERSIONS:
-        raise Unusable(f"exec has apiVersion {plugin.get('apiVersion')!r}; use {' or '.join(_VERSIONS)}")
+        raise InvalidKubeconfig(
+            f"exec has apiVersion {plugin.get('apiVersion')!r}; use {' or '.join(_VERSIONS)}"
+        )
     if plugin.get("interactiveMode") == "Always" and not interactive:
-        raise Unusable(f"the credential plugin {plugin['command']} needs a terminal")
+        raise InvalidKubeconfig(f"the credential plugin {plugin['command']} needs a terminal")
     try:
         env = [{"name": row["name"], "value": str(row.get("value") or "")} for row in plugin.get("env") or ()]
         config = {**plugin, "env": env, "args": [str(argument) for argument in plugin.get("args") or ()]}
         return ExecProvider(ConfigNode("exec", config), None, ConfigNode("cluster", dict(cluster)))
     except (ConfigException, KeyError, TypeError):
-        raise Unusable("exec has malformed env or args") from None
+        raise InvalidKubeconfig("exec has malformed env or args") from None
 
 
 def _parse(plugin: Mapping[str, Any], status: Mapping[str, Any]) -> ExecCredential:

@@ -19,12 +19,12 @@ import yaml
 _PEM_FILES = ("certificate-authority", "client-certificate", "client-key")
 
 
-class Unusable(Exception):
+class InvalidKubeconfig(Exception):
     """A kubeconfig is unreadable, incomplete or invalid."""
 
 
 @dataclass(frozen=True, slots=True)
-class Config:
+class KubeContext:
     """A kubeconfig context with the fields of its cluster and user."""
 
     context: str
@@ -41,10 +41,10 @@ class Config:
         """The CA certificates as PEM; empty if the system's trust store applies."""
         return base64.b64decode(self.cluster.get("certificate-authority-data") or "")
 
-    def at(self, server: str) -> Config:
+    def with_server(self, server: str) -> KubeContext:
         return replace(self, cluster={**self.cluster, "server": server})
 
-    def renamed(self, context: str) -> Config:
+    def with_name(self, context: str) -> KubeContext:
         return replace(self, context=context)
 
     def text(self) -> bytes:
@@ -52,7 +52,7 @@ class Config:
         return serialize([self])
 
 
-def serialize(contexts: Sequence[Config]) -> bytes:
+def serialize(contexts: Sequence[KubeContext]) -> bytes:
     """Build a kubeconfig, as JSON, whose current context is the first one."""
     document: dict[str, Any] = {
         "apiVersion": "v1",
@@ -70,14 +70,14 @@ def serialize(contexts: Sequence[Config]) -> bytes:
     return json.dumps(document, indent=1).encode() + b"\n"
 
 
-def read(path: Path, context: str | None = None) -> Config:
-    """Read a context from one file, by default its current one. Raises Unusable."""
+def read(path: Path, context: str | None = None) -> KubeContext:
+    """Read a context from one file, by default its current one. Raises InvalidKubeconfig."""
     document = _load(path)
     return pick(document, context or str(document.get("current-context") or ""), str(path))
 
 
-def extract(context: str, environ: Mapping[str, str]) -> Config:
-    """Read a context from the user's files. The first file to define a name wins. Raises Unusable."""
+def extract(context: str, environ: Mapping[str, str]) -> KubeContext:
+    """Read a context from the user's files. A name's first definition wins. Raises InvalidKubeconfig."""
     files = paths(environ)
     documents = [_load(path) for path in files if path.exists()]
     merged = {
@@ -121,7 +121,7 @@ def _load(path: Path) -> dict[str, Any]:
     try:
         document = parse(_read_bytes(path))
     except ValueError as error:
-        raise Unusable(f"{path} is not a kubeconfig: {error}") from error
+        raise InvalidKubeconfig(f"{path} is not a kubeconfig: {error}") from error
     directory = path.absolute().parent
     for entry in (*_entries(document, "clusters"), *_entries(document, "users")):
         fields = entry.get("cluster") or entry.get("user")
@@ -134,16 +134,18 @@ def _load(path: Path) -> dict[str, Any]:
     return document
 
 
-def pick(document: Mapping[str, Any], context: str, source: str) -> Config:
-    """Select a context and embed its certificates and key. Raises Unusable."""
+def pick(document: Mapping[str, Any], context: str, source: str) -> KubeContext:
+    """Select a context and embed its certificates and key. Raises InvalidKubeconfig."""
     selected = _lookup(document, "context", context)
     if selected is None:
-        raise Unusable(f"{source} has no context {context!r}")
+        raise InvalidKubeconfig(f"{source} has no context {context!r}")
     cluster = _lookup(document, "cluster", str(selected.get("cluster")))
     user = _lookup(document, "user", str(selected.get("user"))) or {}
     if cluster is None or not cluster.get("server"):
-        raise Unusable(f"{source} has no cluster {selected.get('cluster')!r} with a server")
-    return Config(context, _embed_files(cluster), _embed_files(user), str(selected.get("namespace") or ""))
+        raise InvalidKubeconfig(f"{source} has no cluster {selected.get('cluster')!r} with a server")
+    return KubeContext(
+        context, _embed_files(cluster), _embed_files(user), str(selected.get("namespace") or "")
+    )
 
 
 def _entries(document: Mapping[str, Any], section: str) -> list[dict[str, Any]]:
@@ -166,7 +168,7 @@ def _embed_files(fields: dict[str, Any]) -> dict[str, Any]:
         try:
             base64.b64decode("".join(str(fields.get(f"{name}-data") or "").split()), validate=True)
         except ValueError:
-            raise Unusable(f"{name}-data is not valid base64") from None
+            raise InvalidKubeconfig(f"{name}-data is not valid base64") from None
     return fields
 
 
@@ -174,4 +176,4 @@ def _read_bytes(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except OSError as error:
-        raise Unusable(f"{path}: {error.strerror}") from error
+        raise InvalidKubeconfig(f"{path}: {error.strerror}") from error

@@ -58,7 +58,7 @@ class ApiSession:
             if credential := exec_plugin.get_credential(context, rejected):
                 context = replace(context, user={**context.user, **credential.user})
             self._client = DynamicClient(ContextApiClient(context), discoverer=_UncachedDiscoverer)
-        except kubeconfig.Unusable as error:
+        except kubeconfig.InvalidKubeconfig as error:
             raise errors.unusable_kubeconfig(self._path, str(error)) from None
         self._version, self._credential = version, credential
         self._is_renewable = bool(credential or context.user.get("tokenFile"))

@@ -1,7 +1,7 @@
-"""The user's own kubeconfig file: changed only when asked, by kubectl's rules, and never left half written.
+"""Update the user's own kubeconfig atomically, under kubectl's lock.
 
-kubectl and kind lock `config` by making `config.lock`, and know no owner of it: a lock that a killed
-program left stays. Forge waits for it, and then says so; it never takes one away.
+kubectl and kind lock `config` by creating `config.lock`, which names no owner and survives a kill. Forge
+waits for that lock and then reports it, but never removes it.
 """
 
 from __future__ import annotations
@@ -14,17 +14,18 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+import yaml
+
 from forge.errors import OperationFailed
 from forge.host.kube import kubeconfig
 from forge.plan.kubeconfigs import KubeconfigDocument, is_empty
 
 LOCK_S = 10.0
-"""How long to wait for somebody else's lock: kubectl holds it for milliseconds."""
+"""How long to wait for the lock. kubectl holds it for milliseconds."""
 
 
 def users_file(environ: Mapping[str, str], home: Path) -> Path:
-    """Where kubectl would write: of KUBECONFIG the first file that exists, else its last; without it
-    ~/.kube/config."""
+    """Return the file that kubectl writes: KUBECONFIG's first existing or last entry, or ~/.kube/config."""
     named = [Path(part) for part in environ.get("KUBECONFIG", "").split(os.pathsep) if part]
     if not named:
         return home / ".kube" / "config"
@@ -32,20 +33,18 @@ def users_file(environ: Mapping[str, str], home: Path) -> Path:
 
 
 def change(
-    file: Path, into: Callable[[KubeconfigDocument], KubeconfigDocument], *, wait_s: float = LOCK_S
+    file: Path, transform: Callable[[KubeconfigDocument], KubeconfigDocument], *, wait_s: float = LOCK_S
 ) -> None:
-    """Replaces the file's document by what `into` makes of it, under its lock. A file that has nothing
-    any more is taken away; a new one is readable for its owner alone.
+    """Apply *transform* to the file under its lock. An emptied file is deleted; a new one gets mode 0600.
 
-    Raises OperationFailed FG0778 (locked), FG0786 (unreadable, unwritable); the file is as it was then,
-    also where `into` raises.
+    Raises OperationFailed FG0778 if locked, FG0786 if unreadable or unwritable. Errors leave it unchanged.
     """
-    path = Path(os.path.realpath(file))  # a link stays one
+    path = Path(os.path.realpath(file))  # keep a symlink intact
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with _locked(path, wait_s):
+        with _lock(path, wait_s):
             before = read(path)
-            after = into(before)
+            after = transform(before)
             if is_empty(after) and not is_empty(before):
                 path.unlink(missing_ok=True)
             elif after != before:
@@ -55,7 +54,7 @@ def change(
 
 
 def read(path: Path) -> KubeconfigDocument:
-    """The document of a kubeconfig; empty where there is no file. Raises OperationFailed FG0786."""
+    """Parse a kubeconfig; a missing file is empty. Raises OperationFailed FG0786."""
     try:
         return kubeconfig.parse(path.read_bytes())
     except FileNotFoundError:
@@ -65,7 +64,7 @@ def read(path: Path) -> KubeconfigDocument:
 
 
 def export(path: Path, document: KubeconfigDocument) -> None:
-    """Writes a file of its own, 0600. Raises OperationFailed FG0786."""
+    """Write a standalone kubeconfig with mode 0600. Raises OperationFailed FG0786."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         _write(path, _text(document), mode=0o600)
@@ -74,13 +73,11 @@ def export(path: Path, document: KubeconfigDocument) -> None:
 
 
 def text(document: KubeconfigDocument) -> str:
-    """As people read it."""
+    """Format a kubeconfig as YAML."""
     return _text(document).decode()
 
 
 def _text(document: KubeconfigDocument) -> bytes:
-    import yaml
-
     plain: Any = json.loads(json.dumps(document))
     return bytes(yaml.safe_dump(plain, sort_keys=False, allow_unicode=True, encoding="utf-8"))
 
@@ -105,12 +102,12 @@ def _write(path: Path, data: bytes, mode: int | None = None) -> None:
 
 
 @contextmanager
-def _locked(path: Path, wait_s: float) -> Iterator[None]:
+def _lock(path: Path, wait_s: float) -> Iterator[None]:
     lock = path.with_name(f"{path.name}.lock")
-    until, wait = time.monotonic() + wait_s, 0.01
-    while not _made(lock):
-        if time.monotonic() >= until:
-            raise _is_locked(path, lock)
+    deadline, wait = time.monotonic() + wait_s, 0.01
+    while not _try_create(lock):
+        if time.monotonic() >= deadline:
+            raise _lock_error(path, lock)
         time.sleep(wait)
         wait = min(wait * 2, 0.2)
     try:
@@ -120,7 +117,7 @@ def _locked(path: Path, wait_s: float) -> Iterator[None]:
             lock.unlink()
 
 
-def _made(lock: Path) -> bool:
+def _try_create(lock: Path) -> bool:
     try:
         os.close(os.open(lock, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
     except FileExistsError:
@@ -128,15 +125,15 @@ def _made(lock: Path) -> bool:
     return True
 
 
-def _is_locked(path: Path, lock: Path) -> OperationFailed:
+def _lock_error(path: Path, lock: Path) -> OperationFailed:
     age = ""
     with suppress(OSError):
-        age = f", made {max(0.0, time.time() - lock.stat().st_mtime):.0f} s ago"
+        age = f", created {max(0.0, time.time() - lock.stat().st_mtime):.0f} s ago"
     return OperationFailed(
         "FG0778",
         f"{path} is locked",
         why=f"{lock} exists{age}",
-        hint="if no kubectl, kind or helm runs now, a killed one left it: remove it and run this again",
+        hint="if no kubectl, kind or helm is running, the lock is stale: remove it and try again",
         changed=False,
     )
 
@@ -146,6 +143,6 @@ def _unusable(path: Path, why: str) -> OperationFailed:
         "FG0786",
         f"cannot use the kubeconfig {path}",
         why=why,
-        hint="put it right, or name another with KUBECONFIG",
+        hint="fix the file, or set KUBECONFIG to another one",
         changed=False,
     )

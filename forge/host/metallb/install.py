@@ -1,9 +1,7 @@
-"""The Balancers port: MetalLB in KIND clusters, and the same two objects in embedded ones.
+"""Install MetalLB and its address pool. Embedded clusters get only the pool and its advertisement.
 
-    manifest ──► controller available ──► pool and announcement, until MetalLB's webhook lets them pass
-
-A controller that is available does not serve its webhook yet, for a few seconds or half a minute. That the
-objects are accepted is the only sign that it does, so they are sent again as long as the refusal may pass.
+MetalLB's webhook starts up to 30 s after its controller is available, and has no readiness signal. The pool
+is therefore applied repeatedly until the webhook accepts it.
 """
 
 from __future__ import annotations
@@ -12,6 +10,8 @@ import os
 import time
 from collections.abc import Sequence
 from typing import Any
+
+import yaml
 
 from forge.errors import Interrupted, OperationFailed
 from forge.host.metallb import manifest_cache
@@ -27,14 +27,14 @@ POOL = "forge-pool"
 _VERSION = metallb.VERSION
 _ACCEPT_S = 180.0
 _AVAILABLE_S = 300.0
-"""An image of 60 MB must come through a slow line first."""
+"""Allows for pulling a 60 MB image over a slow link."""
 
-_FIRST_S = 0.5
-_SLOWEST_S = 5.0
+_FIRST_DELAY_S = 0.5
+_MAX_DELAY_S = 5.0
 
 
 class MetalLB:
-    """available_s, accept_s: how long its controllers, and its webhook after them, are waited for."""
+    """The load-balancer adapter. available_s, accept_s: timeouts for the controllers and the webhook."""
 
     def __init__(self, available_s: float = _AVAILABLE_S, accept_s: float = _ACCEPT_S) -> None:
         self._available_s = available_s
@@ -45,7 +45,7 @@ class MetalLB:
     ) -> tuple[ObjectRef, ...]:
         if wanted.manifest is not None:
             self._install(wanted.manifest, wanted.cluster, owner, kube, progress, cancel)
-        return self._accepted(wanted, owner, kube, progress, cancel)
+        return self._apply_pool(wanted, owner, kube, progress, cancel)
 
     def _install(
         self,
@@ -72,39 +72,38 @@ class MetalLB:
             if found is not None and is_available(found):
                 return
         if cancel.is_set():
-            raise _stopped(cluster)
+            raise _interrupted(cluster)
         why = f"{_replicas(found)} after {self._available_s:.0f} s"
         raise _not_ready(
             cluster, f"deployment {NAMESPACE}/{name}", why, kube.events(NAMESPACE, "Deployment", name)
         )
 
-    def _accepted(
+    def _apply_pool(
         self, wanted: BalancerResource, owner: Owner, kube: Kube, progress: Progress, cancel: Cancel
     ) -> tuple[ObjectRef, ...]:
-        until, pause, said = time.monotonic() + self._accept_s, _FIRST_S, ""
+        deadline, pause, reported = time.monotonic() + self._accept_s, _FIRST_DELAY_S, ""
         while True:
             try:
                 refs = kube.apply(objects_of(wanted), owner=owner, progress=progress, cancel=cancel)
                 return tuple(ref for ref in refs if ref.kind in metallb.KINDS)
-            except OperationFailed as refused:
-                if not (refused.may_pass and "webhook" in refused.why):
+            except OperationFailed as error:
+                if not (error.may_pass and "webhook" in error.why):
                     raise
                 if cancel.is_set():
-                    raise _stopped(wanted.cluster) from refused
-                if time.monotonic() > until:
-                    why = refused.why or refused.what
-                    raise _not_ready(wanted.cluster, "its webhook", why, ()) from refused
-                if refused.why != said:
-                    said = refused.why
-                    progress(f"waiting for MetalLB's webhook ({said})")
+                    raise _interrupted(wanted.cluster) from error
+                if time.monotonic() > deadline:
+                    why = error.why or error.what
+                    raise _not_ready(wanted.cluster, "its webhook", why, ()) from error
+                if error.why != reported:
+                    reported = error.why
+                    progress(f"waiting for MetalLB's webhook ({reported})")
             if cancel.wait(pause):
-                raise _stopped(wanted.cluster)
-            pause = min(_SLOWEST_S, pause * 1.5)
+                raise _interrupted(wanted.cluster)
+            pause = min(_MAX_DELAY_S, pause * 1.5)
 
 
 def objects_of(wanted: BalancerResource) -> list[Object]:
-    """The pool, the announcement of this pool alone, and their namespace and kinds where no manifest
-    makes them."""
+    """Build the IPAddressPool and L2Advertisement, and without a manifest their namespace and CRDs."""
     return [
         *(metallb.definitions() if wanted.manifest is None else ()),
         {
@@ -123,18 +122,16 @@ def objects_of(wanted: BalancerResource) -> list[Object]:
 
 
 def documents(data: bytes, manifest: PinnedFile) -> list[Object]:
-    """The objects of a manifest. Raises OperationFailed FG0714 for what is none."""
-    import yaml
-
+    """Parse a manifest into objects. Raises OperationFailed FG0714."""
     where = manifest.path or manifest.url or ""
     try:
         loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
         found: list[Any] = [d for d in yaml.load_all(data, loader) if d is not None]
     except yaml.YAMLError as error:
-        raise _no_manifest(where, str(error).splitlines()[0]) from error
+        raise _invalid_manifest(where, str(error).splitlines()[0]) from error
     for document in found:
         if not (isinstance(document, dict) and document.get("kind") and _name(document)):
-            raise _no_manifest(where, "a document of it is no object with a kind and a name")
+            raise _invalid_manifest(where, "a document lacks kind or metadata.name")
     return found
 
 
@@ -144,7 +141,7 @@ def _name(document: Object) -> Any:
 
 
 def is_available(deployment: Object) -> bool:
-    """Whether all its pods of its present form are."""
+    """Return whether all replicas of the Deployment's current generation are available."""
     spec, status = deployment.get("spec") or {}, deployment.get("status") or {}
     seen = status.get("observedGeneration", 0) >= deployment["metadata"].get("generation", 0)
     return bool(seen and (status.get("availableReplicas") or 0) >= spec.get("replicas", 1))
@@ -152,7 +149,7 @@ def is_available(deployment: Object) -> bool:
 
 def _replicas(deployment: Object | None) -> str:
     if deployment is None:
-        return "it is not there"
+        return "it does not exist"
     status, spec = deployment.get("status") or {}, deployment.get("spec") or {}
     return f"{status.get('availableReplicas') or 0} of {spec.get('replicas', 1)} pods are available"
 
@@ -162,21 +159,21 @@ def _not_ready(cluster: str, what: str, why: str, events: Sequence[str]) -> Oper
         "FG0716",
         f"the load balancer of cluster {cluster!r} did not become ready: {what}",
         why=why,
-        hint=f"look at it: praxis-forge cluster kubectl {cluster} -- -n {NAMESPACE} get pods,events",
+        hint=f"inspect it: praxis-forge cluster kubectl {cluster} -- -n {NAMESPACE} get pods,events",
         changed=True,
         detail=tuple(events),
     )
 
 
-def _no_manifest(where: str, why: str) -> OperationFailed:
+def _invalid_manifest(where: str, why: str) -> OperationFailed:
     return OperationFailed(
         "FG0714",
-        f"{where} is no manifest",
+        f"{where} is not a valid manifest",
         why=why,
         hint="name a YAML file of Kubernetes objects in spec.network.loadBalancer.manifest",
         changed=False,
     )
 
 
-def _stopped(cluster: str) -> Interrupted:
+def _interrupted(cluster: str) -> Interrupted:
     return Interrupted("FG0720", f"installing the load balancer of {cluster!r} was stopped", signal_number=2)

@@ -1,7 +1,6 @@
-"""Manifests by address or path, taken only when their bytes are the ones that were meant.
+"""Read the MetalLB manifest from a path or URL and verify its SHA-256.
 
-One by address is downloaded once and kept in the user's cache under its hash, so that the next lab needs no
-network, and whatever lies in the cache is checked again before it is used.
+Downloads are cached by checksum, so later labs need no network. Cached files are verified on every use.
 """
 
 from __future__ import annotations
@@ -11,46 +10,48 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
+import httpx
+
 from forge.errors import OperationFailed
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import PinnedFile
 
-_MOST_BYTES = 16 * 1024 * 1024
-"""MetalLB's manifest has 80 KB; a file this large is no manifest."""
+_MAX_BYTES = 16 * 1024 * 1024
+"""MetalLB's manifest is about 80 KB."""
 
 _TIMEOUT_S = 30.0
 
 
 def read(file: PinnedFile, environ: Mapping[str, str], progress: Progress) -> bytes:
-    """Its bytes. Raises OperationFailed FG0714 where they cannot be had, FG0715 where they are others."""
+    """Return the content. Raises OperationFailed FG0714 if unavailable, FG0715 on a checksum mismatch."""
     if file.path is not None:
-        return _checked(_local(Path(file.path)), file, file.path)
-    kept = cache(environ) / f"{(file.sha256 or '').lower()}.yaml"
+        return _verify(_local(Path(file.path)), file, file.path)
+    cached = cache(environ) / f"{(file.sha256 or '').lower()}.yaml"
     try:
-        data = kept.read_bytes()
+        data = cached.read_bytes()
         if _digest(data) == (file.sha256 or "").lower():
             return data
     except OSError:
         pass
-    data = _checked(_download(str(file.url), progress), file, str(file.url))
-    _keep(kept, data)
+    data = _verify(_download(str(file.url), progress), file, str(file.url))
+    _store(cached, data)
     return data
 
 
 def cache(environ: Mapping[str, str]) -> Path:
-    """The folder of what was downloaded, of the user whose environment this is."""
+    """Return the user's cache directory for manifests."""
     named = environ.get("XDG_CACHE_HOME", "")
     base = Path(named) if named.startswith("/") else Path(environ.get("HOME", "/")) / ".cache"
     return base / "praxis-forge" / "manifests"
 
 
-def _keep(kept: Path, data: bytes) -> None:
-    """A cache that cannot be written costs another download, nothing else."""
+def _store(cached: Path, data: bytes) -> None:
+    """Cache a download. A write error only costs another download, so it is ignored."""
     try:
-        kept.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        fresh = kept.with_suffix(f".{os.getpid()}.new")
+        cached.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        fresh = cached.with_suffix(f".{os.getpid()}.new")
         fresh.write_bytes(data)
-        fresh.replace(kept)
+        fresh.replace(cached)
     except OSError:
         return
 
@@ -63,19 +64,15 @@ def _local(path: Path) -> bytes:
 
 
 def _download(url: str, progress: Progress) -> bytes:
-    import httpx
-
     progress(f"downloading {url}")
     try:
-        with httpx.stream("GET", url, follow_redirects=True, timeout=_TIMEOUT_S) as answer:
-            answer.raise_for_status()
+        with httpx.stream("GET", url, follow_redirects=True, timeout=_TIMEOUT_S) as response:
+            response.raise_for_status()
             data = b""
-            for piece in answer.iter_bytes():
-                data += piece
-                if len(data) > _MOST_BYTES:
-                    raise _cannot_get(
-                        url, f"it is larger than {_MOST_BYTES // 2**20} MiB", "check the address"
-                    )
+            for chunk in response.iter_bytes():
+                data += chunk
+                if len(data) > _MAX_BYTES:
+                    raise _cannot_get(url, f"it is larger than {_MAX_BYTES // 2**20} MiB", "check the URL")
             return data
     except httpx.HTTPError as error:
         hint = "check the network, or download it elsewhere and name it with manifest.path"
@@ -84,14 +81,14 @@ def _download(url: str, progress: Progress) -> bytes:
         raise failed from error
 
 
-def _checked(data: bytes, file: PinnedFile, where: str) -> bytes:
+def _verify(data: bytes, file: PinnedFile, where: str) -> bytes:
     found = _digest(data)
     if file.sha256 is not None and found != file.sha256.lower():
         raise OperationFailed(
             "FG0715",
-            f"{where} is not the file that was meant",
-            why=f"its SHA-256 is {found}, and the file says {file.sha256.lower()}",
-            hint="if the change is known and right, write the new sha256 into forge.yaml",
+            f"{where} does not match its checksum",
+            why=f"its SHA-256 is {found}, but the pinned value is {file.sha256.lower()}",
+            hint="if you trust the new content, update sha256 in forge.yaml",
             changed=False,
         )
     return data

@@ -15,33 +15,33 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import CommandResult
 
 KEPT_LINES = 40
-"""Last lines of a command that are kept: enough for a traceback."""
+"""The length of the output tail, enough for a traceback."""
 MAX_LINE = 2000
 MAX_OUTPUT = 64 * 1024 * 1024
-"""Bytes of standard output that are kept whole, for `kubectl kustomize`."""
+"""The limit in bytes for the full stdout, which `kubectl kustomize` needs."""
 _TICK_S = 0.1
 _GRACE_S = 5.0
-_SHORTEST_MASK = 4
-"""Texts shorter than this are no secrets, and masking them would eat the output."""
+_MIN_SECRET_LENGTH = 4
+"""Masking shorter values would garble the output."""
 _CHUNK = 64 * 1024
 
 
 class CommandMonitor:
-    """A command under way: its lines as they come, its output, its end."""
+    """Report a running command's lines as progress and collect its result."""
 
     def __init__(
         self, child: spawn.Child, secrets: Collection[str], progress: Progress, cancel: Cancel
     ) -> None:
         self._child = child
-        self._secrets = sorted((s for s in secrets if len(s) >= _SHORTEST_MASK), key=len, reverse=True)
+        self._secrets = sorted((s for s in secrets if len(s) >= _MIN_SECRET_LENGTH), key=len, reverse=True)
         self._progress = progress
         self._cancel = cancel
         self._lines: deque[str] = deque(maxlen=KEPT_LINES)
         self._output = bytearray()
         self._open = {child.stdout: bytearray(), child.stderr: bytearray()}
 
-    def end(self, program: str) -> CommandResult:
-        """Waits for it. Raises Interrupted FG0757 once cancel is set; it and its group are gone then."""
+    def wait(self, program: str) -> CommandResult:
+        """Wait for the exit. On cancellation, stop the process group and raise Interrupted FG0757."""
         try:
             stopped = not self._follow()
             if stopped:
@@ -64,7 +64,7 @@ class CommandMonitor:
             readable, _, _ = select.select(waiting, [], [], _TICK_S)
             for pipe in readable:
                 if pipe in self._open:
-                    self._take(pipe)
+                    self._read(pipe)
         return True
 
     def _stop(self) -> None:
@@ -73,22 +73,22 @@ class CommandMonitor:
         _is_readable(self._child.exited, _GRACE_S)
 
     def _drain(self) -> None:
-        """What is left to read. Whoever holds the pipes open beyond its end is not waited for."""
+        """Read the remaining output without waiting for child processes that keep the pipes open."""
         for pipe in tuple(self._open):
             while pipe in self._open and _is_readable(pipe, 0.0):
-                self._take(pipe)
+                self._read(pipe)
         for rest in self._open.values():
             self._line(bytes(rest))
 
-    def _take(self, pipe: int) -> None:
-        piece = os.read(pipe, _CHUNK)
-        if not piece:
+    def _read(self, pipe: int) -> None:
+        chunk = os.read(pipe, _CHUNK)
+        if not chunk:
             self._line(bytes(self._open.pop(pipe)))
             return
         if pipe == self._child.stdout and len(self._output) < MAX_OUTPUT:
-            self._output += piece
-        *whole, rest = (bytes(self._open[pipe]) + piece).split(b"\n")
-        for line in whole:
+            self._output += chunk
+        *complete, rest = (bytes(self._open[pipe]) + chunk).split(b"\n")
+        for line in complete:
             self._line(line)
         self._open[pipe] = bytearray(rest[-MAX_LINE * 4 :])
 

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from forge.host.clusters import readiness
-from forge.host.clusters.api import Api, Silent, Stranger
+from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.kind import recovery
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.nodes import Node
-from forge.host.clusters.state_files import Folder
+from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.engine import Engine
 from forge.plan.interfaces.progress import Cancel, Progress
 
@@ -39,11 +39,11 @@ class NodeBoot:
     def seconds_left(self) -> float:
         return min(BOOT_S, max(self.started.values(), default=0.0) + BOOT_S - time.time())
 
-    def record(self, folder: Folder) -> None:
+    def record(self, folder: ClusterDirectory) -> None:
         """Remember that Forge has waited for this boot."""
         folder.write_file(_FILE, json.dumps(self.started).encode())
 
-    def is_new(self, folder: Folder) -> bool:
+    def is_new(self, folder: ClusterDirectory) -> bool:
         """Whether a node started recently, and after the boot that Forge last waited for."""
         try:
             return self.seconds_left > 0 and json.loads((folder.path / _FILE).read_bytes()) != self.started
@@ -58,14 +58,14 @@ class NodeBoot:
                 progress(f"waiting for {missing}")
                 reported = missing
             if cancel.wait(1.0):
-                raise readiness.stopped(cluster)
+                raise readiness.interrupted(cluster)
         return missing
 
-    def pending_workloads(self, api: Api, probe: AddressProbe) -> str:
+    def pending_workloads(self, api: ClusterApi, probe: AddressProbe) -> str:
         """Name a pod, controller or load-balancer address that is not back yet; empty when all are."""
         try:
             pods, services, lease = (api.get(path) for path in ("/api/v1/pods", "/api/v1/services", _LEASE))
-        except (Silent, Stranger) as error:
+        except (ApiUnreachable, WrongCluster) as error:
             return f"its API to answer ({error})"
         if pods[0] != 200 or services[0] != 200:
             return "its API to become ready"

@@ -1,7 +1,6 @@
-"""The `kind` command: found, given its configuration and an environment of its own, and its words read.
+"""Find the kind command, build its configuration and environment, and parse its output.
 
-Each run has a kubeconfig of its own in a folder of its own: kind locks the file that it writes by a second
-file without an owner, which a killed kind, or kubectl, leaves behind for ever.
+Each run gets a private kubeconfig, because a killed kind or kubectl leaves a lock file on a shared one.
 """
 
 from __future__ import annotations
@@ -23,22 +22,24 @@ from forge.plan.resources import ClusterResource
 API_VERSION = "kind.x-k8s.io/v1alpha4"
 _SHOWN_LINES = 20
 _STEP = re.compile(r"^\s*[•✓✗]\s*(.+?)\s*$")
-_NOT_WORDS = re.compile(r"[^\x20-\x7e]+")
-_ENGINE_GONE = ("Cannot connect to the Docker daemon", "error during connect", "connection refused")
-"""What the engine's client says while the engine restarts: then it is tried again."""
+_NON_ASCII = re.compile(r"[^\x20-\x7e]+")
+_ENGINE_UNREACHABLE = ("Cannot connect to the Docker daemon", "error during connect", "connection refused")
+"""Messages of the engine's CLI during a daemon restart, after which creation is retried."""
 
-_OURS = ("KIND_", "KUBE", "DOCKER_DEFAULT_PLATFORM")
+_OVERRIDDEN_PREFIXES = ("KIND_", "KUBE", "DOCKER_DEFAULT_PLATFORM")
 
 
 def program(environ: Mapping[str, str]) -> str:
-    """The kind binary: FORGE_KIND, or the one on PATH. Raises ToolMissing FG0700."""
+    """Return the path of FORGE_KIND, or of kind on PATH. Raises ToolMissing FG0700."""
     named = environ.get("FORGE_KIND", "")
     found = shutil.which(named or "kind", path=environ.get("PATH"))
     if found is None:
         raise ToolMissing(
             "FG0700",
             "the kind command is missing",
-            why=f"FORGE_KIND names {named!r}, which is no program" if named else "there is no kind on PATH",
+            why=f"FORGE_KIND names {named!r}, which is not an executable"
+            if named
+            else "there is no kind on PATH",
             hint="install it (https://kind.sigs.k8s.io), set FORGE_KIND to it, or use --runtime embedded",
             changed=False,
         )
@@ -46,8 +47,7 @@ def program(environ: Mapping[str, str]) -> str:
 
 
 def configuration(wanted: ClusterResource) -> str:
-    """kind's configuration: what the file passes through, with the nodes that Forge counts. JSON, which
-    is YAML too."""
+    """Build kind's configuration, as JSON, from kindConfig and the node counts."""
     nodes = [{"role": "control-plane"}] * wanted.control_planes + [{"role": "worker"}] * wanted.workers
     own: dict[str, Any] = {"kind": "Cluster", "apiVersion": API_VERSION}
     given = {key: plain(value) for key, value in wanted.kind_config.items() if key not in own}
@@ -55,7 +55,7 @@ def configuration(wanted: ClusterResource) -> str:
 
 
 def plain(value: Any) -> Any:
-    """Frozen mappings and tuples as JSON has them."""
+    """Convert frozen mappings and tuples to dicts and lists."""
     match value:
         case Mapping():
             return {str(key): plain(inner) for key, inner in value.items()}
@@ -65,8 +65,8 @@ def plain(value: Any) -> Any:
             return value
 
 
-def has_network_of_its_own(wanted: ClusterResource) -> bool:
-    """Whether kind gives it a CNI; without one no node becomes Ready until the user's own is there."""
+def has_default_cni(wanted: ClusterResource) -> bool:
+    """Return whether kind installs a CNI. Without one, nodes stay NotReady until the user adds theirs."""
     networking = wanted.kind_config.get("networking") or {}
     return not (isinstance(networking, Mapping) and networking.get("disableDefaultCNI"))
 
@@ -88,39 +88,39 @@ def require_local_engine(engine: Engine, cluster: str) -> None:
 
 
 def environment(outer: Mapping[str, str], engine: Engine, network: str | None) -> dict[str, str]:
-    """Return the caller's environment, with kind pointed at this engine and network."""
-    kept = {key: value for key, value in outer.items() if not key.startswith(_OURS)}
+    """Build kind's environment without variables that would select another engine, network or kubeconfig."""
+    kept = {key: value for key, value in outer.items() if not key.startswith(_OVERRIDDEN_PREFIXES)}
     kept |= {**engine.environ(), "KIND_EXPERIMENTAL_PROVIDER": engine.runtime}
     if network is not None:
         kept[f"KIND_EXPERIMENTAL_{engine.runtime.upper()}_NETWORK"] = network
     return kept
 
 
-def steps(progress: Progress) -> Callable[[str], None]:
-    """Takes kind's lines and passes on its steps, each once: `preparing nodes`."""
-    said: set[str] = set()
+def progress_parser(progress: Progress) -> Callable[[str], None]:
+    """Return a line handler that reports each kind step, such as `preparing nodes`, once."""
+    reported: set[str] = set()
 
-    def tell(line: str) -> None:
+    def on_line(line: str) -> None:
         match = _STEP.match(line)
-        step = _NOT_WORDS.sub("", match[1]).strip(" .") if match else ""
-        if step and step not in said:
-            said.add(step)
+        step = _NON_ASCII.sub("", match[1]).strip(" .") if match else ""
+        if step and step not in reported:
+            reported.add(step)
             progress(step[:1].lower() + step[1:])
 
-    return tell
+    return on_line
 
 
-def failed(cluster: str, ended: Ended, why: str = "") -> OperationFailed:
-    """Its failure with the command to paste and its last lines. why: where it is not in these."""
+def creation_error(cluster: str, ended: Ended, why: str = "") -> OperationFailed:
+    """Build an error with kind's command line and last output. *why* overrides the reason in the output."""
     errors = [line for line in ended.lines if line.startswith("ERROR")]
     last = errors[-1] if errors else ended.last_line
     error = OperationFailed(
         "FG0702",
-        f"kind could not make cluster {cluster!r}",
-        why=why or last.removeprefix("ERROR: ") or f"it ended with {ended.code}",
-        hint="its last lines are below; what it had made is gone again",
+        f"kind could not create cluster {cluster!r}",
+        why=why or last.removeprefix("ERROR: ") or f"kind exited with {ended.code}",
+        hint="see kind's output below; the partly created cluster was removed",
         changed=False,
         detail=(ended.pasteable, *ended.lines[-_SHOWN_LINES:]),
     )
-    error.may_pass = any(word in line for line in ended.lines for word in _ENGINE_GONE)
+    error.may_pass = any(word in line for line in ended.lines for word in _ENGINE_UNREACHABLE)
     return error

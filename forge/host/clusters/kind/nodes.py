@@ -1,7 +1,6 @@
-"""The node containers of KIND clusters on an engine: found by kind's labels, owned by their network.
+"""Find, start, stop and remove the node containers of KIND clusters.
 
-kind gives its containers no label of ours. What is ours beyond doubt is the network that they sit on,
-which carries the environment's labels and was made for it alone.
+kind cannot add Forge's labels to its containers, so ownership comes from the labels of their network.
 """
 
 from __future__ import annotations
@@ -26,9 +25,11 @@ _QUIET_S = 0.3
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One container. role: `control-plane`, `worker`, `external-load-balancer`. state: the engine's
-    word. networks: ids, or names while it was never started (engines settle the id then). port: of this
-    machine on which its API is published, None for none."""
+    """A node container.
+
+    role: `control-plane`, `worker` or `external-load-balancer`. networks: IDs, or names before its first
+    start. port: the host port of its API server, if published.
+    """
 
     id: str
     name: str
@@ -45,16 +46,16 @@ class Node:
 
 
 def find(engine: Engine, cluster: str | None = None) -> dict[str, tuple[Node, ...]]:
-    """Nodes by cluster, of one cluster or of all; control planes first, as they are to be started."""
+    """Return the nodes of one or all clusters, by cluster name and in start order."""
     label = CLUSTER if cluster is None else f"{CLUSTER}={cluster}"
     found: dict[str, list[Node]] = {}
     for container in engine.containers(("label", label)):
         node = _node(container)
         found.setdefault(node.cluster, []).append(node)
-    return {name: tuple(sorted(nodes, key=_place)) for name, nodes in found.items()}
+    return {name: tuple(sorted(nodes, key=_start_order)) for name, nodes in found.items()}
 
 
-def _place(node: Node) -> tuple[int, str]:
+def _start_order(node: Node) -> tuple[int, str]:
     order = ("external-load-balancer", "control-plane")
     return (order.index(node.role) if node.role in order else len(order), node.name)
 
@@ -75,7 +76,7 @@ def _node(container: ContainerInfo) -> Node:
 
 
 def owners(engine: Engine) -> dict[str, Owner]:
-    """Network id, and name where only one has it, -> whose it is, of the networks of environments."""
+    """Map the ID of each Forge network, and its name if unique, to its environment."""
     found = engine.networks()
     names = Counter(n.name for n in found)
     owned: dict[str, Owner] = {}
@@ -89,27 +90,27 @@ def owners(engine: Engine) -> dict[str, Owner]:
 
 
 def owner_of(nodes: Iterable[Node], networks: Mapping[str, Owner]) -> Owner | None:
-    """Whose they are by their network, None where they are nobody's, or not all the same one's."""
+    """Return the environment that owns the network of all these nodes, or None."""
     each = {next((networks[i] for i in node.networks if i in networks), None) for node in nodes}
     return each.pop() if len(each) == 1 else None
 
 
 def server(nodes: Iterable[Node]) -> str | None:
-    """Where the API is published on this machine; None while it is not."""
+    """Return the API server's published URL, or None if it is not published."""
     by_role = {node.role: node for node in reversed(tuple(nodes)) if node.port}
     front = by_role.get("external-load-balancer") or by_role.get("control-plane")
     return None if front is None else f"https://{front.bind}:{front.port}"
 
 
 def network_server(nodes: Iterable[Node]) -> str:
-    """Where containers of the same network reach the API: by the name that the engine resolves."""
+    """Return the API server's URL for containers on the same network."""
     names = {node.role: node.name for node in reversed(tuple(nodes))}
     front = names.get("external-load-balancer") or names.get("control-plane") or ""
     return f"https://{front}:{_API_PORT}"
 
 
 def start(engine: Engine, nodes: Collection[Node]) -> None:
-    """Starts those that do not run, in their order: a restart gives addresses in that order again."""
+    """Start the stopped nodes in order, so that they get the same addresses again."""
     for node in nodes:
         if not node.running:
             _start(engine, node)
@@ -123,12 +124,12 @@ def _start(engine: Engine, node: Node) -> None:
 
 
 def restart(engine: Engine, nodes: Collection[Node]) -> None:
-    _at_once(nodes, lambda n: engine.call(lambda client: client.container.restart(n.id, time=_STOP_S)))
+    _in_parallel(nodes, lambda n: engine.call(lambda client: client.container.restart(n.id, time=_STOP_S)))
 
 
 def stop(engine: Engine, nodes: Collection[Node]) -> None:
-    """Those that are gone, or stand still, are a success."""
-    _at_once(nodes, lambda n: _stop(engine, n))
+    """Stop the nodes, ignoring missing and already stopped ones."""
+    _in_parallel(nodes, lambda n: _stop(engine, n))
 
 
 def _stop(engine: Engine, node: Node) -> None:
@@ -140,8 +141,8 @@ def _stop(engine: Engine, node: Node) -> None:
 
 
 def remove(engine: Engine, nodes: Collection[Node]) -> None:
-    """With their anonymous volumes. Those that are gone are a success."""
-    _at_once(nodes, lambda n: _remove(engine, n))
+    """Remove the nodes and their anonymous volumes, ignoring missing ones."""
+    _in_parallel(nodes, lambda n: _remove(engine, n))
 
 
 def _remove(engine: Engine, node: Node) -> None:
@@ -152,18 +153,20 @@ def _remove(engine: Engine, node: Node) -> None:
 
 
 def remove_all(engine: Engine, cluster: str, within_s: float = 10.0) -> None:
-    """Removes all nodes of a cluster whose maker was just killed. A request of its own may still be with
-    the engine, so it looks again until nothing new has come for a moment."""
+    """Remove a cluster's nodes after kind was killed.
+
+    The engine may still be creating one, so repeat until none has appeared for a moment.
+    """
     until, quiet = time.monotonic() + within_s, 0.0
     while quiet < _QUIET_S and time.monotonic() < until:
         nodes = find(engine, cluster).get(cluster, ())
-        with suppress(EngineError):  # one that is just being made; it is there in the next look
+        with suppress(EngineError):  # still being created; the next pass removes it
             remove(engine, nodes)
         quiet = 0.0 if nodes else quiet + 0.1
         time.sleep(0.1)
 
 
-def _at_once(nodes: Collection[Node], act: Callable[[Node], object]) -> None:
+def _in_parallel(nodes: Collection[Node], act: Callable[[Node], object]) -> None:
     if not nodes:
         return
     with ThreadPoolExecutor(len(nodes)) as pool:

@@ -1,4 +1,4 @@
-"""What clusters of real KIND are made with: the command, the test node's image, a labelled network."""
+"""Fixtures for the cluster driver tests."""
 
 from __future__ import annotations
 

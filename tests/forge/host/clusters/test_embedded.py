@@ -1,4 +1,4 @@
-"""Embedded clusters keep the Clusters contract, and come back from whatever befalls their daemons."""
+"""The embedded cluster driver, with real daemons."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ import pytest
 from forge.embedded.process import procfs, wire
 from forge.embedded.process.client import Client
 from forge.errors import OperationFailed
-from forge.host.clusters.api import Api
+from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.drivers import open_clusters
 from forge.host.embedded import EmbeddedHost
 from forge.host.kube import kubeconfig
@@ -125,7 +125,7 @@ class TestEmbeddedClusters(ClustersContract):
         about = json.loads((folder / "about.json").read_text())
         (folder / "about.json").write_text(json.dumps({**about, "made": False}))
         found = look(make("east"))[EAST]
-        assert (found.phase, found.detail) == (Phase.BROKEN, "its creation was cut off")
+        assert (found.phase, found.detail) == (Phase.BROKEN, "its creation was interrupted")
         assert create(make("east")) != first
 
     def test_it_outlives_the_command_that_made_it(self, make: Make, look: Any, state_dir: Path) -> None:
@@ -207,8 +207,8 @@ class TestEmbeddedClusters(ClustersContract):
         return listening
 
 
-def api_of(clusters: Clusters, name: str = "east") -> Api:
-    return Api(kubeconfig.read(clusters.access(name).kubeconfig))
+def api_of(clusters: Clusters, name: str = "east") -> ClusterApi:
+    return ClusterApi(kubeconfig.read(clusters.access(name).kubeconfig))
 
 
 def config_map(name: str) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""A cluster that is there is taken as it is: checked, remembered, never made, never removed."""
+"""An existing cluster is verified and recorded, but never created or removed."""
 
 from __future__ import annotations
 
@@ -184,7 +184,7 @@ def test_another_cluster_behind_the_same_access_is_seen(
     about.write_text(json.dumps({**json.loads(about.read_text()), "id": "of another"}))
     found = look()
     assert found.phase is Phase.BROKEN
-    assert found.detail == "context 'prod' leads to another cluster than before"
+    assert found.detail == "context 'prod' now points to a different cluster"
 
 
 def test_another_address_of_the_same_cluster_is_followed(

@@ -1,4 +1,4 @@
-"""What goes into KIND clusters: images onto every node, MetalLB, and what a build makes of a folder."""
+"""Image loading and MetalLB in real KIND clusters."""
 
 from __future__ import annotations
 

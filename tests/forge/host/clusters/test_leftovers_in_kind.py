@@ -1,4 +1,4 @@
-"""A KIND cluster whose environment is gone is found by its network's label, and goes with it."""
+"""KIND clusters are found and removed after their state is lost."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster is waited for until all of it is there; what is missing is named."""
+"""The readiness wait names whatever is still pending."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed, Unhealthy
 from forge.host.clusters import readiness
-from forge.host.clusters.api import Silent
+from forge.host.clusters.api import ApiUnreachable
 
 
 class Answers:
@@ -41,17 +41,17 @@ def whole(**other: list[Any]) -> Answers:
     return Answers(**{**fresh, **other})
 
 
-WANTED = readiness.Wanted("east", 1)
+WANTED = readiness.ReadinessGoal("east", 1)
 
 
 @pytest.mark.parametrize(
     ("api", "count", "missing"),
     [
         pytest.param(whole(), 1, "", id="nothing"),
-        pytest.param(whole(readyz=[Silent("nobody")]), 1, "its API to answer (nobody)", id="no answer"),
+        pytest.param(whole(readyz=[ApiUnreachable("nobody")]), 1, "its API to answer (nobody)", id="no answer"),
         pytest.param(whole(readyz=[500]), 1, "its API to become ready", id="not ready"),
-        pytest.param(whole(nodes=[nodes()]), 1, "its nodes (0 of 1 are there)", id="no node"),
-        pytest.param(whole(), 2, "its nodes (1 of 2 are there)", id="one node of two"),
+        pytest.param(whole(nodes=[nodes()]), 1, "its nodes (0 of 1 registered)", id="no node"),
+        pytest.param(whole(), 2, "its nodes (1 of 2 registered)", id="one node of two"),
         pytest.param(
             whole(nodes=[nodes(node("b", "False"), node("a", "Unknown"))]),
             2,
@@ -64,11 +64,11 @@ WANTED = readiness.Wanted("east", 1)
     ],
 )  # fmt: skip
 def test_what_is_missing(api: Any, count: int, missing: str) -> None:
-    assert readiness.look(api, readiness.Wanted("east", count)) == missing
+    assert readiness.pending(api, readiness.ReadinessGoal("east", count)) == missing
 
 
 def test_it_returns_once_all_is_there() -> None:
-    api: Any = whole(readyz=[Silent("no"), 500, 200], nodes=[nodes(), nodes(node("a"))])
+    api: Any = whole(readyz=[ApiUnreachable("no"), 500, 200], nodes=[nodes(), nodes(node("a"))])
     readiness.wait(api, WANTED, print, threading.Event())
 
 

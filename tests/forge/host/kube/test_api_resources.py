@@ -1,4 +1,4 @@
-"""Names lead to kinds as kubectl reads them, kinds to paths, and objects into the order they need."""
+"""Resource name resolution, URL paths and apply order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The client against a real embedded API: the port's contract, and what only a real one shows."""
+"""The Kubernetes client against the embedded API server."""
 
 from __future__ import annotations
 

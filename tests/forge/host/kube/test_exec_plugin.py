@@ -1,4 +1,4 @@
-"""Programs that give credentials: asked as client-go asks them, once, again when that ends, and never quoted."""
+"""Exec credential plugins: invocation, caching, renewal and secret-free errors."""
 
 from __future__ import annotations
 

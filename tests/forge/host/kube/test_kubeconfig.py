@@ -1,4 +1,4 @@
-"""Access files hold one context, are read in either form, and say what is wrong with others."""
+"""Reading and writing single-context kubeconfigs."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.host.kube import kubeconfig
-from forge.host.kube.kubeconfig import Config, Unusable
+from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 
 
 def encoded(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-CONFIG = Config(
+CONFIG = KubeContext(
     "lab",
     {"server": "https://127.0.0.1:6443", "certificate-authority-data": encoded("CA")},
     {"client-certificate-data": encoded("CRT"), "client-key-data": encoded("KEY")},
@@ -46,9 +46,9 @@ def test_it_is_yaml_too(tmp_path: Path) -> None:
 
 
 def test_another_address_changes_that_alone() -> None:
-    moved = CONFIG.at("https://127.0.0.1:1")
+    moved = CONFIG.with_server("https://127.0.0.1:1")
     assert moved.server == "https://127.0.0.1:1"
-    assert moved.at(CONFIG.server) == CONFIG
+    assert moved.with_server(CONFIG.server) == CONFIG
 
 
 def test_no_key_shows_in_it() -> None:
@@ -76,7 +76,7 @@ def test_no_key_shows_in_it() -> None:
 def test_what_cannot_be_used_says_why(tmp_path: Path, text: str | None, why: str) -> None:
     if text is not None:
         (tmp_path / "k").write_text(text)
-    with pytest.raises(Unusable, match=why):
+    with pytest.raises(InvalidKubeconfig, match=why):
         kubeconfig.read(tmp_path / "k")
 
 

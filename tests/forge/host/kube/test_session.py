@@ -1,4 +1,4 @@
-"""An API that is busy, half there or hostile: what may pass is asked again, all else is said at once."""
+"""Retries, cancellation and errors against a scripted API server."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from urllib3.exceptions import ConnectTimeoutError, NewConnectionError, Protocol
 
 from forge.errors import OperationFailed
 from forge.host.clusters import owner_marker
-from forge.host.clusters.api import Api
+from forge.host.clusters.api import ClusterApi
 from forge.host.kube.client import KubernetesClient
-from forge.host.kube.kubeconfig import Config
+from forge.host.kube.kubeconfig import KubeContext
 from forge.host.kube.retry import ApiFailure, RetryBudget
 from forge.host.kube.session import ApiSession
 from forge.plan.objects import ObjectRef
@@ -32,7 +32,7 @@ WEBHOOK = 'Internal error occurred: failed calling webhook "v.metallb.io": conne
 @contextmanager
 def speaking(script: Any, token: str = "") -> Iterator[tuple[KubernetesClient, ScriptedApi]]:
     with scripted(script) as api, tempfile.NamedTemporaryFile(buffering=0) as file:
-        file.write(Config("east", {"server": api.url}, {"token": token}).text())
+        file.write(KubeContext("east", {"server": api.url}, {"token": token}).text())
         kube = KubernetesClient(ApiSession("east", Path(file.name), ""))
         try:
             yield kube, api
@@ -417,5 +417,7 @@ def test_the_owner_marker_is_written_although_etcd_times_out():
         return posts.pop(0) if method == "POST" else (200, {"metadata": {"uid": "u1"}})
 
     with scripted(script) as api:
-        assert owner_marker.write(Api(Config("east", {"server": api.url}, {})), OWNER, "f") == "u1"
+        assert (
+            owner_marker.write(ClusterApi(KubeContext("east", {"server": api.url}, {})), OWNER, "f") == "u1"
+        )
     assert [line.split()[0] for line in sent(api)] == ["POST", "POST", "PUT"]

@@ -1,4 +1,4 @@
-"""The user's kubeconfig is replaced whole, under its lock, or not at all."""
+"""Locked, atomic updates of the user's kubeconfig."""
 
 from __future__ import annotations
 

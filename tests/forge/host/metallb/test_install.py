@@ -1,4 +1,4 @@
-"""MetalLB: pinned, applied, and waited for until its webhook lets the pool pass; on embedded the pool alone."""
+"""MetalLB installation, webhook retries and the manifest cache."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands run to their end with nothing left behind; downloads are checked and kept; addresses answer."""
+"""Commands, verified downloads and HTTP requests for stack steps."""
 
 from __future__ import annotations
 

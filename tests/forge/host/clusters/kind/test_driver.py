@@ -1,4 +1,4 @@
-"""KIND clusters keep the Clusters contract, on real nodes."""
+"""The KIND driver on real nodes: creation, ownership, restarts and removal."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ class TestKindClusters(ClustersContract):
         [
             pytest.param("exit 0", "No such file", id="it made nothing"),
             pytest.param("echo words >$KUBECONFIG; exit 0", "is no kubeconfig", id="it wrote no kubeconfig"),
-            pytest.param("kill -9 $$", "it ended with 137", id="it was killed"),
+            pytest.param("kill -9 $$", "kind exited with 137", id="it was killed"),
         ],
     )
     def test_a_kind_that_is_none_is_told(
@@ -126,7 +126,7 @@ class TestKindClusters(ClustersContract):
         found = look(wanted)[EAST]
         assert (found.owner, found.phase) == (owner, Phase.BROKEN)
         assert found.fingerprint == FINGERPRINT
-        assert found.detail == "its creation was cut off"
+        assert found.detail == "its creation was interrupted"
         identity = create(wanted)
         assert look(wanted)[EAST].id == identity
 
@@ -157,7 +157,7 @@ class TestKindClusters(ClustersContract):
         found = look(wanted)[EAST]
         assert (found.phase, found.id) == (Phase.STOPPED, identity)
         file = clusters.access("east").kubeconfig
-        file.write_bytes(kubeconfig.read(file).at("https://127.0.0.1:1").text())
+        file.write_bytes(kubeconfig.read(file).with_server("https://127.0.0.1:1").text())
         present = nodes.find(docker)[wanted.full_name]
         nodes.start(docker, present)  # as a restart policy does
         booting = NodeBoot.inspect(docker, present)
@@ -188,7 +188,7 @@ class TestKindClusters(ClustersContract):
         file = before.kubeconfig
         good = kubeconfig.read(file)
         for spoil, detail in (
-            (file.unlink, "its access file is gone"),
+            (file.unlink, "its kubeconfig is missing"),
             (
                 lambda: file.write_bytes(good.at("https://127.0.0.1:1").text()),
                 f"its API is at {good.server} now",

@@ -1,4 +1,4 @@
-"""What kind is given, and what is read of what it says."""
+"""The kind command's configuration, environment, progress and errors."""
 
 from __future__ import annotations
 
@@ -65,8 +65,8 @@ def test_without_a_network_plugin_no_node_is_waited_for() -> None:
     bare = ClusterResource(
         "east", "forge-east", Driver.KIND, kind_config={"networking": {"disableDefaultCNI": True}}
     )
-    assert kind_cli.has_network_of_its_own(plain)
-    assert not kind_cli.has_network_of_its_own(bare)
+    assert kind_cli.has_default_cni(plain)
+    assert not kind_cli.has_default_cni(bare)
 
 
 def test_nothing_of_the_callers_leads_kind_elsewhere() -> None:
@@ -114,7 +114,7 @@ def test_without_kind_it_says_what_to_do(environ: dict[str, str], why: str) -> N
 
 def test_its_steps_are_told_once_each() -> None:
     told: list[str] = []
-    tell = kind_cli.steps(told.append)
+    tell = kind_cli.progress_parser(told.append)
     for line in (
         'Creating cluster "east" ...',
         " • Preparing nodes 📦 📦   ...",
@@ -133,7 +133,7 @@ def test_its_steps_are_told_once_each() -> None:
             ("a", "ERROR: failed to x: y", "Command Output: z"), "failed to x: y", False, id="its error"
         ),
         pytest.param(("only this",), "only this", False, id="its last line"),
-        pytest.param((), "it ended with 1", False, id="silent"),
+        pytest.param((), "kind exited with 1", False, id="silent"),
         pytest.param(
             ("ERROR: Cannot connect to the Docker daemon at unix:///x",),
             "Cannot connect to the Docker daemon at unix:///x",
@@ -143,6 +143,6 @@ def test_its_steps_are_told_once_each() -> None:
     ],
 )
 def test_a_failure_is_pasteable_and_says_why(lines: tuple[str, ...], why: str, may_pass: bool) -> None:
-    failed = kind_cli.failed("forge-east", Ended(("kind", "create", "a b"), 1, lines))
+    failed = kind_cli.creation_error("forge-east", Ended(("kind", "create", "a b"), 1, lines))
     assert (failed.code, failed.why, failed.may_pass, failed.changed) == ("FG0702", why, may_pass, False)
     assert failed.detail == ("$ kind create 'a b'", *lines)

@@ -1,4 +1,4 @@
-"""Node containers are told apart by kind's labels and belong to whom their network belongs."""
+"""Ownership and API addresses of KIND node containers."""
 
 from __future__ import annotations
 

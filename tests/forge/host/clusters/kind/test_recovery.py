@@ -3,7 +3,7 @@
 import pytest
 
 from forge.host.clusters import owner_marker
-from forge.host.clusters.api import Silent
+from forge.host.clusters.api import ApiUnreachable
 from forge.host.clusters.kind import recovery
 
 STARTED = {"node": 60.5}
@@ -69,5 +69,5 @@ class FailingApi:
 @pytest.mark.parametrize("status", [403, 429, 500, 503])
 def test_a_booting_api_is_not_taken_for_a_cluster_without_a_marker(read, status):
     assert not read(FailingApi(404))
-    with pytest.raises(Silent, match=str(status)):
+    with pytest.raises(ApiUnreachable, match=str(status)):
         read(FailingApi(status))
