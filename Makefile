@@ -72,7 +72,7 @@ REAL     := docker or kind or apiserver
 # In a network namespace with no way out; a missing tool is a failure, not a skip.
 ISOLATED := PRAXIS_TEST_DOCKER=require tests/real/isolated $(PYTEST)
 # These mostly wait for one small cluster to boot, so two run at a time. Labs get the whole machine.
-DRIVER   := tests/forge/host/clusters/test_kind.py tests/forge/host/clusters/test_leftovers_in_kind.py
+DRIVER   := tests/forge/host/clusters/kind/test_driver.py tests/forge/host/clusters/test_leftovers_in_kind.py
 
 test: $(TOOLS) ## run the tests that need neither root nor Docker
 	$(PYTEST) $(PARALLEL) -m 'not (long or slow or $(REAL))'

@@ -113,7 +113,7 @@ class TestEmbeddedClusters(ClustersContract):
         os.kill(pid, signal.SIGSTOP)
         found = look(make("east"))[EAST]
         assert found.phase is Phase.STOPPED
-        assert "does not answer" in found.detail
+        assert "is unreachable" in found.detail
         clusters.start(found, make("east"), silent, threading.Event())
         assert look(make("east"))[EAST].id == identity
 

@@ -19,7 +19,7 @@ from forge.plan.values import Owner
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
 
 OWNER = Owner("lab", "0" * 32)
-MANIFEST = Path(__file__).parents[2] / "kind" / "metallb.yaml"
+MANIFEST = Path(__file__).parents[3] / "kind" / "metallb.yaml"
 POOL = "10.64.3.1-10.64.3.20"
 WEBHOOK = "failed calling webhook ipaddresspoolvalidationwebhook.metallb.io: connection refused"
 
@@ -145,9 +145,9 @@ def test_without_a_manifest_only_the_objects_and_their_kinds_are_made(
     ("text", "why"),
     [
         pytest.param("{", "while parsing", id="no YAML"),
-        pytest.param("just words", "no object with a kind", id="words"),
-        pytest.param("kind: Service\nmetadata: {}", "no object with a kind and a name", id="no name"),
-        pytest.param("kind: Service\nmetadata: []", "no object with a kind and a name", id="odd metadata"),
+        pytest.param("just words", "lacks kind or metadata.name", id="words"),
+        pytest.param("kind: Service\nmetadata: {}", "lacks kind or metadata.name", id="no name"),
+        pytest.param("kind: Service\nmetadata: []", "lacks kind or metadata.name", id="odd metadata"),
     ],
 )
 def test_what_is_no_manifest_is_refused_before_anything_is_applied(

@@ -100,7 +100,9 @@ class TestKindClusters(ClustersContract):
         ("script", "why"),
         [
             pytest.param("exit 0", "No such file", id="it made nothing"),
-            pytest.param("echo words >$KUBECONFIG; exit 0", "is no kubeconfig", id="it wrote no kubeconfig"),
+            pytest.param(
+                "echo words >$KUBECONFIG; exit 0", "is not a kubeconfig", id="it wrote no kubeconfig"
+            ),
             pytest.param("kill -9 $$", "kind exited with 137", id="it was killed"),
         ],
     )
