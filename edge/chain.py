@@ -2,7 +2,7 @@
 
 A filter is a small class with one or more of the methods `on_head`, `on_body`, `on_reply`, `on_end`; all
 synchronous, none does I/O. Returning a Response from the first two ends the request. Each fact is written by
-one filter and None until it has run; `edge.order` refuses a chain in which that cannot work.
+one filter and None until it has run; `edge.filters.order` refuses a chain in which that cannot work.
 
     on_head     before a byte of the body is asked for: identity, limits
     on_body     the whole body is there: the model, the route
@@ -21,13 +21,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
-from edge.usage import Tokens, tokens
-from edge.wire.balance import KeyFrom
+from edge.telemetry.token_usage import Tokens, tokens
 from edge.wire.errors import error_response
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
+from edge.wire.handler import Handler, Peer
+from edge.wire.load_balancing import KeyFrom
 from edge.wire.messages import Reply, Request, Response
 from edge.wire.pool import Cluster
-from edge.wire.ports import Handler, Peer
 
 __all__ = ["Chain", "Exchange", "Filter", "Reply", "Request", "Response", "Step", "Traits", "refuse"]
 
@@ -93,7 +93,7 @@ class _Checkpoint:
 
 
 class Exchange(Handler):
-    """One request on its way through; the engine calls it through `edge.wire.ports.Handler`.
+    """One request on its way through; the engine calls it through `edge.wire.handler.Handler`.
 
     The first block is known from the start. Facts follow, each with its one writer. The last block is told
     by the engine: attempts when a cluster gives way to another, fault when the last one failed, reply_at and

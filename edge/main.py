@@ -22,22 +22,22 @@ from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 
-from edge import status_metrics
-from edge.build import build
-from edge.built import Built, Outside
+from edge.admin import status_metrics
+from edge.admin.certificate_expiry import material
+from edge.admin.readiness import Readiness, routes
+from edge.admin.secret_check import lost
 from edge.chain import Chain
 from edge.config.load import look
 from edge.config.problems import ConfigRejected
-from edge.dump import dump
-from edge.ids import Ids
-from edge.metrics import EdgeMetrics
-from edge.overlay import OverlayFile, follow_all, heard
-from edge.readiness import Readiness, routes
-from edge.readiness_auth import lost
-from edge.readiness_tls import material
-from edge.reload import Reloader
-from edge.server import Server
-from edge.sink import Sink
+from edge.overlay_reload import OverlayFile, follow_all, heard
+from edge.server.build import build
+from edge.server.config_dump import dump
+from edge.server.config_reload import Reloader
+from edge.server.lifecycle import Server
+from edge.server.runtime_config import Built, Outside
+from edge.telemetry.log_writer import Sink
+from edge.telemetry.metrics import EdgeMetrics
+from edge.telemetry.request_ids import Ids
 from edge.tls import ListenerTls, TlsUnusable
 from edge.version import BUILD, version, why_interpreted
 from edge.wire.engine import Engine
@@ -164,10 +164,10 @@ async def _run(file: Path, built: Built, outside: Outside, sink: Sink) -> OSErro
             await server.start(built)
             readiness.material = await asyncio.to_thread(material, built)
             if built.loaded.gateway.admin is not None:
-                from edge import admin  # a third of the start-up time, which a check does not need
+                from edge.admin import endpoints  # a third of the start-up time, which a check does not need
 
-                shown = admin.Shown(server, reloader, readiness, outside.metrics)
-                await admin.serve(stack, built, shown)
+                shown = endpoints.Shown(server, reloader, readiness, outside.metrics)
+                await endpoints.serve(stack, built, shown)
         except OSError as error:
             await server.stop(0)
             return error

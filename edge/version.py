@@ -7,7 +7,7 @@ from pathlib import Path
 from types import FunctionType
 from typing import Final
 
-from edge.wire.turn import Turn
+from edge.wire.active_request import Turn
 
 BUILD: Final = "interpreted" if isinstance(Turn.begin, FunctionType) else "compiled"
 """Both behave the same; compiled, a request costs half the CPU."""

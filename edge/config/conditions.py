@@ -8,7 +8,7 @@ from typing import Annotated
 
 from pydantic import Field, field_validator
 
-from edge.config.fields import Matched
+from edge.config.headers import Matched
 from edge.config.paths import comparable, normalise
 from edge.config.strict import Strict, rule
 

@@ -1,6 +1,6 @@
 """The gateway's file: text to a Gateway, and the rules that hold between its parts.
 
-Nothing is opened here but the file itself. What the chains' filters make of their options is `edge.catalog`'s
+Nothing is opened here but the file itself. What the chains' filters make of their options is `edge.filters.registry`'s
 to say.
 """
 
@@ -26,7 +26,7 @@ from edge.config.validate import Understood
 class Loaded:
     """A configuration whose own rules hold; or what is left of one without its faults, to find more.
 
-    problems: every one so far; `edge.build` adds its own and refuses. left_out: the file's paths of what
+    problems: every one so far; `edge.server.build` adds its own and refuses. left_out: the file's paths of what
     *gateway* does not have as it was written.
     """
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from edge.routing.creations import Creations, Rate
+from edge.routing.binding_rate import Creations, Rate
 
 
 class Outcome(StrEnum):

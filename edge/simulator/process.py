@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
+from edge.simulator.admin_api import Switches
 from edge.simulator.server import Simulator
-from edge.simulator.switches import Switches
 from grid.telemetry import admin
 from grid.telemetry.admin import AdminServer
 

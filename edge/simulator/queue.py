@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from edge.simulator.answers import Refused
 from edge.simulator.load import Load
+from edge.simulator.openai_api import Refused
 
 
 @dataclass(slots=True)

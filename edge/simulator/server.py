@@ -15,15 +15,15 @@ from pathlib import Path
 
 from aiohttp import web
 
-from edge.simulator import answers, tokens
-from edge.simulator.answers import Api, Generate, Refused, Stamp
+from edge.simulator import openai_api, tokens
 from edge.simulator.bearer import Bearer
 from edge.simulator.faults import Fault, Faults
+from edge.simulator.latency import Pace
 from edge.simulator.load import Load
 from edge.simulator.metrics import SimMetrics
-from edge.simulator.pace import Pace
+from edge.simulator.openai_api import Api, Generate, Refused, Stamp
 from edge.simulator.queue import Queue
-from edge.simulator.seen import Seen, account
+from edge.simulator.request_log import Seen, account
 from edge.simulator.settings import Settings
 from edge.simulator.writer import Answer, Spoiled, Writer
 from grid.telemetry.metrics import CONTENT_TYPE
@@ -74,7 +74,7 @@ class Simulator:
         try:
             return await handler(request)
         except web.HTTPClientError as error:
-            body = answers.error(
+            body = openai_api.error(
                 error.status, f"{error.reason}: {request.path[:256]}", "invalid_request_error"
             )
             allow = {"Allow": error.headers["Allow"]} if "Allow" in error.headers else {}
@@ -141,18 +141,18 @@ class Simulator:
     def _refuse(self, refused: Refused, seen: Seen) -> web.StreamResponse:
         seen.status = refused.status
         seen.outcome = seen.outcome if seen.fault else "refused"
-        body = answers.error(refused.status, refused.message, refused.code, refused.param)
+        body = openai_api.error(refused.status, refused.message, refused.code, refused.param)
         headers = self._who(seen.request_id)
         if refused.status in {429, 503}:
             headers["Retry-After"] = str(1 if refused.retry_after is None else refused.retry_after)
         return _json(refused.status, body, headers)
 
     async def _models(self, _: web.Request, seen: Seen) -> web.StreamResponse:
-        listed = answers.models(self.settings.models, int(self.wall()), self.settings.provider)
+        listed = openai_api.models(self.settings.models, int(self.wall()), self.settings.provider)
         return _json(200, listed, self._who(seen.request_id))
 
     async def _embeddings(self, request: web.Request, seen: Seen) -> web.StreamResponse:
-        asked = answers.read_embed(await request.read())
+        asked = openai_api.read_embed(await request.read())
         self._check_model(asked.model, seen)
         texts = asked.texts()
         seen.tokens_in = sum(len(tokens.split(text)) for text in texts)
@@ -160,10 +160,10 @@ class Simulator:
             await self.pace.first_token(seen, seen.tokens_in)
             seed = self.settings.seed
             vectors = [tokens.embed(seed, asked.model, text, asked.length) for text in texts]
-        return _json(200, answers.embeddings(asked, vectors, seen.tokens_in), self._who(seen.request_id))
+        return _json(200, openai_api.embeddings(asked, vectors, seen.tokens_in), self._who(seen.request_id))
 
     async def _generate(self, request: web.Request, seen: Seen, api: Api) -> web.StreamResponse:
-        asked = answers.read_generate(await request.read(), api)
+        asked = openai_api.read_generate(await request.read(), api)
         self._check_model(asked.model, seen)
         prompt = tokens.split(asked.whole(api))
         seen.tokens_in = len(prompt)

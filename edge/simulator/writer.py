@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from edge.simulator import answers
-from edge.simulator.answers import Generate, Stamp
+from edge.simulator import openai_api
 from edge.simulator.faults import Fault, Faults
-from edge.simulator.pace import Pace
-from edge.simulator.seen import Seen
+from edge.simulator.latency import Pace
+from edge.simulator.openai_api import Generate, Stamp
+from edge.simulator.request_log import Seen
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Writer:
         """One JSON body after all tokens' time has passed. Raises Spoiled."""
         await self.pace.next_tokens(self.seen, 1, len(answer.tokens) - 1)
         self.seen.tokens_out = len(answer.tokens)
-        body = answers.complete(answer.stamp, "".join(answer.tokens), answer.finish, self._usage(answer))
+        body = openai_api.complete(answer.stamp, "".join(answer.tokens), answer.finish, self._usage(answer))
         headers = {**self.headers, "Content-Type": "application/json"}
         if self._meets("reset") is None:
             return web.Response(body=body, headers=headers)
@@ -66,14 +66,14 @@ class Writer:
             if index:
                 await self.pace.next_tokens(self.seen, index)
             first = index == 0
-            await response.write(answers.chunk(answer.stamp, token, first=first, usage_asked=usage_asked))
+            await response.write(openai_api.chunk(answer.stamp, token, first=first, usage_asked=usage_asked))
             self.seen.tokens_out = index + 1
         if reset is not None:
             raise self._reset()
-        await response.write(answers.chunk(answer.stamp, None, answer.finish, usage_asked=usage_asked))
+        await response.write(openai_api.chunk(answer.stamp, None, answer.finish, usage_asked=usage_asked))
         if usage_asked:
-            await response.write(answers.usage_chunk(answer.stamp, self._usage(answer)))
-        await response.write(answers.DONE)
+            await response.write(openai_api.usage_chunk(answer.stamp, self._usage(answer)))
+        await response.write(openai_api.DONE)
         await response.write_eof()
         return response
 
@@ -103,4 +103,4 @@ class Writer:
         return Spoiled()
 
     def _usage(self, answer: Answer) -> dict[str, object]:
-        return answers.usage(self.seen.tokens_in, len(answer.tokens), answer.cached)
+        return openai_api.usage(self.seen.tokens_in, len(answer.tokens), answer.cached)

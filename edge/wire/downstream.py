@@ -13,14 +13,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, cast
 
+from edge.wire.active_request import Turn
+from edge.wire.encoder import reply_head
 from edge.wire.faults import End, LocalFault
-from edge.wire.heads import reply_head
-from edge.wire.intake import SCRATCH, Arriving, Intake
+from edge.wire.handler import Peer
 from edge.wire.messages import Reply
-from edge.wire.ports import Peer
+from edge.wire.request_parser import SCRATCH, Arriving, Intake
+from edge.wire.timer_wheel import NEVER, Timer
 from edge.wire.transports import InPlace, peer_of, reset_on_close
-from edge.wire.turn import Turn
-from edge.wire.wheel import NEVER, Timer
 
 if TYPE_CHECKING:
     from edge.wire.listener import Listener

@@ -21,17 +21,17 @@ from functools import partial
 from types import TracebackType
 from typing import Final, Protocol, Self
 
+from edge.wire.dns import Names
+from edge.wire.encoder import date
 from edge.wire.faults import Cause
-from edge.wire.heads import date
+from edge.wire.handler import Service
 from edge.wire.limits import Limits
 from edge.wire.listener import Listener
-from edge.wire.names import Names
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
-from edge.wire.ports import Service
-from edge.wire.secure import Secure, as_protocol
+from edge.wire.timer_wheel import TICK_S, Wheel
+from edge.wire.tls_transport import Secure, as_protocol
 from edge.wire.transports import doors, in_words
 from edge.wire.upstream import Upstream
-from edge.wire.wheel import TICK_S, Wheel
 
 log = logging.getLogger(__name__)
 

@@ -18,7 +18,7 @@ from enum import Enum, auto
 from typing import Final
 
 from edge.wire.faults import LocalFault
-from edge.wire.fields import HOP_BY_HOP, listed
+from edge.wire.header_names import HOP_BY_HOP, listed
 from edge.wire.limits import Limits
 from edge.wire.messages import Request
 

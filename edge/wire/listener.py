@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from edge.wire.downstream import Downstream
+from edge.wire.handler import Service
 from edge.wire.limits import Limits
-from edge.wire.ports import Service
-from edge.wire.secure import Secure, as_protocol
+from edge.wire.tls_transport import Secure, as_protocol
 from edge.wire.transports import shut
 
 if TYPE_CHECKING:

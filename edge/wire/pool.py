@@ -17,10 +17,10 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from edge.wire.balance import KeyFrom, RoundRobin, Strategy, panics
+from edge.wire.encoder import host_line
 from edge.wire.faults import Cause
-from edge.wire.heads import host_line
-from edge.wire.replies import Memory
+from edge.wire.load_balancing import KeyFrom, RoundRobin, Strategy, panics
+from edge.wire.response_parser import Memory
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
-from edge.wire.ports import Peer
+from edge.wire.handler import Peer
 
 _MOST_WAITING: Final = 4096
 

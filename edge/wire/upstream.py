@@ -11,18 +11,18 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
 from edge.wire.faults import Cause
-from edge.wire.intake import SCRATCH, SCRATCH_BYTES
 from edge.wire.pool import Cluster, Endpoint
-from edge.wire.replies import ReplyReader
+from edge.wire.request_parser import SCRATCH, SCRATCH_BYTES
+from edge.wire.response_parser import ReplyReader
+from edge.wire.timer_wheel import NEVER, Timer
 from edge.wire.transports import unread
-from edge.wire.wheel import NEVER, Timer
 
 if TYPE_CHECKING:
     from edge.wire.engine import Engine
 
 
 class Carried:
-    """The exchange a connection carries; to derive from, as `edge.wire.ports.Handler` is."""
+    """The exchange a connection carries; to derive from, as `edge.wire.handler.Handler` is."""
 
     __slots__ = ()
 

@@ -20,9 +20,9 @@ from edge.tls import CertificateFiles, ListenerFiles, ListenerTls, UpstreamConte
 from edge.wire.engine import Engine
 from edge.wire.errors import error_response
 from edge.wire.faults import LocalFault
+from edge.wire.handler import Peer
 from edge.wire.limits import Limits
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
-from edge.wire.ports import Peer
 
 
 class ByPath:

@@ -16,9 +16,9 @@ import time
 from collections.abc import Callable, Iterator
 
 from edge.routing.affinity import Secret, read_session, session_key
+from edge.routing.binding_rate import Rate
 from edge.routing.bindings import Bindings, Limits
-from edge.routing.creations import Rate
-from edge.routing.place import Rules, Session, place
+from edge.routing.placement import Rules, Session, place
 from edge.routing.select import Asked, Policy, Spread, select
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.overlay import MAX_CANDIDATES, Candidate, Tier

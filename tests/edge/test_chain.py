@@ -7,8 +7,8 @@ import json
 import pytest
 
 from edge.chain import Chain, Exchange, Reply, Response, Step, Traits, refuse
-from edge.wire.balance import KeyFrom
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
+from edge.wire.load_balancing import KeyFrom
 from edge.wire.pool import Cluster, Endpoint
 from tests.kit.exchanges import exchange, request
 

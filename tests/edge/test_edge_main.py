@@ -21,7 +21,7 @@ import httpx
 import pytest
 import yaml
 
-from edge.wire import turn
+from edge.wire import active_request
 from tests.kit.edges import write
 
 TEXT = """
@@ -77,7 +77,7 @@ def next_line(process: subprocess.Popen[str], message: str) -> dict[str, Any]:
 
 
 def test_it_says_its_version_and_whether_it_is_compiled(tmp_path: Path) -> None:
-    build = "compiled" if Path(turn.__file__).suffix == ".so" else "interpreted"
+    build = "compiled" if Path(active_request.__file__).suffix == ".so" else "interpreted"
     done = run("--version")
     assert (done.returncode, done.stdout) == (0, f"praxis-edge {metadata.version('praxis-grid')} ({build})\n")
     with started(write(tmp_path, TEXT.format(body="one"))) as process:

@@ -12,16 +12,16 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from edge import admin, status_metrics
-from edge.build import build
-from edge.built import Built, Outside
+from edge.admin import endpoints, status_metrics
+from edge.admin.certificate_expiry import material
+from edge.admin.readiness import Readiness
 from edge.config.load import look
 from edge.main import overlay_files, say, taking_over
-from edge.overlay import follow_all, heard
-from edge.readiness import Readiness
-from edge.readiness_tls import material
-from edge.reload import Reloader
-from edge.server import Server
+from edge.overlay_reload import follow_all, heard
+from edge.server.build import build
+from edge.server.config_reload import Reloader
+from edge.server.lifecycle import Server
+from edge.server.runtime_config import Built, Outside
 from edge.wire.engine import Engine
 
 
@@ -34,7 +34,7 @@ class Edge:
     reloader: Reloader
     outside: Outside
     lines: list[bytes] = field(default_factory=list)
-    ports: admin.Ports = field(default_factory=admin.Ports)
+    ports: endpoints.Ports = field(default_factory=endpoints.Ports)
     readiness: Readiness | None = None
 
     @property
@@ -90,8 +90,8 @@ async def edge(folder: Path, text: str | None, *, follow: bool = False) -> Async
             loaded_at=time.time(),
         )
         await server.start(first)
-        shown = admin.Shown(server, reloader, readiness, everything.metrics)
-        ports = await admin.serve(stack, first, shown)
+        shown = endpoints.Shown(server, reloader, readiness, everything.metrics)
+        ports = await endpoints.serve(stack, first, shown)
         made = Edge(file, server, reloader, everything, lines, ports, readiness)
         tasks = (*_following(made, first), say(readiness)) if follow else ()
         following = [asyncio.ensure_future(task) for task in tasks]

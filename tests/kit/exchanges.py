@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from edge.chain import Chain, Exchange
+from edge.wire.handler import Peer
 from edge.wire.messages import Request
-from edge.wire.ports import Peer
 
 
 class StillClock:

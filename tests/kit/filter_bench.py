@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from edge.chain import Chain, Exchange, Filter, Reply, Request, Response, Step
-from edge.metrics import EdgeMetrics
-from edge.setup import Files, FilterType, Kept, Setup
+from edge.filters.context import Files, FilterType, Kept, Setup
+from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.faults import End
+from edge.wire.handler import Peer
 from edge.wire.pool import Cluster, Endpoint
-from edge.wire.ports import Peer
 
 
 @dataclass(slots=True)

@@ -11,10 +11,10 @@ from edge.chain import Chain, Exchange, Request, Response, Step, Traits
 from edge.wire.engine import Engine
 from edge.wire.errors import error_response
 from edge.wire.faults import LocalFault
+from edge.wire.handler import Peer
 from edge.wire.limits import Limits
 from edge.wire.listener import Listener
 from edge.wire.pool import Caps, Cluster, Endpoint, Timeouts, UpstreamTls
-from edge.wire.ports import Peer
 
 
 @dataclass

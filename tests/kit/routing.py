@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from edge.routing.affinity import Secret
 from edge.routing.bindings import Bindings, Limits
-from edge.routing.place import Placement, Rules, Session, place
+from edge.routing.placement import Placement, Rules, Session, place
 from edge.routing.select import Asked
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.digest import stable_id

@@ -14,23 +14,23 @@ from typing import ClassVar, Final
 from urllib.parse import unquote_to_bytes
 
 from edge.chain import Exchange, Reply, Response, Traits, refuse
+from edge.filters.context import Setup, Unusable
+from edge.filters.grid_route.decision_log import Records
+from edge.filters.grid_route.failover import Trip
+from edge.filters.grid_route.models_endpoint import Granted, entry, listing
 from edge.filters.grid_route.options import AffinityOptions, Options
-from edge.filters.grid_route.record import Records
-from edge.filters.grid_route.routing import Routing
 from edge.filters.grid_route.sources import overlay_file, secrets, static
-from edge.filters.grid_route.trip import Trip
-from edge.listing import Granted, entry, listing
-from edge.overlay import OverlayFile
-from edge.routing.accept import View
+from edge.filters.grid_route.state import Routing
+from edge.overlay_reload import OverlayFile
 from edge.routing.affinity import BadSession, read_session
 from edge.routing.bindings import Bindings, Limits
-from edge.routing.cooling import Cooling
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason
-from edge.routing.place import Rules, Session
+from edge.routing.ejection import Cooling
+from edge.routing.overlay_store import View
+from edge.routing.placement import Rules, Session
 from edge.routing.select import Policy, Spread
 from edge.routing.snapshot import Snapshot
-from edge.setup import Setup, Unusable
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-grid-peer-")
 _MODELS: Final = b"/v1/models"

@@ -10,12 +10,12 @@ from typing import Annotated, Literal
 from pydantic import Field, model_validator
 
 from edge.config.expand import FilePath, Identity
-from edge.config.fields import HeaderName
+from edge.config.headers import HeaderName
 from edge.config.strict import Strict
 from edge.routing.affinity import MAX_SESSION_BYTES
 from edge.routing.attempts import MAX_ATTEMPTS
+from edge.routing.binding_rate import Rate
 from edge.routing.bindings import Limits
-from edge.routing.creations import Rate
 from edge.routing.freshness import AgePolicy, HardExpiry
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from edge.filters.context import Setup, Unusable
 from edge.filters.grid_route.options import AffinityOptions, Options, OverlayScope
-from edge.overlay import OverlayFile, admit, heard
-from edge.routing.accept import Accepted
+from edge.overlay_reload import OverlayFile, admit, heard
 from edge.routing.affinity import Secret
+from edge.routing.overlay_store import Accepted
 from edge.routing.snapshot import Snapshot, index
-from edge.setup import Setup, Unusable
 from grid.contract.digest import stable_id
 from grid.contract.overlay import Candidate, Format, Overlay, Scope
 from grid.contract.reasons import RejectReason

@@ -11,11 +11,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from edge.build import build
 from edge.config import document, load
 from edge.config.expand import Surroundings
 from edge.config.model import Gateway
 from edge.config.problems import ConfigRejected
+from edge.server.build import build
 from tests.kit.edges import outside
 
 GOOD = """

@@ -7,9 +7,9 @@ import json
 import pytest
 
 from edge.chain import Exchange
-from edge.filters.access_log import AccessLog
+from edge.filters.access_log.filter import AccessLog
 from edge.wire.faults import Cause, End, RemoteFault
-from edge.wire.ports import Peer
+from edge.wire.handler import Peer
 from grid.telemetry.logs import FIELDS
 from tests.kit.filter_bench import Bench, answered, ended
 

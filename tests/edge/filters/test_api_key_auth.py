@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from edge.filters.api_key_auth import ApiKeyAuth
-from edge.setup import Unusable
-from edge.wire.ports import Peer
+from edge.filters.api_key_auth.filter import ApiKeyAuth
+from edge.filters.context import Unusable
+from edge.wire.handler import Peer
 from tests.kit.filter_bench import Bench, field_of, status_of
 
 

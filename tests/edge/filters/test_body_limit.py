@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from edge.filters.body_limit import BodyLimit
+from edge.filters.body_limit.filter import BodyLimit
 from tests.kit.filter_bench import Bench, status_of
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from edge.chain import Attempt, Exchange
-from edge.filters.circuit_breaker import CircuitBreaker
-from edge.setup import Unusable
+from edge.filters.circuit_breaker.filter import CircuitBreaker
+from edge.filters.context import Unusable
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.pool import Cluster, Endpoint
 from tests.kit.filter_bench import Bench, answered, ended, on_body, status_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from edge.chain import Exchange
-from edge.filters.concurrency_limit import ConcurrencyLimit
+from edge.filters.concurrency_limit.filter import ConcurrencyLimit
 from edge.wire.faults import End
 from tests.kit.filter_bench import Bench, ended, status_of
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from edge.filters.credential_inject import CredentialInject
-from edge.setup import Unusable
+from edge.filters.context import Unusable
+from edge.filters.credential_inject.filter import CredentialInject
 from tests.kit.filter_bench import Bench, field_of, on_body, status_of
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from edge.filters.forwarded_headers import ForwardedHeaders
-from edge.wire.ports import Peer
+from edge.filters.forwarded_headers.filter import ForwardedHeaders
+from edge.wire.handler import Peer
 from tests.kit.filter_bench import Bench, field_of
 
 TRUSTED = ["10.0.0.0/8", "2001:db8::/32"]

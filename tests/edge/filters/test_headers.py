@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from edge.filters.headers import Headers
+from edge.filters.headers.filter import Headers
 from tests.kit.filter_bench import Bench, answered, field_of
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from edge.filters.ip_acl import IpAcl
-from edge.wire.ports import Peer
+from edge.filters.ip_acl.filter import IpAcl
+from edge.wire.handler import Peer
 from tests.kit.filter_bench import Bench, status_of
 
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from edge.filters.json_body_field import JsonBodyField, without_long_strings
+from edge.filters.json_body_field.filter import JsonBodyField, without_long_strings
 from tests.kit.filter_bench import Bench, field_of, on_body, status_of
 
 

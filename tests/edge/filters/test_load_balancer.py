@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from edge.filters.load_balancer import LoadBalancer
-from edge.filters.timeout import Timeout
+from edge.filters.load_balancer.filter import LoadBalancer
+from edge.filters.timeout.filter import Timeout
 from edge.wire.pool import Cluster
 from tests.kit.filter_bench import Bench, on_body, status_of
 

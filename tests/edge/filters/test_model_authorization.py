@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from edge.filters.model_authorization import ModelAuthorization
+from edge.filters.model_authorization.filter import ModelAuthorization
 from tests.kit.filter_bench import Bench, on_body, status_of
 
 TENANTS = {"acme": ["shared-model", "llama-*"], "all": ["*"], "none": []}

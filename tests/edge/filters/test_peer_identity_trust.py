@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from pydantic import ValidationError
 
-from edge.filters.peer_identity_trust import PeerIdentityTrust
-from edge.wire.ports import Peer
+from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
+from edge.wire.handler import Peer
 from tests.kit.filter_bench import Bench, status_of
 
 SERIAL = 0x1234

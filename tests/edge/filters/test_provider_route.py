@@ -9,8 +9,8 @@ import pytest
 from pydantic import ValidationError
 
 from edge.chain import Exchange, Response
-from edge.filters.provider_route import ProviderRoute
-from edge.setup import Unusable
+from edge.filters.context import Unusable
+from edge.filters.provider_route.filter import ProviderRoute
 from edge.wire.faults import Cause, RemoteFault
 from grid.contract.digest import stable_id
 from tests.kit.filter_bench import Bench, answered, field_of, status_of

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.chain import Reply
-from edge.filters.rate_limit import Buckets, RateLimit
-from edge.wire.ports import Peer
+from edge.filters.rate_limit.filter import Buckets, RateLimit
+from edge.wire.handler import Peer
 from tests.kit.filter_bench import Bench, answered, ended, status_of
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from edge.filters.request_id import RequestId
+from edge.filters.request_id.filter import RequestId
 from tests.kit.filter_bench import Bench, answered, field_of
 
 

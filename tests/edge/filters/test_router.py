@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from edge.filters.router import Router
+from edge.filters.router.filter import Router
 from tests.kit.filter_bench import Bench, on_body
 
 ROUTES = [

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from edge.chain import Response
-from edge.filters.static_response import StaticResponse
+from edge.filters.static_response.filter import StaticResponse
 from tests.kit.filter_bench import Bench
 
 

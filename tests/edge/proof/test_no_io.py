@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from edge.catalog import FILTERS
 from edge.chain import Chain, Exchange, Reply, Request
+from edge.filters.registry import FILTERS
 from edge.wire.faults import Cause, End, RemoteFault
+from edge.wire.handler import Peer
 from edge.wire.pool import Cluster
-from edge.wire.ports import Peer
 from tests.kit.certs import Authority
 from tests.kit.edges import built, write
 from tests.kit.overlays import candidate, document, encoded

@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from edge.dump import dump
+from edge.server.config_dump import dump
 from grid.telemetry import logs
 from tests.kit import backends
 from tests.kit.edges import edge, write

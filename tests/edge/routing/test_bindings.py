@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from edge.routing.binding_rate import Creations, Rate
 from edge.routing.bindings import Binding, Bindings, Limits, Outcome
-from edge.routing.creations import Creations, Rate
 
 A, B = b"a" * 32, b"b" * 32
 TAG, OTHER_TAG = b"t" * 16, b"u" * 16

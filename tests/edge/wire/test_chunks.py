@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from edge.wire.chunks import LAST_CHUNK, data_of, past_chunks
-from edge.wire.replies import Memory, ReplyReader
+from edge.wire.response_parser import Memory, ReplyReader
 
 HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 

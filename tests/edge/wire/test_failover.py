@@ -12,8 +12,8 @@ import pytest
 
 from edge.chain import Chain, Exchange, Request, Response, Step, Traits
 from edge.wire.faults import Cause, LocalFault
+from edge.wire.handler import Peer
 from edge.wire.pool import Caps, Cluster, Endpoint, Timeouts
-from edge.wire.ports import Peer
 from tests.kit.backends import OK, Received, Wire, always, backend, closed_ports, free_port
 from tests.kit.eventually import eventually
 from tests.kit.gateways import ChainService, SendTo, cluster, gateway

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.wire.heads import chunk, reply_head, request_head
+from edge.wire.encoder import chunk, reply_head, request_head
 from edge.wire.messages import Reply, Request, UnsafeField
 from edge.wire.sse import error_event, is_event_stream
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.wire.balance import LeastConnections, RoundRobin
 from edge.wire.faults import Cause
+from edge.wire.load_balancing import LeastConnections, RoundRobin
 from edge.wire.pool import Caps, Cluster, Endpoint
 
 

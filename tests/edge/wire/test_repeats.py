@@ -9,10 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from edge.wire.chunks import data_of
-from edge.wire.intake import Arriving, Intake
 from edge.wire.limits import Limits
 from edge.wire.repeats import MOST_BYTES, Pattern, pattern_of
-from edge.wire.replies import Memory, ReplyReader
+from edge.wire.request_parser import Arriving, Intake
+from edge.wire.response_parser import Memory, ReplyReader
 from tests.edge.wire.smuggling import CORPUS
 from tests.kit.raw_http import get, post
 

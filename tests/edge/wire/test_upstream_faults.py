@@ -9,8 +9,8 @@ import socket
 import pytest
 
 from edge.wire.faults import Cause, End
-from edge.wire.intake import SCRATCH_BYTES
 from edge.wire.pool import Timeouts
+from edge.wire.request_parser import SCRATCH_BYTES
 from tests.kit.backends import OK, Received, Wire, backend, free_port
 from tests.kit.eventually import eventually
 from tests.kit.gateways import cluster, gateway

@@ -11,10 +11,10 @@ from pydantic import ValidationError
 
 from edge.chain import Exchange, Response
 from edge.config.expand import Surroundings
+from edge.filters.context import Unusable
 from edge.filters.grid_route.filter import GridRoute
-from edge.setup import Unusable
 from edge.wire.faults import Cause, RemoteFault
-from edge.wire.ports import Peer
+from edge.wire.handler import Peer
 from grid.contract.digest import stable_id
 from tests.kit.filter_bench import Bench, field_of, status_of
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded

@@ -1,0 +1,1 @@
+"""Admin endpoints, readiness and `/status`."""

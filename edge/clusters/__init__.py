@@ -1,0 +1,1 @@
+"""Upstream clusters: construction from the configuration, and health checks."""

@@ -1,0 +1,1 @@
+"""The `access_log` filter: one JSON log line per request."""

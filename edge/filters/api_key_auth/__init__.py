@@ -1,0 +1,1 @@
+"""The `api_key_auth` filter: authenticate tenants by API key."""

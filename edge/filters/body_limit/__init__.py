@@ -1,0 +1,1 @@
+"""The `body_limit` filter: limit the request body size."""

@@ -1,0 +1,1 @@
+"""The `circuit_breaker` filter: stop sending requests to a failing cluster."""

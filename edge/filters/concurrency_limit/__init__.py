@@ -1,0 +1,1 @@
+"""The `concurrency_limit` filter: limit the requests in flight."""

@@ -1,0 +1,1 @@
+"""The `credential_inject` filter: add the provider's credential at the last hop."""

@@ -1,0 +1,1 @@
+"""The `headers` filter: add, set and remove headers."""

@@ -1,0 +1,1 @@
+"""The `ip_acl` filter: allow or deny client addresses."""

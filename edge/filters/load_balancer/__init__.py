@@ -1,0 +1,1 @@
+"""The `load_balancer` filter: send the request to the chosen cluster."""

@@ -1,0 +1,1 @@
+"""The `model_authorization` filter: restrict the models that a tenant may use."""

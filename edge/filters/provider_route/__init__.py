@@ -1,0 +1,1 @@
+"""The `provider_route` filter: map a routing candidate to a private backend."""

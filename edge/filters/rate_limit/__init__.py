@@ -1,0 +1,1 @@
+"""The `rate_limit` filter: limit the request rate with token buckets."""

@@ -1,0 +1,1 @@
+"""The `request_id` filter: give every request an ID."""

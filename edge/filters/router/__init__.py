@@ -1,0 +1,1 @@
+"""The `router` filter: choose a cluster by path, host, method and headers."""

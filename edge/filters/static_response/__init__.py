@@ -1,0 +1,1 @@
+"""The `static_response` filter: return a fixed response."""

@@ -1,0 +1,1 @@
+"""The `timeout` filter: limit the wait for the upstream response head."""

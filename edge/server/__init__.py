@@ -1,0 +1,1 @@
+"""Server lifecycle: build, activate and reload a configuration, shed load and drain."""

@@ -1,0 +1,78 @@
+"""Find the API keys that were removed from a configuration whose reload was rejected.
+
+A broken certificate or a typo must not keep a revoked key working. A rejected reload never adds a key,
+because the limits and grants written for that key are not active.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from pydantic import TypeAdapter
+
+from edge.config.expand import FilePath, Surroundings
+from edge.config.load import Loaded, look
+from edge.config.problems import ConfigRejected
+from edge.filters.api_key_auth.filter import ApiKeyAuth
+from edge.filters.context import Files, Unusable
+from edge.server.runtime_config import Built
+
+_SHA256 = re.compile(r"[0-9a-f]{64}", re.IGNORECASE)
+_FILE_PATH: TypeAdapter[str] = TypeAdapter(FilePath)
+
+
+def removed_keys(built: Built) -> list[tuple[ApiKeyAuth, set[bytes]]]:
+    """Return each active filter with the digests it accepts that are no longer listed on disk. Blocks."""
+    active = built.loaded
+    try:
+        edited = look(Path(active.document.file), active.surroundings.environ)
+    except ConfigRejected:
+        edited = active
+    filters = {
+        step.filter.place: step.filter
+        for chain in built.chains.values()
+        for step in chain.steps
+        if isinstance(step.filter, ApiKeyAuth)
+    }
+    removed = []
+    for place, auth in filters.items():
+        old = _options(active, place)
+        new = _options(edited, place)
+        inline = _digests(new.get("keys", old.get("keys")))
+        in_file = _file_digests(new.get("file", old.get("file")), active.surroundings)
+        if digests := auth.tenants.keys() - inline - (auth.file_digests if in_file is None else in_file):
+            removed.append((auth, digests))
+    return removed
+
+
+def _options(loaded: Loaded, place: str) -> Mapping[str, object]:
+    """Return the unvalidated `keys` and `file` of the filter at *place*, as far as they can be told."""
+    for chain in loaded.gateway.filter_chains:
+        for entry in chain.filters:
+            if entry.filter == "api_key_auth" and place.startswith(f"{chain.name}/"):
+                given = entry.options
+                # Beside an unknown option, a missing one may only be misspelt.
+                if given and given.keys() <= ApiKeyAuth.config.model_fields.keys():
+                    return {"keys": [], "file": None, **given}
+                return given
+    return {}
+
+
+def _file_digests(file: object, surroundings: Surroundings) -> set[bytes] | None:
+    """Return the digests in a key file, or None if it is unreadable or has no list of keys."""
+    if file is None:
+        return set()
+    try:
+        content = json.loads(Files().read(_FILE_PATH.validate_python(file, context=surroundings)))
+    except (Unusable, ValueError, RecursionError):
+        return None
+    has_list = isinstance(content, dict) and isinstance(content.get("keys"), list)
+    return _digests(content) if has_list else None
+
+
+def _digests(entries: object) -> set[bytes]:
+    """Collect digests without validation, so that a malformed entry revokes nothing and blocks nothing."""
+    return {bytes.fromhex(digest) for digest in _SHA256.findall(str(entries))}

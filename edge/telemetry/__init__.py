@@ -1,0 +1,1 @@
+"""Metrics, the log writer, request IDs and token counts."""

@@ -1,0 +1,60 @@
+"""A name is looked up once at a time, whoever asks, gives up or fails."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+
+import pytest
+
+from edge.wire.dns import Names, ask_system
+
+
+@dataclass
+class Resolver:
+    """Answers when it is told to. asked: the names, in order."""
+
+    answer: tuple[str, ...] | Exception
+    asked: list[str] = field(default_factory=list)
+    may_answer: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def look_up(self, name: str) -> tuple[str, ...]:
+        self.asked.append(name)
+        await self.may_answer.wait()
+        if isinstance(self.answer, Exception):
+            raise self.answer
+        return self.answer
+
+
+async def test_all_who_ask_meanwhile_share_one_question() -> None:
+    resolver = Resolver(("10.0.0.1", "10.0.0.2"))
+    names = Names(resolver.look_up)
+    asking = [asyncio.ensure_future(names.addresses("a.example")) for _ in range(50)]
+    await asyncio.sleep(0)
+    for one in asking[:25]:  # the first, who began it, among them
+        one.cancel()
+    await asyncio.sleep(0)
+    resolver.may_answer.set()
+    assert await asyncio.gather(*asking[25:]) == [resolver.answer] * 25
+    assert resolver.asked == ["a.example"]
+    assert await names.addresses("a.example") == resolver.answer
+    assert resolver.asked == ["a.example"] * 2
+
+
+@pytest.mark.parametrize("error", [OSError("no such name"), UnicodeError("label empty")], ids=repr)
+async def test_what_cannot_be_looked_up_is_an_oserror_for_everybody(error: Exception) -> None:
+    resolver = Resolver(error)
+    names = Names(resolver.look_up)
+    asking = [asyncio.ensure_future(names.addresses("a..b")) for _ in range(2)]
+    resolver.may_answer.set()
+    found = await asyncio.gather(*asking, return_exceptions=True)
+    assert [type(each) for each in found] == [OSError, OSError]
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
+async def test_an_address_needs_no_question(address: str) -> None:
+    assert await Names(Resolver(()).look_up).addresses(address) == (address,)
+
+
+async def test_the_system_knows_this_machine() -> None:
+    assert "127.0.0.1" in await Names(ask_system).addresses("localhost")

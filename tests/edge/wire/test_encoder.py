@@ -1,0 +1,53 @@
+"""A head that comes again is written as it would be if nothing were remembered, whatever filters do to it."""
+
+from __future__ import annotations
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from edge.wire.encoder import reply_head, request_head
+from edge.wire.messages import Passed, Reply, Request, Sent
+
+CAME: dict[bytes, bytes] = {b"user-agent": b"x", b"accept": b"*/*", b"authorization": b"Bearer k"}
+PREFIXES = (b" HTTP/1.1\r\nhost: a", b" HTTP/1.1\r\nhost: b")
+NAMES = st.sampled_from([b"user-agent", b"accept", b"authorization", b"x-request-id", b"x-model"])
+CHANGES = st.lists(st.tuples(NAMES, st.none() | st.sampled_from([b"1", b"*/*", b"other"])), max_size=4)
+
+
+@given(st.lists(st.tuples(CHANGES, st.sampled_from(PREFIXES), st.binary(max_size=3)), max_size=6))
+def test_requests(turns: list[tuple[list[tuple[bytes, bytes | None]], bytes, bytes]]) -> None:
+    """turns: what filters write over or take out, where the request goes, and its body."""
+    remembered = Sent()
+    for changes, prefix, body in turns:
+        request = Request(b"/v1")
+        request.method, request.fields, request.body = b"POST", CAME.copy(), body
+        for name, value in changes:
+            if value is None:
+                request.remove(name)
+            else:
+                request.fields[name] = bytes(bytearray(value))  # equal, but not the same
+        plain = b"".join(request_head(request, prefix))
+        request.sent = remembered
+        assert b"".join(request_head(request, prefix)) == plain
+
+
+@given(st.lists(st.tuples(st.integers(0, 4), CHANGES), max_size=6))
+def test_replies(turns: list[tuple[int, list[tuple[bytes, bytes | None]]]]) -> None:
+    """turns: how many of its fields a filter takes from a reply's beginning, and what is written after them."""
+    came = list(CAME.items())
+    passed = Passed(came)
+    for taken, changes in turns:
+        fields = came[taken:] + [(name, value) for name, value in changes if value is not None]
+        plain = b"".join(reply_head(Reply(200, fields.copy()), b""))
+        assert b"".join(reply_head(Reply(200, fields, passed=passed), b"")) == plain
+
+
+def test_what_stays_the_same_is_kept_and_no_more() -> None:
+    remembered = Sent()
+    for n in range(3):
+        request = Request(b"/")
+        request.method, request.fields, request.sent = b"GET", CAME.copy(), remembered
+        request.fields[b"x-request-id"] = b"%d" % n
+        request_head(request, PREFIXES[0])
+    assert remembered.names == list(CAME)
+    assert remembered.text == b"user-agent: x\r\naccept: */*\r\nauthorization: Bearer k\r\n"

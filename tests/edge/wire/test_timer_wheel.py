@@ -1,0 +1,163 @@
+"""Timers fire after their deadline and soon after it, move for free, and leave nothing behind."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from functools import cache
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from edge.wire.timer_wheel import NEVER, TICK_S, Timer, Wheel
+from edge.wire.tls_transport import Secure
+
+ROUNDING = 1e-9
+"""Sums and differences of instants: 4.0 + 63 ticks - 4.0 is a little more than 63 ticks."""
+
+
+class Noting(asyncio.Transport):
+    """Notes how often its timer fired, and does *then* each time.
+
+    The timer is a real one, of a TLS layer that ends this transport when it fires, since nothing may derive from
+    a class that was compiled."""
+
+    def __init__(self, then: Callable[[], None] = lambda: None) -> None:
+        super().__init__()
+        self.fired = 0
+        self._then = then
+        self.timer = _timer_of(self)
+
+    def abort(self) -> None:
+        self.fired += 1
+        self._then()
+
+    def write(self, data: object) -> None:
+        """Of its handshake, which nobody answers."""
+
+
+def _timer_of(noting: Noting) -> Timer:
+    async def make() -> Timer:
+        secure = Secure(_Nobody(), _tls(), Wheel(0), lambda *_: None, "nobody.test")
+        secure.connection_made(noting)
+        return secure
+
+    return asyncio.run(make())
+
+
+@cache
+def _tls() -> ssl.SSLContext:
+    return ssl.create_default_context()
+
+
+class _Nobody(asyncio.Protocol):
+    """Whose connection never is."""
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        raise AssertionError(sizehint)
+
+    def buffer_updated(self, nbytes: int) -> None:
+        raise AssertionError(nbytes)
+
+
+def _turn(wheel: Wheel, start: float, seconds: float, noting: Noting) -> float | None:
+    """Turn tick by tick; the instant its timer fired, or None."""
+    ticks = int(seconds / TICK_S)
+    for tick in range(ticks + 1):
+        now = start + tick * TICK_S
+        wheel.turn(now)
+        if noting.fired:
+            return now
+    return None
+
+
+@given(st.floats(0, 50), st.floats(0.0, 20))
+def test_it_fires_after_the_deadline_and_within_three_ticks(start: float, in_s: float) -> None:
+    wheel, noting = Wheel(start), Noting()
+    wheel.turn(start)
+    wheel.arm(noting.timer, in_s)
+    fired = _turn(wheel, start, in_s + 1, noting)
+    assert fired is not None
+    assert in_s - ROUNDING <= fired - start <= in_s + 3 * TICK_S + ROUNDING
+    assert noting.timer.deadline == NEVER
+
+
+def test_a_later_deadline_puts_it_off_and_an_earlier_one_brings_it_forward() -> None:
+    wheel, noting = Wheel(0.0), Noting()
+    wheel.arm(noting.timer, 1.0)
+    wheel.arm(noting.timer, 3.0)
+    assert _turn(wheel, 0.0, 2.5, noting) is None
+    wheel.arm(noting.timer, 0.1)
+    assert _turn(wheel, 2.5, 0.4, noting) is not None
+
+
+def test_what_is_due_may_be_put_off_after_time_has_leapt() -> None:
+    wheel, late, lost = Wheel(0.0), Noting(), Noting()
+    wheel.arm(late.timer, 1.0)
+    wheel.arm(lost.timer, 1.0)
+    wheel.wait(100.0)
+    wheel.arm(late.timer, 1.0)
+    wheel.turn(100.0 + TICK_S)
+    assert (late.fired, lost.fired) == (0, 1)
+    assert _turn(wheel, 100.0, 2.0, late) is not None
+
+
+def test_switched_off_it_does_not_fire_and_is_forgotten_when_its_bucket_comes() -> None:
+    wheel, noting = Wheel(0.0), Noting()
+    wheel.arm(noting.timer, 1.0)
+    noting.timer.deadline = NEVER
+    assert _turn(wheel, 0.0, 2.0, noting) is None
+    assert len(wheel) == 0
+
+
+def test_forgotten_it_leaves_no_reference() -> None:
+    wheel, noting = Wheel(0.0), Noting()
+    wheel.arm(noting.timer, 100.0)
+    wheel.forget(noting.timer)
+    assert len(wheel) == 0
+
+
+def test_it_may_arm_itself_and_forget_others_while_it_expires() -> None:
+    wheel = Wheel(0.0)
+    other = Noting()
+
+    def again() -> None:
+        wheel.forget(other.timer)
+        if busy.fired < 3:
+            wheel.arm(busy.timer, 0.0)
+
+    busy = Noting(again)
+    wheel.arm(other.timer, 0.5)
+    wheel.arm(busy.timer, 0.5)
+    for tick in range(100):
+        wheel.turn(tick * TICK_S)
+    assert busy.fired == 3
+    assert other.fired <= 1
+    assert len(wheel) == 0
+
+
+@given(st.lists(st.tuples(st.integers(0, 3), st.floats(0, 3)), max_size=60))
+def test_each_timer_lies_in_one_bucket_whatever_happens(moves: list[tuple[int, float]]) -> None:
+    wheel, timers = Wheel(0.0), [Noting().timer for _ in range(4)]
+    now = 0.0
+    for which, in_s in moves:
+        wheel.arm(timers[which], in_s)
+        now += in_s / 4
+        wheel.turn(now)
+        assert len(wheel) <= 4
+    wheel.turn(now + 10)
+    assert len(wheel) == 0
+
+
+def test_one_that_fails_to_expire_keeps_nobody_else_from_it(caplog: pytest.LogCaptureFixture) -> None:
+    def fail() -> None:
+        raise RuntimeError("a bug")
+
+    wheel, all_of_them = Wheel(0.0), [Noting(), Noting(fail), Noting()]
+    for noting in all_of_them:
+        wheel.arm(noting.timer, 0.1)
+    wheel.turn(1.0)
+    assert [noting.fired for noting in all_of_them] == [1, 1, 1]
+    assert "the handling of a deadline failed" in caplog.text
