@@ -1,1 +1,6 @@
-"""Edge is the gateway: it performs the routing from memory, and never does I/O to decide a request."""
+"""Edge, the AI gateway. It routes from memory and does no I/O to decide a request.
+
+`wire` is the HTTP engine, `chain` and `filters` process requests, and `routing` selects a provider from the
+overlay that `overlay_reload` watches. `config`, `server`, `clusters`, `admin` and `telemetry` run the
+process. `simulator` is a fake model server.
+"""

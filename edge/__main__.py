@@ -7,7 +7,7 @@ import sys
 
 
 def main() -> int:
-    """Until the gateway serves, which handles signals itself, Ctrl-C simply ends it."""
+    """Run the gateway. Ctrl-C kills the process until the gateway installs its signal handlers."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     from edge.main import main as run
 

@@ -1,14 +1,14 @@
-"""The chain: filters in order round one Exchange, which carries what is known of a request as typed facts.
+"""The filter chain, and the Exchange that carries one request's state through it.
 
-A filter is a small class with one or more of the methods `on_head`, `on_body`, `on_reply`, `on_end`; all
-synchronous, none does I/O. Returning a Response from the first two ends the request. Each fact is written by
-one filter and None until it has run; `edge.filters.order` refuses a chain in which that cannot work.
+A filter implements one or more of the hooks below. Hooks are synchronous and do no I/O. Returning a Response
+from the first two ends the request. Each Exchange field has one writer and is None until that filter runs;
+`edge.filters.order` rejects chains that read a field too early.
 
-    on_head     before a byte of the body is asked for: identity, limits
-    on_body     the whole body is there: the model, the route
-    on_reply    the head about to be written, local or upstream's, of every answer; last filter first
-    on_end      once for every request, whether the filter was reached or not: release, count, log
-    on_refused  for bytes that never became a request, in place of all others: log
+    on_head     before the body is read: identity, limits
+    on_body     once the body is complete: model, route
+    on_reply    before any response head is written, local or upstream; last filter first
+    on_end      once per request, even if the filter was never reached: release, count, log
+    on_refused  instead of all others, for input that did not parse as a request: log
 
 The body phase has two parts. Filters up to the one that sets `next_upstream` run once per request. The
 filters after it run once per attempt, each time on the request as it was before any of them changed it.
@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
-from edge.telemetry.token_usage import Tokens, tokens
+from edge.telemetry.token_usage import Tokens, parse_usage
 from edge.wire.errors import error_response
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
 from edge.wire.handler import Handler, Peer
@@ -36,12 +36,15 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Traits:
-    """What the order check needs to know of a filter; class or instance attribute `traits`.
+    """A filter's ordering constraints, exposed as its `traits` attribute.
 
-    reads, writes: names of Exchange facts. heeds: those it goes by where a filter tells them, and does
-    without where none does. security: must be unconditional, fail closed, and stand before a cluster is
-    chosen. ends: answers whatever reaches it. first: must open its chain. guard: name of a filter type that
-    must open the chain, unconditional. needs_client_certificate: its listeners must require one.
+    reads, writes: names of the Exchange fields that it requires and sets.
+    heeds: fields that it uses if another filter sets them.
+    security: must be unconditional, fail closed and precede routing.
+    ends: responds to every request that reaches it.
+    first: must be first in its chain.
+    guard: a filter type that must be first in the chain and unconditional.
+    needs_client_certificate: its listeners must require a client certificate.
     """
 
     reads: frozenset[str] = frozenset()
@@ -55,12 +58,15 @@ class Traits:
 
 
 class Filter(Protocol):
-    """Beside `traits`, at least one of on_head(exchange), on_body(exchange) -> Response | None,
-    on_reply(exchange, reply) -> None, on_end(exchange) -> None."""
+    """An object with `traits` and at least one hook.
+
+    `on_head(exchange)` and `on_body(exchange)` return a Response or None. `on_reply(exchange, reply)` and
+    `on_end(exchange)` return None.
+    """
 
     @property
     def traits(self) -> Traits:
-        """For the order check; every instance of one class usually shares it."""
+        """Ordering constraints, usually shared by the class."""
 
 
 NextUpstream = Callable[[RemoteFault], Cluster | None]
@@ -68,7 +74,7 @@ NextUpstream = Callable[[RemoteFault], Cluster | None]
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """A cluster that was tried before the one that answered; no byte of the request had left."""
+    """An attempt that failed before any byte of the request was sent."""
 
     cluster: str | None
     candidate: str | None
@@ -93,12 +99,12 @@ class _Checkpoint:
 
 
 class Exchange(Handler):
-    """One request on its way through; the engine calls it through `edge.wire.handler.Handler`.
+    """One request's state in the filter chain; the engine drives it as a Handler.
 
-    The first block is known from the start. Facts follow, each with its one writer. The last block is told
-    by the engine: attempts when a cluster gives way to another, fault when the last one failed, reply_at and
-    status when a head is written, first_event_at when an event stream begins, ended_at, end, sent_bytes and
-    tokens before on_end runs. Times are seconds of the monotonic clock.
+    The comments in `__init__` name the filter that sets each field. The engine sets the rest: `attempts` on
+    failover, `fault` when the last attempt fails, `reply_at` and `status` with the response head,
+    `first_event_at` when an event stream starts, and `ended_at`, `end`, `sent_bytes` and `tokens` before
+    `on_end`. Times are monotonic seconds.
     """
 
     __slots__ = (
@@ -121,6 +127,7 @@ class Exchange(Handler):
         "identity",
         "model",
         "next_upstream",
+        "parse_usage",
         "peer",
         "record",
         "refusal",
@@ -132,7 +139,6 @@ class Exchange(Handler):
         "started_at",
         "status",
         "tenant",
-        "tokens",
         "trusts_unsent",
         "unsent",
         "upstream",
@@ -155,17 +161,15 @@ class Exchange(Handler):
         self.model: str | None = None  # json_body_field
         self.candidate: str | None = None  # grid_route, provider_route: stable_id
         self.session: bytes | None = None  # grid_route: the affinity key, never the raw id
-        self.decision: str | None = None  # grid_route: the reason of the choice
+        self.decision: str | None = None  # grid_route: the selection reason
         self.cluster: str | None = None  # router, grid_route, provider_route
         self.credential: str | None = None  # provider_route, grid_route: which one to inject
-        self.first_byte_s: float | None = None  # timeout: until the upstream's head, for this request
+        self.first_byte_s: float | None = None  # timeout: this request's first-byte timeout
         self.upstream: Cluster | None = None  # load_balancer
-        self.next_upstream: NextUpstream | None = None  # grid_route: another candidate, or none left
+        self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
         self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
-        self.record: Callable[[], str] | None = (
-            None  # grid_route: its decision as members of a log line's JSON
-        )
-        self.unsent = False  # this gateway's own answer says that no byte reached a backend
+        self.record: Callable[[], str] | None = None  # grid_route: the decision as JSON log fields
+        self.unsent = False  # the response is local and no byte reached a backend
 
         self.body_limit = 10 * 1024 * 1024
         self.reply_at: float | None = None
@@ -181,21 +185,21 @@ class Exchange(Handler):
 
     @property
     def declared_length(self) -> int:
-        """Content-Length; 0 without a body; -1 when chunked, until the whole body is there."""
+        """Content-Length; 0 without a body; -1 while a chunked body is incomplete."""
         return self.request.declared_length
 
     @property
     def address(self) -> str:
-        """The client's address: the forwarded one when a trusted proxy gave it, else the peer's."""
+        """The client address as forwarded by a trusted proxy, or else the peer address."""
         return self.peer.address if self.client_address is None else self.client_address
 
     def bound_body(self, max_bytes: int) -> None:
-        """The engine refuses a longer body with 413 while it reads. Only ever tightened."""
+        """Lower the body size limit, which the engine enforces with 413 while reading."""
         if max_bytes < self.body_limit:  # noqa: PLR1730 - min() costs three times as much
             self.body_limit = max_bytes
 
     def on_head(self) -> Response | None:
-        """Run the head phase: the first answer, or None. An exception in a filter is a 500, logged."""
+        """Run the head filters until one responds. An exception is logged and becomes a 500."""
         try:
             for on_head in self._chain.head:
                 response = on_head(self)
@@ -207,7 +211,7 @@ class Exchange(Handler):
         return None
 
     def on_body(self) -> Response | Cluster:
-        """Run the body phase, as on_head; the cluster that was chosen, or the answer."""
+        """Run the body filters and return the chosen cluster or a local response."""
         try:
             return self._run_body(0)
         except Exception:
@@ -255,7 +259,7 @@ class Exchange(Handler):
         return upstream if checkpoint is None else self._run_body(checkpoint.start)
 
     def balance_key(self, key_from: KeyFrom) -> bytes:
-        """The header, or the path without it; the session, or the client's address without one."""
+        """Return the hash key. A missing header falls back to the path, a missing session to the address."""
         match key_from.source:
             case "header":
                 value = self.request.fields.get(key_from.header)
@@ -268,7 +272,7 @@ class Exchange(Handler):
                 return self.address.encode()
 
     def on_unsent(self, fault: RemoteFault) -> Response | Cluster:
-        """Another cluster when the routing filter has one left, else 502, 503 or 504."""
+        """Fail over to the next candidate, or respond with 502, 503 or 504."""
         self.fault = fault
         try:
             outcome = self._next_attempt(fault)
@@ -278,35 +282,35 @@ class Exchange(Handler):
         return outcome or self.on_failed(fault)
 
     def on_failed(self, fault: RemoteFault) -> Response:
-        """502, 503 or 504 without a word of topology."""
+        """Build a 502, 503 or 504 response that reveals no topology."""
         self.fault = fault
         self.unsent = fault.unsent
         retry_after = 1 if fault.status == 503 else None
         return refuse(self, fault.status, f"upstream_{fault.cause.value}", retry_after_s=retry_after)
 
     def says_unsent(self, reply: Reply) -> bool:
-        """Only a provider hop is believed, and only with the exact field."""
+        """Return whether a trusted provider gateway reports that its backend saw no byte."""
         return self.trusts_unsent and reply.get(b"x-ai-provider-unsent") == b"1"
 
     def on_reply(self, reply: Reply) -> None:
-        """Run the reply phase, last filter first: the outermost has the last word."""
+        """Run the reply filters in reverse order."""
         self._checkpoint = None  # or a long stream would keep the request body in memory
         self.reply_at = self.clock()
         self.status = reply.status
         for on_reply in self._chain.reply:
             try:
                 on_reply(self, reply)
-            except Exception:  # the answer is due whatever one filter does
+            except Exception:  # a failing filter must not block the response
                 log.exception("filter failed on a reply")
 
     def refuse(self, fault: LocalFault) -> Response:
-        """The answer for what the engine found wrong."""
+        """Build the response for a request that the engine rejected as too large, too slow or malformed."""
         return refuse(
             self, fault.status, fault.code, fault.why, param=fault.param, retry_after_s=fault.retry_after_s
         )
 
     def on_first_event(self) -> None:
-        """Note when an event stream has begun in earnest."""
+        """Record when the first server-sent event arrived."""
         self.first_event_at = self.clock()
 
     def on_end(self, end: End, sent_bytes: int, tail: bytes = b"") -> None:
@@ -315,21 +319,24 @@ class Exchange(Handler):
         self.end = end
         self.sent_bytes = sent_bytes
         if self.model is not None and self.status == 200:
-            self.tokens = tokens(tail)
+            self.tokens = parse_usage(tail)
         for on_end in self._chain.end:
             try:
                 on_end(self)
-            except Exception:  # what was taken is given back whatever another filter does
+            except Exception:  # the other filters must still release their resources
                 log.exception("filter failed at the end")
-        # Both lead back here: left standing, each request would be a cycle for the collector to find.
+        # Both refer back to this exchange. Clear them so that no request needs the cycle collector.
         self.next_upstream = self.record = None
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One place in a chain. name: the filter's type, as in the configuration. applies: None means always;
-    asked with the facts known when the step is reached. open_on_error: an exception in it is logged and
-    passed over."""
+    """One filter in a chain.
+
+    name: the filter type, as in the configuration.
+    applies: a condition evaluated when the step is reached; None means always.
+    open_on_error: log an exception from the filter and continue.
+    """
 
     name: str
     filter: Filter
@@ -338,8 +345,7 @@ class Step:
 
 
 class Chain:
-    """Steps in order, with the methods of each phase looked up once: head and body in the steps' order,
-    reply and end in the opposite one."""
+    """Ordered steps with their hooks resolved once. Reply and end hooks run in reverse order."""
 
     def __init__(self, steps: Iterable[Step] = ()) -> None:
         self.steps = tuple(steps)
@@ -350,7 +356,7 @@ class Chain:
         self.refused: tuple[Callable[[Exchange], None], ...] = self._phase("on_refused")
 
     def _phase(self, method: str) -> tuple[Callable[..., Any], ...]:
-        return tuple(_guarded(step, method) for step in self.steps if hasattr(step.filter, method))
+        return tuple(_wrap_hook(step, method) for step in self.steps if hasattr(step.filter, method))
 
 
 def refuse(
@@ -363,9 +369,9 @@ def refuse(
     retry_after_s: int | None = None,
     fields: tuple[tuple[bytes, bytes], ...] = (),
 ) -> Response:
-    """An OpenAI-shaped refusal with the request id; *code* is also noted on the exchange for log and metric.
+    """Build an OpenAI-style error response, and record *code* on the exchange for logs and metrics.
 
-    Without *message* the code's own text is used (`edge.wire.errors`). retry_after_s: for 429 and 503.
+    *message* defaults to the code's text in `edge.wire.errors`. Pass *retry_after_s* with 429 and 503.
     """
     exchange.refusal = code
     response = error_response(
@@ -374,16 +380,16 @@ def refuse(
     return replace(response, fields=response.fields + fields) if fields else response
 
 
-def _guarded(step: Step, method: str) -> Callable[..., Any]:
-    """The filter's bound method, inside its condition and its failure mode where it has them.
+def _wrap_hook(step: Step, method: str) -> Callable[..., Any]:
+    """Wrap a filter hook in the step's condition and failure mode.
 
-    A conditional on_end still runs always: the request it took something for may have changed since.
+    `on_end` ignores the condition: the request may have changed since the filter acquired a resource for it.
     """
     call: Callable[..., Any] = getattr(step.filter, method)
     if step.applies is not None and method not in ("on_end", "on_refused"):
         call = _conditional(step.applies, call)
     if step.open_on_error and method in ("on_head", "on_body"):
-        call = _open(call)
+        call = _fail_open(call)
     return call
 
 
@@ -394,12 +400,12 @@ def _conditional(applies: Callable[[Exchange], bool], call: Callable[..., object
     return when
 
 
-def _open(call: Callable[..., object]) -> Callable[..., object]:
-    def passing_over(exchange: Exchange) -> object:
+def _fail_open(call: Callable[..., object]) -> Callable[..., object]:
+    def ignore_errors(exchange: Exchange) -> object:
         try:
             return call(exchange)
         except Exception:
             log.exception("filter failed, passed over as configured")
             return None
 
-    return passing_over
+    return ignore_errors

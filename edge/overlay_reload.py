@@ -1,9 +1,8 @@
-"""The overlay's file: followed, read whole and bounded, and offered to what keeps the last good one.
+"""Hot reload of the routing overlay file.
 
-Its directory is watched, never the file: writers replace it, or the `..data` link beside it. After a change
-there is a short silence to wait for. Reading and parsing take tens of milliseconds for a large document, so
-they happen in a thread; the lock keeps a configuration that is being built at the same moment from missing an
-update. Requests are touched by neither: they have the snapshot of the moment.
+The directory is watched, because writers replace the file or its `..data` symlink. Changes are debounced.
+Parsing a large overlay takes tens of milliseconds, so it runs in a thread, under a lock so that a
+configuration being built cannot miss an update. Requests keep their snapshot and never wait.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from threading import Lock
 
 from watchfiles import awatch
 
-from edge.routing.overlay_store import Accepted, Outcome, View
+from edge.routing.overlay_store import OverlayStore, OverlayView, ReloadOutcome
 from edge.telemetry.metrics import EdgeMetrics
 from grid.contract.overlay import Overlay
 from grid.contract.strict_json import MAX_BYTES
@@ -25,52 +24,54 @@ from grid.telemetry.metrics import Label
 
 log = logging.getLogger("edge.overlay")
 
-# Not every change makes an event: network file systems, a folder that comes later. Looking costs a read and a
-# digest, in a thread.
-_LOOK_AGAIN_S = 1.0
-# The watcher's own silence; a longer one is waited for here, since the watcher cannot be stopped within
-# its own.
+# Poll too, since network file systems and directories created later produce no events. A poll costs one read
+# and one hash, in a thread.
+_POLL_S = 1.0
+# The watcher cannot be cancelled during its own debounce, so keep that short and wait for the rest here.
 _STEP_MS = 25
-_MOST_SILENCES = 10  # a writer that never pauses is not waited for longer
-_NOTICE_S = 1.0  # until a reload's other file is followed; the build itself has looked at it
+_MAX_DEBOUNCE_ROUNDS = 10  # bounds the wait for a writer that never pauses
+_RESCAN_S = 1.0  # delay before watching a newly configured file, which the build has already read
 
-# Names of models and sites that have series of their own, over the life of the process: four overlays' worth.
-_MOST_NAMES = 4_096
+# Model and site label values over the life of the process: four full overlays.
+_MAX_NAMES = 4_096
 
-_KEPT = "overlay rejected, the one in use stays"
-_NONE_YET = "overlay rejected, there is none yet"
+_REJECTED = "overlay rejected, the one in use stays"
+_REJECTED_WITHOUT_FALLBACK = "overlay rejected, there is none yet"
 
 
 @dataclass(slots=True, eq=False)
 class OverlayFile:
-    """path: as configured, never resolved: a link beside it may be what changes. told: digest of the overlay
-    that was last logged. refused: how many refusals there were then."""
+    """An overlay file and its last good content.
+
+    path: never resolved, because a symlink on it may change.
+    logged_digest, logged_rejections: what has already been logged.
+    """
 
     path: Path
-    accepted: Accepted
-    told: str = ""
-    refused: int = 0
+    accepted: OverlayStore
+    logged_digest: str = ""
+    logged_rejections: int = 0
     _lock: Lock = field(default_factory=Lock)
 
-    def look(self, now: float) -> Outcome:
-        """Read the file and take it in, or keep what is there. now: Unix seconds. Blocks."""
+    def reload(self, now: float) -> ReloadOutcome:
+        """Read the file and accept it if valid. *now* is Unix seconds. Blocks."""
         content = read(self.path)
         with self._lock:
             return self.accepted.offer(content, now)
 
-    def view(self, clusters: Container[str]) -> View:
-        """Eyes on it for a configuration with *clusters*."""
+    def view(self, clusters: Container[str]) -> OverlayView:
+        """Return a live view of the overlay for a configuration with *clusters*."""
         with self._lock:
             return self.accepted.view(clusters)
 
     def unconfigured(self) -> int:
-        """Candidates in use that a configuration here has no cluster for."""
-        with self._lock:  # a configuration that is being built in a thread may add a view
+        """The number of overlay candidates whose cluster is not configured."""
+        with self._lock:  # a build in another thread may add a view
             return self.accepted.unconfigured
 
 
 def read(path: Path) -> bytes | None:
-    """The file's content; None when there is none. One byte over the bound is enough to be refused by."""
+    """Read up to one byte past the size limit; None if the file is unreadable."""
     try:
         with path.open("rb") as opened:
             return opened.read(MAX_BYTES + 1)
@@ -78,41 +79,40 @@ def read(path: Path) -> bytes | None:
         return None
 
 
-Told = Callable[[OverlayFile, Outcome], None]
-"""Hears what became of each document that was looked at."""
+ReloadCallback = Callable[[OverlayFile, ReloadOutcome], None]
+"""Called with the outcome of each reload."""
 
 
-def heard(metrics: EdgeMetrics, file: OverlayFile, outcome: Outcome) -> None:
-    """Counts what became of a document."""
+def count_reload(metrics: EdgeMetrics, file: OverlayFile, outcome: ReloadOutcome) -> None:
+    """Count the outcome of an overlay reload."""
     accepted = file.accepted
     metrics.overlays.add(outcome)
-    if outcome is Outcome.REJECTED and accepted.last_rejection is not None:
+    if outcome is ReloadOutcome.REJECTED and accepted.last_rejection is not None:
         metrics.overlay_rejections.add(accepted.last_rejection.reason)
-    elif outcome is Outcome.ACCEPTED and accepted.overlay is not None:
-        admit(metrics, accepted.overlay)
+    elif outcome is ReloadOutcome.ACCEPTED and accepted.overlay is not None:
+        register_labels(metrics, accepted.overlay)
 
 
-def admit(metrics: EdgeMetrics, overlay: Overlay) -> None:
-    """Lets the overlay's models and sites have series, as far as there is room."""
+def register_labels(metrics: EdgeMetrics, overlay: Overlay) -> None:
+    """Allow the overlay's models and sites as metric label values, up to the limit."""
     for label, names in (
         (metrics.model, [candidate.name for candidate in overlay.candidates]),
         (metrics.site, [candidate.site for candidate in overlay.candidates]),
     ):
-        _admit(label, names)
+        _add_label_values(label, names)
 
 
-def _admit(label: Label, names: list[str]) -> None:
+def _add_label_values(label: Label, names: list[str]) -> None:
     for name in names:
-        if len(label.values) >= _MOST_NAMES:
+        if len(label.values) >= _MAX_NAMES:
             return
         label.values.add(name)
 
 
-async def follow_all(
-    current: Callable[[], Mapping[OverlayFile, int]], wall: Callable[[], float], told: Told
+async def watch_overlays(
+    current: Callable[[], Mapping[OverlayFile, int]], wall: Callable[[], float], on_reload: ReloadCallback
 ) -> None:
-    """Follows whatever *current* gives, file -> debounce in ms, which a reload may change; until
-    cancelled."""
+    """Watch the files that *current* returns (file -> debounce in ms), until cancelled."""
     async with asyncio.TaskGroup() as group:
         tasks: dict[tuple[OverlayFile, int], asyncio.Task[None]] = {}
         while True:
@@ -120,104 +120,103 @@ async def follow_all(
             for key in tasks.keys() - wanted:
                 tasks.pop(key).cancel()
             for key in wanted - tasks.keys():
-                tasks[key] = group.create_task(follow(key[0], wall, told, key[1]))
-            await asyncio.sleep(_NOTICE_S)
+                tasks[key] = group.create_task(watch_overlay(key[0], wall, on_reload, key[1]))
+            await asyncio.sleep(_RESCAN_S)
 
 
-async def follow(file: OverlayFile, wall: Callable[[], float], told: Told, debounce_ms: int = 25) -> None:
-    """Takes in every change of *file* until cancelled. wall: Unix seconds. debounce_ms: silence to wait for
-    after a change."""
-    noticed, step_ms = _Noticed(), min(debounce_ms, _STEP_MS)
+async def watch_overlay(
+    file: OverlayFile, wall: Callable[[], float], on_reload: ReloadCallback, debounce_ms: int = 25
+) -> None:
+    """Reload *file* after every change, until cancelled. *wall* returns Unix seconds."""
+    signal, step_ms = _ChangeSignal(), min(debounce_ms, _STEP_MS)
     async with asyncio.TaskGroup() as group:
-        group.create_task(_watch(file.path.parent, noticed, step_ms))
-        await asyncio.sleep(0)  # the watch stands now; what changed before it is found by looking once
-        noticed.event.set()
+        group.create_task(_watch(file.path.parent, signal, step_ms))
+        await asyncio.sleep(0)  # start the watch, then check once for earlier changes
+        signal.event.set()
         while True:
-            await noticed.event.wait()
-            await noticed.silence((debounce_ms - step_ms) / 1000)
-            noticed.event.clear()
+            await signal.event.wait()
+            await signal.debounce((debounce_ms - step_ms) / 1000)
+            signal.event.clear()
             try:
-                await _look(file, wall, told)
-            except Exception:  # a file that trips over a bug of ours must not end what serves
+                await _reload(file, wall, on_reload)
+            except Exception:  # a bug triggered by a file must not stop the gateway
                 log.exception("looking at the overlay failed")
 
 
 @dataclass(slots=True)
-class _Noticed:
-    """event: set when the file should be looked at. changes: how many were seen, timers not among them."""
+class _ChangeSignal:
+    """Wakes the reload loop. `changes` counts file system events, excluding polls."""
 
     event: asyncio.Event = field(default_factory=asyncio.Event)
     changes: int = 0
-    silent_after: int = 0
+    debounced: int = 0
 
-    async def silence(self, quiet_s: float) -> None:
-        """Returns when nothing changed for *quiet_s*, at once when nothing has changed since the last time;
-        a writer that never pauses is waited for ten times as long."""
-        for _ in range(_MOST_SILENCES):
-            if self.silent_after == self.changes or quiet_s <= 0:
+    async def debounce(self, quiet_s: float) -> None:
+        """Wait until no change has arrived for *quiet_s*, at most ten times; return at once after a poll."""
+        for _ in range(_MAX_DEBOUNCE_ROUNDS):
+            if self.debounced == self.changes or quiet_s <= 0:
                 return
-            self.silent_after = self.changes
+            self.debounced = self.changes
             await asyncio.sleep(quiet_s)
-        self.silent_after = self.changes
+        self.debounced = self.changes
 
 
-async def _watch(folder: Path, noticed: _Noticed, step_ms: int) -> None:
-    """Notices every change in *folder*, and every so often anyway, until cancelled."""
+async def _watch(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
+    """Signal every change in *folder* and every poll interval, until cancelled."""
     while True:
         try:
-            await _watch_one(folder, noticed, step_ms)
+            await _watch_one(folder, signal, step_ms)
         except FileNotFoundError:
-            pass  # it may come, or come again
-        except (OSError, RuntimeError) as error:  # how the watcher says that there are no watches left
+            pass  # the directory may appear later
+        except (OSError, RuntimeError) as error:  # watchfiles raises either when out of watches
             log.warning("cannot watch the overlay, polling", extra={"reason": type(error).__name__})
-        noticed.event.set()
-        await asyncio.sleep(_LOOK_AGAIN_S)
+        signal.event.set()
+        await asyncio.sleep(_POLL_S)
 
 
-async def _watch_one(folder: Path, noticed: _Noticed, step_ms: int) -> None:
-    """Until *folder* is another one. Raises OSError or RuntimeError."""
+async def _watch_one(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
+    """Watch *folder* until it is replaced. Raises OSError or RuntimeError."""
     watched = _inode(folder)
     changes = awatch(
         folder,
         recursive=False,
         step=step_ms,
         debounce=10 * step_ms,
-        rust_timeout=int(_LOOK_AGAIN_S * 1000),
+        rust_timeout=int(_POLL_S * 1000),
         yield_on_timeout=True,
     )
     async for change in changes:
-        noticed.changes += bool(change)
-        noticed.event.set()
+        signal.changes += bool(change)
+        signal.event.set()
         if _inode(folder) != watched:
             return
 
 
 def _inode(folder: Path) -> int:
-    """Which directory the path leads to now: one made anew under the same name is not watched yet."""
+    """Identify the directory, to notice when it is recreated under the same name."""
     return folder.stat().st_ino
 
 
-async def _look(file: OverlayFile, wall: Callable[[], float], told: Told) -> None:
-    """Looks in a thread, and tells."""
-    told(file, await asyncio.to_thread(file.look, wall()))
-    _say(file)
+async def _reload(file: OverlayFile, wall: Callable[[], float], on_reload: ReloadCallback) -> None:
+    """Reload in a thread and report the outcome."""
+    on_reload(file, await asyncio.to_thread(file.reload, wall()))
+    _log_changes(file)
 
 
-def _say(file: OverlayFile) -> None:
-    """Logs what an operator wants to know a day later, each thing once: also of documents that were looked at
-    when a configuration was built."""
+def _log_changes(file: OverlayFile) -> None:
+    """Log each accepted or rejected overlay once, including those read during a configuration build."""
     accepted, known = file.accepted, file.accepted.overlay
-    if known is not None and known.digest != file.told:
-        file.told = known.digest
+    if known is not None and known.digest != file.logged_digest:
+        file.logged_digest = known.digest
         log.info(
             "overlay accepted",
             extra={"revision": known.label, "digest": known.digest, "candidates": len(known.candidates)},
         )
-        if apart := file.unconfigured():
-            log.warning("candidates without a configured cluster", extra={"count": apart})
-    refused = accepted.rejections.total()
-    if accepted.last_rejection is not None and refused != file.refused:
-        file.refused = refused
+        if unconfigured := file.unconfigured():
+            log.warning("candidates without a configured cluster", extra={"count": unconfigured})
+    rejections = accepted.rejections.total()
+    if accepted.last_rejection is not None and rejections != file.logged_rejections:
+        file.logged_rejections = rejections
         reason, fault = accepted.last_rejection.reason, accepted.detail
-        message = _KEPT if known is not None else _NONE_YET
+        message = _REJECTED if known is not None else _REJECTED_WITHOUT_FALLBACK
         log.error(message, extra={"reason": reason, "fault": fault, "file": str(file.path)})

@@ -1,9 +1,8 @@
-"""TLS material becomes contexts: for listeners with several names, for upstreams, and renewed while in use.
+"""Build and reload TLS contexts for listeners and upstreams.
 
-Anything unreadable is an error that names the file; there is no fallback to plaintext, to no verification or
-to another certificate. A listener is given one front context for its whole life. The front has no
-certificate: at each handshake it hands over to the context that serves the name asked for, so that a reload
-is one assignment and touches no connection.
+An unusable file is an error that names it; there is no fallback to plaintext, to no verification or to
+another certificate. A listener keeps one front context without a certificate, whose SNI callback selects the
+real one. A reload therefore touches no connection.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from cryptography.x509.oid import NameOID
 ClientCertMode = Literal["none", "request", "require"]
 
 _MAX_VERIFIED = 10_000
-"""Certificates remembered; those past it merely cannot resume sessions."""
+"""Size of the verified-certificate cache. Clients beyond it only lose session resumption."""
 
 _VERIFY: Mapping[ClientCertMode, ssl.VerifyMode] = {
     "none": ssl.CERT_NONE,
@@ -35,11 +34,8 @@ _VERIFY: Mapping[ClientCertMode, ssl.VerifyMode] = {
 _UNTRUSTED = frozenset(("PEER_DID_NOT_RETURN_A_CERTIFICATE", "TLSV1_ALERT_UNKNOWN_CA"))
 
 
-class TlsUnusable(Exception):
-    """Key material that cannot be used. what: the file or name at fault. why: what the library said.
-
-    Raised before anything was changed.
-    """
+class TlsConfigError(Exception):
+    """A certificate, key or CA is unusable; nothing was changed. `what` names the file or option."""
 
     def __init__(self, what: str, why: str) -> None:
         super().__init__(f"{what}: {why}")
@@ -49,8 +45,12 @@ class TlsUnusable(Exception):
 
 @dataclass(frozen=True, slots=True)
 class CertificateFiles:
-    """certificate: PEM, leaf first. server_names: exact, or "*.example" for one label. default: serves a
-    client that names nobody, or nobody known."""
+    """A listener certificate.
+
+    certificate: PEM, leaf first.
+    server_names: exact names, or "*.example" to match one label.
+    default: used when the SNI is missing or unknown.
+    """
 
     certificate: Path
     key: Path
@@ -60,8 +60,7 @@ class CertificateFiles:
 
 @dataclass(frozen=True, slots=True)
 class ListenerFiles:
-    """certificates: at least one; a single one serves every name. client_ca: needed unless the mode is
-    none."""
+    """Listener TLS files. One certificate can serve every name; client authentication needs `client_ca`."""
 
     certificates: tuple[CertificateFiles, ...]
     client_ca: Path | None = None
@@ -71,8 +70,12 @@ class ListenerFiles:
 
 @dataclass(frozen=True, slots=True)
 class UpstreamFiles:
-    """ca: None means the system's. certificate and key: what to show, both or neither. verify: False trusts
-    anybody and must have been asked for by name."""
+    """Upstream TLS files.
+
+    ca: None uses the system trust store.
+    certificate, key: the client certificate; both or neither.
+    verify: False trusts any server and must be configured explicitly.
+    """
 
     ca: Path | None = None
     certificate: Path | None = None
@@ -80,8 +83,8 @@ class UpstreamFiles:
     verify: bool = True
 
 
-class _Watched(ssl.SSLObject):
-    """A handshake that tells when the other side turned out not to be whom we trust."""
+class _ReportingSSLObject(ssl.SSLObject):
+    """An SSLObject that reports handshakes that fail because the peer is untrusted."""
 
     def do_handshake(self) -> None:
         try:
@@ -94,35 +97,33 @@ class _Watched(ssl.SSLObject):
             raise
 
     def untrusted(self) -> None:
-        """Hears of it; each listener has its own."""
+        """Report an untrusted peer. Overridden per listener."""
 
 
 class ListenerTls:
-    """context and vets: for the listener, for its whole life. untrusted: called for each client whose
-    certificate is missing or not one of the CA's."""
+    """A listener's reloadable TLS. Calls `untrusted` for each missing or unverifiable client certificate."""
 
     def __init__(self, files: ListenerFiles) -> None:
-        """Raises TlsUnusable."""
+        """Load the files. Raises TlsConfigError."""
         self._files = files
         self._by_name, self._default = _load(files)
         self.context = _front(files)
-        self.context.sni_callback = self._hand_over
+        self.context.sni_callback = self._select_context
         self.untrusted: Callable[[], None] = lambda: None
-        told = {"untrusted": lambda _: self.untrusted()}
-        self.context.sslobject_class = type("Watched", (_Watched,), told)
+        methods = {"untrusted": lambda _: self.untrusted()}
+        self.context.sslobject_class = type("Watched", (_ReportingSSLObject,), methods)
         self._verified: set[bytes] = set()
 
     def reload(self) -> None:
-        """Read the files again; the next handshake uses them. Raises TlsUnusable, and then the old ones
-        stay."""
+        """Reload the files for new connections. On TlsConfigError the old ones stay in use."""
         self._by_name, self._default = _load(self._files)
         self._verified = set()
 
-    def vets(self, tls: ssl.SSLObject) -> bool:
-        """Whether a connection that has shaken hands may stay.
+    def verify_session(self, tls: ssl.SSLObject) -> bool:
+        """Return whether a connection may proceed after its handshake.
 
-        A resumed session is not verified again, and Python cannot switch TLS 1.2's session cache off; so one
-        may only stay when its certificate has been verified since the files were last read.
+        Resumed sessions skip verification, and Python cannot disable the TLS 1.2 session cache. So a resumed
+        session is accepted only if its certificate was verified since the last reload.
         """
         certificate = tls.getpeercert(binary_form=True)
         if certificate is None:
@@ -134,14 +135,14 @@ class ListenerTls:
             self._verified.add(digest)
         return True
 
-    def _hand_over(self, tls: ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> int | None:
-        context = self._named(name) or self._default
+    def _select_context(self, tls: ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> int | None:
+        context = self._context_for(name) or self._default
         if context is None:
             return ssl.ALERT_DESCRIPTION_UNRECOGNIZED_NAME
         tls.context = context
         return None
 
-    def _named(self, name: str | None) -> ssl.SSLContext | None:
+    def _context_for(self, name: str | None) -> ssl.SSLContext | None:
         if name is None:
             return None
         lowered = name.lower()
@@ -149,10 +150,10 @@ class ListenerTls:
 
 
 class UpstreamContext:
-    """Callable: the context for the next connection, as `edge.wire.pool.UpstreamTls` wants it."""
+    """A callable that returns the current upstream TLS context, for `edge.wire.pool.UpstreamTls`."""
 
     def __init__(self, files: UpstreamFiles) -> None:
-        """Raises TlsUnusable."""
+        """Load the files. Raises TlsConfigError."""
         self._files = files
         self._context = _upstream(files)
 
@@ -160,18 +161,19 @@ class UpstreamContext:
         return self._context
 
     def reload(self) -> None:
-        """Read the files again. Raises TlsUnusable, and then the old ones stay."""
+        """Reload the files for new connections. On TlsConfigError the old ones stay in use."""
         self._context = _upstream(self._files)
 
 
 @dataclass(frozen=True, slots=True)
 class PeerIdentity:
-    """Who a verified certificate says its holder is.
+    """The identity in a verified certificate.
 
-    digest: SHA-256 of the leaf's DER, 64 lower-case hex digits. spiffe: its spiffe:// URI SAN; None without
-    one or with more than one (the SPIFFE X.509-SVID standard, section 2, wants exactly one URI).
-    organization: the only O of the subject, None otherwise. serial: lower-case hex. names: its DNS SANs,
-    lower case.
+    digest: SHA-256 of the leaf's DER, in lower-case hex.
+    spiffe: the SPIFFE ID, if it is the only URI SAN (X.509-SVID, section 2).
+    organization: the subject's O, if there is exactly one.
+    serial: lower-case hex.
+    names: lower-case DNS SANs.
     """
 
     digest: str
@@ -183,25 +185,25 @@ class PeerIdentity:
 
 @lru_cache(maxsize=1024)
 def peer_identity(certificate: bytes) -> PeerIdentity:
-    """The identity in a DER leaf that the handshake has verified. Parsed once per certificate."""
+    """Parse the identity of a DER leaf certificate that the handshake has verified."""
     leaf = x509.load_der_x509_certificate(certificate)
     organizations = leaf.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-    uris = _alternatives(leaf, x509.UniformResourceIdentifier)
+    uris = _subject_alt_names(leaf, x509.UniformResourceIdentifier)
     return PeerIdentity(
         digest=sha256(certificate).hexdigest(),
         spiffe=uris[0] if len(uris) == 1 and uris[0].startswith("spiffe://") else None,
         organization=str(organizations[0].value) if len(organizations) == 1 else None,
         serial=f"{leaf.serial_number:x}",
-        names=frozenset(name.lower() for name in _alternatives(leaf, x509.DNSName)),
+        names=frozenset(name.lower() for name in _subject_alt_names(leaf, x509.DNSName)),
     )
 
 
 def leaf_digest(certificate: Path) -> str:
-    """SHA-256 of the first certificate of a PEM file, as in PeerIdentity. Raises TlsUnusable."""
+    """Return the SHA-256 of the first certificate in a PEM file. Raises TlsConfigError."""
     try:
         leaf = x509.load_pem_x509_certificates(certificate.read_bytes())[0]
     except (OSError, ValueError) as error:
-        raise TlsUnusable(str(certificate), str(error)) from error
+        raise TlsConfigError(str(certificate), str(error)) from error
     return sha256(leaf.public_bytes(Encoding.DER)).hexdigest()
 
 
@@ -220,7 +222,7 @@ def _front(files: ListenerFiles) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = files.min_version
     context.set_alpn_protocols(["http/1.1"])
-    _ask_clients(context, files)
+    _configure_client_auth(context, files)
     context.options |= ssl.OP_NO_RENEGOTIATION
     if files.client_cert_mode != "none":
         # A resumed session is not verified again, and would outlive a change of the CA.
@@ -233,17 +235,17 @@ def _listener(files: ListenerFiles, certificate: CertificateFiles) -> ssl.SSLCon
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = files.min_version
     context.set_alpn_protocols(["http/1.1"])
-    _show(context, certificate.certificate, certificate.key)
-    _ask_clients(context, files)
+    _load_key_pair(context, certificate.certificate, certificate.key)
+    _configure_client_auth(context, files)
     return context
 
 
-def _ask_clients(context: ssl.SSLContext, files: ListenerFiles) -> None:
+def _configure_client_auth(context: ssl.SSLContext, files: ListenerFiles) -> None:
     if files.client_cert_mode == "none":
         return
     if files.client_ca is None:
-        raise TlsUnusable("client_ca", f"is needed for client_cert_mode {files.client_cert_mode}")
-    _trust(context, files.client_ca)
+        raise TlsConfigError("client_ca", f"is needed for client_cert_mode {files.client_cert_mode}")
+    _load_ca(context, files.client_ca)
     context.verify_mode = _VERIFY[files.client_cert_mode]
 
 
@@ -256,49 +258,51 @@ def _upstream(files: UpstreamFiles) -> ssl.SSLContext:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     elif files.ca is not None:
-        _trust(context, files.ca)
+        _load_ca(context, files.ca)
     else:
         context.load_default_certs()
     if files.certificate is not None and files.key is not None:
-        _show(context, files.certificate, files.key)
+        _load_key_pair(context, files.certificate, files.key)
     elif files.certificate is not None or files.key is not None:
-        raise TlsUnusable(str(files.certificate or files.key), "a client certificate needs both files")
+        raise TlsConfigError(
+            str(files.certificate or files.key), "a client certificate needs both cert_path and key_path"
+        )
     return context
 
 
-def _trust(context: ssl.SSLContext, ca: Path) -> None:
+def _load_ca(context: ssl.SSLContext, ca: Path) -> None:
     try:
         context.load_verify_locations(cafile=ca)
     except (OSError, ssl.SSLError) as error:
-        raise TlsUnusable(str(ca), _reason(error)) from error
+        raise TlsConfigError(str(ca), _reason(error)) from error
 
 
-def _show(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
+def _load_key_pair(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
     for path, kind in ((certificate, b"CERTIFICATE"), (key, b"PRIVATE KEY")):
         try:
             content = path.read_bytes()
         except OSError as error:
-            raise TlsUnusable(str(path), _reason(error)) from error
+            raise TlsConfigError(str(path), _reason(error)) from error
         if kind + b"-----" not in content:
-            raise TlsUnusable(str(path), f"holds no {kind.decode().lower()} in PEM form")
+            raise TlsConfigError(str(path), f"contains no {kind.decode().lower()} in PEM format")
         if b"BEGIN ENCRYPTED" in content or b"4,ENCRYPTED" in content:
-            raise TlsUnusable(str(path), "wants a password, which nobody will type")
+            raise TlsConfigError(str(path), "is encrypted; provide a key without a password")
     try:
-        # The password is for keys that want one: without it OpenSSL would ask on the terminal.
+        # The empty password stops OpenSSL from prompting on the terminal.
         context.load_cert_chain(certificate, key, password="")
     except (OSError, ssl.SSLError, ValueError) as error:
-        raise TlsUnusable(f"{certificate} with {key}", _reason(error)) from error
+        raise TlsConfigError(f"{certificate} with {key}", _reason(error)) from error
 
 
 def _reason(error: Exception) -> str:
     if isinstance(error, ssl.SSLError):
         if error.reason == "KEY_VALUES_MISMATCH":
-            return "the key is not that of the file's first certificate"
-        return (error.reason or "not usable key material").replace("_", " ").lower()
+            return "the key does not match the file's first certificate"
+        return (error.reason or "invalid certificate or key").replace("_", " ").lower()
     return (error.strerror if isinstance(error, OSError) else None) or str(error)
 
 
-def _alternatives(
+def _subject_alt_names(
     leaf: x509.Certificate, kind: type[x509.UniformResourceIdentifier | x509.DNSName]
 ) -> list[str]:
     try:

@@ -1,4 +1,4 @@
-"""Which gateway this is: its version, and whether its request path was compiled ahead of time."""
+"""The gateway's version, and whether its request path is compiled."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from pathlib import Path
 from types import FunctionType
 from typing import Final
 
-from edge.wire.active_request import Turn
+from edge.wire.active_request import ActiveRequest
 
-BUILD: Final = "interpreted" if isinstance(Turn.begin, FunctionType) else "compiled"
-"""Both behave the same; compiled, a request costs half the CPU."""
+BUILD: Final = "interpreted" if isinstance(ActiveRequest.begin, FunctionType) else "compiled"
+"""Both builds behave the same; the compiled one needs half the CPU per request."""
 
 
 def why_interpreted() -> str | None:
-    """Why it could not be compiled when it was installed; None when it is, or was not to be."""
+    """Return why compilation failed at install time; None if it succeeded or was not attempted."""
     try:
         return Path(__file__).with_name("interpreted.txt").read_text("utf-8").strip()
     except OSError:
@@ -22,7 +22,7 @@ def why_interpreted() -> str | None:
 
 
 def version() -> str:
-    """Of the installed package; `unknown` where its sources run without one."""
+    """Return the installed package version, or `unknown` when running from bare sources."""
     try:
         return metadata.version("praxis-grid")
     except metadata.PackageNotFoundError:

@@ -1,9 +1,8 @@
-"""The gateway's admin pages, and where they are served.
+"""Admin HTTP endpoints: `/livez`, `/readyz`, `/metrics`, `/status`, `/details`, `/config` and `/drain`.
 
-`/livez /readyz /metrics /status /details /config`, `POST /drain` withdraws readiness and `DELETE /drain`
-gives it back: a traffic manager then moves clients away while requests are still served. `/readyz` and
-`/status` may each have an address of their own: the one for a traffic manager, the other, over TLS with the
-site's leaf, for the grid's operator.
+`POST /drain` fails readiness while requests are still served, so a traffic manager can move clients away.
+`DELETE /drain` restores it. `/readyz` can have its own address for the traffic manager, and `/status` its own
+TLS address for the operator.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from edge.admin.readiness import Readiness
 from edge.admin.status import status
 from edge.config.model import split_address
 from edge.config.redact import redact
-from edge.server.runtime_config import Built
+from edge.server.runtime_config import RuntimeConfig
 from edge.telemetry.metrics import EdgeMetrics
 from edge.version import BUILD, version
 from grid.contract.status import write_status
@@ -26,22 +25,22 @@ from grid.telemetry import admin
 from grid.telemetry.admin import AdminResponse, AdminRoute
 
 
-class Serving(Protocol):
-    """What is shown of the server."""
+class ServerView(Protocol):
+    """The server state that the admin endpoints use."""
 
     draining: bool
-    built: Built | None
+    config: RuntimeConfig | None
 
     def connections(self) -> Mapping[str, int]:
-        """listener name -> open connections."""
+        """Return the number of open connections per listener."""
 
     @property
-    def closed_by(self) -> str | None:
-        """Why new requests are refused, if they are."""
+    def overload_reason(self) -> str | None:
+        """The resource limit that is shedding new requests, or None."""
 
 
-class Reloading(Protocol):
-    """What is shown of the reloads."""
+class ReloaderView(Protocol):
+    """The reload statistics shown at `/details`."""
 
     loaded_at: float
     rejections: int
@@ -49,8 +48,8 @@ class Reloading(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Ports:
-    """Where the pages are; 0 where there is no such address."""
+class AdminPorts:
+    """Bound admin ports; 0 where no address is configured."""
 
     admin: int = 0
     readiness: int = 0
@@ -58,11 +57,11 @@ class Ports:
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
-    """All that the pages show."""
+class AdminEndpoints:
+    """Handlers of the admin endpoints."""
 
-    server: Serving
-    reloader: Reloading
+    server: ServerView
+    reloader: ReloaderView
     readiness: Readiness
     metrics: EdgeMetrics
 
@@ -72,43 +71,43 @@ class Shown:
         yield admin.scrape(self.metrics.metrics)
         yield self.status()
         yield AdminRoute("/details", lambda _: admin.as_json(details(self.server, self.reloader)))
-        yield AdminRoute("/config", lambda _: admin.as_json(shown(self.server)))
-        yield AdminRoute("/drain", lambda _: self.drain(wanted=True), "POST")
-        yield AdminRoute("/drain", lambda _: self.drain(wanted=False), "DELETE")
+        yield AdminRoute("/config", lambda _: admin.as_json(redacted_config(self.server)))
+        yield AdminRoute("/drain", lambda _: self.drain(enabled=True), "POST")
+        yield AdminRoute("/drain", lambda _: self.drain(enabled=False), "DELETE")
 
     def readyz(self) -> AdminRoute:
         return admin.readyz(lambda: map(str, self.readiness.reasons()))
 
     def status(self) -> AdminRoute:
-        def answer(_: bytes) -> AdminResponse:
+        def respond(_: bytes) -> AdminResponse:
             return AdminResponse(200, write_status(status(self.readiness)) + b"\n", "application/json")
 
-        return AdminRoute("/status", answer)
+        return AdminRoute("/status", respond)
 
-    def drain(self, *, wanted: bool) -> AdminResponse:
-        self.server.draining = wanted
-        self.readiness.say()
-        return admin.text("draining" if wanted else "serving", 202)
+    def drain(self, *, enabled: bool) -> AdminResponse:
+        self.server.draining = enabled
+        self.readiness.log_changes()
+        return admin.text("draining" if enabled else "serving", 202)
 
 
-def details(server: Serving, reloader: Reloading) -> dict[str, object]:
-    """The process beside its routing. Endpoints are counted, and named only where `admin.verbose` says so."""
-    built = server.built
-    gateway = built.loaded.gateway if built else None
+def details(server: ServerView, reloader: ReloaderView) -> dict[str, object]:
+    """Build the `/details` document. Endpoint addresses appear only with `admin.verbose`."""
+    config = server.config
+    gateway = config.loaded.gateway if config else None
     verbose = gateway is not None and gateway.admin is not None and gateway.admin.verbose
     connections = server.connections()
     clusters: dict[str, object] = {}
-    for name, live in (built.clusters if built else {}).items():
-        endpoints = live.cluster.endpoints
+    for name, managed in (config.clusters if config else {}).items():
+        endpoints = managed.cluster.endpoints
         clusters[name] = {"endpoints": len(endpoints), "healthy": sum(e.healthy for e in endpoints)}
         if verbose:
             clusters[name] = {str(e): {"healthy": e.healthy, "in_flight": e.in_flight} for e in endpoints}
     return {
         "version": version(),
         "build": BUILD,
-        "overload": server.closed_by,
+        "overload": server.overload_reason,
         "config": {
-            "digest": built.digest if built else None,
+            "digest": config.digest if config else None,
             "loaded_at": reloader.loaded_at,
             "rejections": reloader.rejections,
             "last_rejection": reloader.last_rejection,
@@ -121,30 +120,30 @@ def details(server: Serving, reloader: Reloading) -> dict[str, object]:
     }
 
 
-def shown(server: Serving) -> object:
-    """The configuration that serves, defaults filled in, secrets covered."""
-    return redact(server.built.understood()) if server.built else {}
+def redacted_config(server: ServerView) -> object:
+    """Return the active configuration with defaults filled in and secrets redacted."""
+    return redact(server.config.effective()) if server.config else {}
 
 
-async def serve(stack: AsyncExitStack, built: Built, what: Shown) -> Ports:
-    """Serves what *built* asks for until *stack* is closed. Raises OSError."""
-    model = built.loaded.gateway.admin
+async def serve(stack: AsyncExitStack, config: RuntimeConfig, endpoints: AdminEndpoints) -> AdminPorts:
+    """Serve the configured admin addresses until *stack* closes. Raises OSError."""
+    model = config.loaded.gateway.admin
     if model is None:
-        return Ports()
-    own = await _serve(stack, model.address, tuple(what.pages()))
+        return AdminPorts()
+    admin_port = await _serve(stack, model.address, tuple(endpoints.pages()))
     readiness = status_port = 0
     if model.readiness_address is not None:
-        readiness = await _serve(stack, model.readiness_address, (admin.livez(), what.readyz()))
-    if model.status is not None and built.status_tls is not None:
-        pages, tls = (what.status(),), built.status_tls.context
+        readiness = await _serve(stack, model.readiness_address, (admin.livez(), endpoints.readyz()))
+    if model.status is not None and config.status_tls is not None:
+        pages, tls = (endpoints.status(),), config.status_tls.context
         status_port = await _serve(stack, model.status.address, pages, tls)
-    return Ports(own, readiness, status_port)
+    return AdminPorts(admin_port, readiness, status_port)
 
 
 async def _serve(
     stack: AsyncExitStack, address: str, pages: tuple[AdminRoute, ...], tls: ssl.SSLContext | None = None
 ) -> int:
-    """The port."""
+    """Start one admin server and return its port."""
     opened = await admin.serve(pages, *split_address(address), tls)
     stack.push_async_callback(opened.close)
     return opened.port

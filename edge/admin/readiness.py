@@ -1,9 +1,7 @@
-"""Whether a traffic manager may send clients here, and if not, why: a pure verdict over what is in use.
+"""Readiness: whether a traffic manager should send clients to this gateway.
 
-    listening, not draining, certificates valid, secrets there, an overlay of sound age, the routes that must
-    be open
-
-One provider's failure is none of these: while another candidate is open the gateway is of use.
+It must be listening and not draining, with valid certificates, its secret files, a fresh overlay and the
+required routes. One provider's failure does not affect readiness while another candidate is open.
 """
 
 from __future__ import annotations
@@ -14,120 +12,126 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from edge.admin.certificate_expiry import Material
+from edge.admin.certificate_expiry import CertificateExpiry
 from edge.chain import Chain
 from edge.filters.grid_route.filter import GridRoute
 from edge.routing.coverage import coverage, is_covered
-from edge.routing.freshness import Age, Freshness, judge
-from edge.server.runtime_config import Built
+from edge.routing.freshness import Freshness, OverlayAge, check_freshness
+from edge.server.runtime_config import RuntimeConfig
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.status import Coverage, NotReady
 
 log = logging.getLogger("edge.readiness")
 
 _BY_AGE = {
-    Age.ABSENT: NotReady.NO_OVERLAY,
-    Age.NOT_READY: NotReady.OVERLAY_AGED,
-    Age.EXPIRED: NotReady.OVERLAY_EXPIRED,
+    OverlayAge.ABSENT: NotReady.NO_OVERLAY,
+    OverlayAge.NOT_READY: NotReady.OVERLAY_AGED,
+    OverlayAge.EXPIRED: NotReady.OVERLAY_EXPIRED,
 }
 
 
-class Serving(Protocol):
-    """What readiness looks at of the server."""
+class ServerView(Protocol):
+    """The server state that readiness depends on."""
 
     draining: bool
-    built: Built | None
+    config: RuntimeConfig | None
 
     def connections(self) -> Mapping[str, int]:
-        """listener name -> open connections; empty when nobody listens."""
+        """Return the number of open connections per listener; empty if none is listening."""
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
-    """One grid_route. freshness: None where candidates do not age."""
+class RouteHealth:
+    """Overlay freshness and model coverage of one grid_route. Static candidates have no freshness."""
 
     freshness: Freshness | None
     coverage: Coverage
 
 
-def standing(route: GridRoute, now: float) -> Standing:
-    """now: Unix seconds."""
+def route_health(route: GridRoute, now: float) -> RouteHealth:
+    """Evaluate a grid_route at *now*, in Unix seconds."""
     snapshot, age = route.view.snapshot, route.routing.age
     required = [(INFERENCE_MODEL, name) for name in route.options.required_models]
-    return Standing(
-        None if age is None else judge(snapshot, age, now),
+    return RouteHealth(
+        None if age is None else check_freshness(snapshot, age, now),
         coverage(snapshot, required, route.routing.rules.policy),
     )
 
 
 def routes(chains: Mapping[str, Chain]) -> tuple[GridRoute, ...]:
-    """The grid_routes of *chains*, each once, in order."""
+    """Return the distinct grid_route filters of *chains*, in order."""
     found = (step.filter for chain in chains.values() for step in chain.steps)
     return tuple({id(route): route for route in found if isinstance(route, GridRoute)}.values())
 
 
-def against(
-    standings: Iterable[Standing], *, listening: bool, draining: bool, certified: bool, authenticates: bool
+def not_ready_reasons(
+    route_states: Iterable[RouteHealth],
+    *,
+    listening: bool,
+    draining: bool,
+    certificates_valid: bool,
+    secrets_present: bool,
 ) -> tuple[NotReady, ...]:
-    """Why not, each reason once, in the contract's order; empty when ready."""
+    """Return the distinct reasons for not being ready, in the status contract's order."""
     found = {NotReady.NO_LISTENER} if not listening else set()
     found |= {NotReady.DRAINING} if draining else set()
-    found |= {NotReady.TLS_MISSING} if not certified else set()
-    found |= {NotReady.AUTH_MISSING} if not authenticates else set()
-    for each in standings:
-        found |= set(_against(each))
+    found |= {NotReady.TLS_MISSING} if not certificates_valid else set()
+    found |= {NotReady.AUTH_MISSING} if not secrets_present else set()
+    for each in route_states:
+        found |= set(_route_reasons(each))
     return tuple(reason for reason in NotReady if reason in found)
 
 
-def _against(standing: Standing) -> Iterator[NotReady]:
-    state = standing.freshness.state if standing.freshness else Age.OK
+def _route_reasons(standing: RouteHealth) -> Iterator[NotReady]:
+    state = standing.freshness.state if standing.freshness else OverlayAge.OK
     if state in _BY_AGE:
         yield _BY_AGE[state]
-    if state is not Age.ABSENT and not is_covered(standing.coverage):
+    if state is not OverlayAge.ABSENT and not is_covered(standing.coverage):
         yield NotReady.NO_COVERAGE
 
 
 @dataclass(slots=True)
 class Readiness:
-    """The verdict on one running server. material: of the configuration in use. lost: secrets of it that are
-    not there any more. wall: Unix seconds."""
+    """Readiness of a running server. `wall` returns Unix seconds."""
 
-    server: Serving
+    server: ServerView
     wall: Callable[[], float]
-    material: Material = field(default_factory=Material)
-    lost: tuple[Path, ...] = ()
-    _said: tuple[NotReady, ...] = ()
-    _aged: Age = Age.OK
+    certificates: CertificateExpiry = field(default_factory=CertificateExpiry)
+    missing_secrets: tuple[Path, ...] = ()
+    _logged_reasons: tuple[NotReady, ...] = ()
+    _logged_age: OverlayAge = OverlayAge.OK
 
     def routes(self) -> tuple[GridRoute, ...]:
-        """Of the configuration in use."""
-        built = self.server.built
-        return () if built is None else routes(built.chains)
+        """Return the grid_route filters of the active configuration."""
+        config = self.server.config
+        return () if config is None else routes(config.chains)
 
     def reasons(self) -> tuple[NotReady, ...]:
-        """Empty when ready. What has no part in a grid is ready when it listens."""
+        """Return the reasons for not being ready. Overlay checks apply only to gateways with a grid_route."""
         now = self.wall()
-        return against(
-            [standing(route, now) for route in self.routes()],
-            listening=self.server.built is not None and bool(self.server.connections()),
+        return not_ready_reasons(
+            [route_health(route, now) for route in self.routes()],
+            listening=self.server.config is not None and bool(self.server.connections()),
             draining=self.server.draining,
-            certified=self.material.is_valid(now),
-            authenticates=not self.lost,
+            certificates_valid=self.certificates.is_valid(now),
+            secrets_present=not self.missing_secrets,
         )
 
-    def say(self) -> None:
-        """Logs what changed since the last time: readiness, and an overlay that ages."""
-        reasons, aged = self.reasons(), self._age()
-        if reasons != self._said:
+    def log_changes(self) -> None:
+        """Log changes of readiness and overlay age since the last call."""
+        reasons, age = self.reasons(), self._age()
+        if reasons != self._logged_reasons:
             level = logging.WARNING if reasons else logging.INFO
             log.log(level, "not ready" if reasons else "ready", extra={"reason": list(reasons)})
-        if aged is not self._aged:
-            level = logging.INFO if aged is Age.OK else logging.WARNING
-            log.log(level, "overlay age", extra={"state": aged, "previous_state": self._aged})
-        self._said, self._aged = reasons, aged
+        if age is not self._logged_age:
+            level = logging.INFO if age is OverlayAge.OK else logging.WARNING
+            log.log(level, "overlay age", extra={"state": age, "previous_state": self._logged_age})
+        self._logged_reasons, self._logged_age = reasons, age
 
-    def _age(self) -> Age:
-        """The worst of all overlays."""
+    def _age(self) -> OverlayAge:
+        """Return the worst age state of all overlays."""
         now = self.wall()
-        found = [judge(r.view.snapshot, r.routing.age, now).state for r in self.routes() if r.routing.age]
-        return max(found, key=list(Age).index, default=Age.OK)
+        found = [
+            check_freshness(r.view.snapshot, r.routing.age, now).state for r in self.routes() if r.routing.age
+        ]
+        return max(found, key=list(OverlayAge).index, default=OverlayAge.OK)

@@ -1,9 +1,7 @@
-"""Whether the secrets in use are still where they were read: clients' keys, credentials for backends.
+"""Readiness check that the API key and credential files still exist.
 
-They are in memory, and go on serving. But a gateway that has lost them hears of no key that is revoked, and
-would not start again, so a traffic manager should prefer another one. Secrets that are there and make no
-sense are no such reason: what is written wrongly is so for every gateway at once, and must not withdraw them
-all.
+A gateway that loses them keeps serving from memory, but it would miss revocations and fail to restart.
+Invalid content does not fail readiness, because one bad Secret would take out every gateway at once.
 """
 
 from __future__ import annotations
@@ -12,12 +10,12 @@ from collections.abc import Iterable
 from pathlib import Path
 
 
-def lost(secrets: Iterable[Path]) -> tuple[Path, ...]:
-    """Those that cannot be read, or are empty, in order. Blocks."""
-    return tuple(path for path in sorted(secrets) if not _is_there(path))
+def find_missing_secrets(secrets: Iterable[Path]) -> tuple[Path, ...]:
+    """Return the unreadable or empty files, sorted. Blocks."""
+    return tuple(path for path in sorted(secrets) if not _is_readable(path))
 
 
-def _is_there(path: Path) -> bool:
+def _is_readable(path: Path) -> bool:
     try:
         with path.open("rb") as opened:
             return bool(opened.read(1))

@@ -1,35 +1,35 @@
-"""What the gateway says of itself at `/status`: the contract's one schema, for the operator and for people.
+"""Build the `/status` document that the operator reads.
 
-A gateway that routes by several overlays reports its first; its readiness is that of all.
+A gateway with several overlays reports the first, but its readiness covers all of them.
 """
 
 from __future__ import annotations
 
-from edge.admin.readiness import Readiness, standing
+from edge.admin.readiness import Readiness, route_health
 from edge.filters.grid_route.filter import GridRoute
-from edge.routing.coverage import covered
+from edge.routing.coverage import coverage_by_model
 from edge.routing.snapshot import Snapshot
 from grid.contract.overlay import Scope
 from grid.contract.status import Coverage, GatewayStatus, Loaded
 
-_NOTHING = Coverage(routes=0, open=0, missing=0)
+_NO_COVERAGE = Coverage(routes=0, open=0, missing=0)
 
 
 def status(readiness: Readiness) -> GatewayStatus:
-    """Now. A gateway without a grid_route has no overlay and covers nothing."""
+    """Return the current status. Without a grid_route there is no overlay or coverage."""
     routes, reasons = readiness.routes(), readiness.reasons()
     route = routes[0] if routes else None
     snapshot = route.view.snapshot if route else None
-    whose = _scope(route, snapshot)
+    scope = _scope(route, snapshot)
     accepted = route.file.accepted if route and route.file else None
-    found = standing(route, readiness.wall()) if route else None
+    found = route_health(route, readiness.wall()) if route else None
     freshness = found.freshness if found else None
-    loaded = _loaded(snapshot) if snapshot else None
+    loaded = _overlay_status(snapshot) if snapshot else None
     serves = not readiness.server.draining and (freshness is None or freshness.serves)
     return GatewayStatus(
-        network=whose.network or "",
-        gateway=whose.gateway or "",
-        site=whose.site or "",
+        network=scope.network or "",
+        gateway=scope.gateway or "",
+        site=scope.site or "",
         ready=not reasons,
         not_ready=reasons,
         draining=readiness.server.draining,
@@ -38,21 +38,21 @@ def status(readiness: Readiness) -> GatewayStatus:
         age_s=freshness.age_s if freshness else None,
         rejections=accepted.rejections.total() if accepted else 0,
         last_rejection=accepted.last_rejection if accepted else None,
-        coverage=found.coverage if found else _NOTHING,
-        covered=covered(snapshot, route.routing.rules.policy) if route and snapshot else (),
+        coverage=found.coverage if found else _NO_COVERAGE,
+        covered=coverage_by_model(snapshot, route.routing.rules.policy) if route and snapshot else (),
         bindings=sum(len(each.routing.bindings) for each in routes),
     )
 
 
 def _scope(route: GridRoute | None, snapshot: Snapshot | None) -> Scope:
-    """Whose overlay it is: as the overlay says, before the first as it is expected to."""
+    """Return the overlay's scope, or the expected scope until one is accepted."""
     if snapshot is not None:
         overlay = snapshot.overlay
         return Scope(overlay.network, overlay.gateway, overlay.site)
     return route.file.accepted.scope if route and route.file else Scope()
 
 
-def _loaded(snapshot: Snapshot) -> Loaded:
+def _overlay_status(snapshot: Snapshot) -> Loaded:
     overlay = snapshot.overlay
     return Loaded(
         revision=overlay.revision,

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from edge.admin.readiness import Readiness
 from edge.admin.status import status
-from edge.routing.freshness import Age, judge
+from edge.routing.freshness import OverlayAge, check_freshness
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from grid.contract.status import NotReady
@@ -15,22 +15,28 @@ from grid.telemetry.metrics import Label
 Values = Mapping[tuple[str, ...], float]
 
 
-def show(metrics: EdgeMetrics, readiness: Readiness) -> None:
-    """Adds the gauges. Once a process."""
-    gauge, shown = metrics.metrics.gauge, _Shown(readiness)
-    reason, state = Label("reason", set(map(str, NotReady))), Label("state", set(map(str, Age)))
+def register_gauges(metrics: EdgeMetrics, readiness: Readiness) -> None:
+    """Register the readiness, overlay and affinity gauges. Call once per process."""
+    gauge, gauges = metrics.metrics.gauge, _StatusGauges(readiness)
+    reason, state = Label("reason", set(map(str, NotReady))), Label("state", set(map(str, OverlayAge)))
     reach = Label("reach", {"configured", "unconfigured"})
-    gauge("praxis_ready", "Whether clients may be sent here.", read=shown.ready)
-    gauge("praxis_not_ready", "1 for each reason.", reason, read=shown.why)
-    gauge("praxis_overlay_age_seconds", "Since accepted or refreshed.", read=shown.age)
-    gauge("praxis_overlay_age_state", "1 for the present one.", state, read=shown.state)
-    gauge("praxis_overlay_info", "1 for the one in use.", shown.revision, shown.digest, read=shown.info)
-    gauge("praxis_overlay_candidates", "Of the one in use.", reach, read=shown.candidates)
-    gauge("praxis_affinity_bindings", "Sessions held.", read=shown.bindings)
+    gauge("praxis_ready", "1 if the gateway is ready.", read=gauges.ready)
+    gauge("praxis_not_ready", "1 for each reason that fails readiness.", reason, read=gauges.not_ready)
+    gauge("praxis_overlay_age_seconds", "Time since the overlay was accepted or refreshed.", read=gauges.age)
+    gauge("praxis_overlay_age_state", "1 for the overlay's current age state.", state, read=gauges.state)
+    gauge(
+        "praxis_overlay_info",
+        "Revision and digest of the active overlay.",
+        gauges.revision,
+        gauges.digest,
+        read=gauges.info,
+    )
+    gauge("praxis_overlay_candidates", "Candidates in the active overlay.", reach, read=gauges.candidates)
+    gauge("praxis_affinity_bindings", "Session bindings in memory.", read=gauges.bindings)
 
 
-class _Shown:
-    """revision, digest: labels that know the present value alone, so that old ones leave no series."""
+class _StatusGauges:
+    """Gauge callbacks. The revision and digest labels allow only current values, so old series disappear."""
 
     def __init__(self, readiness: Readiness) -> None:
         self._readiness = readiness
@@ -39,7 +45,7 @@ class _Shown:
     def ready(self) -> Values:
         return {(): float(not self._readiness.reasons())}
 
-    def why(self) -> Values:
+    def not_ready(self) -> Values:
         reasons = self._readiness.reasons()
         return {(str(reason),): float(reason in reasons) for reason in NotReady}
 
@@ -52,8 +58,8 @@ class _Shown:
         found = [r for r in readiness.routes() if r.routing.age is not None]
         if not found or found[0].routing.age is None:
             return {}
-        now = judge(found[0].view.snapshot, found[0].routing.age, readiness.wall()).state
-        return {(str(each),): float(each is now) for each in Age}
+        now = check_freshness(found[0].view.snapshot, found[0].routing.age, readiness.wall()).state
+        return {(str(each),): float(each is now) for each in OverlayAge}
 
     def info(self) -> Values:
         snapshot = self._snapshot()
@@ -67,9 +73,9 @@ class _Shown:
         snapshot = self._snapshot()
         if snapshot is None:
             return {}
-        apart = snapshot.unconfigured
-        whole = len(snapshot.overlay.candidates)
-        return {("configured",): float(whole - apart), ("unconfigured",): float(apart)}
+        unconfigured = snapshot.unconfigured
+        total = len(snapshot.overlay.candidates)
+        return {("configured",): float(total - unconfigured), ("unconfigured",): float(unconfigured)}
 
     def bindings(self) -> Values:
         return {(): float(sum(len(route.routing.bindings) for route in self._readiness.routes()))}

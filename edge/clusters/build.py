@@ -1,8 +1,7 @@
-"""Configured clusters to live ones: the pool, its timeouts, its TLS, and what must stay when a reload changes
-nothing.
+"""Build upstream clusters from the configuration, reusing unchanged ones across reloads.
 
-A cluster may stand at the top of the file, inside a `load_balancer`, or in both places with the health check
-at the top, as the reference's files have it. The two must then name the same endpoints.
+A cluster can be defined at the top level, inside a `load_balancer`, or in both with the same endpoints. The
+reference implementation's files use both, with the health check at the top level.
 """
 
 from __future__ import annotations
@@ -14,61 +13,67 @@ from pathlib import Path as FilesystemPath
 from typing import Any
 
 from edge.config import validate
-from edge.config.load import Loaded, lacks_sni
+from edge.config.load import LoadedConfig, lacks_sni
 from edge.config.model import Cluster as Model
 from edge.config.model import split_address
-from edge.config.problems import Path, Problem
+from edge.config.problems import ConfigProblem, Path
 from edge.filters.load_balancer import options as load_balancer
-from edge.tls import TlsUnusable, UpstreamContext, UpstreamFiles
-from edge.wire.load_balancing import KeyFrom, strategy_of
+from edge.tls import TlsConfigError, UpstreamContext, UpstreamFiles
+from edge.wire.load_balancing import KeyFrom, build_strategy
 from edge.wire.pool import Balancing, Caps, Cluster, Endpoint, Timeouts, UpstreamTls
 
-_SESSIONS = frozenset(("grid_route", "intelligent_route"))
+_SESSION_FILTERS = frozenset(("grid_route", "intelligent_route"))
 
 
 @dataclass(slots=True)
-class Context:
-    """The TLS context of a cluster's next connection; exchanged when its files were renewed."""
+class ReloadableTlsContext:
+    """The TLS context for a cluster's new connections; replaced when its certificates change."""
 
-    now: UpstreamContext
+    current: UpstreamContext
 
     def __call__(self) -> ssl.SSLContext:
-        return self.now()
+        return self.current()
 
 
 @dataclass(frozen=True, slots=True)
-class Live:
-    """context: None without TLS. renewed: what *context* becomes when this configuration is taken into
-    use."""
+class ManagedCluster:
+    """A running cluster with its configuration.
+
+    context: None without TLS.
+    renewed: replaces the TLS context when this configuration is activated.
+    """
 
     model: Model
     cluster: Cluster
-    context: Context | None = None
+    context: ReloadableTlsContext | None = None
     renewed: UpstreamContext | None = None
 
-    def take_over(self) -> None:
+    def activate_tls(self) -> None:
         if self.context is not None and self.renewed is not None:
-            self.context.now = self.renewed
+            self.context.current = self.renewed
 
 
 @dataclass(slots=True)
-class Found:
-    """live: by name. unusable: names of clusters that are in the file and cannot be live; None when one has
-    no name that can be told. problems: of all of them."""
+class ClusterSet:
+    """The result of building all clusters.
 
-    live: dict[str, Live] = field(default_factory=dict)
+    live: the valid clusters by name.
+    unusable: names of the invalid ones; None if one of them has no readable name.
+    """
+
+    live: dict[str, ManagedCluster] = field(default_factory=dict)
     unusable: set[str] | None = field(default_factory=set)
-    problems: list[Problem] = field(default_factory=list)
+    problems: list[ConfigProblem] = field(default_factory=list)
 
-    def lacks(self, names: Iterable[str] | None) -> None:
+    def mark_unusable(self, names: Iterable[str] | None) -> None:
         self.unusable = None if names is None or self.unusable is None else self.unusable.union(names)
 
 
-def find_clusters(loaded: Loaded, previous: Mapping[str, Live], idle: int) -> Found:
-    """Each one live; where its configuration did not change it is the previous one, with its connections."""
-    found = Found()
-    found.lacks(loaded.names_left_out("clusters"))
-    sessions = _knows_sessions(loaded)
+def build_clusters(loaded: LoadedConfig, previous: Mapping[str, ManagedCluster], idle: int) -> ClusterSet:
+    """Build every cluster. An unchanged cluster is reused with its connections."""
+    found = ClusterSet()
+    found.mark_unusable(loaded.dropped_names("clusters"))
+    sessions = _has_affinity(loaded)
     for path, model in _models(loaded, found):
         if model.load_balancer_strategy.key == "session" and not sessions:
             at = (*path, "load_balancer_strategy")
@@ -76,66 +81,66 @@ def find_clusters(loaded: Loaded, previous: Mapping[str, Live], idle: int) -> Fo
                 loaded.document.problem(at, "key: session needs a grid_route with affinity")
             )
         try:
-            found.live[model.name] = _live(model, previous.get(model.name), idle)
-        except TlsUnusable as unusable:
+            found.live[model.name] = _build_cluster(model, previous.get(model.name), idle)
+        except TlsConfigError as unusable:
             found.problems.append(loaded.document.problem((*path, "tls"), str(unusable)))
-            found.lacks((model.name,))
+            found.mark_unusable((model.name,))
     return found
 
 
-def _models(loaded: Loaded, result: Found) -> Iterator[tuple[Path, Model]]:
-    """Every cluster once, with its place; what stands twice is merged or is a problem."""
+def _models(loaded: LoadedConfig, result: ClusterSet) -> Iterator[tuple[Path, Model]]:
+    """Yield each cluster once with its path, merging repeated definitions and reporting conflicts."""
     found: dict[str, tuple[Path, Model]] = {
         model.name: (("clusters", index), model) for index, model in enumerate(loaded.gateway.clusters)
     }
     document, top = loaded.document, set(found)
     for path, options in _inline(loaded):
-        read = validate.understand(load_balancer.Options, options, document, loaded.surroundings, path)
-        if read.left_out or read.model is None:  # told by the filter's own building
-            result.lacks(_named(options))
+        read = validate.validate_model(load_balancer.Options, options, document, loaded.load_context, path)
+        if read.dropped or read.model is None:  # reported when the filter is built
+            result.mark_unusable(_cluster_names(options))
         for index, model in enumerate(read.model.clusters if read.model else ()):
             at = (*path, "clusters", index)
             if lacks_sni(model) and not loaded.gateway.insecure_options.allow_tls_without_sni:
                 result.problems.append(
-                    read.document.problem((*at, "tls"), "sni is required while certificates are verified")
+                    read.document.problem((*at, "tls"), "sni is required unless verify is false")
                 )
             if model.name not in found:
                 found[model.name] = at, model
                 continue
             known = found[model.name][1]
-            merged = _merged(known, model) if model.name in top else known
+            merged = _merge(known, model) if model.name in top else known
             if merged is None or (model.name not in top and model != known):
                 where = "at the top of the file" if model.name in top else "in another load_balancer"
-                why = f"{model.name} has other endpoints or settings {where}"
+                why = f"{model.name} is defined with different endpoints or settings {where}"
                 result.problems.append(read.document.problem(at, why))
             else:
                 found[model.name] = found[model.name][0], merged
     yield from found.values()
 
 
-def _named(options: Mapping[str, Any]) -> set[str] | None:
-    """The names of the clusters in a load_balancer that is not sound; None when one cannot be told."""
+def _cluster_names(options: Mapping[str, Any]) -> set[str] | None:
+    """Return the cluster names in an invalid load_balancer, or None if one is missing."""
     listed = options.get("clusters")
     names = [item.get("name") if isinstance(item, dict) else None for item in listed or ()]
     return None if None in names else {str(name) for name in names}
 
 
-def _inline(loaded: Loaded) -> Iterator[tuple[Path, dict[str, Any]]]:
+def _inline(loaded: LoadedConfig) -> Iterator[tuple[Path, dict[str, Any]]]:
     for index, chain in enumerate(loaded.gateway.filter_chains):
         for at, entry in enumerate(chain.filters):
             if entry.filter == "load_balancer":
                 yield ("filter_chains", index, "filters", at), entry.options
 
 
-def _knows_sessions(loaded: Loaded) -> bool:
-    """Whether some filter finds out a request's session."""
+def _has_affinity(loaded: LoadedConfig) -> bool:
+    """Return whether any filter has session affinity enabled."""
     entries = (entry for chain in loaded.gateway.filter_chains for entry in chain.filters)
-    asked = [entry.options.get("affinity") for entry in entries if entry.filter in _SESSIONS]
-    return any(isinstance(affinity, dict) and affinity.get("enabled", True) for affinity in asked)
+    affinities = [entry.options.get("affinity") for entry in entries if entry.filter in _SESSION_FILTERS]
+    return any(isinstance(affinity, dict) and affinity.get("enabled", True) for affinity in affinities)
 
 
-def _merged(top: Model, inline: Model) -> Model | None:
-    """*inline* with what only *top* says; None when they disagree."""
+def _merge(top: Model, inline: Model) -> Model | None:
+    """Merge the two definitions of a cluster, or return None if they conflict."""
     if top.endpoints != inline.endpoints:
         return None
     both = top.model_fields_set & inline.model_fields_set
@@ -144,12 +149,12 @@ def _merged(top: Model, inline: Model) -> Model | None:
     return inline.model_copy(update={name: getattr(top, name) for name in top.model_fields_set - both})
 
 
-def _live(model: Model, before: Live | None, idle: int) -> Live:
-    """Raises TlsUnusable."""
+def _build_cluster(model: Model, before: ManagedCluster | None, idle: int) -> ManagedCluster:
+    """Build a cluster, or reuse *before* if it is unchanged. Raises TlsConfigError."""
     renewed = None if model.tls is None else UpstreamContext(_files(model))
     if before is not None and before.model == model:
-        return Live(model, before.cluster, before.context, renewed)
-    context = None if renewed is None else Context(renewed)
+        return ManagedCluster(model, before.cluster, before.context, renewed)
+    context = None if renewed is None else ReloadableTlsContext(renewed)
     endpoints = [Endpoint(*split_address(e.address), weight=e.weight) for e in model.endpoints]
     server_name = (model.tls.sni if model.tls else None) or endpoints[0].host
     cluster = Cluster(
@@ -161,15 +166,15 @@ def _live(model: Model, before: Live | None, idle: int) -> Live:
         balancing=_balancing(model, endpoints),
         tls=None if context is None else UpstreamTls(context, server_name),
     )
-    return Live(model, cluster, context, renewed)
+    return ManagedCluster(model, cluster, context, renewed)
 
 
 def _balancing(model: Model, endpoints: Sequence[Endpoint]) -> Balancing:
-    wanted, key_from = model.load_balancer_strategy, None
-    if wanted.name == "consistent_hash":
-        key_from = KeyFrom(wanted.hashes, (wanted.header or "").lower().encode())
+    strategy, key_from = model.load_balancer_strategy, None
+    if strategy.name == "consistent_hash":
+        key_from = KeyFrom(strategy.hash_source, (strategy.header or "").lower().encode())
     panic_percent = model.health_check.panic_threshold_percent if model.health_check else 0
-    return Balancing(strategy_of(wanted.name, endpoints), key_from, panic_percent)
+    return Balancing(build_strategy(strategy.name, endpoints), key_from, panic_percent)
 
 
 def _files(model: Model) -> UpstreamFiles:
@@ -205,6 +210,6 @@ def _idle_s(model: Model) -> float:
 
 
 def tls_files(model: Model) -> Iterator[FilesystemPath]:
-    """What a renewal of this cluster's material would change."""
+    """Yield the paths of the cluster's CA, certificate and key."""
     files = _files(model)
     yield from (path for path in (files.ca, files.certificate, files.key) if path is not None)

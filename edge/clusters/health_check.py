@@ -1,8 +1,4 @@
-"""Runs health checks against clusters, and lets real requests speak too.
-
-The shell round `edge.clusters.health_state`: it probes, it listens to outcomes, and it sets `Endpoint.healthy`, which the
-pool reads. What a number of failures means is decided there.
-"""
+"""Active and passive health checks. They set `Endpoint.healthy`, which the connection pool reads."""
 
 from __future__ import annotations
 
@@ -11,41 +7,45 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
-from edge.clusters.health_state import Health, Thresholds, observe
-from edge.wire.dns import Names
-from edge.wire.health_probe import answers_http, answers_tcp
+from edge.clusters.health_state import EndpointHealth, HealthThresholds, observe
+from edge.wire.dns import DnsResolver
+from edge.wire.health_probe import probe_http, probe_tcp
 from edge.wire.pool import Cluster, Endpoint
 
 
 @dataclass(frozen=True, slots=True)
-class CheckSettings:
-    """type: how to probe; None probes never, for passive checks alone. interval_s: from the end of one probe
-    to the next. active, passive: how many observations in a row change the state."""
+class HealthCheckSettings:
+    """Health check parameters.
+
+    type: None disables active probes.
+    interval_s: from the end of one probe to the start of the next.
+    active, passive: thresholds for probes and for real requests.
+    """
 
     type: Literal["http", "tcp"] | None = "http"
     path: str = "/"
     expected_status: int = 200
     interval_s: float = 5.0
     timeout_s: float = 2.0
-    active: Thresholds = Thresholds()  # noqa: RUF009 - a frozen value
-    passive: Thresholds = Thresholds(None, None)  # noqa: RUF009 - a frozen value
+    active: HealthThresholds = HealthThresholds()  # noqa: RUF009 - a frozen value
+    passive: HealthThresholds = HealthThresholds(None, None)  # noqa: RUF009 - a frozen value
 
 
 class HealthCheck:
-    """One cluster's checks. on_change: told (cluster, endpoint) after `endpoint.healthy` changed."""
+    """Health checker for one cluster. Calls `on_change(cluster, endpoint)` when an endpoint changes state."""
 
     def __init__(
         self,
         cluster: Cluster,
-        settings: CheckSettings,
+        settings: HealthCheckSettings,
         on_change: Callable[[Cluster, Endpoint], None] | None = None,
     ) -> None:
         self._cluster = cluster
         self._settings = settings
         self._on_change = on_change
-        self._names = Names()
-        self._health = {id(endpoint): Health(endpoint.healthy) for endpoint in cluster.endpoints}
-        if settings.passive != Thresholds(None, None):
+        self._resolver = DnsResolver()
+        self._health = {id(endpoint): EndpointHealth(endpoint.healthy) for endpoint in cluster.endpoints}
+        if settings.passive != HealthThresholds(None, None):
             cluster.watchers.append(self._outcome)
 
     async def run(self) -> None:
@@ -64,11 +64,11 @@ class HealthCheck:
     async def _probe(self, endpoint: Endpoint) -> bool:
         settings, tls = self._settings, self._cluster.tls
         if settings.type == "tcp":
-            return await answers_tcp(endpoint, settings.timeout_s, self._names, tls)
-        return await answers_http(
+            return await probe_tcp(endpoint, settings.timeout_s, self._resolver, tls)
+        return await probe_http(
             endpoint,
             settings.timeout_s,
-            self._names,
+            self._resolver,
             path=settings.path,
             expected_status=settings.expected_status,
             tls=tls,
@@ -77,7 +77,7 @@ class HealthCheck:
     def _outcome(self, endpoint: Endpoint, ok: bool) -> None:
         self._observe(endpoint, ok, self._settings.passive)
 
-    def _observe(self, endpoint: Endpoint, ok: bool, thresholds: Thresholds) -> None:
+    def _observe(self, endpoint: Endpoint, ok: bool, thresholds: HealthThresholds) -> None:
         health = observe(self._health[id(endpoint)], ok, thresholds)
         self._health[id(endpoint)] = health
         if health.healthy != endpoint.healthy:

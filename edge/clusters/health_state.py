@@ -1,8 +1,7 @@
-"""Whether an endpoint is healthy, as a plain value: consecutive observations, never a single one.
+"""Endpoint health as a pure state machine over consecutive results.
 
-Active probes and real requests feed the same value; only how many in a row it takes may differ. What is done
-with it is the pool's: unhealthy endpoints are not asked, unless the cluster has a panic threshold. Without
-one, a cluster whose endpoints are all unhealthy answers 503, and an edge then tries the next candidate.
+Probes and real requests update the same state, with separate thresholds. The pool skips unhealthy endpoints
+unless it is in panic mode. With none left it responds with 503, and an edge tries its next candidate.
 """
 
 from __future__ import annotations
@@ -11,27 +10,27 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Thresholds:
-    """to_unhealthy, to_healthy: observations in a row that change the state; None never does."""
+class HealthThresholds:
+    """Consecutive results needed to change state; None disables the transition."""
 
     to_unhealthy: int | None = 3
     to_healthy: int | None = 2
 
 
 @dataclass(frozen=True, slots=True)
-class Health:
-    """against: observations in a row that speak against the present state."""
+class EndpointHealth:
+    """An endpoint's health, and the streak of results that contradict it."""
 
     healthy: bool = True
-    against: int = 0
+    streak: int = 0
 
 
-def observe(health: Health, ok: bool, thresholds: Thresholds) -> Health:
-    """The health after one more observation."""
+def observe(health: EndpointHealth, ok: bool, thresholds: HealthThresholds) -> EndpointHealth:
+    """Return the health after one more result."""
     if ok == health.healthy:
-        return Health(health.healthy)
-    against = health.against + 1
+        return EndpointHealth(health.healthy)
+    streak = health.streak + 1
     needed = thresholds.to_healthy if ok else thresholds.to_unhealthy
-    if needed is not None and against >= needed:
-        return Health(ok)
-    return Health(health.healthy, against)
+    if needed is not None and streak >= needed:
+        return EndpointHealth(ok)
+    return EndpointHealth(health.healthy, streak)

@@ -1,1 +1,1 @@
-"""The gateway's YAML as strict models; what cannot be safe is refused before a port is opened."""
+"""Parse and validate the gateway's YAML configuration before any port is opened."""

@@ -1,5 +1,4 @@
-"""`conditions: [{when: …}, {unless: …}]`: all must hold, on the normalised path, the method and header
-values."""
+"""Filter conditions: `when` and `unless` clauses on the normalised path, method and headers."""
 
 from __future__ import annotations
 
@@ -8,111 +7,115 @@ from typing import Annotated
 
 from pydantic import Field, field_validator
 
-from edge.config.headers import Matched
-from edge.config.paths import comparable, normalise
-from edge.config.strict import Strict, rule
+from edge.config.headers import HeaderMatches
+from edge.config.paths import check_match_path, normalise
+from edge.config.strict import StrictModel, rule
 
-Test = Callable[[bytes, bytes, Mapping[bytes, bytes]], bool]
-"""(method, path as sent, fields) -> whether it holds."""
+RequestPredicate = Callable[[bytes, bytes, Mapping[bytes, bytes]], bool]
+"""Takes the method, the raw path and the headers."""
 
 
-class Match(Strict):
-    """What is given must all be so. path: exact. headers: name -> exact value."""
+class RequestMatch(StrictModel):
+    """Request criteria that must all match. `path` and header values match exactly."""
 
     path: str | None = None
     path_prefix: str | None = None
     methods: Annotated[list[str], Field(min_length=1)] | None = None
-    headers: Annotated[Matched, Field(min_length=1)] | None = None
+    headers: Annotated[HeaderMatches, Field(min_length=1)] | None = None
 
     @field_validator("path", "path_prefix")
     @classmethod
-    def _comparable(cls, path: str | None) -> str | None:
-        return comparable(path)
+    def _check_path(cls, path: str | None) -> str | None:
+        return check_match_path(path)
 
     @rule
-    def _something(self) -> None:
+    def _check_not_empty(self) -> None:
         if not self.model_fields_set:
             raise ValueError("needs at least one of path, path_prefix, methods, headers")
 
 
-class Condition(Strict):
-    """Exactly one of the two."""
+class Condition(StrictModel):
+    """A request condition with exactly one of `when` and `unless`."""
 
-    when: Match | None = None
-    unless: Match | None = None
+    when: RequestMatch | None = None
+    unless: RequestMatch | None = None
 
     @rule
-    def _one(self) -> None:
+    def _check_exactly_one(self) -> None:
         if (self.when is None) == (self.unless is None):
             raise ValueError("needs exactly one of when, unless")
 
 
-class ReplyMatch(Strict):
-    """status: one of these. headers: name -> exact value, of the answer."""
+class ReplyMatch(StrictModel):
+    """Response criteria: any of the listed statuses, and exact header values."""
 
     status: Annotated[list[Annotated[int, Field(ge=100, le=599)]], Field(min_length=1)] | None = None
-    headers: Annotated[Matched, Field(min_length=1)] | None = None
+    headers: Annotated[HeaderMatches, Field(min_length=1)] | None = None
 
 
-class ReplyCondition(Strict):
-    """Exactly one of the two."""
+class ReplyCondition(StrictModel):
+    """A response condition with exactly one of `when` and `unless`."""
 
     when: ReplyMatch | None = None
     unless: ReplyMatch | None = None
 
     @rule
-    def _one(self) -> None:
+    def _check_exactly_one(self) -> None:
         if (self.when is None) == (self.unless is None):
             raise ValueError("needs exactly one of when, unless")
 
 
-def compile_request(conditions: Sequence[Condition]) -> Test | None:
-    """One test for all of *conditions*; None when there are none."""
+def compile_request(conditions: Sequence[Condition]) -> RequestPredicate | None:
+    """Compile *conditions* into one predicate that requires them all; None if there are none."""
     given = [(c.when or c.unless, c.when is not None) for c in conditions]
-    tests = [(_test(match), wanted) for match, wanted in given if match is not None]
+    tests = [(_compile_match(match), expected) for match, expected in given if match is not None]
     if not tests:
         return None
-    return lambda method, path, fields: all(test(method, path, fields) is wanted for test, wanted in tests)
+    return lambda method, path, fields: all(
+        test(method, path, fields) is expected for test, expected in tests
+    )
 
 
 def compile_reply(
     conditions: Sequence[ReplyCondition],
 ) -> Callable[[int, Callable[[bytes], bytes | None]], bool] | None:
-    """One test over (status, header by name) for all of *conditions*; None when there are none."""
+    """Compile *conditions* into one predicate of (status, header getter); None if there are none."""
     if not conditions:
         return None
 
-    def holds(match: ReplyMatch, status: int, header: Callable[[bytes], bytes | None]) -> bool:
+    def matches(match: ReplyMatch, status: int, header: Callable[[bytes], bytes | None]) -> bool:
         if match.status is not None and status not in match.status:
             return False
-        wanted = (match.headers or {}).items()
-        return all(header(name.lower().encode()) == value.encode() for name, value in wanted)
+        expected = (match.headers or {}).items()
+        return all(header(name.lower().encode()) == value.encode() for name, value in expected)
 
     given = [(c.when or c.unless, c.when is not None) for c in conditions]
-    tests = [(match, wanted) for match, wanted in given if match is not None]
-    return lambda status, header: all(holds(match, status, header) is wanted for match, wanted in tests)
+    tests = [(match, expected) for match, expected in given if match is not None]
+    return lambda status, header: all(matches(match, status, header) is expected for match, expected in tests)
 
 
-def _test(match: Match) -> Test:
+def _compile_match(match: RequestMatch) -> RequestPredicate:
     path = None if match.path is None else match.path.encode()
     prefix = None if match.path_prefix is None else match.path_prefix.encode()
     methods = None if match.methods is None else frozenset(m.upper().encode() for m in match.methods)
-    wanted = tuple((name.lower().encode(), value.encode()) for name, value in (match.headers or {}).items())
+    expected = tuple((name.lower().encode(), value.encode()) for name, value in (match.headers or {}).items())
 
-    def holds(method: bytes, sent: bytes, fields: Mapping[bytes, bytes]) -> bool:
+    def matches(method: bytes, sent: bytes, fields: Mapping[bytes, bytes]) -> bool:
         if methods is not None and method not in methods:
             return False
         if path is not None or prefix is not None:
             clean = normalise(sent)
-            if (path is not None and clean != path) or (prefix is not None and not under(clean, prefix)):
+            if (path is not None and clean != path) or (
+                prefix is not None and not has_path_prefix(clean, prefix)
+            ):
                 return False
-        return all(fields.get(name) == value for name, value in wanted)
+        return all(fields.get(name) == value for name, value in expected)
 
-    return holds
+    return matches
 
 
-def under(path: bytes, prefix: bytes) -> bool:
-    """Whether *path* is *prefix* or inside it: `/api` covers `/api` and `/api/x`, not `/apiary`."""
+def has_path_prefix(path: bytes, prefix: bytes) -> bool:
+    """Match whole path segments: `/api` covers `/api` and `/api/x`, but not `/apiary`."""
     return path.startswith(prefix) and (
         prefix.endswith(b"/") or len(path) == len(prefix) or path[len(prefix)] == 47
     )

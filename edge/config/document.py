@@ -1,7 +1,7 @@
-"""YAML text to plain values, with the place of every one of them.
+"""Parse YAML into plain values with their source positions.
 
-Booleans are `true` and `false` only (`on`, `yes` and `no` are words, as in YAML 1.2), a key stands once, and
-what aliases may blow up to is bounded.
+Only `true` and `false` are booleans, as in YAML 1.2. Duplicate keys are errors, and alias expansion is
+bounded.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 
 import yaml
 
-from edge.config.problems import ConfigRejected, Path, Problem, shown
+from edge.config.problems import ConfigProblem, ConfigRejected, Path, format_path
 
 MAX_BYTES = 4 * 1024 * 1024
-_MAX_VALUES = 200_000  # after aliases are expanded; the largest sensible file has a tenth of it
+_MAX_VALUES = 200_000  # after alias expansion; ten times the largest realistic file
 
 
 class _Loader(yaml.SafeLoader):
@@ -34,80 +34,82 @@ for _kind, _pattern, _first in (
 
 
 @dataclass(slots=True)
-class Document:
-    """value: of the whole file. places: path -> (line, column) from 1, of each key and item. problems: keys
-    that stand twice (the first counts) and what cannot be read (None stands for it, its path is in unread).
+class YamlDocument:
+    """A parsed YAML file.
 
-    origins: what is left of *value* without its faulty parts has other paths; those that differ -> the
-    file's own."""
+    positions: the 1-based (line, column) of each key and item.
+    problems: duplicate keys (the first wins) and unreadable scalars.
+    origins: maps paths in a repaired copy of the value back to paths in the file.
+    unread: paths of unreadable scalars, which parse as None.
+    """
 
     file: str
     text: str = ""
     value: object = None
-    places: dict[Path, tuple[int, int]] = field(default_factory=dict)
-    problems: list[Problem] = field(default_factory=list)
+    positions: dict[Path, tuple[int, int]] = field(default_factory=dict)
+    problems: list[ConfigProblem] = field(default_factory=list)
     origins: dict[Path, Path] = field(default_factory=dict)
     unread: set[Path] = field(default_factory=set)
 
     def origin(self, path: Path) -> Path:
-        """The file's own path of *path*."""
+        """Map a path in the repaired value back to its path in the file."""
         for end in range(len(path), 0, -1):
             found = self.origins.get(path[:end])
             if found is not None:
                 return (*found, *path[end:])
         return path
 
-    def problem(self, path: Path, why: str) -> Problem:
-        """*why*, at the nearest place that is known for *path*."""
+    def problem(self, path: Path, why: str) -> ConfigProblem:
+        """Create a problem at the nearest known position of *path*."""
         near = path = self.origin(path)
-        while near and near not in self.places:
+        while near and near not in self.positions:
             near = near[:-1]
-        line, column = self.places.get(near, (0, 0))
-        return Problem(self.file, line, column, shown(path), why)
+        line, column = self.positions.get(near, (0, 0))
+        return ConfigProblem(self.file, line, column, format_path(path), why)
 
 
-def read(file: str, text: str) -> Document:
-    """Raises ConfigRejected: not YAML, too large or nested too deeply."""
-    document = Document(file, text)
+def read(file: str, text: str) -> YamlDocument:
+    """Parse *text*. Raises ConfigRejected if it is invalid YAML, too large or nested too deeply."""
+    document = YamlDocument(file, text)
     if len(text.encode(errors="replace")) > MAX_BYTES:
-        raise ConfigRejected([Problem(file, 0, 0, "", f"larger than {MAX_BYTES} bytes")])
+        raise ConfigRejected([ConfigProblem(file, 0, 0, "", f"larger than {MAX_BYTES} bytes")])
     try:
         node = _compose(file, text)
         reader = _Reader(document)
         document.value = reader.value(node, ())
     except RecursionError:
-        raise ConfigRejected([Problem(file, 0, 0, "", "nested too deeply")]) from None
+        raise ConfigRejected([ConfigProblem(file, 0, 0, "", "nested too deeply")]) from None
     return document
 
 
 def _compose(file: str, text: str) -> yaml.Node:
-    """Raises ConfigRejected when it is not YAML, or nothing."""
+    """Compose the YAML node tree. Raises ConfigRejected if the text is invalid or empty."""
     try:
         node = yaml.compose(text, Loader=_Loader)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
-        raise ConfigRejected([Problem(file, line, column, "", f"not YAML: {error.problem}")]) from None
+        raise ConfigRejected([ConfigProblem(file, line, column, "", f"not YAML: {error.problem}")]) from None
     except yaml.YAMLError:
-        why = "not YAML: a character that may not stand there"
-        raise ConfigRejected([Problem(file, 0, 0, "", why)]) from None
+        why = "not YAML: invalid character"
+        raise ConfigRejected([ConfigProblem(file, 0, 0, "", why)]) from None
     if node is None:
-        raise ConfigRejected([Problem(file, 0, 0, "", "the file is empty")])
+        raise ConfigRejected([ConfigProblem(file, 0, 0, "", "the file is empty")])
     return node
 
 
 class _Reader:
-    def __init__(self, document: Document) -> None:
+    def __init__(self, document: YamlDocument) -> None:
         self.document = document
         self._constructor = _Loader("")
-        self._left = _MAX_VALUES
+        self._values_left = _MAX_VALUES
 
     def value(self, node: yaml.Node, path: Path) -> object:
-        self.document.places.setdefault(path, (node.start_mark.line + 1, node.start_mark.column + 1))
-        self._left -= 1
-        if self._left < 0:
+        self.document.positions.setdefault(path, (node.start_mark.line + 1, node.start_mark.column + 1))
+        self._values_left -= 1
+        if self._values_left < 0:
             raise ConfigRejected(
-                [self.document.problem(path, f"more than {_MAX_VALUES} values with its aliases")]
+                [self.document.problem(path, f"more than {_MAX_VALUES} values after expanding aliases")]
             )
         match node:
             case yaml.MappingNode():
@@ -118,20 +120,20 @@ class _Reader:
                 return self._scalar(node, path)
 
     def _mapping(self, node: yaml.MappingNode, path: Path) -> dict[str, object]:
-        made: dict[str, object] = {}
+        mapping: dict[str, object] = {}
         for key_node, value_node in node.value:
             key = str(key_node.value)
             here = (*path, key)
             if key_node.tag.endswith(":merge"):
-                self._problem(key_node, here, "merges nothing in YAML 1.2: write out what it stands for")
+                self._problem(key_node, here, "YAML 1.2 has no merge keys: write the values out")
                 continue
-            if key in made:
-                line = self.document.places[here][0]
-                self._problem(key_node, here, f"stands twice, first on line {line}")
+            if key in mapping:
+                line = self.document.positions[here][0]
+                self._problem(key_node, here, f"appears twice, first on line {line}")
                 continue
-            self.document.places[here] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
-            made[key] = self.value(value_node, here)
-        return made
+            self.document.positions[here] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
+            mapping[key] = self.value(value_node, here)
+        return mapping
 
     def _scalar(self, node: yaml.Node, path: Path) -> object:
         try:
@@ -144,5 +146,5 @@ class _Reader:
     def _problem(self, node: yaml.Node, path: Path, why: str) -> None:
         mark = node.start_mark
         self.document.problems.append(
-            Problem(self.document.file, mark.line + 1, mark.column + 1, shown(path), why)
+            ConfigProblem(self.document.file, mark.line + 1, mark.column + 1, format_path(path), why)
         )

@@ -1,7 +1,6 @@
-"""`${NAME}` and `${NAME:-default}` in fields that say where this gateway is, or who, and in no other.
+"""Expand `${NAME}` and `${NAME:-default}` in fields of type Address, FilePath and Identity.
 
-Which fields these are is written in the models, by their types: Address, FilePath, Identity. A file's other
-text is never touched, so a header value or a body that happens to hold `${` is what it says.
+Other text is left alone, so a header value or body can contain a literal `${`.
 """
 
 from __future__ import annotations
@@ -19,9 +18,13 @@ _NAME = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)(?::-(.*))?", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
-    """environ: what `${NAME}` reads. folder: what relative paths are relative to. lenient: see
-    `edge.config.strict.rule`."""
+class LoadContext:
+    """Context for validating a configuration.
+
+    environ: variables for `${NAME}`.
+    folder: the base of relative paths.
+    lenient: see `edge.config.strict.rule`.
+    """
 
     environ: Mapping[str, str] = field(default_factory=dict)
     folder: Path = Path()
@@ -29,7 +32,7 @@ class Surroundings:
 
 
 def expand(text: str, environ: Mapping[str, str]) -> str:
-    """*text* with its references replaced; an empty variable counts as unset. Raises ValueError."""
+    """Substitute environment variables; an empty one counts as unset. Raises ValueError."""
 
     def value(found: re.Match[str]) -> str:
         parsed = _NAME.fullmatch(found[1])
@@ -44,23 +47,23 @@ def expand(text: str, environ: Mapping[str, str]) -> str:
     return _REFERENCE.sub(value, text)
 
 
-def _surroundings(info: ValidationInfo) -> Surroundings:
-    return info.context if isinstance(info.context, Surroundings) else Surroundings()
+def _load_context(info: ValidationInfo) -> LoadContext:
+    return info.context if isinstance(info.context, LoadContext) else LoadContext()
 
 
 def _address(text: str, info: ValidationInfo) -> str:
-    return expand(text, _surroundings(info).environ)
+    return expand(text, _load_context(info).environ)
 
 
 def _identity(text: str, info: ValidationInfo) -> str:
-    name = expand(text, _surroundings(info).environ)
+    name = expand(text, _load_context(info).environ)
     if text and not name:
-        raise ValueError(f"{text} is nobody's name")  # and nothing expected would mean anybody
+        raise ValueError(f"{text} expands to an empty name")  # an empty scope would match any overlay
     return name
 
 
 def _path(text: str, info: ValidationInfo) -> str:
-    given = _surroundings(info)
+    given = _load_context(info)
     path = Path(expand(text, given.environ))
     if ".." in path.parts:
         raise ValueError("must not contain '..'")
@@ -68,10 +71,10 @@ def _path(text: str, info: ValidationInfo) -> str:
 
 
 Address = Annotated[str, AfterValidator(_address)]
-"""`host:port`, expanded; what it may be is checked where it is used."""
+"""An expanded `host:port`. The model that uses it validates it."""
 
 Identity = Annotated[str, AfterValidator(_identity)]
-"""A name of this gateway or of its place, expanded, so that one file can serve several."""
+"""An expanded gateway or site name, so that several gateways can share one file."""
 
 FilePath = Annotated[str, AfterValidator(_path)]
-"""A path, expanded, without `..`; relative ones are relative to the configuration's folder."""
+"""An expanded path without `..`, resolved against the configuration's directory."""

@@ -1,4 +1,4 @@
-"""Header names and values as people write them: what would break a message's framing is refused."""
+"""Validate configured header names and values, rejecting any that could break message framing."""
 
 from __future__ import annotations
 
@@ -7,14 +7,13 @@ from typing import Annotated
 
 from pydantic import AfterValidator, Field
 
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 _TOKEN = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 _VALUE = re.compile(r"[^\x00-\x08\x0a-\x1f\x7f]*")
 
-# The engine writes these itself, or takes them out because they concern one connection only (RFC 9110,
-# 7.6.1).
-ENGINE_OWN = frozenset(
+# The engine writes these itself or strips them as hop-by-hop (RFC 9110, 7.6.1).
+RESERVED_HEADERS = frozenset(
     (
         "connection",
         "content-length",
@@ -32,14 +31,14 @@ ENGINE_OWN = frozenset(
 def _name(text: str) -> str:
     if not _TOKEN.fullmatch(text):
         raise ValueError(f"{text!r} is not a header name")
-    if text.lower() in ENGINE_OWN:
-        raise ValueError(f"{text!r} is written by the gateway alone")
+    if text.lower() in RESERVED_HEADERS:
+        raise ValueError(f"{text!r} is reserved: only the gateway sets this header")
     return text
 
 
 def _value(text: str) -> str:
     if not _VALUE.fullmatch(text):
-        raise ValueError("a header value cannot hold control characters")
+        raise ValueError("a header value must not contain control characters")
     return text
 
 
@@ -47,20 +46,20 @@ HeaderName = Annotated[str, Field(max_length=128), AfterValidator(_name)]
 HeaderValue = Annotated[str, Field(max_length=8192), AfterValidator(_value)]
 
 
-def _matched(fields: dict[str, str]) -> dict[str, str]:
+def _check_matchable(fields: dict[str, str]) -> dict[str, str]:
     for name in fields:
         if not _TOKEN.fullmatch(name):
             raise ValueError(f"{name!r} is not a header name")
-        if name.lower() in ENGINE_OWN or "_" in name:
-            raise ValueError(f"{name!r} can match nothing: the gateway takes it off first")
+        if name.lower() in RESERVED_HEADERS or "_" in name:
+            raise ValueError(f"{name!r} can never match: the gateway strips this header first")
     return fields
 
 
-Matched = Annotated[dict[str, str], AfterValidator(_matched)]
+HeaderMatches = Annotated[dict[str, str], AfterValidator(_check_matchable)]
 """Header name -> the exact value it must have."""
 
 
-class HeaderField(Strict):
+class HeaderField(StrictModel):
     name: HeaderName
     value: HeaderValue
 

@@ -1,7 +1,6 @@
-"""The gateway's file: text to a Gateway, and the rules that hold between its parts.
+"""Load the configuration file and check the rules that span its sections.
 
-Nothing is opened here but the file itself. What the chains' filters make of their options is `edge.filters.registry`'s
-to say.
+No other file is opened here. Filter options are validated by `edge.filters.registry`.
 """
 
 from __future__ import annotations
@@ -15,39 +14,38 @@ from typing import Any
 from pydantic import Field
 
 from edge.config import document, validate
-from edge.config.document import Document
-from edge.config.expand import Surroundings
+from edge.config.document import YamlDocument
+from edge.config.expand import LoadContext
 from edge.config.model import Cluster, Gateway, Listener, split_address
-from edge.config.problems import ConfigRejected, Path, Problem, did_you_mean
-from edge.config.validate import Understood
+from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
+from edge.config.validate import ValidationResult
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded:
-    """A configuration whose own rules hold; or what is left of one without its faults, to find more.
+class LoadedConfig:
+    """A parsed configuration, with invalid parts dropped so that further problems can be found.
 
-    problems: every one so far; `edge.server.build` adds its own and refuses. left_out: the file's paths of what
-    *gateway* does not have as it was written.
+    problems: those found so far; `edge.server.build` adds its own and rejects the configuration.
+    dropped: paths in the file of the values that were dropped or replaced.
     """
 
     gateway: Gateway
-    document: Document
-    surroundings: Surroundings
-    left_out: frozenset[Path] = frozenset()
-    problems: tuple[Problem, ...] = ()
+    document: YamlDocument
+    load_context: LoadContext
+    dropped: frozenset[Path] = frozenset()
+    problems: tuple[ConfigProblem, ...] = ()
 
-    def is_whole(self, path: Path, depth: int = 100) -> bool:
-        """Whether everything at *path* of *gateway*, and so many steps below, is as it was written."""
+    def is_intact(self, path: Path, depth: int = 100) -> bool:
+        """Return whether nothing was dropped at *path* or up to *depth* levels below it."""
         here = self.document.origin(path)
-        return not any(out[: len(here)] == here and len(out) <= len(here) + depth for out in self.left_out)
+        return not any(out[: len(here)] == here and len(out) <= len(here) + depth for out in self.dropped)
 
-    def names_left_out(self, kind: str) -> frozenset[str] | None:
-        """The names of what *kind* (`clusters`, `filter_chains`) has in the file and not here; None when one
-        cannot be told."""
+    def dropped_names(self, kind: str) -> frozenset[str] | None:
+        """Return the names of dropped `clusters` or `filter_chains`, or None if one is unreadable."""
         here = self.document.origin((kind,))
         listed = self.document.value.get(here[0]) if isinstance(self.document.value, Mapping) else None
         names: set[str] = set()
-        for out in self.left_out:
+        for out in self.dropped:
             if out[:1] != here or not (len(out) < 3 or out[2:] == ("name",)):
                 continue
             at = out[1] if len(out) > 1 else None
@@ -62,97 +60,98 @@ class Loaded:
 IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
-class _Rest(Gateway):
-    """What is left of a file may have no listener."""
+class _PartialGateway(Gateway):
+    """A Gateway whose listeners may all have been dropped."""
 
     listeners: list[Listener] = Field(default_factory=list)
 
 
-_STAND_INS = {"name": "unnamed-{}", "address": "127.0.0.1:0"}
+_PLACEHOLDERS = {"name": "unnamed-{}", "address": "127.0.0.1:0"}
 
 
-def load(file: FilesystemPath, environ: Mapping[str, str]) -> Loaded:
-    """Reads and checks *file*. Raises ConfigRejected, also when it cannot be read."""
-    return _sound(look(file, environ))
+def load(file: FilesystemPath, environ: Mapping[str, str]) -> LoadedConfig:
+    """Read and validate *file*. Raises ConfigRejected if it is unreadable or invalid."""
+    return _require_valid(load_partial(file, environ))
 
 
-def parse(file: str, text: str, surroundings: Surroundings) -> Loaded:
-    """As `load`, from text."""
-    return _sound(understand(file, text, surroundings))
+def parse(file: str, text: str, load_context: LoadContext) -> LoadedConfig:
+    """Parse and validate configuration text. Raises ConfigRejected."""
+    return _require_valid(parse_partial(file, text, load_context))
 
 
-def _sound(loaded: Loaded) -> Loaded:
+def _require_valid(loaded: LoadedConfig) -> LoadedConfig:
     if loaded.problems:
         raise ConfigRejected(loaded.problems)
     return loaded
 
 
-def look(file: FilesystemPath, environ: Mapping[str, str]) -> Loaded:
-    """What *file* says, whatever is wrong with it. Raises ConfigRejected when too little can be understood to
-    look further."""
+def load_partial(file: FilesystemPath, environ: Mapping[str, str]) -> LoadedConfig:
+    """Load the valid parts of *file* and collect its problems. Raises ConfigRejected if none is usable."""
     try:
         with file.open("rb") as opened:
             content = opened.read(document.MAX_BYTES + 1)
         text = content.decode() if len(content) <= document.MAX_BYTES else content.decode(errors="replace")
     except (OSError, UnicodeDecodeError) as error:
         why = error.strerror if isinstance(error, OSError) else "is not UTF-8"
-        raise ConfigRejected([Problem(str(file), 0, 0, "", f"cannot be read: {why}")]) from None
-    return understand(str(file), text, Surroundings(environ, file.parent))
+        raise ConfigRejected([ConfigProblem(str(file), 0, 0, "", f"cannot be read: {why}")]) from None
+    return parse_partial(str(file), text, LoadContext(environ, file.parent))
 
 
-def understand(file: str, text: str, surroundings: Surroundings) -> Loaded:
-    """As `look`, from text."""
+def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConfig:
+    """Parse the valid parts of *text* and collect its problems, like `load_partial`."""
     read = document.read(file, text)
-    first = validate.understand(Gateway, read.value, read, surroundings, stand_ins=_STAND_INS)
-    rest: Understood[Any] = first
+    first = validate.validate_model(Gateway, read.value, read, load_context, placeholders=_PLACEHOLDERS)
+    rest: ValidationResult[Any] = first
     if first.model is None:
-        rest = validate.understand(_Rest, read.value, read, surroundings, stand_ins=_STAND_INS)
+        rest = validate.validate_model(
+            _PartialGateway, read.value, read, load_context, placeholders=_PLACEHOLDERS
+        )
     problems = [*read.problems, *first.problems, *rest.problems]
     if rest.model is None:
         raise ConfigRejected(problems)
-    loaded = Loaded(rest.model, rest.document, surroundings, rest.left_out)
+    loaded = LoadedConfig(rest.model, rest.document, load_context, rest.dropped)
     problems += [loaded.document.problem(path, why) for rule in RULES for path, why in rule(loaded.gateway)]
     problems += [loaded.document.problem(path, why) for path, why in _chains_exist(loaded)]
     return replace(loaded, problems=tuple(dict.fromkeys(problems)))
 
 
 def _names_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    yield from _twice("listeners", [listener.name for listener in gateway.listeners])
-    yield from _twice("filter_chains", [chain.name for chain in gateway.filter_chains])
-    yield from _twice("clusters", [cluster.name for cluster in gateway.clusters])
+    yield from _duplicates("listeners", [listener.name for listener in gateway.listeners])
+    yield from _duplicates("filter_chains", [chain.name for chain in gateway.filter_chains])
+    yield from _duplicates("clusters", [cluster.name for cluster in gateway.clusters])
 
 
 def _filter_names_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    """Within a chain: a filter's name is what its state is kept by over a reload."""
+    """Require unique filter names within a chain, because they key filter state across reloads."""
     for index, chain in enumerate(gateway.filter_chains):
         seen = set[str]()
         for at, entry in enumerate(chain.filters):
             if entry.name is not None and entry.name in seen:
-                yield ("filter_chains", index, "filters", at, "name"), f"{entry.name!r} stands twice"
+                yield ("filter_chains", index, "filters", at, "name"), f"{entry.name!r} appears twice"
             seen.add(entry.name or "")
 
 
-def _twice(kind: str, names: Iterable[str]) -> Iterator[tuple[Path, str]]:
+def _duplicates(kind: str, names: Iterable[str]) -> Iterator[tuple[Path, str]]:
     seen = set[str]()
     for index, name in enumerate(names):
         if name in seen:
-            yield (kind, index, "name"), f"{name!r} stands twice"
+            yield (kind, index, "name"), f"{name!r} appears twice"
         seen.add(name)
 
 
 def _addresses_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    """A port may serve several addresses, but none beside every address of its kind."""
+    """Reject addresses that overlap on one port, including through a wildcard address."""
     seen = dict[int, list[tuple[IpAddress, str]]]()
     for path, address, name in _addresses(gateway):
         host, port = split_address(address)
         ip, there = ipaddress.ip_address(host), seen.setdefault(port, [])
         if port and (taken := [who for other, who in there if _overlap(ip, other)]):
-            yield path, f"{taken[0]} listens there already"
+            yield path, f"{taken[0]} already listens on this address"
         there.append((ip, name))
 
 
 def _addresses(gateway: Gateway) -> Iterator[tuple[Path, str, str]]:
-    """Each with its place and who listens there."""
+    """Yield (path, address, owner) for every listening address."""
     for index, listener in enumerate(gateway.listeners):
         yield ("listeners", index, "address"), listener.address, listener.name
     admin = gateway.admin
@@ -169,11 +168,11 @@ def _overlap(one: IpAddress, other: IpAddress) -> bool:
     return one == other or (one.version == other.version and (one.is_unspecified or other.is_unspecified))
 
 
-def _chains_exist(loaded: Loaded) -> Iterator[tuple[Path, str]]:
-    left_out = loaded.names_left_out("filter_chains")
-    if left_out is None:
+def _chains_exist(loaded: LoadedConfig) -> Iterator[tuple[Path, str]]:
+    dropped = loaded.dropped_names("filter_chains")
+    if dropped is None:
         return
-    known = [*(chain.name for chain in loaded.gateway.filter_chains), *left_out]
+    known = [*(chain.name for chain in loaded.gateway.filter_chains), *dropped]
     for index, listener in enumerate(loaded.gateway.listeners):
         for at, name in enumerate(listener.filter_chains):
             if name not in known:
@@ -206,7 +205,7 @@ def _tls_names_the_server(gateway: Gateway) -> Iterator[tuple[Path, str]]:
         return
     for index, cluster in enumerate(gateway.clusters):
         if lacks_sni(cluster):
-            yield ("clusters", index, "tls"), "sni is required while certificates are verified"
+            yield ("clusters", index, "tls"), "sni is required unless verify is false"
 
 
 def lacks_sni(cluster: Cluster) -> bool:

@@ -1,7 +1,7 @@
-"""The gateway's configuration as strict models: the shape of the file, and what one object alone can say.
+"""Pydantic models of the gateway configuration.
 
-Rules between objects are in `edge.config.load`; what a filter takes is beside the filter, in `edge.filters`.
-Durations are milliseconds in the file (`…_ms`) unless the name says seconds.
+Cross-object rules are in `edge.config.load`, and filter options beside each filter. Durations are
+milliseconds unless the field name says seconds.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from edge.config.conditions import Condition, ReplyCondition
 from edge.config.expand import Address, FilePath
-from edge.config.strict import Strict, rule
+from edge.config.strict import StrictModel, rule
 
 Name = Annotated[str, Field(min_length=1, max_length=256, pattern=r"^[A-Za-z0-9._-]+$")]
 Millis = Annotated[int, Field(ge=1, le=3_600_000)]
@@ -22,31 +22,31 @@ Bytes = Annotated[int, Field(ge=0, le=1 << 40)]
 _LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"  # RFC 1035, 2.3.4
 _HOST = re.compile(rf"(?!.{{254}}){_LABEL}(?:\.{_LABEL})*|[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*")
 _AUTHORITY = re.compile(rf"(?!.{{260}})(?:{_LABEL}(?:\.{_LABEL})*|\[[0-9A-Fa-f:.]+\])(?::[0-9]{{1,5}})?")
-_PROBED = re.compile(r"/[!-~]*")
+_HEALTH_PATH = re.compile(r"/[!-~]*")
 ClientCertMode = Literal["none", "request", "require"]
 StrategyName = Literal["round_robin", "least_connections", "p2c", "consistent_hash"]
-Hashed = Literal["header", "path", "client_address", "session"]
+HashSource = Literal["header", "path", "client_address", "session"]
 
 _MAX_WEIGHT = 65_535
-_MAX_HASHED = 1000  # endpoints: each request of such a cluster scores them all
-_NEVER_SEEN = frozenset(
+_MAX_HASH_ENDPOINTS = 1000  # every request scores all endpoints
+_UNHASHABLE_HEADERS = frozenset(
     ("connection", "content-length", "host", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade")
-)  # by filters and balancers: the engine has taken these out
+)  # the engine strips these before filters and load balancers run
 
 
-class Certificate(Strict):
+class Certificate(StrictModel):
     cert_path: FilePath
     key_path: FilePath
     server_names: list[str] = Field(default_factory=list)
     default: bool = False
 
 
-class ClientCa(Strict):
+class ClientCa(StrictModel):
     ca_path: FilePath
 
 
-class ListenerTls(Strict):
-    """certificates: one needs nothing else; of several, each has server_names or is the default."""
+class ListenerTls(StrictModel):
+    """Listener TLS. With several certificates, each needs `server_names` or `default`."""
 
     certificates: Annotated[list[Certificate], Field(min_length=1)]
     client_ca: ClientCa | None = None
@@ -55,7 +55,7 @@ class ListenerTls(Strict):
     hot_reload: bool = True
 
     @rule
-    def _sound(self) -> None:
+    def _check_certificates(self) -> None:
         if self.client_cert_mode != "none" and self.client_ca is None:
             raise ValueError(f"client_cert_mode {self.client_cert_mode} needs client_ca")
         if len(self.certificates) > 1:
@@ -65,8 +65,8 @@ class ListenerTls(Strict):
                 raise ValueError("only one certificate can be the default")
 
 
-class Listener(Strict):
-    """address: a literal ip:port. downstream_read_timeout_ms: between two reads of a request's body."""
+class Listener(StrictModel):
+    """A listener on a literal ip:port. `downstream_read_timeout_ms` applies between body reads."""
 
     name: Name
     address: Address
@@ -79,12 +79,12 @@ class Listener(Strict):
 
     @field_validator("address")
     @classmethod
-    def _literal(cls, address: str) -> str:
-        return _literal(address)
+    def _require_ip(cls, address: str) -> str:
+        return _require_ip(address)
 
 
-class FilterEntry(Strict):
-    """One filter: its type, what is common to all, and its own options beside them."""
+class FilterEntry(StrictModel):
+    """A filter's type and common settings. All other keys are the filter's options."""
 
     model_config = ConfigDict(extra="allow", frozen=True, strict=True)
 
@@ -99,40 +99,40 @@ class FilterEntry(Strict):
         return self.model_extra or {}
 
 
-class FilterChain(Strict):
+class FilterChain(StrictModel):
     name: Name
     filters: Annotated[list[FilterEntry], Field(min_length=1, max_length=100)]
 
 
-class Endpoint(Strict):
+class Endpoint(StrictModel):
     address: Address
     weight: Annotated[int, Field(ge=1, le=_MAX_WEIGHT)] = 1
 
     @model_validator(mode="before")
     @classmethod
-    def _short(cls, given: Any) -> Any:
+    def _expand_shorthand(cls, given: Any) -> Any:
         return {"address": given} if isinstance(given, str) else given
 
     @field_validator("address")
     @classmethod
-    def _reachable(cls, address: str) -> str:
+    def _check_address(cls, address: str) -> str:
         host, port = split_address(address)
         if not _HOST.fullmatch(host) or not port:
-            raise ValueError(f"{address!r} is not a host and a port to connect to")
+            raise ValueError(f"{address!r} is not a valid upstream host:port")
         return address
 
 
-class ClusterCa(Strict):
+class ClusterCa(StrictModel):
     ca_path: FilePath
 
 
-class ClientCert(Strict):
+class ClientCert(StrictModel):
     cert_path: FilePath
     key_path: FilePath
 
 
-class ClusterTls(Strict):
-    """sni: also the name the certificate is checked against; needed unless verify is false."""
+class ClusterTls(StrictModel):
+    """Upstream TLS. The certificate is verified against `sni`, which is required unless `verify` is false."""
 
     sni: (
         Annotated[str, Field(max_length=253, pattern=r"^[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})*$")] | None
@@ -142,9 +142,12 @@ class ClusterTls(Strict):
     client_cert: ClientCert | None = None
 
 
-class HealthCheck(Strict):
-    """Thresholds are consecutive; the passive ones count answers of real requests. panic_threshold_percent:
-    with fewer healthy endpoints than this, all are asked; 0 never. A hundred would ignore every check."""
+class HealthCheck(StrictModel):
+    """Health checks. Thresholds count consecutive results; passive ones count real requests.
+
+    Below `panic_threshold_percent` healthy endpoints, all endpoints get traffic. 0 disables panic mode, and
+    100 is invalid because it would ignore every check.
+    """
 
     type: Literal["http", "tcp"]
     path: str = "/"
@@ -159,57 +162,60 @@ class HealthCheck(Strict):
 
     @field_validator("path")
     @classmethod
-    def _can_be_sent(cls, path: str) -> str:
-        if not _PROBED.fullmatch(path):
-            raise ValueError("must begin with '/' and hold neither blanks nor letters beyond ASCII")
+    def _check_path(cls, path: str) -> str:
+        if not _HEALTH_PATH.fullmatch(path):
+            raise ValueError("must begin with '/' and contain only printable ASCII without spaces")
         return path
 
     @rule
-    def _fits(self) -> None:
+    def _check_timeout(self) -> None:
         if self.timeout_ms >= self.interval_ms:
             raise ValueError("timeout_ms must be shorter than interval_ms")
 
 
-class Strategy(Strict):
-    """By name alone, or `consistent_hash: {...}` with what is hashed: the `header`, the `client_address` (the
-    forwarded one when a trusted proxy gave it), grid_route's `session`, or the `path`."""
+class Strategy(StrictModel):
+    """A load balancing strategy: a bare name, or `consistent_hash: {...}` with the source of the hash key."""
 
     name: StrategyName = "round_robin"
     header: Annotated[str, Field(max_length=256, pattern=r"^[A-Za-z0-9!#$%&'*+.^_`|~-]+$")] | None = None
-    key: Hashed | None = None
+    key: HashSource | None = None
 
     @model_validator(mode="before")
     @classmethod
-    def _short(cls, given: Any) -> Any:
+    def _expand_shorthand(cls, given: Any) -> Any:
         if isinstance(given, str):
             return {"name": given}
         if isinstance(given, dict) and "consistent_hash" in given:
             options = {} if given["consistent_hash"] is None else given["consistent_hash"]
             if len(given) > 1 or not isinstance(options, dict) or "name" in options:
-                raise ValueError("consistent_hash takes {header: NAME} or {key: ...}, and nothing beside it")
+                raise ValueError("consistent_hash takes only {header: NAME} or {key: ...}")
             return {"name": "consistent_hash", **options}
         return given
 
     @rule
-    def _agrees(self) -> None:
+    def _check_hash_options(self) -> None:
         if self.name != "consistent_hash" and (self.header is not None or self.key is not None):
-            raise ValueError(f"{self.name} hashes nothing: header and key go with consistent_hash")
+            raise ValueError(f"{self.name} takes no header or key: use consistent_hash")
         if self.key == "header" and self.header is None:
             raise ValueError("key: header needs header")
         if self.key not in (None, "header") and self.header is not None:
             raise ValueError(f"key: {self.key} and header contradict each other")
-        if self.header is not None and self.header.lower() in _NEVER_SEEN:
-            raise ValueError(f"the field {self.header} cannot be hashed: it ends at the gateway")
+        if self.header is not None and self.header.lower() in _UNHASHABLE_HEADERS:
+            raise ValueError(f"the header {self.header} cannot be hashed: the gateway strips it")
 
     @property
-    def hashes(self) -> Hashed:
-        """What consistent_hash looks at."""
+    def hash_source(self) -> HashSource:
+        """The source of the consistent_hash key."""
         return self.key or ("path" if self.header is None else "header")
 
 
-class Cluster(Strict):
-    """read_timeout_ms: between two reads of an answer; first_byte_timeout_ms: until its head. host: the Host
-    field it is sent, instead of its TLS name or its first endpoint's address."""
+class Cluster(StrictModel):
+    """An upstream cluster.
+
+    first_byte_timeout_ms: until the response head.
+    read_timeout_ms: between reads of the response.
+    host: the upstream Host header; defaults to the SNI, then to the first endpoint.
+    """
 
     name: Name
     endpoints: Annotated[list[Endpoint], Field(min_length=1, max_length=10_000)]
@@ -229,42 +235,49 @@ class Cluster(Strict):
 
     @field_validator("endpoints")
     @classmethod
-    def _once(cls, endpoints: list[Endpoint]) -> list[Endpoint]:
+    def _check_unique(cls, endpoints: list[Endpoint]) -> list[Endpoint]:
         if len({e.address for e in endpoints}) != len(endpoints):
-            raise ValueError("an endpoint stands twice")
+            raise ValueError("an endpoint appears twice")
         return endpoints
 
     @field_validator("host")
     @classmethod
     def _is_authority(cls, host: str | None) -> str | None:
         if host is not None and not _AUTHORITY.fullmatch(host):
-            raise ValueError("is not a host name, with or without a port")
+            raise ValueError("is not a host name or host:port")
         return host
 
     @rule
-    def _supported(self) -> None:
-        if self.load_balancer_strategy.name == "consistent_hash" and len(self.endpoints) > _MAX_HASHED:
-            raise ValueError(f"consistent_hash takes at most {_MAX_HASHED} endpoints")
+    def _check_limits(self) -> None:
+        if (
+            self.load_balancer_strategy.name == "consistent_hash"
+            and len(self.endpoints) > _MAX_HASH_ENDPOINTS
+        ):
+            raise ValueError(f"consistent_hash takes at most {_MAX_HASH_ENDPOINTS} endpoints")
         total, one = self.total_connection_timeout_ms, self.connection_timeout_ms
         if total is not None and one is not None and total < one:
             raise ValueError("total_connection_timeout_ms must be at least connection_timeout_ms")
 
 
-class StatusEndpoint(Strict):
-    """Where the operator reads `/status` and pins the leaf: over TLS with the site's own certificate."""
+class StatusEndpoint(StrictModel):
+    """The TLS address at which the operator reads `/status` and pins the site certificate."""
 
     address: Address
     tls: ListenerTls
 
     @field_validator("address")
     @classmethod
-    def _literal(cls, address: str) -> str:
-        return _literal(address)
+    def _require_ip(cls, address: str) -> str:
+        return _require_ip(address)
 
 
-class Admin(Strict):
-    """address: loopback or a private one. readiness_address: `/readyz` alone, where a traffic manager reaches
-    it. status: `/status` alone, for the grid's operator."""
+class Admin(StrictModel):
+    """Admin addresses.
+
+    address: loopback or private.
+    readiness_address: serves `/readyz` to a traffic manager.
+    status: serves `/status` to the operator.
+    """
 
     address: Address
     verbose: bool = False
@@ -273,20 +286,24 @@ class Admin(Strict):
 
     @field_validator("address", "readiness_address")
     @classmethod
-    def _literal(cls, address: str | None) -> str | None:
-        return None if address is None else _literal(address)
+    def _require_ip(cls, address: str | None) -> str | None:
+        return None if address is None else _require_ip(address)
 
 
-class BodyLimits(Strict):
-    """max_request_bytes: the outermost bound. Answers are streamed and have none."""
+class BodyLimits(StrictModel):
+    """The global request body limit. Responses are streamed without a limit."""
 
     max_request_bytes: Annotated[int, Field(ge=0, le=1 << 30)] = 10 * 1024 * 1024
 
 
-class Runtime(Strict):
-    """threads: the engine has one loop; more than one worker is refused rather than ignored (0 and 1 are the
-    same). max_connections: over all listeners. max_memory_bytes: resident; past it new requests get 503.
-    busy_polling: take a whole core while there is traffic, to answer sooner."""
+class Runtime(StrictModel):
+    """Process-wide settings.
+
+    threads: 0 or 1, since the engine has one event loop; more is rejected rather than ignored.
+    max_connections: across all listeners.
+    max_memory_bytes: resident memory above which new requests get 503.
+    busy_polling: spend a whole core while there is traffic, to cut latency.
+    """
 
     threads: Annotated[int, Field(ge=0, le=1)] = 0
     work_stealing: bool = True
@@ -299,10 +316,12 @@ class Runtime(Strict):
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
 
 
-class InsecureOptions(Strict):
-    """Each one that is on is warned about at the start. allow_public_admin and allow_tls_without_sni lift a
-    rule of ours; the others lift rules we do not have (or, for open security filters, never lift) and are
-    read so that the reference's files load."""
+class InsecureOptions(StrictModel):
+    """Options that relax safety checks. Each enabled one is logged at start.
+
+    Only `allow_public_admin` and `allow_tls_without_sni` have an effect. The others are accepted so that the
+    reference implementation's files load.
+    """
 
     allow_root: bool = False
     allow_public_admin: bool = False
@@ -313,8 +332,8 @@ class InsecureOptions(Strict):
     allow_open_security_filters: bool = False
 
 
-class Gateway(Strict):
-    """The whole file."""
+class Gateway(StrictModel):
+    """The root of the configuration file."""
 
     listeners: Annotated[list[Listener], Field(min_length=1, max_length=1000)]
     filter_chains: list[FilterChain] = Field(default_factory=list, max_length=1000)
@@ -327,12 +346,12 @@ class Gateway(Strict):
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """`host:port` or `[v6]:port` as (host, port). Raises ValueError."""
+    """Split `host:port` or `[v6]:port`. Raises ValueError."""
     if "://" in address:
-        raise ValueError(f"{address!r} is a URL; what is wanted is its host:port")
+        raise ValueError(f"{address!r} is a URL; use host:port")
     host, colon, port = address.rpartition(":")
     if colon and not host:
-        raise ValueError(f"{address!r} has no host: 127.0.0.1 is this machine alone, 0.0.0.0 everybody")
+        raise ValueError(f"{address!r} has no host: use 127.0.0.1 for loopback or 0.0.0.0 for all")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     elif ":" in host:
@@ -342,11 +361,11 @@ def split_address(address: str) -> tuple[str, int]:
     return host, int(port)
 
 
-def _literal(address: str) -> str:
-    """*address*, when its host is an IP address. Raises ValueError."""
+def _require_ip(address: str) -> str:
+    """Return *address*, or raise ValueError if its host is not an IP address."""
     host, _ = split_address(address)
     try:
         ipaddress.ip_address(host)
     except ValueError:
-        raise ValueError(f"{host!r} is not an IP address; a listener takes no names") from None
+        raise ValueError(f"{host!r} is not an IP address; a listener cannot bind a host name") from None
     return address

@@ -1,4 +1,4 @@
-"""Sets of addresses, asked about for every request: parsed once, answered from a bounded memory."""
+"""CIDR matching and IP address helpers for the request path."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator
 
-_REMEMBERED = 4096  # addresses; the busiest few thousand clients make nearly all requests
+_CACHE_SIZE = 4096  # addresses; the busiest few thousand clients make nearly all requests
 
 
 def _cidr(text: str) -> str:
@@ -23,27 +23,27 @@ Cidr = Annotated[str, AfterValidator(_cidr)]
 """`10.0.0.0/8` or one address; host bits must be zero."""
 
 
-class Networks:
-    """Membership of an address in any of the networks."""
+class CidrSet:
+    """A set of networks with a bounded cache of membership tests."""
 
-    __slots__ = ("_known", "_networks")
+    __slots__ = ("_cache", "_networks")
 
     def __init__(self, cidrs: Iterable[str]) -> None:
         self._networks = tuple(ipaddress.ip_network(cidr) for cidr in cidrs)
-        self._known: dict[str, bool] = {}
+        self._cache: dict[str, bool] = {}
 
     def __contains__(self, address: str) -> bool:
-        known = self._known.get(address)
+        known = self._cache.get(address)
         if known is None:
-            if len(self._known) >= _REMEMBERED:
-                self._known.clear()
-            known = self._known[address] = self._look(address)
+            if len(self._cache) >= _CACHE_SIZE:
+                self._cache.clear()
+            known = self._cache[address] = self._matches(address)
         return known
 
     def __bool__(self) -> bool:
         return bool(self._networks)
 
-    def _look(self, text: str) -> bool:
+    def _matches(self, text: str) -> bool:
         address = parse(text)
         return address is not None and any(
             address.version == network.version and address in network for network in self._networks
@@ -51,7 +51,7 @@ class Networks:
 
 
 def parse(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """The address, IPv4-mapped IPv6 as IPv4 and without a zone; None when it is none."""
+    """Parse an IP address, dropping any zone and unmapping IPv4-mapped IPv6; None if invalid."""
     try:
         address = ipaddress.ip_address(text.partition("%")[0])
     except ValueError:
@@ -60,8 +60,8 @@ def parse(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     return mapped or address
 
 
-def truncated(text: str) -> str:
-    """The address without what names one person: /24 of IPv4, /48 of IPv6; empty when it is none."""
+def anonymize(text: str) -> str:
+    """Truncate an address to /24 (IPv4) or /48 (IPv6); empty if it is invalid."""
     address = parse(text)
     if address is None:
         return ""

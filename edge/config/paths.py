@@ -1,7 +1,7 @@
-"""A request's path in the one form conditions and routes compare: what a backend would make of it.
+"""Normalise request paths for matching, the way a backend would interpret them.
 
-`//admin`, `/x/../admin`, `/%61dmin` and `/admin;v=1` must not be ways round a rule for `/admin`. The request
-itself is sent on as it came; only the comparison uses this form.
+`//admin`, `/x/../admin`, `/%61dmin` and `/admin;v=1` must not bypass a rule for `/admin`. The request is
+forwarded with its original path.
 """
 
 from __future__ import annotations
@@ -13,20 +13,19 @@ _UNUSUAL = re.compile(rb"%|//|/\.|;|\\|[^\x21-\x7e]")
 _SLASHES = re.compile(rb"[/\\]+")
 
 
-def comparable(path: str | None) -> str | None:
-    """*path* as a configuration may have it. Raises ValueError."""
+def check_match_path(path: str | None) -> str | None:
+    """Return a configured path, or raise ValueError if it is not normalised or ends in a wildcard."""
     if path is None:
         return None
     if not path.startswith("/") or normalise(path.encode()) != path.encode():
         raise ValueError("must begin with '/' and be normalised: no '//', '.', '..', ';' or '%'")
     if path.endswith("*"):
-        raise ValueError("'*' is taken as it stands; path_prefix needs none to cover what is below it")
+        raise ValueError("'*' is not a wildcard; use path_prefix without it to match subpaths")
     return path
 
 
 def normalise(path: bytes) -> bytes:
-    """Percent-decoded until nothing changes (at most three times), parameters off, slashes merged, dots
-    resolved."""
+    """Percent-decode up to three times, drop path parameters, merge slashes and resolve dot segments."""
     if _UNUSUAL.search(path) is None:
         return path
     for _ in range(3):

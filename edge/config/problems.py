@@ -1,4 +1,4 @@
-"""What is wrong with a configuration: every problem with its place, and all of them at once."""
+"""Configuration problems with their source positions."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from pathlib import Path as FilesystemPath
 
 Path = tuple[str | int, ...]
-_SHOWN = 256  # characters of a key
+_MAX_KEY_CHARS = 256
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Problem:
-    """line, column: from 1; 0 where the file as a whole is meant. path: `listeners[0].address`."""
+class ConfigProblem:
+    """A problem at a path such as `listeners[0].address`. Positions start at 1; 0 is the whole file."""
 
     file: str
     line: int
@@ -27,35 +27,35 @@ class Problem:
 
 
 class ConfigRejected(Exception):
-    """The configuration cannot be used as it stands; nothing was opened or changed.
+    """The configuration is invalid; nothing was opened or changed.
 
-    files: what was read to find that out, or would have been if it were there.
+    files: the files it depends on, including missing ones.
     """
 
-    def __init__(self, problems: Iterable[Problem], files: Iterable[FilesystemPath] = ()) -> None:
+    def __init__(self, problems: Iterable[ConfigProblem], files: Iterable[FilesystemPath] = ()) -> None:
         self.problems = tuple(sorted(set(problems)))
         self.files = frozenset(files)
         super().__init__("\n".join(map(str, self.problems)))
 
 
-def shown(path: Path) -> str:
-    """`("listeners", 0, "address")` as `listeners[0].address`, on one line whatever a key holds."""
+def format_path(path: Path) -> str:
+    """Format `("listeners", 0, "address")` as `listeners[0].address`, always on one line."""
     text = ""
     for part in path:
         if isinstance(part, int):
             text += f"[{part}]"
             continue
-        key = part if len(part) <= _SHOWN and part.isprintable() else ascii(part[:_SHOWN])
+        key = part if len(part) <= _MAX_KEY_CHARS and part.isprintable() else ascii(part[:_MAX_KEY_CHARS])
         text += f".{key}" if text else key
     return text
 
 
 def nearest(word: str, known: Iterable[str]) -> str | None:
-    """The known word that was probably meant; None when none is close."""
+    """Return the closest known word, or None if none is close."""
     return next(iter(difflib.get_close_matches(word, list(known), n=1, cutoff=0.6)), None)
 
 
 def did_you_mean(word: str, known: Iterable[str]) -> str:
-    """` (did you mean 'x'?)`, or nothing when no known word is close."""
+    """Return ` (did you mean 'x'?)`, or an empty string if no known word is close."""
     close = nearest(word, known)
     return f" (did you mean {close!r}?)" if close is not None else ""

@@ -1,7 +1,7 @@
-"""A configuration as it may be shown: by `praxis-edge -T`, at `/config`. What could be a secret is covered.
+"""Redact secrets from a configuration for `praxis-edge -T` and `/config`.
 
-Covered by key (hashes of keys, key paths, anything named like a secret) and, in lists of header fields, by
-the header's name. Credentials themselves never are in the configuration: it holds paths.
+Values are redacted by key name (key hashes, key paths, secret-like names) and by header name. Backend
+credentials never appear in the configuration, which holds only their paths.
 """
 
 from __future__ import annotations
@@ -9,18 +9,20 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-COVER = "[REDACTED]"
+REDACTED = "[REDACTED]"
 _SECRET_KEY = re.compile(r"(^|_)(api_key|key_path|password|secret|secret_file|sha256|token|database_url)$")
 _SECRET_HEADER = re.compile(r"authorization|cookie|token|secret|api-?key|password", re.IGNORECASE)
 
 
 def redact(value: object) -> object:
-    """*value*, plain, with secrets covered; a copy."""
+    """Return a copy of *value* with secrets redacted."""
     if isinstance(value, Mapping):
         header = value.get("name")
-        covers_value = isinstance(header, str) and _SECRET_HEADER.search(header) is not None
+        is_secret_header = isinstance(header, str) and _SECRET_HEADER.search(header) is not None
         return {
-            key: COVER if _is_secret(str(key), inner) or (key == "value" and covers_value) else redact(inner)
+            key: REDACTED
+            if _is_secret(str(key), inner) or (key == "value" and is_secret_header)
+            else redact(inner)
             for key, inner in value.items()
         }
     if isinstance(value, list | tuple):

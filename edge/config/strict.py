@@ -1,5 +1,4 @@
-"""The parent of everything people write: unknown keys are refused, values are immutable, types are not
-guessed."""
+"""Base class of configuration models: immutable, with no unknown keys and no type coercion."""
 
 from __future__ import annotations
 
@@ -11,20 +10,20 @@ from pydantic import BaseModel, ConfigDict, ValidationInfo, model_validator
 M = TypeVar("M", bound=BaseModel)
 
 
-class Strict(BaseModel):
+class StrictModel(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
 
 def rule(check: Callable[[M], None]) -> Any:
-    """A rule between the fields of one object: *check* raises ValueError.
+    """Declare a cross-field validator; *check* raises ValueError.
 
-    Where the surroundings say `lenient` an object that breaks it is taken all the same: the rule has been
-    told, and what else is wrong with the object is looked for.
+    The lenient pass skips it: the violation is already reported, and keeping the object exposes its other
+    problems.
     """
 
-    def holds(self: M, info: ValidationInfo) -> M:
+    def validate(self: M, info: ValidationInfo) -> M:
         if not getattr(info.context, "lenient", False):
             check(self)
         return self
 
-    return model_validator(mode="after")(holds)
+    return model_validator(mode="after")(validate)

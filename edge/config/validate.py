@@ -1,7 +1,7 @@
-"""Plain values to models, with pydantic's findings as problems at their places, in our words.
+"""Validate plain values against a model, reporting every pydantic error at its source position.
 
-One fault hides no other: what is wrong is noted, taken out or mended, and what is left is looked at again. A
-key that is nearly another is read as that one. What follows from a fault already told is not told.
+So that one error hides no other, invalid values are dropped or repaired and the rest is validated again. A
+misspelt key is read as its closest match. Errors caused by an earlier error are suppressed.
 """
 
 from __future__ import annotations
@@ -15,165 +15,173 @@ from typing import Annotated, Any, Generic, TypeVar
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
-from edge.config.document import Document
-from edge.config.expand import Surroundings
-from edge.config.problems import Path, Problem, did_you_mean, nearest
+from edge.config.document import YamlDocument
+from edge.config.expand import LoadContext
+from edge.config.problems import ConfigProblem, Path, did_you_mean, nearest
 
 M = TypeVar("M", bound=BaseModel)
 
-_AT_MOST = 500  # findings of one round; whoever has more has given us another file altogether
-_ROUNDS = 30  # each mends what the one before found: the depth of a file, and of the rules on one object
+_MAX_ERRORS = 500  # per round; more than this means it is the wrong file
+_MAX_ROUNDS = 30  # covers the nesting depth of a file plus the rules on one object
 
 
 @dataclass(frozen=True, slots=True)
-class Understood(Generic[M]):
-    """model: None when too little is left. problems: of every part; none when *model* is all that was
-    written. document: knows the places of *model*'s paths. left_out: the file's paths of what *model* does
-    not have as it was written, unknown keys apart."""
+class ValidationResult(Generic[M]):
+    """The outcome of validation with repairs.
+
+    model: None if too little was valid.
+    document: maps the model's paths to source positions.
+    dropped: paths in the file of dropped or replaced values, excluding unknown keys.
+    """
 
     model: M | None
-    problems: tuple[Problem, ...]
-    document: Document
-    left_out: frozenset[Path]
+    problems: tuple[ConfigProblem, ...]
+    document: YamlDocument
+    dropped: frozenset[Path]
 
 
-def understand(
+def validate_model(
     model: type[M],
     value: object,
-    document: Document,
-    surroundings: Surroundings,
+    document: YamlDocument,
+    load_context: LoadContext,
     at: Path = (),
     also_known: Iterable[str] = (),
-    stand_ins: Mapping[str, str] = types.MappingProxyType({}),
-) -> Understood[M]:
-    """*value* as *model*; *at* is its place in *document*.
+    placeholders: Mapping[str, str] = types.MappingProxyType({}),
+) -> ValidationResult[M]:
+    """Validate *value*, found at path *at* of *document*, as *model*.
 
-    also_known: keys that are right beside this model's own, for did-you-mean. stand_ins: required key ->
-    what it is taken to be where it is missing, so that its object can be looked at; `{}` in it is a number.
+    also_known: further valid keys, for spelling suggestions.
+    placeholders: values for missing required keys, so that their object can still be checked; `{}` is
+        replaced by a number.
     """
-    found = _Findings(model, at, tuple(also_known), stand_ins)
-    strictly = _rounds(model, value, document, surroundings, found)
+    found = _ErrorCollector(model, at, tuple(also_known), placeholders)
+    strictly = _validate_and_repair(model, value, document, load_context, found)
     if not strictly.problems:
         return strictly
-    found = _Findings(model, at, tuple(also_known), stand_ins)
-    rest = _rounds(model, value, document, replace(surroundings, lenient=True), found)
+    found = _ErrorCollector(model, at, tuple(also_known), placeholders)
+    rest = _validate_and_repair(model, value, document, replace(load_context, lenient=True), found)
     return replace(rest, problems=tuple(dict.fromkeys((*strictly.problems, *rest.problems))))
 
 
-def _rounds(
-    model: type[M], value: object, document: Document, surroundings: Surroundings, found: _Findings
-) -> Understood[M]:
-    """Mends *value* until it can be taken."""
-    for _ in range(_ROUNDS):
+def _validate_and_repair(
+    model: type[M], value: object, document: YamlDocument, load_context: LoadContext, found: _ErrorCollector
+) -> ValidationResult[M]:
+    """Repair *value* repeatedly until it validates."""
+    for _ in range(_MAX_ROUNDS):
         try:
-            made = model.model_validate(value, context=surroundings)
+            result = model.model_validate(value, context=load_context)
         except ValidationError as error:
             details = error.errors()
-            mending = found.take(details[:_AT_MOST], value, document)
-            if len(details) > _AT_MOST:
-                found.too_many(len(details) - _AT_MOST, document)
+            repairs = found.collect(details[:_MAX_ERRORS], value, document)
+            if len(details) > _MAX_ERRORS:
+                found.too_many(len(details) - _MAX_ERRORS, document)
                 break
-            if () in mending:
+            if () in repairs:
                 break
-            value, document = _mended(value, document, found.at, mending)
+            value, document = _apply_repairs(value, document, found.at, repairs)
         else:
-            return Understood(made, tuple(found.problems), document, frozenset(found.left_out))
-    return Understood(None, tuple(found.problems), document, frozenset(found.left_out))
+            return ValidationResult(result, tuple(found.problems), document, frozenset(found.dropped))
+    return ValidationResult(None, tuple(found.problems), document, frozenset(found.dropped))
 
 
 @dataclass(frozen=True, slots=True)
-class _Renamed:
+class _RenameKey:
     key: str
 
 
 @dataclass(frozen=True, slots=True)
-class _Given:
+class _SetValue:
     value: str
-    is_meant: bool = False
+    is_typo_fix: bool = False
 
 
-Mending = dict[Path, _Renamed | _Given | None]
-"""Path within the value -> what becomes of it; None leaves it out."""
+Repairs = dict[Path, _RenameKey | _SetValue | None]
+"""The repair for each path; None drops the value."""
 
 
-class _Findings:
-    """What the rounds have found so far."""
+class _ErrorCollector:
+    """Problems and dropped paths accumulated over the validation rounds."""
 
     def __init__(
-        self, model: type[BaseModel], at: Path, also: tuple[str, ...], stand_ins: Mapping[str, str]
+        self, model: type[BaseModel], at: Path, also: tuple[str, ...], placeholders: Mapping[str, str]
     ) -> None:
-        self._model, self.at, self._also, self._stand_ins = model, at, also, stand_ins
-        self.problems: list[Problem] = []
-        self.left_out: set[Path] = set()
+        self._model, self.at, self._also, self._placeholders = model, at, also, placeholders
+        self.problems: list[ConfigProblem] = []
+        self.dropped: set[Path] = set()
 
-    def take(self, details: Iterable[ErrorDetails], value: object, document: Document) -> Mending:
-        """Notes each finding; what to do before *value* is looked at again."""
-        mending: Mending = {}
+    def collect(self, details: Iterable[ErrorDetails], value: object, document: YamlDocument) -> Repairs:
+        """Record the errors and return the repairs to apply before the next round."""
+        repairs: Repairs = {}
         missing: list[Path] = []
         unknown = set[Path]()
         for detail in details:
-            path = _real(detail["loc"], value)
+            path = _data_path(detail["loc"], value)
             here = document.origin((*self.at, *path))
             inner = _at(value, path)
-            if here not in document.unread and not self._follows(detail["type"], here, inner):
+            if here not in document.unread and not self._is_consequence(detail["type"], here, inner):
                 self.problems.append(self._problem(detail, path, document))
             if detail["type"] == "extra_forbidden":
                 unknown.add(path)
-                mending[path] = self._meant(detail["loc"], path, value, mending)
-            elif detail["type"] == "missing" and inner is _NOWHERE:
+                repairs[path] = self._correct_key(detail["loc"], path, value, repairs)
+            elif detail["type"] == "missing" and inner is _MISSING:
                 missing.append(path)
-            elif path and detail["type"] == "literal_error" and (word := nearest(*_words(detail))):
-                mending[path] = _Given(word, is_meant=True)
+            elif path and detail["type"] == "literal_error" and (word := nearest(*_literal_choices(detail))):
+                repairs[path] = _SetValue(word, is_typo_fix=True)
             else:
-                mending[path] = None
-        mending |= self._completed(missing, mending)
-        changed = {p for p, what in mending.items() if p not in unknown and not _is_meant(what)}
-        self.left_out |= {document.origin((*self.at, *p)) for p in changed}
-        return mending
+                repairs[path] = None
+        repairs |= self._fill_missing(missing, repairs)
+        changed = {p for p, repair in repairs.items() if p not in unknown and not _is_typo_fix(repair)}
+        self.dropped |= {document.origin((*self.at, *p)) for p in changed}
+        return repairs
 
-    def too_many(self, left: int, document: Document) -> None:
+    def too_many(self, left: int, document: YamlDocument) -> None:
         self.problems.append(document.problem(self.at, f"{left} more problems are not shown"))
 
-    def _follows(self, kind: str, here: Path, inner: object) -> bool:
-        """Whether a finding of *kind* at the file's path *here* only says what was left out before."""
+    def _is_consequence(self, kind: str, here: Path, inner: object) -> bool:
+        """Return whether this error only results from a value that was dropped earlier."""
         if kind == "missing":
-            return here in self.left_out
+            return here in self.dropped
         if kind == "too_short":
-            return any(path[:-1] == here for path in self.left_out)
+            return any(path[:-1] == here for path in self.dropped)
         return (
             kind == "value_error"
             and isinstance(inner, Mapping)
-            and any(_is_part(p, here) for p in self.left_out)
+            and any(_is_part(p, here) for p in self.dropped)
         )
 
-    def _meant(
-        self, loc: tuple[str | int, ...], path: Path, value: object, mending: Mending
-    ) -> _Renamed | None:
-        """The key an unknown one is read as, when it is free."""
+    def _correct_key(
+        self, loc: tuple[str | int, ...], path: Path, value: object, repairs: Repairs
+    ) -> _RenameKey | None:
+        """Rename an unknown key to its closest match, unless that key is already present."""
         key = nearest(str(path[-1]), _keys_at(self._model, loc[:-1]))
-        beside = _at(value, path[:-1])
+        siblings = _at(value, path[:-1])
         taken = {
-            what.key for p, what in mending.items() if p[:-1] == path[:-1] and isinstance(what, _Renamed)
+            repair.key
+            for p, repair in repairs.items()
+            if p[:-1] == path[:-1] and isinstance(repair, _RenameKey)
         }
-        if key is None or key in taken or not isinstance(beside, Mapping) or key in beside:
+        if key is None or key in taken or not isinstance(siblings, Mapping) or key in siblings:
             return None
-        return _Renamed(key)
+        return _RenameKey(key)
 
-    def _completed(self, missing: Iterable[Path], mending: Mending) -> Mending:
-        """A missing key is given, or its object is left out; nothing where an unknown one is read as it."""
-        renamed = {(*path[:-1], what.key) for path, what in mending.items() if isinstance(what, _Renamed)}
-        completed: Mending = {}
+    def _fill_missing(self, missing: Iterable[Path], repairs: Repairs) -> Repairs:
+        """Give each missing key a placeholder or drop its object, unless a corrected typo supplies it."""
+        renamed = {
+            (*path[:-1], repair.key) for path, repair in repairs.items() if isinstance(repair, _RenameKey)
+        }
+        completed: Repairs = {}
         for path in missing:
             if path in renamed:
                 continue
-            given = self._stand_ins.get(str(path[-1]))
+            given = self._placeholders.get(str(path[-1]))
             if given is None:
                 completed[path[:-1]] = None
             else:
-                completed[path] = _Given(given.format(len(self.left_out) + len(completed)))
+                completed[path] = _SetValue(given.format(len(self.dropped) + len(completed)))
         return completed
 
-    def _problem(self, detail: ErrorDetails, inner: Path, document: Document) -> Problem:
+    def _problem(self, detail: ErrorDetails, inner: Path, document: YamlDocument) -> ConfigProblem:
         path = (*self.at, *inner)
         match detail["type"]:
             case "extra_forbidden":
@@ -187,9 +195,9 @@ class _Findings:
             case "list_type":
                 return document.problem(path, "should be a list")
             case "too_short" if detail.get("ctx", {}).get("min_length") == 1:
-                return document.problem(path, "needs at least one")
+                return document.problem(path, "needs at least one entry")
             case "literal_error":
-                given, expected = _words(detail)
+                given, expected = _literal_choices(detail)
                 wanted = detail.get("ctx", {}).get("expected", "")
                 return document.problem(
                     path, f"{given[:64]!r} is not {wanted}{did_you_mean(given, expected)}"
@@ -199,14 +207,14 @@ class _Findings:
                 return document.problem(path, why[:1].lower() + why[1:])
 
 
-def _words(detail: ErrorDetails) -> tuple[str, list[str]]:
-    """What was given instead of one of so many words."""
+def _literal_choices(detail: ErrorDetails) -> tuple[str, list[str]]:
+    """Return the given value and the allowed values of a literal error."""
     expected = str(detail.get("ctx", {}).get("expected", ""))
     return str(detail["input"])[:256], expected.replace("'", "").replace(" or ", ", ").split(", ")
 
 
-def _is_meant(what: _Renamed | _Given | None) -> bool:
-    return isinstance(what, _Renamed) or (isinstance(what, _Given) and what.is_meant)
+def _is_typo_fix(repair: _RenameKey | _SetValue | None) -> bool:
+    return isinstance(repair, _RenameKey) or (isinstance(repair, _SetValue) and repair.is_typo_fix)
 
 
 def _is_part(path: Path, whole: Path) -> bool:
@@ -217,48 +225,50 @@ def _is_part(path: Path, whole: Path) -> bool:
     )
 
 
-def _mended(value: object, document: Document, at: Path, mending: Mending) -> tuple[object, Document]:
-    """A copy of *value* with *mending* done, and a document that knows where its parts stand."""
+def _apply_repairs(
+    value: object, document: YamlDocument, at: Path, repairs: Repairs
+) -> tuple[object, YamlDocument]:
+    """Return a repaired copy of *value*, and a document that maps its paths back to the file."""
     origins: dict[Path, Path] = {}
 
     def keeps(path: Path) -> bool:
-        return mending.get(path, _NOWHERE) is not None
+        return repairs.get(path, _MISSING) is not None
 
-    def copied(inner: object, old: Path, new: Path) -> object:
+    def copy(inner: object, old: Path, new: Path) -> object:
         origins[(*at, *new)] = document.origin((*at, *old))
-        what = mending.get(old)
-        if isinstance(what, _Given):
-            return what.value
+        repair = repairs.get(old)
+        if isinstance(repair, _SetValue):
+            return repair.value
         if isinstance(inner, list):
             left = [(index, item) for index, item in enumerate(inner) if keeps((*old, index))]
-            return [copied(item, (*old, index), (*new, to)) for to, (index, item) in enumerate(left)]
+            return [copy(item, (*old, index), (*new, to)) for to, (index, item) in enumerate(left)]
         if not isinstance(inner, Mapping):
             return inner
-        made: dict[str, object] = {}
+        result: dict[str, object] = {}
         for key, item in inner.items():
-            what = mending.get((*old, key))
+            repair = repairs.get((*old, key))
             if keeps((*old, key)):
-                name = what.key if isinstance(what, _Renamed) else key
-                made[name] = copied(item, (*old, key), (*new, name))
-        for path, what in mending.items():
-            if path[:-1] == old and isinstance(what, _Given):  # of a key that is missing, too
-                made[str(path[-1])] = what.value
-        return made
+                name = repair.key if isinstance(repair, _RenameKey) else key
+                result[name] = copy(item, (*old, key), (*new, name))
+        for path, repair in repairs.items():
+            if path[:-1] == old and isinstance(repair, _SetValue):  # also adds missing keys
+                result[str(path[-1])] = repair.value
+        return result
 
-    mended = copied(value, (), ())
-    return mended, replace(document, origins={**document.origins, **origins})
-
-
-_NOWHERE = object()
+    repaired = copy(value, (), ())
+    return repaired, replace(document, origins={**document.origins, **origins})
 
 
-def _real(loc: tuple[str | int, ...], value: object) -> Path:
-    """*loc* without pydantic's own steps: what leads nowhere in *value*, but for a last missing key."""
+_MISSING = object()
+
+
+def _data_path(loc: tuple[str | int, ...], value: object) -> Path:
+    """Drop the parts of a pydantic location that do not exist in *value*, except a final missing key."""
     path: list[str | int] = []
     for index, part in enumerate(loc):
         inner = _step(value, part)
         is_missing_key = index == len(loc) - 1 and isinstance(value, Mapping)
-        if inner is not _NOWHERE:
+        if inner is not _MISSING:
             value = inner
         elif not is_missing_key:
             continue
@@ -268,10 +278,10 @@ def _real(loc: tuple[str | int, ...], value: object) -> Path:
 
 def _step(value: object, part: str | int) -> object:
     if isinstance(value, Mapping):
-        return value.get(part, _NOWHERE)
+        return value.get(part, _MISSING)
     if isinstance(value, list) and isinstance(part, int) and part < len(value):
         return value[part]
-    return _NOWHERE
+    return _MISSING
 
 
 def _at(value: object, path: Path) -> object:
@@ -281,7 +291,7 @@ def _at(value: object, path: Path) -> object:
 
 
 def _keys_at(model: type[BaseModel], loc: Path) -> tuple[str, ...]:
-    """The keys the model at *loc* has."""
+    """Return the field names of the model at *loc*."""
     here: Any = model
     for part in loc:
         if isinstance(part, int) or not _is_model(here):
@@ -292,7 +302,7 @@ def _keys_at(model: type[BaseModel], loc: Path) -> tuple[str, ...]:
 
 
 def _inner(annotation: Any) -> Any:
-    """The model inside Optional, list and Annotated, or what is there instead."""
+    """Unwrap Optional, list and Annotated."""
     origin = typing.get_origin(annotation)
     if origin is Annotated or origin is list:
         return _inner(typing.get_args(annotation)[0])

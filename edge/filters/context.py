@@ -1,8 +1,7 @@
-"""What a filter is built from, handed down so that building is the only moment it can reach anything outside.
+"""The dependencies passed to a filter when it is built, which is its only chance to do I/O.
 
-A filter class has `config`, the model of its options, and `build(options, setup)`. State that must outlive a
-reload (a limiter's buckets, a breaker's counts) is asked for from `setup.kept` by the filter's place, never
-made by `build`.
+A filter class has an options model `config` and a method `build(options, context)`. State that must survive a
+reload, such as rate limit buckets, comes from `context.state`.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from typing import Any, Protocol, TypeVar
 from pydantic import BaseModel
 
 from edge.chain import Filter
-from edge.telemetry.log_writer import Access
+from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster
 
@@ -24,8 +23,8 @@ T = TypeVar("T")
 _MAX_SECRET = 64 * 1024
 
 
-class Unusable(Exception):
-    """A filter cannot work as configured. path: within its options; nothing was changed."""
+class FilterConfigError(Exception):
+    """A filter cannot be built as configured. `path` locates the problem within its options."""
 
     def __init__(self, why: str, *path: str | int) -> None:
         super().__init__(why)
@@ -33,74 +32,77 @@ class Unusable(Exception):
 
 
 @dataclass(slots=True)
-class Kept:
-    """State by place and type; what no configuration has asked for since `begin` is dropped by `end`."""
+class FilterStateStore:
+    """Filter state that survives reloads. `end` drops the entries that were not used since `begin`."""
 
-    _held: dict[tuple[str, type], object] = field(default_factory=dict)
-    _asked: set[tuple[str, type]] = field(default_factory=set)
+    _state: dict[tuple[str, type], object] = field(default_factory=dict)
+    _used: set[tuple[str, type]] = field(default_factory=set)
 
     def begin(self) -> None:
-        self._asked = set()
+        self._used = set()
 
-    def keep(self, place: str, kind: type[T], make: Callable[[], T]) -> T:
-        """What is held for *place*, made when there is none."""
-        key = (place, kind)
-        self._asked.add(key)
-        held = self._held.get(key)
-        if isinstance(held, kind):
-            return held
-        made = make()
-        self._held[key] = made
-        return made
+    def get_or_create(self, filter_id: str, kind: type[T], make: Callable[[], T]) -> T:
+        key = (filter_id, kind)
+        self._used.add(key)
+        existing = self._state.get(key)
+        if isinstance(existing, kind):
+            return existing
+        created = make()
+        self._state[key] = created
+        return created
 
     def end(self) -> None:
-        """The configuration that was built is the one that serves: forget what only older ones used."""
-        self._held = {key: value for key, value in self._held.items() if key in self._asked}
+        """Drop the state that the newly activated configuration does not use."""
+        self._state = {key: value for key, value in self._state.items() if key in self._used}
 
 
 @dataclass(slots=True)
-class Files:
-    """Reads what filters need from disk, while they are built; remembers what it read, to be watched."""
+class SecretReader:
+    """Read secret files for filters, recording their paths so that they can be watched."""
 
     seen: set[Path] = field(default_factory=set)
 
     def read(self, path: str, *at: str | int) -> bytes:
-        """Content of a file of at most 64 KiB. Raises Unusable, whose text never quotes the content."""
+        """Read a file of at most 64 KiB. Raises FilterConfigError, which never quotes the content."""
         file = Path(path)
         self.seen.add(file)
         try:
             with file.open("rb") as opened:
                 content = opened.read(_MAX_SECRET + 1)
         except OSError as error:
-            raise Unusable(f"{path} cannot be read: {error.strerror}", *at) from None
+            raise FilterConfigError(f"{path} cannot be read: {error.strerror}", *at) from None
         if len(content) > _MAX_SECRET:
-            raise Unusable(f"{path} is larger than {_MAX_SECRET} bytes", *at)
+            raise FilterConfigError(f"{path} is larger than {_MAX_SECRET} bytes", *at)
         return content
 
 
 @dataclass(frozen=True, slots=True)
-class Setup:
-    """place: who the filter is over reloads (`main/rate_limit#0`). now: monotonic seconds; wall: unix
-    seconds. new_id: an id nobody had before. access: takes what a line of the access log is made
-    of. clusters: by name, live ones."""
+class FilterContext:
+    """The inputs of a filter's `build`.
 
-    place: str
-    kept: Kept
-    files: Files
+    filter_id: stable across reloads, such as `main/rate_limit#1`.
+    now, wall: monotonic and Unix seconds.
+    new_id: generates a unique ID.
+    access: receives access log records.
+    """
+
+    filter_id: str
+    state: FilterStateStore
+    files: SecretReader
     metrics: EdgeMetrics
     clusters: Mapping[str, Cluster]
     now: Callable[[], float]
     wall: Callable[[], float]
     new_id: Callable[[], str]
-    access: Access
+    access: AccessLogSink
 
 
 class FilterType(Protocol):
-    """A filter class, as the catalog lists it."""
+    """A filter class in the registry."""
 
     @property
     def config(self) -> type[BaseModel]:
-        """The model of its options."""
+        """The filter's options model."""
 
-    def build(self, options: Any, setup: Setup, /) -> Filter:
-        """Raises Unusable."""
+    def build(self, options: Any, context: FilterContext, /) -> Filter:
+        """Build the filter. Raises FilterConfigError."""

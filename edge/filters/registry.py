@@ -1,7 +1,4 @@
-"""FILTERS: every filter by the name it has in a configuration; and a configuration's chains made of them.
-
-There is no discovery: what can stand in a chain is what stands here.
-"""
+"""The registry of filter types, and construction of each listener's filter chain."""
 
 from __future__ import annotations
 
@@ -11,31 +8,31 @@ from dataclasses import dataclass, replace
 
 from edge.chain import Chain, Exchange, Filter, Reply, Step
 from edge.config.conditions import compile_reply, compile_request
-from edge.config.load import Loaded
+from edge.config.load import LoadedConfig
 from edge.config.model import ClientCertMode, FilterEntry, Listener
-from edge.config.problems import ConfigRejected, Path, Problem, did_you_mean
-from edge.config.validate import understand
+from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
+from edge.config.validate import validate_model
 from edge.filters.access_log.filter import AccessLog
 from edge.filters.api_key_auth.filter import ApiKeyAuth
 from edge.filters.body_limit.filter import BodyLimit
 from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.filters.concurrency_limit.filter import ConcurrencyLimit
-from edge.filters.context import FilterType, Setup, Unusable
+from edge.filters.context import FilterConfigError, FilterContext, FilterType
 from edge.filters.credential_inject.filter import CredentialInject
 from edge.filters.forwarded_headers.filter import ForwardedHeaders
 from edge.filters.grid_route.filter import GridRoute
-from edge.filters.header_sanitizer import Door
+from edge.filters.header_sanitizer import HeaderSanitizer
 from edge.filters.headers.filter import Headers
 from edge.filters.ip_acl.filter import IpAcl
 from edge.filters.json_body_field.filter import JsonBodyField
 from edge.filters.load_balancer.filter import LoadBalancer
 from edge.filters.model_authorization.filter import ModelAuthorization
-from edge.filters.order import Gap, check_order
+from edge.filters.order import PlaceholderFilter, check_order
 from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.filters.rate_limit.filter import RateLimit
 from edge.filters.request_id.filter import RequestId
-from edge.filters.request_metrics import Observe
+from edge.filters.request_metrics import RequestMetrics
 from edge.filters.router.filter import Router
 from edge.filters.static_response.filter import StaticResponse
 from edge.filters.timeout.filter import Timeout
@@ -68,81 +65,92 @@ _COMMON = ("filter", "name", "conditions", "response_conditions", "failure_mode"
 
 
 @dataclass(frozen=True, slots=True)
-class Placed:
-    """A step and where its entry stands in the file."""
+class LocatedStep:
+    """A chain step with the path of its entry in the configuration."""
 
     step: Step
     path: Path
 
 
-def build_chains(loaded: Loaded, setup: Setup) -> dict[str, Chain]:
-    """listener name -> its chain. Raises ConfigRejected with every problem of every filter and of every
-    order."""
-    problems: list[Problem] = []
-    placed: dict[str, list[Placed]] = {}
+def build_chains(loaded: LoadedConfig, context: FilterContext) -> dict[str, Chain]:
+    """Build a chain per listener. Raises ConfigRejected with every filter and ordering problem."""
+    problems: list[ConfigProblem] = []
+    located: dict[str, list[LocatedStep]] = {}
     for index, chain in enumerate(loaded.gateway.filter_chains):
-        placed[chain.name] = []
+        located[chain.name] = []
         seen: Counter[str] = Counter()
         for at, entry in enumerate(chain.filters):
             path: Path = ("filter_chains", index, "filters", at)
-            own = replace(setup, place=f"{chain.name}/{_identity(entry, seen)}")
+            own = replace(context, filter_id=f"{chain.name}/{_identity(entry, seen)}")
             step = _step(entry, path, loaded, own, problems)
-            placed[chain.name].append(Placed(step, path))
-    problems += _orders(loaded, placed)
-    problems += _routes(loaded, placed, setup)
+            located[chain.name].append(LocatedStep(step, path))
+    problems += _order_problems(loaded, located)
+    problems += _route_problems(loaded, located, context)
     if problems:
         raise ConfigRejected(problems)
     return {
-        listener.name: _chain(listener, [p.step for p in _of(listener, placed)], setup)
+        listener.name: _chain(listener, [p.step for p in _listener_steps(listener, located)], context)
         for listener in loaded.gateway.listeners
     }
 
 
 def _identity(entry: FilterEntry, seen: Counter[str]) -> str:
-    """Who a filter is over reloads: its name, or the how-manieth of its type it is in the chain.
+    """Identify a filter across reloads by its name, or else by its ordinal among filters of its type.
 
-    Its position would not do: a filter put before a limiter must not empty the limiter's buckets.
+    Position would not work: inserting a filter before a rate limiter must not reset its buckets.
     """
     seen[entry.filter] += 1
     return entry.name or f"{entry.filter}#{seen[entry.filter]}"
 
 
-def _step(entry: FilterEntry, path: Path, loaded: Loaded, setup: Setup, problems: list[Problem]) -> Step:
-    """A Gap where the filter cannot be built; why is added to *problems*."""
+def _step(
+    entry: FilterEntry,
+    path: Path,
+    loaded: LoadedConfig,
+    context: FilterContext,
+    problems: list[ConfigProblem],
+) -> Step:
+    """Build one step. On failure, append to *problems* and use a placeholder filter."""
     document = loaded.document
-    made = _filter(entry, path, loaded, setup, problems)
+    filter_ = _filter(entry, path, loaded, context, problems)
     reply_test = compile_reply(entry.response_conditions)
     if reply_test is not None:
-        if hasattr(made, "on_reply"):
-            made = ReplyOnly(made, reply_test)
-        elif not isinstance(made, Gap):
+        if hasattr(filter_, "on_reply"):
+            filter_ = ConditionalReplyFilter(filter_, reply_test)
+        elif not isinstance(filter_, PlaceholderFilter):
             at = (*path, "response_conditions")
-            problems.append(document.problem(at, f"{entry.filter} does nothing to answers"))
+            problems.append(document.problem(at, f"{entry.filter} does not process responses"))
     applies = _applies(entry)
-    if not loaded.is_whole((*path, "conditions")):
-        applies = applies or (lambda _: True)  # on what cannot be told, but on a condition
-    return Step(entry.filter, made, applies, entry.failure_mode == "open")
+    if not loaded.is_intact((*path, "conditions")):
+        applies = applies or (lambda _: True)  # the condition is invalid, but the step is conditional
+    return Step(entry.filter, filter_, applies, entry.failure_mode == "open")
 
 
-def _filter(entry: FilterEntry, path: Path, loaded: Loaded, setup: Setup, problems: list[Problem]) -> Filter:
+def _filter(
+    entry: FilterEntry,
+    path: Path,
+    loaded: LoadedConfig,
+    context: FilterContext,
+    problems: list[ConfigProblem],
+) -> Filter:
     kind = FILTERS.get(entry.filter)
     if kind is None:
         why = f"the filter {entry.filter!r} is not supported{did_you_mean(entry.filter, FILTERS)}"
         problems.append(loaded.document.problem((*path, "filter"), why))
-        return Gap()
-    read = understand(kind.config, entry.options, loaded.document, loaded.surroundings, path, _COMMON)
+        return PlaceholderFilter()
+    read = validate_model(kind.config, entry.options, loaded.document, loaded.load_context, path, _COMMON)
     problems += read.problems
     if read.model is None:
-        return Gap(kind)
+        return PlaceholderFilter(kind)
     try:
-        made = kind.build(read.model, setup)
-    except Unusable as unusable:
+        filter_ = kind.build(read.model, context)
+    except FilterConfigError as unusable:
         at = (*path, *unusable.path)
         here = read.document.origin(at)
-        if not any(out[: len(here)] == here for out in read.left_out):
+        if not any(out[: len(here)] == here for out in read.dropped):
             problems.append(read.document.problem(at, unusable.why))
-        return Gap(kind)
-    return Gap(kind) if read.left_out and "traits" not in vars(kind) else made
+        return PlaceholderFilter(kind)
+    return PlaceholderFilter(kind) if read.dropped and "traits" not in vars(kind) else filter_
 
 
 def _applies(entry: FilterEntry) -> Callable[[Exchange], bool] | None:
@@ -152,8 +160,8 @@ def _applies(entry: FilterEntry) -> Callable[[Exchange], bool] | None:
     return lambda exchange: test(exchange.request.method, exchange.request.path, exchange.request.fields)
 
 
-class ReplyOnly:
-    """A filter whose work on answers depends on the answer; its other phases run as they are."""
+class ConditionalReplyFilter:
+    """Apply `response_conditions` to a filter's `on_reply`, leaving its other hooks unconditional."""
 
     def __init__(self, filter_: Filter, test: Callable[[int, Callable[[bytes], bytes | None]], bool]) -> None:
         self.traits = filter_.traits
@@ -170,55 +178,59 @@ class ReplyOnly:
             self.on_reply = when
 
 
-def _chain(listener: Listener, steps: list[Step], setup: Setup) -> Chain:
-    """The listener's own steps round the configured ones: what is counted first is what is counted last."""
+def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Chain:
+    """Prepend the built-in filters. Metrics come first, so their `on_end` runs last."""
     for_peers = bool(steps) and steps[0].name == "peer_identity_trust"
     own = [
-        Step("observe", Observe(listener.name, setup.metrics)),
-        Step("door", Door(for_peers)),
+        Step("request_metrics", RequestMetrics(listener.name, context.metrics)),
+        Step("header_sanitizer", HeaderSanitizer(for_peers)),
     ]
     return Chain([*own, *steps])
 
 
-def _of(listener: Listener, placed: Mapping[str, list[Placed]]) -> list[Placed]:
-    return [step for name in listener.filter_chains for step in placed.get(name, ())]
+def _listener_steps(listener: Listener, located: Mapping[str, list[LocatedStep]]) -> list[LocatedStep]:
+    return [step for name in listener.filter_chains for step in located.get(name, ())]
 
 
-def _orders(loaded: Loaded, placed: Mapping[str, list[Placed]]) -> Iterator[Problem]:
-    """What cannot work in each listener's sequence, at the entry it is about."""
-    whole = {
+def _order_problems(
+    loaded: LoadedConfig, located: Mapping[str, list[LocatedStep]]
+) -> Iterator[ConfigProblem]:
+    """Yield the filter ordering problems of each listener."""
+    intact = {
         chain.name
         for index, chain in enumerate(loaded.gateway.filter_chains)
-        if loaded.is_whole(("filter_chains", index), depth=2)  # none of its filters is missing
+        if loaded.is_intact(("filter_chains", index), depth=2)  # no filter was dropped
     }
     for index, listener in enumerate(loaded.gateway.listeners):
         here: Path = ("listeners", index)
-        if not whole.issuperset(listener.filter_chains) or not loaded.is_whole((*here, "filter_chains")):
+        if not intact.issuperset(listener.filter_chains) or not loaded.is_intact((*here, "filter_chains")):
             continue
-        steps = _of(listener, placed)
+        steps = _listener_steps(listener, located)
         mode: ClientCertMode = listener.tls.client_cert_mode if listener.tls else "none"
-        if not loaded.is_whole((*here, "tls")):
-            mode = "require"  # what it is cannot be told
+        if not loaded.is_intact((*here, "tls")):
+            mode = "require"  # the real mode is unknown
         for problem in check_order([p.step for p in steps], mode):
             yield loaded.document.problem(steps[problem.at].path, f"{problem.why} (listener {listener.name})")
 
 
-def _routes(loaded: Loaded, placed: Mapping[str, list[Placed]], setup: Setup) -> Iterator[Problem]:
-    """A route to a cluster nobody defined."""
-    for steps in placed.values():
+def _route_problems(
+    loaded: LoadedConfig, located: Mapping[str, list[LocatedStep]], context: FilterContext
+) -> Iterator[ConfigProblem]:
+    """Yield a problem for each route to an undefined cluster."""
+    for steps in located.values():
         for at in steps:
             if not isinstance(at.step.filter, Router):
                 continue
             for name in dict.fromkeys(at.step.filter.clusters):
-                if name in setup.clusters:
+                if name in context.clusters:
                     continue
-                why = f"no cluster {name!r}{did_you_mean(name, setup.clusters)}"
-                for path in _naming(name, at, loaded):
+                why = f"no cluster {name!r}{did_you_mean(name, context.clusters)}"
+                for path in _cluster_references(name, at, loaded):
                     yield loaded.document.problem(path, why)
 
 
-def _naming(cluster: str, router: Placed, loaded: Loaded) -> list[Path]:
-    """Where *router* names *cluster*."""
+def _cluster_references(cluster: str, router: LocatedStep, loaded: LoadedConfig) -> list[Path]:
+    """Return the configuration paths at which *router* refers to *cluster*."""
     _, chain, _, at = router.path
     routes = loaded.gateway.filter_chains[int(chain)].filters[int(at)].options.get("routes")
     named = [

@@ -1,1 +1,1 @@
-"""The immutable snapshot and the selection from it: pure functions that return their reason."""
+"""Provider selection from an immutable overlay snapshot. No I/O; every decision carries its reason."""

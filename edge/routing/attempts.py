@@ -1,7 +1,4 @@
-"""How often one request may be tried elsewhere: a bounded number of candidates, and a bounded time.
-
-Only for attempts of which no request byte left; whether that is so, the engine knows.
-"""
+"""Limit a request's failover attempts by count and time. Only attempts that sent nothing fail over."""
 
 from __future__ import annotations
 
@@ -9,23 +6,27 @@ import math
 from dataclasses import dataclass, replace
 from typing import Final
 
-# One dead provider and one dying beside it; a third failure is the gateway's own network.
+# Covers two failing providers; a third failure points to the gateway's own network.
 MAX_ATTEMPTS: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Attempts:
-    """tried: stable_ids in the order they failed. most: candidates for one request, the first included.
-    until: no attempt begins at or after it, in seconds of the clock `may_try` is asked by."""
+class AttemptBudget:
+    """One request's failover budget.
+
+    tried: stable IDs, in the order they failed.
+    max_attempts: includes the first attempt.
+    until: no attempt starts at or after this time, on the clock passed to `may_try`.
+    """
 
     tried: tuple[str, ...] = ()
-    most: int = MAX_ATTEMPTS
+    max_attempts: int = MAX_ATTEMPTS
     until: float = math.inf
 
-    def failed(self, stable_id: str) -> Attempts:
-        """With one more that failed."""
+    def failed(self, stable_id: str) -> AttemptBudget:
+        """Return the budget after one more failure."""
         return replace(self, tried=(*self.tried, stable_id))
 
     def may_try(self, now: float) -> bool:
-        """Whether another candidate may be asked."""
-        return len(self.tried) < self.most and now < self.until
+        """Return whether another attempt is allowed."""
+        return len(self.tried) < self.max_attempts and now < self.until

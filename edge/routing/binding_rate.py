@@ -1,8 +1,7 @@
-"""How fast a tenant may begin new bindings: one token bucket each, by the tenant's tag.
+"""Limit how fast each tenant creates session bindings, with one token bucket per tenant tag.
 
-Without it one tenant with a session id per request would fill the table for all. The buckets are bounded
-themselves: one that has filled up again says nothing and is dropped; while none is, a tenant not seen before
-gets no binding, which costs it stickiness and nothing else.
+Otherwise a tenant that sends a new session ID per request would fill the table. Full buckets are evicted.
+While there is no room for a bucket, a new tenant only loses stickiness.
 """
 
 from __future__ import annotations
@@ -12,8 +11,8 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
-class Rate:
-    """per_s: bindings a second in the long run. burst: at once. max_tenants: buckets kept."""
+class BindingRate:
+    """Sustained bindings per second, burst size and the maximum number of buckets."""
 
     per_s: float = 50.0
     burst: int = 1_000
@@ -21,16 +20,16 @@ class Rate:
 
 
 @dataclass(slots=True)
-class Creations:
-    """tag -> [tokens, when that was], the least recently used first."""
+class BindingRateLimiter:
+    """A table of [tokens, last update time] by tenant tag, least recently used first."""
 
     _rows: OrderedDict[bytes, list[float]] = field(default_factory=OrderedDict)
 
     def __len__(self) -> int:
         return len(self._rows)
 
-    def may_create(self, tag: bytes, rate: Rate, now: float) -> bool:
-        """Takes one of the tenant's tokens; False when there is none, or no room to count a new tenant."""
+    def may_create(self, tag: bytes, rate: BindingRate, now: float) -> bool:
+        """Take a token. Return False if the tenant has none, or there is no room for its bucket."""
         row = self._rows.get(tag)
         if row is None:
             if not self._has_room(rate, now):
@@ -41,12 +40,12 @@ class Creations:
         row[:] = [tokens - 1 if tokens >= 1 else tokens, now]
         return tokens >= 1
 
-    def _has_room(self, rate: Rate, now: float) -> bool:
-        """Drops buckets from the oldest on while they are full. One used lately is not: it has just paid."""
+    def _has_room(self, rate: BindingRate, now: float) -> bool:
+        """Evict full buckets from the oldest end, and return whether there is room."""
         while self._rows and _tokens(next(iter(self._rows.values())), rate, now) >= rate.burst:
             self._rows.popitem(last=False)
         return len(self._rows) < rate.max_tenants
 
 
-def _tokens(row: list[float], rate: Rate, now: float) -> float:
+def _tokens(row: list[float], rate: BindingRate, now: float) -> float:
     return min(float(rate.burst), row[0] + (now - row[1]) * rate.per_s)

@@ -1,13 +1,11 @@
-"""Remembers where sessions were placed, by affinity key: never by tenant or session.
+"""Session bindings, stored by affinity key and never by tenant or session ID.
 
-Placement is stateless (`affinity`); the memory adds what hashing alone cannot: a session stays with a
-candidate that takes existing work only, and is not pulled back when a better one recovers. It is bounded
-three ways: an idle binding ends after its TTL, the table has a size, and each tenant may begin so many a
-second. When a bound is met the session is routed unbound, by the same hash; nobody else's binding makes
-room, since then whoever fills the table would end other tenants' sessions.
+Unlike hashing alone, a binding keeps a session on a candidate that admits only existing work, and keeps it
+there when a better candidate recovers. Bindings are bounded by an idle TTL, a table size and a per-tenant
+creation rate. Over a limit, the session is routed by hash without a binding. Live bindings are never evicted,
+or one tenant could break another's sessions.
 
-One object a gateway, handed on over reloads; limits come with each call, so that a reload may change them.
-Times are seconds of one clock that does not go back.
+The table survives reloads, so limits are passed with each call. Times are monotonic seconds.
 """
 
 from __future__ import annotations
@@ -17,11 +15,11 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from edge.routing.binding_rate import Creations, Rate
+from edge.routing.binding_rate import BindingRate, BindingRateLimiter
 
 
-class Outcome(StrEnum):
-    """What became of a session's binding; values are metric labels. FULL and LIMITED: routed unbound."""
+class BindingOutcome(StrEnum):
+    """The result of a binding lookup, as a metric label. FULL and LIMITED sessions are routed unbound."""
 
     NO_SESSION = "no_session"
     CREATED = "created"
@@ -31,22 +29,21 @@ class Outcome(StrEnum):
     LIMITED = "rate_limited"
 
 
-_REUSED: Final = Outcome.REUSED
+_REUSED: Final = BindingOutcome.REUSED
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
-    """ttl_s: since a binding was last used. max_entries: about 300 bytes each. rate: of new bindings, for
-    each tenant."""
+class BindingLimits:
+    """Idle TTL, table size (about 300 bytes per entry) and per-tenant creation rate of bindings."""
 
     ttl_s: float = 3_600.0
     max_entries: int = 20_000
-    rate: Rate = field(default_factory=Rate)
+    rate: BindingRate = field(default_factory=BindingRate)
 
 
 @dataclass(slots=True)
 class Binding:
-    """key: what it is kept by. stable_id: the candidate. used_at: last."""
+    """An affinity key, its candidate and the time of its last use."""
 
     key: bytes
     stable_id: str
@@ -54,24 +51,23 @@ class Binding:
 
 
 @dataclass(slots=True)
-class Bindings:
-    """Keys to candidates, the least recently used first."""
+class SessionBindings:
+    """The binding table, least recently used first."""
 
     _rows: OrderedDict[bytes, Binding] = field(default_factory=OrderedDict)
-    _creations: Creations = field(default_factory=Creations)
+    _rate_limiter: BindingRateLimiter = field(default_factory=BindingRateLimiter)
 
     def __len__(self) -> int:
-        """How many are kept, expired ones that nobody asked for included."""
+        """Count the bindings, including expired ones that are not yet swept."""
         return len(self._rows)
 
-    def find(self, key: bytes, limits: Limits, now: float) -> Binding | None:
-        """The session's binding, None when it has none or it has expired. Changes nothing."""
+    def find(self, key: bytes, limits: BindingLimits, now: float) -> Binding | None:
+        """Return the unexpired binding for *key*, if any, without renewing it."""
         row = self._rows.get(key)
         return None if row is None or now - row.used_at >= limits.ttl_s else row
 
-    def renew(self, found: Binding, key: bytes, stable_id: str, now: float) -> Outcome:
-        """Use a binding that was found, for the candidate that was chosen; one found under an older secret
-        is moved under *key*, the session's under the current one."""
+    def renew(self, found: Binding, key: bytes, stable_id: str, now: float) -> BindingOutcome:
+        """Renew a binding for the chosen candidate, re-keying it if it was made with the previous secret."""
         if found.key != key:
             del self._rows[found.key]
             found.key = key
@@ -81,20 +77,22 @@ class Bindings:
         if found.stable_id == stable_id:
             return _REUSED
         found.stable_id = stable_id
-        return Outcome.REBOUND
+        return BindingOutcome.REBOUND
 
-    def create(self, key: bytes, stable_id: str, tenant_tag: bytes, limits: Limits, now: float) -> Outcome:
-        """Bind a session without a binding to the candidate chosen for it, or say why it is not bound."""
+    def create(
+        self, key: bytes, stable_id: str, tenant_tag: bytes, limits: BindingLimits, now: float
+    ) -> BindingOutcome:
+        """Bind a new session to its candidate, unless a limit prevents it."""
         self.sweep(limits, now)
         if len(self._rows) >= limits.max_entries:
-            return Outcome.FULL
-        if not self._creations.may_create(tenant_tag, limits.rate, now):
-            return Outcome.LIMITED
+            return BindingOutcome.FULL
+        if not self._rate_limiter.may_create(tenant_tag, limits.rate, now):
+            return BindingOutcome.LIMITED
         self._rows[key] = Binding(key, stable_id, now)
-        return Outcome.CREATED
+        return BindingOutcome.CREATED
 
-    def sweep(self, limits: Limits, now: float) -> int:
-        """Drop what has expired; how many that were."""
+    def sweep(self, limits: BindingLimits, now: float) -> int:
+        """Remove expired bindings and return their number."""
         before = len(self._rows)
         while self._rows:
             oldest = next(iter(self._rows.values()))

@@ -1,7 +1,7 @@
-"""What of a snapshot can be routed right now: for `/v1/models`, readiness and status.
+"""Model coverage of a snapshot, for `/v1/models`, readiness and `/status`.
 
-Open means that a request without a session would find a candidate; who only serves sessions already bound is
-not listed, since nobody new could use it.
+A route is open if a request without a session would find a candidate. Candidates that serve only bound
+sessions do not count.
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Collection, Container
 
 from edge.routing.gates import open_to_new, resident
-from edge.routing.select import ANYWHERE, Policy
+from edge.routing.select import ANYWHERE, SelectionPolicy
 from edge.routing.snapshot import Capability, Route, Snapshot
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.status import Coverage, Covered
 
 
-def is_open(route: Route, policy: Policy = ANYWHERE) -> bool:
-    """Whether new work for it has somewhere to go."""
+def is_open(route: Route, policy: SelectionPolicy = ANYWHERE) -> bool:
+    """Return whether the route has a candidate that admits new work."""
     if policy.sites is None:
         return bool(route.choices.equals)
     return bool(open_to_new(resident(route.candidates, policy.sites)))
@@ -25,10 +25,10 @@ def is_open(route: Route, policy: Policy = ANYWHERE) -> bool:
 def routable(
     snapshot: Snapshot,
     allowed: Container[str] | None = None,
-    policy: Policy = ANYWHERE,
+    policy: SelectionPolicy = ANYWHERE,
     kind: str = INFERENCE_MODEL,
 ) -> tuple[str, ...]:
-    """Names open to new work, sorted. allowed: those the tenant may use; None: any."""
+    """Return the sorted names of open routes, restricted to *allowed* unless that is None."""
     names = (
         route.name
         for route in snapshot.routes.values()
@@ -38,9 +38,9 @@ def routable(
 
 
 def coverage(
-    snapshot: Snapshot | None, required: Collection[Capability], policy: Policy = ANYWHERE
+    snapshot: Snapshot | None, required: Collection[Capability], policy: SelectionPolicy = ANYWHERE
 ) -> Coverage:
-    """Counts for `/status`. required: capabilities the gateway's configuration must be able to route."""
+    """Count all routes, open routes and missing *required* capabilities."""
     if snapshot is None:
         return Coverage(routes=0, open=0, missing=len(required))
     usable = {key for key, route in snapshot.routes.items() if is_open(route, policy)}
@@ -48,8 +48,8 @@ def coverage(
     return Coverage(routes=len(snapshot.routes), open=len(usable), missing=missing)
 
 
-def covered(snapshot: Snapshot, policy: Policy = ANYWHERE) -> tuple[Covered, ...]:
-    """Each capability for `/status`, in the overlay's order."""
+def coverage_by_model(snapshot: Snapshot, policy: SelectionPolicy = ANYWHERE) -> tuple[Covered, ...]:
+    """Count each capability's candidates for `/status`, in overlay order."""
     return tuple(
         Covered(
             kind=route.kind,
@@ -62,6 +62,5 @@ def covered(snapshot: Snapshot, policy: Policy = ANYWHERE) -> tuple[Covered, ...
 
 
 def is_covered(found: Coverage) -> bool:
-    """Whether the gateway is of use: nothing required is missing, and something is open. One provider's
-    failure alone never makes it unready."""
+    """Return whether all required routes, and at least one route, are open."""
     return found.missing == 0 and found.open > 0

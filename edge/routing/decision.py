@@ -1,4 +1,4 @@
-"""What a selection answers: the candidate and why, or why there is none."""
+"""The result of candidate selection."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from grid.contract.overlay import Candidate
 
 
 class Reason(StrEnum):
-    """Why this candidate, or why none; values are metric labels and log fields."""
+    """Why a candidate was chosen or none was. The values are metric labels and log fields."""
 
     BOUND = "bound"
     AFFINITY = "affinity"
@@ -26,11 +26,12 @@ class Reason(StrEnum):
 
 @dataclass(slots=True)
 class Decision:
-    """candidate: None when the request is refused. considered: among how many the reason chose; of a
-    refusal, how many candidates the capability has here.
+    """The chosen candidate, or None, with the reason.
 
-    Not frozen, since freezing triples what making one costs. Nobody changes one: those that depend on the
-    snapshot alone are made with it and given to every request.
+    considered: the number of candidates chosen among; for a refusal, all configured ones of the capability.
+
+    Instances are shared between requests and must not be modified. They are not frozen because that triples
+    the construction cost.
     """
 
     candidate: Candidate | None

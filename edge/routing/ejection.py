@@ -1,9 +1,7 @@
-"""Clusters that could not be reached a moment ago: the next request does not try the dead one first.
+"""Briefly eject unreachable clusters, so that the next request does not try them first.
 
-    failed -> left aside for COOL_S -> one request may try -> reached: as before | failed: left aside again
-
-Health checks and Grid itself learn of a dead provider in their own time; this is for the requests between.
-Nobody is left aside when nobody else is left: the caller then asks again without this.
+After EJECTION_S one request probes the cluster, which is then restored or ejected again. This covers the time
+until health checks or Grid notice the failure. The caller ignores ejections when no other candidate is left.
 """
 
 from __future__ import annotations
@@ -11,30 +9,29 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-# Grid notices within 3 s; a provider that came back is used again almost at once.
-COOL_S: Final = 1.0
+# Grid notices a failure within 3 s; a recovered provider should get traffic almost at once.
+EJECTION_S: Final = 1.0
 
 
 @dataclass(slots=True)
-class Cooling:
-    """until: cluster -> when one request may try it again, in seconds of a clock that does not go back. As
-    many rows as clusters are configured; empty while all is well."""
+class ClusterEjections:
+    """The monotonic time at which each ejected cluster may be probed. At most one entry per cluster."""
 
     until: dict[str, float] = field(default_factory=dict)
 
-    def failed(self, cluster: str, now: float) -> None:
-        """No connection to it could be made."""
-        self.until[cluster] = now + COOL_S
+    def eject(self, cluster: str, now: float) -> None:
+        """Eject a cluster after a connection failure."""
+        self.until[cluster] = now + EJECTION_S
 
-    def reached(self, cluster: str) -> None:
-        """It answered."""
+    def restore(self, cluster: str) -> None:
+        """End a cluster's ejection after a response."""
         self.until.pop(cluster, None)
 
-    def chosen(self, cluster: str, now: float) -> None:
-        """A request goes there. If that is the one which may try, those behind it wait for its outcome."""
+    def start_probe(self, cluster: str, now: float) -> None:
+        """If the chosen cluster is ejected, hold other requests back while this one probes it."""
         if cluster in self.until:
-            self.until[cluster] = now + COOL_S
+            self.until[cluster] = now + EJECTION_S
 
-    def aside(self, now: float) -> frozenset[str]:
-        """Clusters not to be tried now."""
+    def ejected(self, now: float) -> frozenset[str]:
+        """Return the clusters to avoid at *now*."""
         return frozenset(cluster for cluster, until in self.until.items() if now < until)

@@ -1,12 +1,11 @@
-"""How old the accepted overlay is, and what follows: a pure function of instants and policy.
+"""Classify the age of the accepted overlay.
 
     absent                                  before the first overlay: not ready, serves nothing
     ok -> degraded -> not_ready             by age since it was last accepted or refreshed
     expired                                 past its own `valid_until`, or the gateway's own limit
 
-Degraded only warns. Not ready takes the gateway out of its traffic manager, and those who still come are
-served. Expired is not ready too, and refuses requests under `hard_expiry: reject` alone. Streams in flight
-are never asked: nothing here is called for them.
+Degraded only warns. Not ready removes the gateway from its traffic manager but still serves. Expired also
+fails readiness, and rejects requests only with `hard_expiry: reject`. Streams in flight are unaffected.
 """
 
 from __future__ import annotations
@@ -17,8 +16,8 @@ from enum import StrEnum
 from edge.routing.snapshot import Snapshot
 
 
-class Age(StrEnum):
-    """What the overlay's age means, from none to worst."""
+class OverlayAge(StrEnum):
+    """Overlay age states, from best to worst."""
 
     OK = "ok"
     DEGRADED = "degraded"
@@ -28,7 +27,7 @@ class Age(StrEnum):
 
 
 class HardExpiry(StrEnum):
-    """What becomes of requests once an overlay has expired."""
+    """Whether an expired overlay still serves requests."""
 
     SERVE = "serve"
     REJECT = "reject"
@@ -36,7 +35,7 @@ class HardExpiry(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class AgePolicy:
-    """Seconds of age; None: never. expires_after_s: beside a `valid_until`, which older formats have not."""
+    """Age thresholds in seconds, or None. `expires_after_s` covers formats without `valid_until`."""
 
     degraded_after_s: float | None = 60.0
     not_ready_after_s: float | None = 300.0
@@ -46,37 +45,37 @@ class AgePolicy:
 
 @dataclass(frozen=True, slots=True)
 class Freshness:
-    """age_s: None before the first overlay. serves: whether requests may be routed by it."""
+    """An overlay's age state and whether it may route requests. `age_s` is None without an overlay."""
 
-    state: Age
+    state: OverlayAge
     age_s: float | None
     serves: bool
 
     @property
     def is_ready(self) -> bool:
-        """Whether its age alone would let the gateway be ready."""
-        return self.state in (Age.OK, Age.DEGRADED)
+        """Whether the overlay is fresh enough for readiness."""
+        return self.state in (OverlayAge.OK, OverlayAge.DEGRADED)
 
 
-def judge(snapshot: Snapshot | None, policy: AgePolicy, now: float) -> Freshness:
-    """now: Unix seconds, by the clock of `accepted_at`. A clock that was set back makes nothing older."""
+def check_freshness(snapshot: Snapshot | None, policy: AgePolicy, now: float) -> Freshness:
+    """Classify the overlay's age at *now*, in Unix seconds. A backward clock step gives age 0."""
     if snapshot is None:
-        return Freshness(Age.ABSENT, None, serves=False)
+        return Freshness(OverlayAge.ABSENT, None, serves=False)
     age_s = max(0.0, now - snapshot.accepted_at)
     if _is_past(now, snapshot.overlay.valid_until) or _is_past(age_s, policy.expires_after_s):
-        return Freshness(Age.EXPIRED, age_s, serves=policy.hard_expiry is HardExpiry.SERVE)
+        return Freshness(OverlayAge.EXPIRED, age_s, serves=policy.hard_expiry is HardExpiry.SERVE)
     if _is_past(age_s, policy.not_ready_after_s):
-        return Freshness(Age.NOT_READY, age_s, serves=True)
+        return Freshness(OverlayAge.NOT_READY, age_s, serves=True)
     if _is_past(age_s, policy.degraded_after_s):
-        return Freshness(Age.DEGRADED, age_s, serves=True)
-    return Freshness(Age.OK, age_s, serves=True)
+        return Freshness(OverlayAge.DEGRADED, age_s, serves=True)
+    return Freshness(OverlayAge.OK, age_s, serves=True)
 
 
 def may_serve(snapshot: Snapshot, policy: AgePolicy, now: float) -> bool:
-    """What `judge` says of serving, for every request: only a policy that rejects looks at the time."""
-    return policy.hard_expiry is not HardExpiry.REJECT or judge(snapshot, policy, now).serves
+    """Return whether the overlay may route a request. Only the reject policy needs the age."""
+    return policy.hard_expiry is not HardExpiry.REJECT or check_freshness(snapshot, policy, now).serves
 
 
 def _is_past(instant: float, limit: float | None) -> bool:
-    """At the limit it is past: `valid_until` is the first instant it is not valid."""
+    """Compare inclusively, since `valid_until` is the first invalid instant."""
     return limit is not None and instant >= limit

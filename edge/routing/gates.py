@@ -1,9 +1,7 @@
-"""The gates of a selection: each takes candidates in Grid's order and gives back those that pass, in it.
+"""Candidate filters for selection. Each preserves Grid's order.
 
-Some depend on the request (`resident`, `untried`), the others on the snapshot alone; `Choices` is what the
-latter leave of a set of candidates. A snapshot holds it ready for each of its routes, since most requests are
-narrowed no further, and with it the decisions that follow from it alone. A gate that lets everybody pass
-gives back the very tuple it was given.
+`resident` and `untried` depend on the request, and return the same tuple when they have nothing to apply. The
+others depend only on the snapshot, which precomputes their result per route as `Choices`.
 """
 
 from __future__ import annotations
@@ -20,9 +18,13 @@ Candidates = tuple[Candidate, ...]
 
 @dataclass(frozen=True, slots=True)
 class Choices:
-    """held: stable_id -> the decision for a session bound to it, of those that honour their bindings. equals:
-    among whom a new request is placed, Grid's first first; empty when nobody is open. frames: what affinity
-    hashes of each of them. first: the decision for Grid's first; None when nobody is open."""
+    """Precomputed selection results for a set of candidates.
+
+    held: the decision for a bound session, by stable ID, for candidates that admit existing work.
+    equals: the candidates for new work, in Grid's order.
+    frames: their affinity hash inputs.
+    first: the decision for the top-ranked one; None if none is open.
+    """
 
     held: Mapping[str, Decision]
     equals: Candidates
@@ -31,7 +33,7 @@ class Choices:
 
 
 def choices(candidates: Candidates, *, tiered: bool) -> Choices:
-    """Without tiers nothing says who is equivalent, and Grid's first stands alone."""
+    """Apply the snapshot-only gates. Without tiers, only the top-ranked candidate gets new work."""
     new = fresh_first(open_to_new(candidates))
     equals = best_tier(new) if tiered else new[:1]
     return Choices(
@@ -43,34 +45,34 @@ def choices(candidates: Candidates, *, tiered: bool) -> Choices:
 
 
 def resident(candidates: Candidates, sites: frozenset[str] | None) -> Candidates:
-    """Grid has already left out whom residency forbids; the gateway may allow fewer sites still."""
+    """Keep the candidates in the gateway's allowed sites. Grid has already applied residency rules."""
     if sites is None:
         return candidates
     return tuple(candidate for candidate in candidates if candidate.site in sites)
 
 
 def untried(candidates: Candidates, tried: Collection[str]) -> Candidates:
-    """Who failed for this request is not asked a second time by it."""
+    """Drop the candidates that already failed for this request."""
     if not tried:
         return candidates
     return tuple(candidate for candidate in candidates if candidate.stable_id not in tried)
 
 
 def open_to_existing(candidates: Candidates) -> Candidates:
-    """For sessions already bound."""
+    """Keep the candidates that admit bound sessions."""
     return tuple(candidate for candidate in candidates if candidate.admission is not Admission.NONE)
 
 
 def open_to_new(candidates: Candidates) -> Candidates:
-    """For everything else."""
+    """Keep the candidates that admit new work."""
     return tuple(candidate for candidate in candidates if candidate.admission is Admission.NEW_AND_EXISTING)
 
 
 def fresh_first(candidates: Candidates) -> Candidates:
-    """The fresh ones; the stale ones only where no candidate is fresh."""
+    """Keep the fresh candidates, or all if none is fresh."""
     return tuple(candidate for candidate in candidates if candidate.fresh) or candidates
 
 
 def best_tier(candidates: Candidates) -> Candidates:
-    """Those of the first one's tier, whom Grid calls equivalent; none of none."""
+    """Keep the candidates in the same tier as the top-ranked one."""
     return tuple(candidate for candidate in candidates if candidate.tier is candidates[0].tier)

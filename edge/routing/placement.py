@@ -1,7 +1,7 @@
-"""One request's placement: its session's binding looked up, a candidate selected, the choice held.
+"""Place a request: look up its session binding, select a candidate and update the binding.
 
-The only step of routing that changes something, and what it changes is the Bindings it is given. Called again
-after a failed attempt, with that candidate among `tried`, it gives the next one and binds the session to it.
+Only the binding table is modified. After a failed attempt, another call with that candidate in `tried`
+rebinds the session to the next one.
 """
 
 from __future__ import annotations
@@ -9,42 +9,44 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from edge.routing.affinity import Secret, session_key, tenant_tag
-from edge.routing.bindings import Binding, Bindings, Limits, Outcome
+from edge.routing.affinity import AffinitySecret, session_key, tenant_tag
+from edge.routing.bindings import Binding, BindingLimits, BindingOutcome, SessionBindings
 from edge.routing.decision import Decision, Reason
-from edge.routing.select import ANYWHERE, Asked, Policy, select
+from edge.routing.select import ANYWHERE, RouteQuery, SelectionPolicy, select
 from edge.routing.snapshot import Snapshot
 
-_MOST_TAGS: Final = 1_024
-_NO_SESSION: Final = Outcome.NO_SESSION
+_MAX_TAGS: Final = 1_024
+_NO_SESSION: Final = BindingOutcome.NO_SESSION
 _BOUND: Final = Reason.BOUND
 _AFFINITY: Final = Reason.AFFINITY
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
-    """secrets: the current one, and during a rotation the previous one after it: bindings are looked up under
-    both and made under the first. Empty: affinity is off. tags: tenant -> its tag under the first, as far as
-    they were asked for; they go when the secret does."""
+class PlacementRules:
+    """Selection policy and affinity settings.
 
-    policy: Policy = ANYWHERE
-    secrets: tuple[Secret, ...] = ()
-    limits: Limits = field(default_factory=Limits)
+    secrets: the current secret, then the previous one during a rotation. Bindings are looked up with both and
+        created with the first. Empty disables affinity.
+    tags: cache of tenant tags for the current secret.
+    """
+
+    policy: SelectionPolicy = ANYWHERE
+    secrets: tuple[AffinitySecret, ...] = ()
+    limits: BindingLimits = field(default_factory=BindingLimits)
     tags: dict[str, bytes] = field(default_factory=dict, repr=False, compare=False)
 
     def tag(self, tenant: str) -> bytes:
-        """The tenant's name in tables that outlive a request."""
-        made = self.tags.get(tenant)
-        if made is None:
-            if len(self.tags) >= _MOST_TAGS:
+        """Return the tenant's pseudonym for tables that outlive a request."""
+        tag = self.tags.get(tenant)
+        if tag is None:
+            if len(self.tags) >= _MAX_TAGS:
                 self.tags.clear()
-            made = self.tags[tenant] = tenant_tag(self.secrets[0], tenant)
-        return made
+            tag = self.tags[tenant] = tenant_tag(self.secrets[0], tenant)
+        return tag
 
 
 class Session:
-    """One request's. tenant: from authentication, never a client's word. id: a header's that `read_session`
-    let through."""
+    """A request's authenticated tenant and validated session ID."""
 
     __slots__ = ("_key", "id", "tenant")
 
@@ -52,8 +54,8 @@ class Session:
         self.tenant, self.id = tenant, id_
         self._key: bytes | None = None
 
-    def key_under(self, rules: Rules, kind: str, name: str) -> bytes:
-        """The affinity key under the current secret, for the one capability the request asks for."""
+    def affinity_key(self, rules: PlacementRules, kind: str, name: str) -> bytes:
+        """Return the affinity key for the current secret. Cached, since a request has one capability."""
         key = self._key
         if key is None:
             key = self._key = session_key(rules.secrets[0], self.tenant, self.id, kind, name)
@@ -62,35 +64,38 @@ class Session:
 
 @dataclass(slots=True)
 class Placement:
-    """key: the session's under the current secret, the only trace of it that may be kept; None without
-    affinity."""
+    """A decision with its binding outcome. `key`, if set, is the only session data that may be stored."""
 
     decision: Decision
-    outcome: Outcome
+    outcome: BindingOutcome
     key: bytes | None
 
 
 def place(
     snapshot: Snapshot,
-    asked: Asked,
+    query: RouteQuery,
     session: Session | None,
-    rules: Rules,
-    bindings: Bindings,
+    rules: PlacementRules,
+    bindings: SessionBindings,
     now: float,
     *,
     usable: bool = True,
 ) -> Placement:
-    """session: None without an id or without a tenant: no affinity. now: seconds of the clock the bindings
-    are kept by. usable: as for `select`."""
+    """Select a candidate and bind the session to it.
+
+    session: None disables affinity.
+    now: seconds on the binding table's clock.
+    usable: see `select`.
+    """
     secrets = rules.secrets
     if session is None or not secrets:
-        return Placement(select(snapshot, asked, rules.policy, usable=usable), _NO_SESSION, None)
-    key = session.key_under(rules, asked.kind, asked.name)
+        return Placement(select(snapshot, query, rules.policy, usable=usable), _NO_SESSION, None)
+    key = session.affinity_key(rules, query.kind, query.name)
     found = bindings.find(key, rules.limits, now)
     if found is None and len(secrets) > 1:
-        found = _under_older(asked, session, rules, bindings, now)
+        found = _find_with_previous_secret(query, session, rules, bindings, now)
     bound = None if found is None else found.stable_id
-    decision = select(snapshot, asked, rules.policy, key=key, bound=bound, usable=usable)
+    decision = select(snapshot, query, rules.policy, key=key, bound=bound, usable=usable)
     candidate, reason = decision.candidate, decision.reason
     if candidate is None or (reason is not _BOUND and reason is not _AFFINITY):
         return Placement(decision, _NO_SESSION, key)
@@ -100,12 +105,12 @@ def place(
     return Placement(decision, bindings.create(key, candidate.stable_id, tag, rules.limits, now), key)
 
 
-def _under_older(
-    asked: Asked, session: Session, rules: Rules, bindings: Bindings, now: float
+def _find_with_previous_secret(
+    query: RouteQuery, session: Session, rules: PlacementRules, bindings: SessionBindings, now: float
 ) -> Binding | None:
-    """A binding made before the secret was exchanged."""
+    """Find a binding created before the secret was rotated."""
     for secret in rules.secrets[1:]:
-        key = session_key(secret, session.tenant, session.id, asked.kind, asked.name)
+        key = session_key(secret, session.tenant, session.id, query.kind, query.name)
         found = bindings.find(key, rules.limits, now)
         if found is not None:
             return found

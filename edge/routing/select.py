@@ -1,21 +1,19 @@
-"""Chooses a candidate, or says why there is none: a pipeline of small functions in the documents' order.
+"""Select a candidate for a request, as a pipeline of pure functions.
 
     1  tenant and model authorization    is_authorized
-    2  capability and trust              capability: known to the snapshot, by a cluster configured here
+    2  capability and trust              capability: in the snapshot, with a configured cluster
     3  residency                         gates.resident
     4  health, freshness, admission      gates.untried, open_to_existing, open_to_new, fresh_first
-    5  route class                       none yet: no overlay carries one
-    6  established binding               established
-    7  best tier                         gates.best_tier: the tier of whoever Grid ranks first
-    8  rank                              Grid's order, kept by every step
-    9  deterministic among equals        prefer
+    5  route class                       unused: no overlay carries one
+    6  established binding               bound_decision
+    7  best tier                         gates.best_tier
+    8  rank                              Grid's order, preserved by every step
+    9  choice among equals               prefer
 
-Gates come before preferences, and no step adds: an edge only narrows what Grid offers it, in Grid's order.
-The best tier is the one Grid put first of what is left, not the nearest by name, since Grid may rank by
-score; under its default order the two are the same. Freshness is a gate and never a preference: a stale
-candidate is chosen only where no fresh one is open.
+An edge only narrows Grid's list. The best tier is that of the top-ranked remaining candidate, which may not
+be the nearest when Grid ranks by score. A stale candidate is chosen only if no fresh one is open.
 
-Nothing here reads a clock, draws lots or remembers; what was decided before comes in as a value.
+Nothing here uses a clock, randomness or stored state.
 """
 
 from __future__ import annotations
@@ -32,36 +30,38 @@ from edge.routing.snapshot import Route, Snapshot
 
 
 class Spread(StrEnum):
-    """How requests without a session are shared among equals. DETERMINISTIC: Grid's first takes all.
-    ROUND_ROBIN: in turns. RENDEZVOUS: by the request's own key."""
+    """How requests without a session are shared among equal candidates.
+
+    DETERMINISTIC always picks the top-ranked one, ROUND_ROBIN rotates, and RENDEZVOUS hashes a per-request
+    key.
+    """
 
     DETERMINISTIC = "deterministic"
     ROUND_ROBIN = "round_robin"
     RENDEZVOUS = "rendezvous"
 
 
-# On Python 3.11 a member looked up on its Enum costs as much as a call.
+# On Python 3.11 an Enum member lookup costs as much as a call.
 _DETERMINISTIC: Final = Spread.DETERMINISTIC
 _ROUND_ROBIN: Final = Spread.ROUND_ROBIN
 _AFFINITY: Final = Reason.AFFINITY
 
 
 @dataclass(frozen=True, slots=True)
-class Policy:
-    """This gateway's own narrowing. sites: where requests may be served at all; None leaves it to Grid."""
+class SelectionPolicy:
+    """The gateway's own selection settings. `sites` restricts the serving sites unless it is None."""
 
     sites: frozenset[str] | None = None
     spread: Spread = Spread.DETERMINISTIC
 
 
 @dataclass(slots=True)
-class Asked:
-    """What one request wants, and how far it has come. It and what follows from it are made for every
-    request and not frozen: freezing triples what making one costs. Nobody changes them.
+class RouteQuery:
+    """One request's selection inputs. Not frozen, because that triples the construction cost.
 
-    allowed: names its tenant may use; None leaves that to an earlier filter.
-    tried: stable_ids that have failed for this very request.
-    turn, spread_key: what the two ways of spreading go by; spread_key may be a hash of anything.
+    allowed: the names that the tenant may use; None if an earlier filter checks that.
+    tried: stable IDs that already failed for this request.
+    turn, spread_key: inputs of round-robin and rendezvous spreading.
     """
 
     kind: str
@@ -72,27 +72,31 @@ class Asked:
     spread_key: bytes = b""
 
 
-ANYWHERE: Final = Policy()
+ANYWHERE: Final = SelectionPolicy()
 
 
 def select(
     snapshot: Snapshot,
-    asked: Asked,
-    policy: Policy = ANYWHERE,
+    asked: RouteQuery,
+    policy: SelectionPolicy = ANYWHERE,
     *,
     key: bytes | None = None,
     bound: str | None = None,
     usable: bool = True,
 ) -> Decision:
-    """key: the session's affinity key; None without a session, and with affinity off. bound: stable_id of the
-    candidate the session is bound to. usable: whether the snapshot may serve, as `freshness` judged it."""
+    """Choose a candidate, or give the reason why none is eligible.
+
+    key: the session's affinity key, if any.
+    bound: the stable ID that the session is bound to.
+    usable: whether the snapshot is fresh enough to serve.
+    """
     if asked.allowed is not None and not is_authorized(asked):
         return Decision(None, Reason.FORBIDDEN, 0)
     if not usable:
         return Decision(None, Reason.EXPIRED, 0)
     route = capability(snapshot, asked)
     if route is None:
-        # An overlay without a candidate says that nobody takes requests now, not that there are no models.
+        # An empty overlay means that no provider is available, not that the model is unknown.
         return Decision(None, Reason.UNKNOWN if snapshot.routes else Reason.CLOSED, 0)
     open_ = route.choices
     if asked.tried or policy.sites is not None:
@@ -100,7 +104,7 @@ def select(
         open_ = choices(left, tiered=route.tiered)
     if not route.tiered:
         key = bound = None
-    held = None if bound is None else established(open_, bound)
+    held = None if bound is None else bound_decision(open_, bound)
     if held is not None:
         return held
     if open_.first is None:
@@ -108,26 +112,23 @@ def select(
     return prefer(open_, open_.first, asked, policy.spread, key)
 
 
-def is_authorized(asked: Asked) -> bool:
-    """Step 1. A name that is not allowed is forbidden whether it exists or not: its existence is not told."""
+def is_authorized(asked: RouteQuery) -> bool:
+    """Step 1: check the tenant's grant first, so that a refusal does not reveal whether the model exists."""
     return asked.allowed is None or asked.name in asked.allowed
 
 
-def capability(snapshot: Snapshot, asked: Asked) -> Route | None:
-    """Step 2. None: no overlay names it. The route holds only candidates this gateway was configured to
-    reach, which is what it trusts."""
+def capability(snapshot: Snapshot, asked: RouteQuery) -> Route | None:
+    """Step 2: look up the route. It holds only candidates whose cluster is configured, and so trusted."""
     return snapshot.routes.get((asked.kind, asked.name))
 
 
-def established(open_: Choices, bound: str) -> Decision | None:
-    """Step 6. The candidate the session is bound to, while it takes existing work: no better candidate, and
-    none that came back, pulls a session away."""
+def bound_decision(open_: Choices, bound: str) -> Decision | None:
+    """Step 6: keep a session on its candidate, even a worse one, while that admits existing work."""
     return open_.held.get(bound)
 
 
-def prefer(open_: Choices, first: Decision, asked: Asked, spread: Spread, key: bytes | None) -> Decision:
-    """Step 9. One of the equals, at least one, by the session, else by the spread, else *first*, the first in
-    rank."""
+def prefer(open_: Choices, first: Decision, asked: RouteQuery, spread: Spread, key: bytes | None) -> Decision:
+    """Step 9: choose among equal candidates by session, else by the spread policy, else by rank."""
     if key is not None:
         return Decision(rendezvous(key, open_.equals, open_.frames), _AFFINITY, first.considered)
     if spread is _DETERMINISTIC or first.considered == 1:
@@ -139,8 +140,8 @@ def prefer(open_: Choices, first: Decision, asked: Asked, spread: Spread, key: b
     return Decision(chosen, Reason.SPREAD, first.considered)
 
 
-def _refusal(route: Route, asked: Asked, policy: Policy) -> Reason:
-    """The first gate that nobody passed."""
+def _refusal(route: Route, asked: RouteQuery, policy: SelectionPolicy) -> Reason:
+    """Return the reason of the first gate that left no candidate."""
     if not route.candidates:
         return Reason.UNCONFIGURED
     allowed = resident(route.candidates, policy.sites)
@@ -149,3 +150,9 @@ def _refusal(route: Route, asked: Asked, policy: Policy) -> Reason:
     if any(candidate.stable_id in asked.tried for candidate in allowed):
         return Reason.EXHAUSTED
     return Reason.CLOSED
+
+
+# Former names, kept for compatibility.
+Asked = RouteQuery
+Policy = SelectionPolicy
+established = bound_decision

@@ -1,11 +1,10 @@
-"""The routing snapshot: an accepted overlay as an immutable index by (kind, name).
+"""The routing snapshot: an immutable index of an overlay by (kind, name).
 
-A reload builds a new Snapshot off the request path and swaps one reference; a request takes the reference
-once and decides everything by it. What does not depend on the request is worked out here: Grid's order, which
-candidates this gateway has a cluster for, and what the gates leave of them.
+A reload builds it off the request path and swaps one reference, which each request reads once. Everything
+independent of the request is precomputed.
 
-A candidate whose cluster is not configured is put aside and counted. It never keeps an update from being
-used: one site that this gateway does not know yet must not freeze the routes to all others.
+Candidates without a configured cluster are skipped and counted. They never reject an update, since one
+unknown site must not freeze the routes to all others.
 """
 
 from __future__ import annotations
@@ -23,12 +22,12 @@ Capability = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """Who offers one capability.
+    """The candidates for one capability.
 
-    candidates: those that can be reached, in Grid's order, best first; may be empty.
-    tiered: each candidate says its tier. Without tiers the order alone decides, and affinity is off.
-    choices: what a request has that nothing of its own narrows.
-    unconfigured: candidates put aside because this gateway has no such cluster.
+    candidates: those with a configured cluster, best first; may be empty.
+    tiered: every candidate has a tier. Otherwise rank alone decides and affinity is off.
+    choices: precomputed for requests without restrictions.
+    unconfigured: the number of candidates skipped for lack of a cluster.
     """
 
     kind: str
@@ -41,7 +40,7 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """accepted_at: Unix seconds, when the overlay was accepted. unconfigured: of all routes together."""
+    """An indexed overlay. `accepted_at` is Unix seconds; `unconfigured` is summed over all routes."""
 
     overlay: Overlay
     accepted_at: float
@@ -50,7 +49,7 @@ class Snapshot:
 
 
 def index(overlay: Overlay, clusters: Container[str], accepted_at: float) -> Snapshot:
-    """*overlay* ready to route by. clusters: names of those this gateway is configured with."""
+    """Index *overlay* for a gateway with the named *clusters*."""
     offered: defaultdict[Capability, list[Candidate]] = defaultdict(list)
     for candidate in overlay.candidates:
         offered[candidate.kind, candidate.name].append(candidate)
@@ -59,17 +58,17 @@ def index(overlay: Overlay, clusters: Container[str], accepted_at: float) -> Sna
 
 
 def in_order(candidates: Iterable[Candidate]) -> Candidates:
-    """Grid's order. A rank stands once in a capability; should one stand twice, the order is still total."""
-    return tuple(sorted(candidates, key=_place))
+    """Sort by rank, breaking any tie by tier and stable ID."""
+    return tuple(sorted(candidates, key=_sort_key))
 
 
 def _route(capability: Capability, offered: list[Candidate], clusters: Container[str]) -> Route:
-    reached = in_order(candidate for candidate in offered if candidate.cluster in clusters)
+    configured = in_order(candidate for candidate in offered if candidate.cluster in clusters)
     tiered = all(candidate.tier is not None for candidate in offered)
-    unconfigured = len(offered) - len(reached)
-    return Route(*capability, reached, tiered, choices(reached, tiered=tiered), unconfigured)
+    unconfigured = len(offered) - len(configured)
+    return Route(*capability, configured, tiered, choices(configured, tiered=tiered), unconfigured)
 
 
-def _place(candidate: Candidate) -> tuple[int, int, str]:
+def _sort_key(candidate: Candidate) -> tuple[int, int, str]:
     tier = -1 if candidate.tier is None else TIER_ORDER[candidate.tier]
     return candidate.rank, tier, candidate.stable_id

@@ -1,8 +1,6 @@
-"""A loaded configuration becomes everything the server needs, or nothing: what `-t` checks and a reload
-builds.
+"""Build filter chains, clusters and TLS contexts from a loaded configuration, for `-t`, start and reload.
 
-Key material, secrets and other files are read here and nowhere later. Nothing that serves is touched until
-the server takes a Built into use.
+Certificates and secrets are read here. Live traffic is unaffected until the server activates the result.
 """
 
 from __future__ import annotations
@@ -13,42 +11,43 @@ from functools import partial
 from pathlib import Path as FilesystemPath
 
 from edge.chain import Chain
-from edge.clusters.build import Found, Live, find_clusters, tls_files
-from edge.config.load import Loaded
+from edge.clusters.build import ClusterSet, ManagedCluster, build_clusters, tls_files
+from edge.config.load import LoadedConfig
 from edge.config.model import ListenerTls as TlsModel
-from edge.config.problems import ConfigRejected, Path, Problem
-from edge.filters.context import Files, Setup
+from edge.config.problems import ConfigProblem, ConfigRejected, Path
+from edge.filters.context import FilterContext, SecretReader
 from edge.filters.registry import build_chains
-from edge.server.effective_config import understood
-from edge.server.runtime_config import Built, Outside, digest
-from edge.tls import CertificateFiles, ListenerFiles, ListenerTls, TlsUnusable
+from edge.server.effective_config import effective_config
+from edge.server.runtime_config import ProcessContext, RuntimeConfig, digest
+from edge.tls import CertificateFiles, ListenerFiles, ListenerTls, TlsConfigError
 from edge.wire.pool import Cluster, Endpoint
 
 _VERSIONS = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 
 
-def build(loaded: Loaded, outside: Outside, previous: Built | None = None) -> Built:
-    """Raises ConfigRejected with every problem, those of *loaded* among them; then nothing was changed but
-    state nobody uses yet."""
-    files = Files()
+def build(
+    loaded: LoadedConfig, process: ProcessContext, previous: RuntimeConfig | None = None
+) -> RuntimeConfig:
+    """Build a runtime configuration, or raise ConfigRejected with all load and build problems."""
+    files = SecretReader()
     chains: dict[str, Chain] = {}
     pool = loaded.gateway.runtime.upstream_keepalive_pool_size
-    found = find_clusters(loaded, previous.clusters if previous else {}, pool)
+    found = build_clusters(loaded, previous.clusters if previous else {}, pool)
     problems, clusters = [*loaded.problems, *found.problems], found.live
-    outside.kept.begin()
-    setup = Setup(
+    process.state.begin()
+    context = FilterContext(
         "",
-        outside.kept,
+        process.state,
         files,
-        outside.metrics,
-        {**_stand_ins(found), **{name: live.cluster for name, live in clusters.items()}},
-        outside.now,
-        outside.wall,
-        outside.new_id,
-        outside.access,
+        process.metrics,
+        {**_placeholder_clusters(found), **{name: live.cluster for name, live in clusters.items()}},
+        process.now,
+        process.wall,
+        process.new_id,
+        process.access,
     )
     try:
-        chains = build_chains(loaded, setup)
+        chains = build_chains(loaded, context)
     except ConfigRejected as rejected:
         problems += [p for p in rejected.problems if found.unusable is not None or "no cluster" not in p.why]
     tls = _listeners_tls(loaded, problems)
@@ -56,26 +55,26 @@ def build(loaded: Loaded, outside: Outside, previous: Built | None = None) -> Bu
     read = frozenset((FilesystemPath(loaded.document.file), *files.seen, *_tls_paths(loaded, clusters)))
     if problems:
         raise ConfigRejected(problems, read)
-    return Built(
+    return RuntimeConfig(
         loaded,
         chains,
         clusters,
         tls,
         read,
         _digest(loaded, read),
-        partial(understood, loaded),
+        partial(effective_config, loaded),
         status_tls,
         frozenset(files.seen),
     )
 
 
-def _stand_ins(found: Found) -> dict[str, Cluster]:
-    """That a cluster is missing for reasons of its own is no second problem of what names it."""
+def _placeholder_clusters(found: ClusterSet) -> dict[str, Cluster]:
+    """Stand in for invalid clusters, so that references to them are not reported as further problems."""
     return {name: Cluster(name, [Endpoint("127.0.0.1", 1)]) for name in found.unusable or ()}
 
 
-def _digest(loaded: Loaded, read: frozenset[FilesystemPath]) -> str:
-    """Of what was built; empty, which no contents have, when the configuration was replaced meanwhile."""
+def _digest(loaded: LoadedConfig, read: frozenset[FilesystemPath]) -> str:
+    """Hash the files that were read; empty if the configuration file changed during the build."""
     found = digest(read)
     try:
         is_same = FilesystemPath(loaded.document.file).read_bytes() == loaded.document.text.encode()
@@ -84,26 +83,28 @@ def _digest(loaded: Loaded, read: frozenset[FilesystemPath]) -> str:
     return found if is_same else ""
 
 
-def _listeners_tls(loaded: Loaded, problems: list[Problem]) -> dict[str, ListenerTls]:
-    made: dict[str, ListenerTls] = {}
+def _listeners_tls(loaded: LoadedConfig, problems: list[ConfigProblem]) -> dict[str, ListenerTls]:
+    contexts: dict[str, ListenerTls] = {}
     for index, listener in enumerate(loaded.gateway.listeners):
         if listener.tls is None:
             continue
         found = _tls(listener.tls, loaded, ("listeners", index, "tls"), problems)
         if found is not None:
-            made[listener.name] = found
-    return made
+            contexts[listener.name] = found
+    return contexts
 
 
-def _status_tls(loaded: Loaded, problems: list[Problem]) -> ListenerTls | None:
+def _status_tls(loaded: LoadedConfig, problems: list[ConfigProblem]) -> ListenerTls | None:
     status = loaded.gateway.admin.status if loaded.gateway.admin else None
     return _tls(status.tls, loaded, ("admin", "status", "tls"), problems) if status else None
 
 
-def _tls(model: TlsModel, loaded: Loaded, path: Path, problems: list[Problem]) -> ListenerTls | None:
+def _tls(
+    model: TlsModel, loaded: LoadedConfig, path: Path, problems: list[ConfigProblem]
+) -> ListenerTls | None:
     try:
         return ListenerTls(_tls_files(model))
-    except TlsUnusable as unusable:
+    except TlsConfigError as unusable:
         problems.append(loaded.document.problem(path, str(unusable)))
         return None
 
@@ -122,7 +123,7 @@ def _tls_files(tls: TlsModel) -> ListenerFiles:
     )
 
 
-def _tls_paths(loaded: Loaded, clusters: dict[str, Live]) -> Iterator[FilesystemPath]:
+def _tls_paths(loaded: LoadedConfig, clusters: dict[str, ManagedCluster]) -> Iterator[FilesystemPath]:
     admin = loaded.gateway.admin
     models = [listener.tls for listener in loaded.gateway.listeners]
     for model in (*models, admin.status.tls if admin and admin.status else None):

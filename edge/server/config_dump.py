@@ -1,16 +1,15 @@
-"""A configuration as it is understood, as YAML: defaults filled in, chains resolved for each listener,
-secrets covered."""
+"""Render the redacted effective configuration and each listener's resolved chain as YAML, for `-T`."""
 
 from __future__ import annotations
 
 import yaml
 
 from edge.config.redact import redact
-from edge.server.runtime_config import Built
+from edge.server.runtime_config import RuntimeConfig
 
 
-def dump(built: Built) -> str:
-    gateway = built.loaded.gateway
+def dump(config: RuntimeConfig) -> str:
+    gateway = config.loaded.gateway
     chains = {chain.name: chain for chain in gateway.filter_chains}
     listeners = []
     for listener in gateway.listeners:
@@ -29,9 +28,9 @@ def dump(built: Built) -> str:
             for index, (name, at, entry) in enumerate(entries)
         ]
         listeners.append({"name": listener.name, "chains": list(listener.filter_chains), "filters": filters})
-    shown = {
-        "config_source": built.loaded.document.file,
-        "configuration": redact(built.understood()),
+    output = {
+        "config_source": config.loaded.document.file,
+        "configuration": redact(config.effective()),
         "resolved_listeners": listeners,
     }
-    return yaml.safe_dump(shown, sort_keys=False, allow_unicode=True)
+    return yaml.safe_dump(output, sort_keys=False, allow_unicode=True)

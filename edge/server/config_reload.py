@@ -1,10 +1,9 @@
-"""Follows the configuration file and everything it reads, and takes over what is sound.
+"""Hot reload of the configuration file and every file it refers to.
 
-Directories are watched, not files: an editor, a kubelet and our own writers replace a file (or the `..data`
-link beside it) rather than write into it. After an event there is a short silence to wait for, then all
-contents are compared by digest, so that an event that changed nothing costs nothing. What is not sound is
-logged and counted once, and tried again when something changes that it was made of; the configuration in use
-stays whole, except that API keys removed from the files are revoked.
+Directories are watched, because editors and the kubelet replace a file or its `..data` symlink. Events are
+debounced and contents compared by digest, so a no-op change triggers no rebuild. An invalid configuration is
+logged and counted once, and retried when one of its files changes. The active one stays unchanged, except
+that API keys removed from the files are revoked.
 """
 
 from __future__ import annotations
@@ -19,181 +18,196 @@ from watchfiles import awatch
 
 from edge.config.problems import ConfigRejected
 from edge.server.key_revocation import removed_keys
-from edge.server.runtime_config import Built, digest
+from edge.server.runtime_config import RuntimeConfig, digest
 from grid.telemetry.metrics import Counter
 
 log = logging.getLogger("edge.reload")
 
 _DEBOUNCE_MS = 100
-_LOOK_AGAIN_MS = 5000  # not every change makes an event: network file systems, files mounted singly
+_POLL_MS = 5000  # network file systems and single-file mounts produce no events
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
-    """What was refused last. files: what it was made of. own, whole: digests, before it was built, of the
-    files in use, and of those and *files*; the second is empty where it is to be tried again."""
+class RejectedReload:
+    """The last rejected configuration.
+
+    files: the files it depends on.
+    active_digest: hash of the active configuration's files before the build.
+    watched_digest: hash of those plus `files`; empty to force a retry.
+    """
 
     files: frozenset[Path] = frozenset()
-    own: str = ""
-    whole: str = ""
+    active_digest: str = ""
+    watched_digest: str = ""
     problems: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
-class Reloader:
-    """built: the configuration in use. build: makes the next one from the files, in a thread; raises
-    ConfigRejected. apply: takes it into use; raises OSError. counter: by outcome. asked: set to look now.
+class ConfigReloader:
+    """Rebuild and activate the configuration when its files change.
 
-    loaded_at: unix seconds of the configuration in use. rejections: since the start; last_rejection: first
-    problem.
+    build: builds the next configuration, in a thread; raises ConfigRejected.
+    apply: activates it; raises OSError.
+    loaded_at: when the active configuration was loaded, in Unix seconds.
+    last_rejection: the first problem of the last rejected configuration.
     """
 
-    built: Built
-    build: Callable[[Built], Built]
-    apply: Callable[[Built], Awaitable[None]]
+    config: RuntimeConfig
+    build: Callable[[RuntimeConfig], RuntimeConfig]
+    apply: Callable[[RuntimeConfig], Awaitable[None]]
     counter: Counter
     wall: Callable[[], float]
     loaded_at: float
     rejections: int = 0
     last_rejection: str | None = None
-    asked: asyncio.Event = field(default_factory=asyncio.Event)
-    _refused: Refused = Refused()
+    requested: asyncio.Event = field(default_factory=asyncio.Event)
+    _rejected: RejectedReload = RejectedReload()
     _has_revoked: bool = False  # then even the original files need a rebuild, to restore their keys
 
-    def ask(self) -> None:
-        """Look now, and say again what is wrong (SIGHUP)."""
-        self._refused = Refused()
-        self.asked.set()
+    def request_reload(self) -> None:
+        """Reload now and report any problems again (SIGHUP)."""
+        self._rejected = RejectedReload()
+        self.requested.set()
 
     async def run(self) -> None:
-        """Reloads at every change and whenever asked, until cancelled."""
+        """Reload on every change or request, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch())
-            await asyncio.sleep(0)  # the watch stands now; what changed before it is found by looking once
-            self.asked.set()
+            await asyncio.sleep(0)  # start the watch, then check once for earlier changes
+            self.requested.set()
             while True:
-                await self.asked.wait()
-                self.asked.clear()
+                await self.requested.wait()
+                self.requested.clear()
                 await self.reload()
 
     async def reload(self) -> bool:
-        """Whether another configuration is in use now. Never raises for what is wrong with one."""
-        before = self.built
-        own, whole = await self._look()
-        if not self._is_news(own, whole):
+        """Reload if the files changed, and return whether that succeeded. Invalid files never raise."""
+        before = self.config
+        active_digest, watched_digest = await self._read_digests()
+        if not self._has_changed(active_digest, watched_digest):
             self.counter.add("unchanged")
-            if own == before.digest and not self._has_revoked:
-                self._refused = Refused()
+            if active_digest == before.digest and not self._has_revoked:
+                self._rejected = RejectedReload()
             return False
         try:
-            built = await asyncio.to_thread(self.build, before)
-            if await asyncio.to_thread(digest, before.files) != own or built.files != before.files:
-                # Something was written while we read, or may have been: what was built is taken, and looked
-                # at again.
-                built = replace(built, digest="")
-            await self.apply(built)
+            config = await asyncio.to_thread(self.build, before)
+            if await asyncio.to_thread(digest, before.files) != active_digest or config.files != before.files:
+                # A file may have changed during the build. Activate this result, then reload again.
+                config = replace(config, digest="")
+            await self.apply(config)
         except ConfigRejected as rejected:
-            await self._reject(Refused(rejected.files, own, whole, tuple(map(str, rejected.problems))))
-            return False
-        except OSError as error:  # an address may become free without a word
-            await self._reject(Refused(frozenset(), own, "", (f"cannot bind: {error}",)))
-            return False
-        except Exception as error:  # a file that trips over a bug of ours must not end what serves
-            log.exception("reload failed")
             await self._reject(
-                Refused(frozenset(), own, whole, (f"cannot be built: {type(error).__name__}",))
+                RejectedReload(
+                    rejected.files, active_digest, watched_digest, tuple(map(str, rejected.problems))
+                )
             )
             return False
-        self.built, self._refused, self._has_revoked = built, Refused(), False
+        except OSError as error:  # retry, since no event signals that an address is free
+            await self._reject(RejectedReload(frozenset(), active_digest, "", (f"cannot bind: {error}",)))
+            return False
+        except Exception as error:  # a bug triggered by a file must not stop the gateway
+            log.exception("reload failed")
+            await self._reject(
+                RejectedReload(
+                    frozenset(), active_digest, watched_digest, (f"cannot be built: {type(error).__name__}",)
+                )
+            )
+            return False
+        self.config, self._rejected, self._has_revoked = config, RejectedReload(), False
         self.loaded_at = self.wall()
         self.counter.add("applied")
-        if not built.digest:
-            self.asked.set()
-        log.info("configuration applied", extra={"digest": built.digest})
+        if not config.digest:
+            self.requested.set()
+        log.info("configuration applied", extra={"digest": config.digest})
         return True
 
     async def _revoke_removed_keys(self) -> None:
         try:
-            removed = await asyncio.to_thread(removed_keys, self.built)
+            removed = await asyncio.to_thread(removed_keys, self.config)
         except Exception:  # as in reload: no file may stop the gateway
             log.exception("checking for revoked API keys failed")
             return
         for auth, digests in removed:
             auth.revoke(digests)
             self._has_revoked = True
-            log.warning("API keys revoked", extra={"filter": auth.place, "count": len(digests)})
+            log.warning("API keys revoked", extra={"filter": auth.filter_id, "count": len(digests)})
 
-    async def _reject(self, refused: Refused) -> None:
+    async def _reject(self, rejection: RejectedReload) -> None:
         """Revoke removed API keys, and report the rejection unless it repeats the last one."""
         await self._revoke_removed_keys()
-        before, looked_at = self._refused, self._files
-        self._refused = refused
-        if self._files != looked_at:  # its digest is of other files: look once more, now at the right ones
-            self._refused = replace(refused, whole="")
-            self.asked.set()
-        if not before.whole and (before.own, before.problems) == (refused.own, refused.problems):
+        before, watched_before = self._rejected, self._files
+        self._rejected = rejection
+        if self._files != watched_before:  # the digest covered other files, so check again
+            self._rejected = replace(rejection, watched_digest="")
+            self.requested.set()
+        if not before.watched_digest and (before.active_digest, before.problems) == (
+            rejection.active_digest,
+            rejection.problems,
+        ):
             return
         self.rejections += 1
-        self.last_rejection = refused.problems[0]
+        self.last_rejection = rejection.problems[0]
         self.counter.add("rejected")
-        log.error("configuration rejected, the one in use stays", extra={"problems": list(refused.problems)})
+        log.error(
+            "configuration rejected, the one in use stays", extra={"problems": list(rejection.problems)}
+        )
 
     @property
     def _files(self) -> frozenset[Path]:
-        """What may make a difference."""
-        return self.built.files | self._refused.files
+        """The files of the active and the last rejected configuration."""
+        return self.config.files | self._rejected.files
 
-    async def _look(self) -> tuple[str, str]:
-        """Digests of the files in use, and of all that may make a difference."""
-        own = await asyncio.to_thread(digest, self.built.files)
-        return own, own if self._files == self.built.files else await asyncio.to_thread(digest, self._files)
+    async def _read_digests(self) -> tuple[str, str]:
+        """Hash the active configuration's files, and all watched files."""
+        active_digest = await asyncio.to_thread(digest, self.config.files)
+        return active_digest, active_digest if self._files == self.config.files else await asyncio.to_thread(
+            digest, self._files
+        )
 
-    def _is_news(self, own: str, whole: str) -> bool:
-        return (own != self.built.digest or self._has_revoked) and whole != self._refused.whole
+    def _has_changed(self, active_digest: str, watched_digest: str) -> bool:
+        return (
+            active_digest != self.config.digest or self._has_revoked
+        ) and watched_digest != self._rejected.watched_digest
 
     async def _watch(self) -> None:
-        """Watches the folders of all files read; begins anew when a reload reads others.
-
-        Where the system has no more watches to give, it looks every so often instead.
-        """
+        """Watch the directories of all files, falling back to polling when the system is out of watches."""
         polls = False
         while True:
-            folders = watched(self._files)
-            if not folders:  # all gone for the moment, as while a folder is exchanged
-                await asyncio.sleep(_LOOK_AGAIN_MS / 1000)
+            folders = watched_folders(self._files)
+            if not folders:  # for example while a directory is being replaced
+                await asyncio.sleep(_POLL_MS / 1000)
                 continue
             try:
                 await self._watch_folders(folders, polls=polls)
             except (
                 OSError,
                 RuntimeError,
-            ) as error:  # the second is how the watcher says what the first is to others
+            ) as error:  # watchfiles raises either when out of watches
                 log.warning("cannot watch, polling instead", extra={"reason": type(error).__name__})
                 polls = True
 
     async def _watch_folders(self, folders: tuple[Path, ...], *, polls: bool) -> None:
-        """Until other folders are to be watched. Raises OSError or RuntimeError when the system refuses."""
+        """Watch until the set of directories changes. Raises OSError or RuntimeError."""
         changes = awatch(
             *folders,
             recursive=False,
             step=_DEBOUNCE_MS,
             force_polling=polls,
-            poll_delay_ms=_LOOK_AGAIN_MS // 10,
-            rust_timeout=_LOOK_AGAIN_MS,
+            poll_delay_ms=_POLL_MS // 10,
+            rust_timeout=_POLL_MS,
             yield_on_timeout=True,
         )
         async for change in changes:
             if change or await self._differs():
-                self.asked.set()
-            if watched(self._files) != folders:
+                self.requested.set()
+            if watched_folders(self._files) != folders:
                 return
 
     async def _differs(self) -> bool:
-        """Whether something changed without an event, as files mounted one by one do; what was refused is not
-        told again."""
-        return self._is_news(*await self._look())
+        """Detect a change that produced no event, ignoring content that was already rejected."""
+        return self._has_changed(*await self._read_digests())
 
 
-def watched(files: frozenset[Path]) -> tuple[Path, ...]:
-    """The folders that hold *files*, each once, those that exist."""
+def watched_folders(files: frozenset[Path]) -> tuple[Path, ...]:
+    """Return the distinct existing directories of *files*."""
     return tuple(sorted({file.parent for file in files if file.parent.is_dir()}))

@@ -1,20 +1,19 @@
-"""A configuration as it is understood: what is written and what is not, each filter's options among it."""
+"""The effective configuration, including the defaults of every filter option."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from edge.config.load import Loaded
+from edge.config.load import LoadedConfig
 from edge.filters.registry import FILTERS
 
 
-def understood(loaded: Loaded) -> dict[str, Any]:
-    """Plain values, with variables replaced and defaults filled in; secrets are not covered. *loaded* is
-    sound."""
-    shown = loaded.gateway.model_dump(mode="json")
-    for chain, plain in zip(loaded.gateway.filter_chains, shown["filter_chains"], strict=True):
+def effective_config(loaded: LoadedConfig) -> dict[str, Any]:
+    """Dump a valid configuration with variables expanded and defaults filled in. Secrets are not redacted."""
+    config = loaded.gateway.model_dump(mode="json")
+    for chain, plain in zip(loaded.gateway.filter_chains, config["filter_chains"], strict=True):
         for entry, written in zip(chain.filters, plain["filters"], strict=True):
-            config = FILTERS[entry.filter].config
-            options = config.model_validate(entry.options, context=loaded.surroundings)
+            model = FILTERS[entry.filter].config
+            options = model.model_validate(entry.options, context=loaded.load_context)
             written.update(options.model_dump(mode="json"))
-    return shown
+    return config

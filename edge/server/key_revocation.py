@@ -13,27 +13,27 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
-from edge.config.expand import FilePath, Surroundings
-from edge.config.load import Loaded, look
+from edge.config.expand import FilePath, LoadContext
+from edge.config.load import LoadedConfig, load_partial
 from edge.config.problems import ConfigRejected
 from edge.filters.api_key_auth.filter import ApiKeyAuth
-from edge.filters.context import Files, Unusable
-from edge.server.runtime_config import Built
+from edge.filters.context import FilterConfigError, SecretReader
+from edge.server.runtime_config import RuntimeConfig
 
 _SHA256 = re.compile(r"[0-9a-f]{64}", re.IGNORECASE)
 _FILE_PATH: TypeAdapter[str] = TypeAdapter(FilePath)
 
 
-def removed_keys(built: Built) -> list[tuple[ApiKeyAuth, set[bytes]]]:
+def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:
     """Return each active filter with the digests it accepts that are no longer listed on disk. Blocks."""
-    active = built.loaded
+    active = config.loaded
     try:
-        edited = look(Path(active.document.file), active.surroundings.environ)
+        edited = load_partial(Path(active.document.file), active.load_context.environ)
     except ConfigRejected:
         edited = active
     filters = {
         step.filter.place: step.filter
-        for chain in built.chains.values()
+        for chain in config.chains.values()
         for step in chain.steps
         if isinstance(step.filter, ApiKeyAuth)
     }
@@ -42,14 +42,14 @@ def removed_keys(built: Built) -> list[tuple[ApiKeyAuth, set[bytes]]]:
         old = _options(active, place)
         new = _options(edited, place)
         inline = _digests(new.get("keys", old.get("keys")))
-        in_file = _file_digests(new.get("file", old.get("file")), active.surroundings)
+        in_file = _file_digests(new.get("file", old.get("file")), active.load_context)
         if digests := auth.tenants.keys() - inline - (auth.file_digests if in_file is None else in_file):
             removed.append((auth, digests))
     return removed
 
 
-def _options(loaded: Loaded, place: str) -> Mapping[str, object]:
-    """Return the unvalidated `keys` and `file` of the filter at *place*, as far as they can be told."""
+def _options(loaded: LoadedConfig, place: str) -> Mapping[str, object]:
+    """Return the unvalidated `keys` and `file` options of the filter with ID *place*, if readable."""
     for chain in loaded.gateway.filter_chains:
         for entry in chain.filters:
             if entry.filter == "api_key_auth" and place.startswith(f"{chain.name}/"):
@@ -61,13 +61,13 @@ def _options(loaded: Loaded, place: str) -> Mapping[str, object]:
     return {}
 
 
-def _file_digests(file: object, surroundings: Surroundings) -> set[bytes] | None:
+def _file_digests(file: object, load_context: LoadContext) -> set[bytes] | None:
     """Return the digests in a key file, or None if it is unreadable or has no list of keys."""
     if file is None:
         return set()
     try:
-        content = json.loads(Files().read(_FILE_PATH.validate_python(file, context=surroundings)))
-    except (Unusable, ValueError, RecursionError):
+        content = json.loads(SecretReader().read(_FILE_PATH.validate_python(file, context=load_context)))
+    except (FilterConfigError, ValueError, RecursionError):
         return None
     has_list = isinstance(content, dict) and isinstance(content.get("keys"), list)
     return _digests(content) if has_list else None

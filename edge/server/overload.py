@@ -1,7 +1,7 @@
-"""Whether the process can still afford a new request: memory, file descriptors, connections.
+"""Overload detection by memory, file descriptors and connections.
 
-Looked at a few times a second; a request only reads the verdict. What is refused here is refused so that what
-is in progress can end.
+Usage is sampled a few times a second, and requests only read the result. New requests are shed so that those
+in flight can finish.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from pathlib import Path
 
 from edge.config.model import Runtime
 
-_OPEN = "/proc/self/fd"
-_FD_RESERVE = 32  # for key files, the admin server and the log, whatever else happens
+_FD_DIR = "/proc/self/fd"
+_FD_RESERVE = 32  # kept free for key files, the admin server and the log
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
-    """memory: resident bytes. descriptors: open ones. connections: of clients, on all listeners."""
+class ResourceUsage:
+    """Resident bytes, open file descriptors, and client connections on all listeners."""
 
     memory: int
     descriptors: int
@@ -28,51 +28,53 @@ class Load:
 
 
 @dataclass(frozen=True, slots=True)
-class Ceilings:
-    """None where there is none."""
+class ResourceLimits:
+    """Overload thresholds; None means unlimited."""
 
     memory: int | None
     descriptors: int | None
     connections: int | None
 
 
-def ceilings(runtime: Runtime) -> Ceilings:
-    """As configured; descriptors by what the system allows the process."""
-    allowed = _allowed() if runtime.max_open_files is None else min(runtime.max_open_files, _allowed())
+def resource_limits(runtime: Runtime) -> ResourceLimits:
+    """Derive the thresholds from the configuration and the process's file descriptor limit."""
+    allowed = _fd_limit() if runtime.max_open_files is None else min(runtime.max_open_files, _fd_limit())
     descriptors = (
         max(1, min(int(allowed * 0.95), allowed - _FD_RESERVE)) if runtime.shed_on_fd_pressure else None
     )
-    return Ceilings(runtime.max_memory_bytes, descriptors, runtime.max_connections)
+    return ResourceLimits(runtime.max_memory_bytes, descriptors, runtime.max_connections)
 
 
-def verdict(load: Load, most: Ceilings) -> str | None:
-    """The reason to refuse new requests, in the metric's words; None when there is none."""
-    if most.memory is not None and load.memory > most.memory:
+def exceeded_limit(load: ResourceUsage, limits: ResourceLimits) -> str | None:
+    """Return the metric label of the first exceeded limit, or None."""
+    if limits.memory is not None and load.memory > limits.memory:
         return "memory"
-    if most.descriptors is not None and load.descriptors > most.descriptors:
+    if limits.descriptors is not None and load.descriptors > limits.descriptors:
         return "file_descriptors"
-    if most.connections is not None and load.connections > most.connections:
+    if limits.connections is not None and load.connections > limits.connections:
         return "global_connections"
     return None
 
 
-def measure(connections: int) -> Load:
-    """The process as Linux sees it; zeros where it cannot be seen."""
+def measure(connections: int) -> ResourceUsage:
+    """Read resource usage from /proc; zeros where that is unavailable."""
     try:
         pages = int(Path("/proc/self/statm").read_text().split()[1])
         descriptors = _descriptors()
     except OSError as error:
-        is_out = error.errno in (errno.EMFILE, errno.ENFILE)  # to look takes one, too
-        return Load(0, _allowed() if is_out else 0, connections)
-    return Load(pages * resource.getpagesize(), descriptors, connections)
+        is_out = error.errno in (errno.EMFILE, errno.ENFILE)  # reading /proc needs a descriptor too
+        return ResourceUsage(0, _fd_limit() if is_out else 0, connections)
+    return ResourceUsage(pages * resource.getpagesize(), descriptors, connections)
 
 
-def _allowed() -> int:
+def _fd_limit() -> int:
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
 def _descriptors() -> int:
-    """How many are open. Linux 6.2 and later tell the number as the folder's size; counting them holds every
-    stream up for 10 ms where 10,000 are open."""
-    counted = os.stat(_OPEN).st_size  # noqa: PTH116 - asked four times a second
-    return counted or len(os.listdir(_OPEN))  # noqa: PTH208 - half the cost of iterdir
+    """Count open file descriptors.
+
+    Linux 6.2+ reports the count as the directory size. Listing 10,000 entries stalls all streams for 10 ms.
+    """
+    counted = os.stat(_FD_DIR).st_size  # noqa: PTH116 - called four times a second
+    return counted or len(os.listdir(_FD_DIR))  # noqa: PTH208 - half the cost of iterdir

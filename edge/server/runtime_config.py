@@ -1,5 +1,4 @@
-"""What the server takes into use: one whole configuration, live; and what is the same for all of them in a
-process."""
+"""A fully built configuration, and the process-wide context shared by all configurations."""
 
 from __future__ import annotations
 
@@ -10,50 +9,56 @@ from pathlib import Path
 from typing import Any
 
 from edge.chain import Chain
-from edge.clusters.build import Live
-from edge.config.load import Loaded
-from edge.filters.context import Kept
-from edge.telemetry.log_writer import Access
+from edge.clusters.build import ManagedCluster
+from edge.config.load import LoadedConfig
+from edge.filters.context import FilterStateStore
+from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.tls import ListenerTls
 
 
 @dataclass(frozen=True, slots=True)
-class Outside:
-    """What is the same for every configuration of one process, handed down from main.
+class ProcessContext:
+    """Dependencies and state that outlive a reload.
 
-    now: monotonic seconds, wall: unix seconds, new_id: an id nobody had before, access: takes what a
-    line of the access log is made of.
+    now: monotonic seconds.
+    wall: Unix seconds.
+    new_id: generates a unique ID.
+    access: receives access log records.
     """
 
     now: Callable[[], float]
     wall: Callable[[], float]
     new_id: Callable[[], str]
-    access: Access
-    kept: Kept = field(default_factory=Kept)
+    access: AccessLogSink
+    state: FilterStateStore = field(default_factory=FilterStateStore)
     metrics: EdgeMetrics = field(default_factory=EdgeMetrics)
 
 
 @dataclass(frozen=True, slots=True)
-class Built:
-    """chains, tls: by listener name. clusters: by name. files: all that was read. digest: of their
-    contents. understood: the configuration as plain values, in full. status_tls: of the admin's status
-    endpoint, where there is one. secrets: those of *files* that filters read: clients' keys, credentials for
-    backends."""
+class RuntimeConfig:
+    """A configuration that is ready to serve.
 
-    loaded: Loaded
+    chains, tls: by listener name.
+    files, digest: every file that was read, and the hash of their contents.
+    effective: returns the configuration with defaults filled in.
+    status_tls: for the admin status endpoint, if any.
+    secrets: the files read by filters, such as API keys and backend credentials.
+    """
+
+    loaded: LoadedConfig
     chains: dict[str, Chain]
-    clusters: dict[str, Live]
+    clusters: dict[str, ManagedCluster]
     tls: dict[str, ListenerTls]
     files: frozenset[Path]
     digest: str
-    understood: Callable[[], dict[str, Any]]
+    effective: Callable[[], dict[str, Any]]
     status_tls: ListenerTls | None = None
     secrets: frozenset[Path] = frozenset()
 
 
 def digest(files: frozenset[Path]) -> str:
-    """Of all contents; a file that cannot be read counts as empty."""
+    """Hash the contents of *files*. An unreadable file counts as empty."""
     whole = sha256()
     for path in sorted(files):
         try:

@@ -1,7 +1,4 @@
-"""What a listener asks for each request: a new exchange with the chain of the moment.
-
-A reload assigns another chain; exchanges that are open keep theirs.
-"""
+"""Create an Exchange for each request on a listener. Requests in flight keep their chain across reloads."""
 
 from __future__ import annotations
 
@@ -19,10 +16,10 @@ from grid.telemetry.metrics import Cell
 
 
 @dataclass(slots=True)
-class Gate:
-    """closed_by: why new requests are refused, None while they are not."""
+class OverloadState:
+    """The reason why new requests are shed, or None."""
 
-    closed_by: str | None = None
+    overload_reason: str | None = None
 
 
 _OVERLOADED: Final = LocalFault(
@@ -30,9 +27,8 @@ _OVERLOADED: Final = LocalFault(
 )
 
 
-class Refusing(Exchange):
-    """An exchange the process has no room for: no filter sees its head, but it is counted and logged at its
-    end."""
+class OverloadedExchange(Exchange):
+    """A request that is shed with 503 before any head filter runs. It is still counted and logged."""
 
     def on_head(self) -> Response | None:
         return replace(self.refuse(_OVERLOADED), close=True)
@@ -42,7 +38,7 @@ class Refusing(Exchange):
 class ChainService:
     chain: Chain
     now: Callable[[], float]
-    gate: Gate
+    gate: OverloadState
     metrics: EdgeMetrics
     listener: str
     active: Cell = field(init=False)
@@ -52,13 +48,13 @@ class ChainService:
 
     def open(self, request: Request, peer: Peer) -> Handler:
         self.active.value += 1
-        if self.gate.closed_by is not None:
-            self.metrics.overload.add(self.gate.closed_by)
-            return Refusing(self.chain, request, peer, self.now)
+        if self.gate.overload_reason is not None:
+            self.metrics.overload.add(self.gate.overload_reason)
+            return OverloadedExchange(self.chain, request, peer, self.now)
         return Exchange(self.chain, request, peer, self.now)
 
     def refuse(self, fault: LocalFault, peer: Peer) -> Response:
-        """Bytes that never became a request, or a connection too many."""
+        """Log, count and respond to unparsable input or a connection over the limit."""
         exchange = Exchange(self.chain, Request(), peer, self.now)
         exchange.status, exchange.refusal = fault.status, fault.code
         exchange.ended_at, exchange.end = exchange.started_at, End.COMPLETE

@@ -7,7 +7,7 @@ import sys
 
 
 def main() -> int:
-    """Until the simulator serves, which handles signals itself, Ctrl-C simply ends it."""
+    """Run the simulator. Ctrl-C kills the process until the simulator installs its signal handlers."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     from edge.simulator.main import main as run
 

@@ -1,8 +1,9 @@
-"""The simulator's admin pages: switch faults on and off, and pin what the load metrics show.
+"""The simulator's admin API: inject faults and override the load metrics.
 
-`GET /faults` · `PUT /faults/{kind}` with the parameters as JSON · `DELETE /faults/{kind}` · `DELETE
-/faults` · `PUT /load` with `{"queue": 40, "kv": 0.9}`, `DELETE /load` · `/livez /metrics /status`. Each
-change calls back, so that what it means for sockets and the queue happens before the answer is sent.
+GET, DELETE  /faults
+PUT, DELETE  /faults/{kind}    parameters as JSON
+PUT, DELETE  /load             {"queue": 40, "kv": 0.9}
+GET          /livez, /metrics, /status
 """
 
 from __future__ import annotations
@@ -13,24 +14,24 @@ from functools import partial
 
 import msgspec
 
-from edge.simulator.faults import KINDS, UnknownFault
-from edge.simulator.load import Pins
+from edge.simulator.faults import KINDS, InvalidFault
+from edge.simulator.load import MetricOverrides
 from edge.simulator.server import Simulator
 from grid.telemetry import admin
 from grid.telemetry.admin import AdminResponse, AdminRoute
 
 
-class _Pins(msgspec.Struct, forbid_unknown_fields=True):
+class _OverrideRequest(msgspec.Struct, forbid_unknown_fields=True):
     queue: int | None = None
     kv: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Switches:
-    """changed: called after each change, before it is answered."""
+class SimulatorAdmin:
+    """Admin handlers. `on_change` applies a fault change before the response is sent."""
 
     simulator: Simulator
-    changed: Callable[[], None]
+    on_change: Callable[[], None]
 
     def pages(self) -> Iterator[AdminRoute]:
         yield admin.livez()
@@ -38,40 +39,40 @@ class Switches:
         yield AdminRoute("/status", self.status)
         yield AdminRoute("/load", self.pin, "PUT")
         yield AdminRoute("/load", self.unpin, "DELETE")
-        yield AdminRoute("/faults", self.shown)
-        yield AdminRoute("/faults", partial(self.off, None), "DELETE")
+        yield AdminRoute("/faults", self.list_faults)
+        yield AdminRoute("/faults", partial(self.disable_fault, None), "DELETE")
         for kind in KINDS:
-            yield AdminRoute(f"/faults/{kind}", partial(self.on, kind), "PUT")
-            yield AdminRoute(f"/faults/{kind}", partial(self.off, kind), "DELETE")
+            yield AdminRoute(f"/faults/{kind}", partial(self.enable_fault, kind), "PUT")
+            yield AdminRoute(f"/faults/{kind}", partial(self.disable_fault, kind), "DELETE")
 
-    def shown(self, _: bytes = b"") -> AdminResponse:
-        return admin.as_json(self.simulator.faults.shown(self.simulator.now()))
+    def list_faults(self, _: bytes = b"") -> AdminResponse:
+        return admin.as_json(self.simulator.faults.describe(self.simulator.now()))
 
-    def on(self, kind: str, body: bytes) -> AdminResponse:
+    def enable_fault(self, kind: str, body: bytes) -> AdminResponse:
         try:
             self.simulator.faults.switch_on(kind, body, self.simulator.now())
-        except UnknownFault as error:
+        except InvalidFault as error:
             return admin.as_json({"error": str(error)}, 400)
-        self.changed()
-        return self.shown()
+        self.on_change()
+        return self.list_faults()
 
-    def off(self, kind: str | None, _: bytes) -> AdminResponse:
+    def disable_fault(self, kind: str | None, _: bytes) -> AdminResponse:
         self.simulator.faults.switch_off(kind)
-        self.changed()
-        return self.shown()
+        self.on_change()
+        return self.list_faults()
 
     def pin(self, body: bytes) -> AdminResponse:
         try:
-            asked = msgspec.json.decode(body or b"{}", type=_Pins)
+            params = msgspec.json.decode(body or b"{}", type=_OverrideRequest)
         except msgspec.DecodeError as error:
             return admin.as_json({"error": str(error)}, 400)
-        if (asked.queue or 0) < 0 or not 0 <= (asked.kv or 0) <= 1:
-            return admin.as_json({"error": "queue is 0 or more, kv is 0..1"}, 400)
-        self.simulator.load.pins = Pins(asked.queue, asked.kv)
+        if (params.queue or 0) < 0 or not 0 <= (params.kv or 0) <= 1:
+            return admin.as_json({"error": "queue must be 0 or more, kv must be 0..1"}, 400)
+        self.simulator.load.pins = MetricOverrides(params.queue, params.kv)
         return self.status()
 
     def unpin(self, _: bytes) -> AdminResponse:
-        self.simulator.load.pins = Pins()
+        self.simulator.load.pins = MetricOverrides()
         return self.status()
 
     def status(self, _: bytes = b"") -> AdminResponse:
@@ -84,6 +85,6 @@ class Switches:
                 "waiting": load.waiting,
                 "kv": load.kv,
                 "capacity": load.capacity,
-                "faults": simulator.faults.shown(simulator.now()),
+                "faults": simulator.faults.describe(simulator.now()),
             }
         )

@@ -1,4 +1,4 @@
-"""The token a caller must show: given, or read from a file that may be replaced while we run."""
+"""Bearer token authentication, with a fixed token or a file that may be rotated."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from pathlib import Path
 
 
 @dataclass(slots=True)
-class Bearer:
-    """Neither token nor path: everybody may call. A file that is gone while we run keeps its last token; with
-    an empty one nobody may call."""
+class BearerAuth:
+    """Check bearer tokens; with neither token nor path, allow everyone.
+
+    A deleted file keeps its last token. An empty file denies everyone.
+    """
 
     token: str | None
     path: Path | None
@@ -21,12 +23,11 @@ class Bearer:
         if expected is None:
             return True
         scheme, _, given = authorization.partition(" ")
-        shown = given.strip().encode(errors="surrogateescape")
-        return scheme.lower() == "bearer" and bool(expected) and hmac.compare_digest(shown, expected)
+        presented = given.strip().encode(errors="surrogateescape")
+        return scheme.lower() == "bearer" and bool(expected) and hmac.compare_digest(presented, expected)
 
     def expected(self) -> bytes | None:
-        """A Secret volume replaces the file: its change time says when to read again. Raises OSError when
-        gone."""
+        """Return the token, rereading the file when it changes. Raises OSError if it was never readable."""
         if self.path is None:
             return None if self.token is None else self.token.encode()
         try:

@@ -1,4 +1,4 @@
-"""The misbehaviours that can be switched on, and which request meets which of them.
+"""Fault injection: the available faults and the requests they affect.
 
 | kind | what a caller sees | parameters |
 |---|---|---|
@@ -11,9 +11,9 @@
 | capacity | fewer requests run at once | running (1) |
 | unhealthy | `/health` answers 503, everything else works | |
 
-Any of them takes `requests` (switches itself off after so many met it), `seconds` (after so long) and `share`
-(the part of requests that meet it, fixed by seed and request). `hang` and `error` take `scope: all` to hit
-`/health` and `/metrics` too.
+Every fault accepts `requests` (end after that many), `seconds` (end after that long) and `share` (the
+affected fraction, fixed by seed and request ID). `hang` and `error` accept `scope: all` to affect `/health`
+and `/metrics` too.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ KINDS: tuple[Kind, ...] = ("down", "slow", "hang", "error", "reset", "malformed"
 
 
 class Fault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The parameters in the table above; those that mean nothing to a kind are ignored by it."""
+    """Fault parameters. Each kind of fault ignores those that do not apply to it."""
 
     factor: float = 10.0
     status: int = 500
@@ -46,59 +46,59 @@ class Fault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 _RULES: tuple[tuple[str, Callable[[Fault], bool]], ...] = (
-    ("share is 0..1", lambda fault: 0 <= fault.share <= 1),
-    ("status is 400..599", lambda fault: 400 <= fault.status <= 599),
-    ("factor is above 0 and at most 1000000", lambda fault: 0 < fault.factor <= 1e6),
-    ("running is 0 or more", lambda fault: fault.running >= 0),
-    ("after is 0 or more", lambda fault: fault.after >= 0),
-    ("retry_after is 0 or more", lambda fault: fault.retry_after is None or fault.retry_after >= 0),
-    ("requests is 1 or more", lambda fault: fault.requests is None or fault.requests >= 1),
-    ("seconds is above 0", lambda fault: fault.seconds is None or fault.seconds > 0),
+    ("share must be 0..1", lambda fault: 0 <= fault.share <= 1),
+    ("status must be 400..599", lambda fault: 400 <= fault.status <= 599),
+    ("factor must be above 0 and at most 1000000", lambda fault: 0 < fault.factor <= 1e6),
+    ("running must be 0 or more", lambda fault: fault.running >= 0),
+    ("after must be 0 or more", lambda fault: fault.after >= 0),
+    ("retry_after must be 0 or more", lambda fault: fault.retry_after is None or fault.retry_after >= 0),
+    ("requests must be 1 or more", lambda fault: fault.requests is None or fault.requests >= 1),
+    ("seconds must be above 0", lambda fault: fault.seconds is None or fault.seconds > 0),
 )
 
 
 @dataclass(slots=True)
-class _Active:
+class _ActiveFault:
     fault: Fault
     left: int | None
     until: float | None
 
 
-class UnknownFault(ValueError):
-    """No such kind, or parameters that do not read; nothing was switched."""
+class InvalidFault(ValueError):
+    """The fault kind or its parameters are invalid; nothing was changed."""
 
 
 @dataclass(slots=True)
-class Faults:
-    """The faults switched on now, at most one of each kind."""
+class FaultInjector:
+    """The active faults, at most one per kind."""
 
     seed: int = 0
-    _active: dict[str, _Active] = field(default_factory=dict)
+    _active: dict[str, _ActiveFault] = field(default_factory=dict)
 
     def switch_on(self, kind: str, parameters: bytes, now: float) -> Fault:
-        """Raises UnknownFault, having changed nothing."""
+        """Enable a fault, or raise InvalidFault and change nothing."""
         if kind not in KINDS:
-            raise UnknownFault(f"no fault named {kind!r}; there are {', '.join(KINDS)}")
+            raise InvalidFault(f"no fault named {kind!r}; choose from {', '.join(KINDS)}")
         try:
             fault = msgspec.json.decode(parameters or b"{}", type=Fault)
         except msgspec.DecodeError as error:
-            raise UnknownFault(str(error)) from None
+            raise InvalidFault(str(error)) from None
         wrong = [name for name, holds in _RULES if not holds(fault)]
         if wrong:
-            raise UnknownFault("; ".join(wrong))
+            raise InvalidFault("; ".join(wrong))
         until = None if fault.seconds is None else now + fault.seconds
-        self._active[kind] = _Active(fault, fault.requests, until)
+        self._active[kind] = _ActiveFault(fault, fault.requests, until)
         return fault
 
     def switch_off(self, kind: str | None = None) -> None:
-        """Switches *kind* off, or everything when None."""
+        """Disable one fault, or all if *kind* is None."""
         if kind is None:
             self._active.clear()
         else:
             self._active.pop(kind, None)
 
-    def present(self, kind: Kind, now: float) -> Fault | None:
-        """The fault while it is on, counting nobody."""
+    def active(self, kind: Kind, now: float) -> Fault | None:
+        """Return the fault if it is active, without counting a request against it."""
         active = self._active.get(kind)
         if active is None:
             return None
@@ -107,9 +107,9 @@ class Faults:
             return None
         return active.fault
 
-    def meet(self, kind: Kind, request_id: str, now: float) -> Fault | None:
-        """The fault, if this request meets it; counts against its `requests`."""
-        fault = self.present(kind, now)
+    def trigger(self, kind: Kind, request_id: str, now: float) -> Fault | None:
+        """Return the fault if it affects this request, and count the request against it."""
+        fault = self.active(kind, now)
         if fault is None or (
             fault.share < 1 and tokens.rng(self.seed, kind, request_id).random() >= fault.share
         ):
@@ -120,10 +120,10 @@ class Faults:
         return fault
 
     def next_end(self) -> float | None:
-        """When the next fault ends by itself; None when none does."""
+        """Return the time at which the next fault expires, if any."""
         return min((a.until for a in self._active.values() if a.until is not None), default=None)
 
-    def shown(self, now: float) -> dict[str, object]:
-        """kind -> parameters, of all that are on."""
-        on = {kind: self.present(kind, now) for kind in KINDS}
+    def describe(self, now: float) -> dict[str, object]:
+        """Return the parameters of the active faults by kind."""
+        on = {kind: self.active(kind, now) for kind in KINDS}
         return {kind: msgspec.to_builtins(fault) for kind, fault in on.items() if fault}

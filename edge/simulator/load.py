@@ -1,8 +1,7 @@
-"""How full the simulated server is, and how slow that makes it. Pure: no clock, nothing waits here.
+"""A pure model of the simulator's queue, KV cache and slowdown under load.
 
-A request is *offered*, and then running, waiting or refused; when one finishes, the first of those waiting
-runs. Prompt and answer hold KV blocks while a request runs; prompts leave their blocks in a prefix cache when
-it ends.
+A request runs, waits in FIFO order or is refused. A running request holds KV blocks for its prompt and
+completion. Prompt blocks stay in a prefix cache afterwards.
 """
 
 from __future__ import annotations
@@ -11,27 +10,26 @@ from collections import OrderedDict, deque
 from dataclasses import dataclass, field
 from typing import Literal
 
-Place = Literal["running", "waiting", "refused"]
+QueueState = Literal["running", "waiting", "refused"]
 
 
 @dataclass(slots=True)
-class Pins:
-    """Values a test makes the metrics show, whatever the load is. None: show what is."""
+class MetricOverrides:
+    """Values that replace the load metrics in tests; None reports the real value."""
 
     queue: int | None = None
     kv: float | None = None
 
 
 @dataclass(slots=True)
-class Load:
-    """capacity: requests run at once. room: waiting beyond them. kv_blocks, block_tokens: the KV cache's
-    size."""
+class LoadModel:
+    """Running and queued requests. `capacity` run at once, and `room` more can wait."""
 
     capacity: int
     room: int
     kv_blocks: int
     block_tokens: int
-    pins: Pins = field(default_factory=Pins)
+    pins: MetricOverrides = field(default_factory=MetricOverrides)
     queries: int = 0
     hits: int = 0
     _running: dict[int, int] = field(default_factory=dict)
@@ -54,11 +52,11 @@ class Load:
         return min(1.0, sum(self._running.values()) / self.kv_blocks)
 
     @property
-    def fullness(self) -> float:
-        """Share of the capacity in use, 0..1; what `load_factor` is scaled by."""
+    def utilization(self) -> float:
+        """The fraction of capacity in use, 0..1."""
         return min(1.0, len(self._running) / self.capacity) if self.capacity else 1.0
 
-    def offer(self, request: int) -> Place:
+    def offer(self, request: int) -> QueueState:
         if len(self._running) < self.capacity and not self._waiting:
             self._running[request] = 0
             return "running"
@@ -68,18 +66,18 @@ class Load:
         return "waiting"
 
     def hold(self, request: int, tokens: int) -> None:
-        """*request*, running, now needs room for so many tokens."""
+        """Reserve KV blocks for a running request's tokens."""
         self._running[request] = -(-tokens // self.block_tokens)
 
     def done(self, request: int) -> tuple[int, ...]:
-        """Takes *request* out, wherever it is; gives back those that run from now on."""
+        """Remove a running or queued request, and return the requests that start as a result."""
         self._running.pop(request, None)
         if request in self._waiting:
             self._waiting.remove(request)
         return self.advance()
 
     def advance(self) -> tuple[int, ...]:
-        """Lets as many waiting requests run as the capacity, which may have changed, has room for."""
+        """Start and return as many queued requests as the current capacity allows."""
         started = []
         while self._waiting and len(self._running) < self.capacity:
             request = self._waiting.popleft()
@@ -88,7 +86,7 @@ class Load:
         return tuple(started)
 
     def look_up(self, blocks: list[int]) -> int:
-        """Tokens of a prompt that are cached; its blocks are cached from now on, oldest ones make room."""
+        """Return the number of cached prompt tokens, and add the prompt's blocks to the LRU prefix cache."""
         cached = 0
         for block in blocks:
             if block not in self._prefixes:
@@ -104,6 +102,6 @@ class Load:
         return cached * self.block_tokens
 
 
-def slower(fullness: float, load_factor: float) -> float:
-    """By what all times are multiplied: 1 on an idle server, *load_factor* on a full one."""
-    return 1.0 + (load_factor - 1.0) * fullness
+def slowdown(utilization: float, load_factor: float) -> float:
+    """Return the latency multiplier: 1 when idle, *load_factor* at full capacity."""
+    return 1.0 + (load_factor - 1.0) * utilization

@@ -10,19 +10,19 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from edge.simulator.bearer import Bearer
-from edge.simulator.process import Process
+from edge.simulator.bearer import BearerAuth
+from edge.simulator.process import SimulatorProcess
 from edge.simulator.server import Simulator
 from edge.simulator.settings import Settings, parse
 from grid.telemetry import log_writer, logs
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """0 after a signal; 1 when an address cannot be bound or the bearer file cannot be read."""
+    """Run until a signal. Return 1 if an address cannot be bound or the bearer file is unusable."""
     settings = parse(sys.argv[1:] if argv is None else argv, os.environ)
     logs.configure(log_writer.stdout())
     try:
-        bearer = Bearer(settings.bearer, Path(settings.bearer_file) if settings.bearer_file else None)
+        bearer = BearerAuth(settings.bearer, Path(settings.bearer_file) if settings.bearer_file else None)
         if bearer.expected() == b"":
             sys.stderr.write(f"praxis-sim: {settings.bearer_file} is empty\n")
             return 1
@@ -42,7 +42,7 @@ async def _run(settings: Settings) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
-    await Process(Simulator(settings, time.monotonic, time.time), linger_s=2.0).run(stop)
+    await SimulatorProcess(Simulator(settings, time.monotonic, time.time), linger_s=2.0).run(stop)
 
 
 if __name__ == "__main__":

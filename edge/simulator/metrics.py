@@ -1,70 +1,93 @@
-"""The simulator's metrics, under the names vLLM and llm-d's scheduler use, and plain gauges for what they
-lack.
+"""Simulator metrics, under the names that vLLM and llm-d's scheduler use.
 
-`praxis_sim_*` gauges are ratios and milliseconds a scraper can take as they are, without quantiles or rates.
+The extra `praxis_sim_*` gauges are ratios and milliseconds that need no quantile or rate computation.
 """
 
 from __future__ import annotations
 
 from collections import deque
 
-from edge.simulator.load import Load
+from edge.simulator.load import LoadModel
 from edge.simulator.settings import Settings
 from grid.telemetry.metrics import Label, Metrics, Reading
 
-_RECENT = 512  # requests behind the p99 and error gauges: enough to rank, short enough to move in a minute
+_RECENT = 512  # window of the p99 and error gauges: enough to rank, small enough to move within a minute
 
 
 class SimMetrics:
-    """What is counted, and the gauges read from *load* at the scrape."""
+    """Request counters, and gauges that read the load model at scrape time."""
 
-    def __init__(self, settings: Settings, load: Load) -> None:
-        self.metrics = made = Metrics()
+    def __init__(self, settings: Settings, load: LoadModel) -> None:
+        self.metrics = registry = Metrics()
         model = Label("model_name", set(settings.models))
         reason = Label("finished_reason", {"stop", "length", "abort"})
         self._settings, self._load = settings, load
         self._latencies: deque[float] = deque(maxlen=_RECENT)
         self._failures: deque[bool] = deque(maxlen=_RECENT)
 
-        self.prompt_tokens = made.counter("vllm:prompt_tokens_total", "Prompt tokens processed.", model)
-        self.generated = made.counter("vllm:generation_tokens_total", "Tokens generated.", model)
-        self.finished = made.counter("vllm:request_success_total", "Requests finished.", model, reason)
-        self.first_token = made.histogram("vllm:time_to_first_token_seconds", "To the first token.", model)
-        self.inter_token = made.histogram("vllm:inter_token_latency_seconds", "Between two tokens.", model)
-        self.queued = made.histogram("vllm:request_queue_time_seconds", "Spent waiting.", model)
-        self.whole = made.histogram("vllm:e2e_request_latency_seconds", "Of a whole request.", model)
+        self.prompt_tokens = registry.counter("vllm:prompt_tokens_total", "Prompt tokens processed.", model)
+        self.generated = registry.counter("vllm:generation_tokens_total", "Tokens generated.", model)
+        self.finished = registry.counter("vllm:request_success_total", "Requests finished.", model, reason)
+        self.first_token = registry.histogram(
+            "vllm:time_to_first_token_seconds", "Time to first token.", model
+        )
+        self.inter_token = registry.histogram(
+            "vllm:inter_token_latency_seconds", "Time between tokens.", model
+        )
+        self.queued = registry.histogram("vllm:request_queue_time_seconds", "Time spent in the queue.", model)
+        self.request_latency = registry.histogram(
+            "vllm:e2e_request_latency_seconds", "End-to-end request latency.", model
+        )
 
         def gauge(name: str, help_: str, read: Reading, *labels: Label) -> None:
-            made.gauge(name, help_, *labels, read=read)
+            registry.gauge(name, help_, *labels, read=read)
 
-        def own(value: float) -> Reading:
+        def constant(value: float) -> Reading:
             return lambda: {(name,): value for name in settings.models[:1]}
 
         first, pool = settings.models[0], Label("name", {settings.pool})
-        gauge("vllm:num_requests_running", "Running.", lambda: {(first,): load.running}, model)
-        gauge("vllm:num_requests_waiting", "Waiting.", lambda: {(first,): load.waiting}, model)
+        gauge("vllm:num_requests_running", "Running requests.", lambda: {(first,): load.running}, model)
+        gauge("vllm:num_requests_waiting", "Queued requests.", lambda: {(first,): load.waiting}, model)
         gauge("vllm:kv_cache_usage_perc", "KV cache in use, 0..1.", lambda: {(first,): load.kv}, model)
-        gauge("vllm:gpu_cache_usage_perc", "Older name of the same.", lambda: {(first,): load.kv}, model)
-        gauge("vllm:prefix_cache_queries", "Tokens looked up.", lambda: {(first,): load.queries}, model)
-        gauge("vllm:prefix_cache_hits", "Tokens found.", lambda: {(first,): load.hits}, model)
-        gauge("vllm:cache_config_num_blocks", "Blocks of the KV cache.", own(settings.kv_blocks), model)
+        gauge(
+            "vllm:gpu_cache_usage_perc", "KV cache in use (former name).", lambda: {(first,): load.kv}, model
+        )
+        gauge(
+            "vllm:prefix_cache_queries",
+            "Prefix cache lookups, in tokens.",
+            lambda: {(first,): load.queries},
+            model,
+        )
+        gauge("vllm:prefix_cache_hits", "Prefix cache hits, in tokens.", lambda: {(first,): load.hits}, model)
+        gauge("vllm:cache_config_num_blocks", "Blocks of the KV cache.", constant(settings.kv_blocks), model)
         for prefix, ready in (("llm_d_router_epp", "ready_endpoints"), ("inference_pool", "ready_pods")):
-            gauge(f"{prefix}_average_queue_size", "Waiting.", lambda: {(settings.pool,): load.waiting}, pool)
+            gauge(
+                f"{prefix}_average_queue_size",
+                "Queued requests.",
+                lambda: {(settings.pool,): load.waiting},
+                pool,
+            )
             gauge(
                 f"{prefix}_average_kv_cache_utilization",
                 "KV in use.",
                 lambda: {(settings.pool,): load.kv},
                 pool,
             )
-            gauge(f"{prefix}_{ready}", "Endpoints that serve.", lambda: {(settings.pool,): 1.0}, pool)
-        gauge("praxis_sim_queue_ratio", "Waiting, of the room there is.", lambda: {(): self._queue()})
+            gauge(f"{prefix}_{ready}", "Ready endpoints.", lambda: {(settings.pool,): 1.0}, pool)
+        gauge("praxis_sim_queue_ratio", "Fraction of the queue in use.", lambda: {(): self._queue()})
         gauge("praxis_sim_kv_ratio", "KV cache in use.", lambda: {(): load.kv})
-        gauge("praxis_sim_prefix_hit_ratio", "Prompt tokens found cached.", lambda: {(): self._hit_ratio()})
-        gauge("praxis_sim_latency_p99_milliseconds", "Recent requests.", lambda: {(): self._p99_ms()})
-        gauge("praxis_sim_error_ratio", "Recent requests.", lambda: {(): self._error_ratio()})
+        gauge("praxis_sim_prefix_hit_ratio", "Prefix cache hit ratio.", lambda: {(): self._hit_ratio()})
+        gauge(
+            "praxis_sim_latency_p99_milliseconds",
+            "P99 latency of recent requests.",
+            lambda: {(): self._p99_ms()},
+        )
+        gauge(
+            "praxis_sim_error_ratio", "Failure ratio of recent requests.", lambda: {(): self._error_ratio()}
+        )
 
-    def ended(self, seconds: float, *, failed: bool) -> None:
-        """One request is over: its whole time, and whether the answer was an error of ours."""
+    def record_request(self, seconds: float, *, failed: bool) -> None:
+        """Record a finished request's duration and whether it was a server failure."""
         self._latencies.append(seconds)
         self._failures.append(failed)
 

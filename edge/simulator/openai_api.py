@@ -1,4 +1,4 @@
-"""OpenAI's request and answer bodies: bytes to values, values to bytes. Pure."""
+"""Decode OpenAI API requests and encode their responses."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ _IDS = {"chat": "chatcmpl", "completion": "cmpl"}
 _OBJECTS = {"chat": "chat.completion", "completion": "text_completion"}
 
 
-class Refused(Exception):
-    """A request this server cannot answer: an HTTP status and OpenAI's error fields."""
+class ApiError(Exception):
+    """A rejected request, with its HTTP status and OpenAI error fields."""
 
     def __init__(
         self,
@@ -46,11 +46,8 @@ class Message(msgspec.Struct):
         return self.content or ""
 
 
-class Generate(msgspec.Struct):
-    """A chat or a completion request; `messages` or `prompt` is filled, by the API it came through.
-
-    A null is as good as nothing.
-    """
+class GenerationRequest(msgspec.Struct):
+    """A chat request (`messages`) or completion request (`prompt`). A null field counts as absent."""
 
     model: str
     messages: list[Message] | None = None
@@ -66,23 +63,23 @@ class Generate(msgspec.Struct):
         return self.max_completion_tokens if self.max_completion_tokens is not None else self.max_tokens
 
     @property
-    def usage_asked(self) -> bool:
+    def wants_usage(self) -> bool:
         return self.stream_options is not None and bool(self.stream_options.include_usage)
 
     def question(self, api: Api) -> str:
-        """What is answered: the last user message, or the prompt."""
+        """Return the text to echo: the last user message, or the prompt."""
         if api == "chat":
             return next((m.text() for m in reversed(self.messages or ()) if m.role == "user"), "")
-        return _joined(self.prompt)
+        return _join(self.prompt)
 
-    def whole(self, api: Api) -> str:
-        """All text a model would read."""
+    def full_prompt(self, api: Api) -> str:
+        """Return all the input text that a model would read."""
         if api == "chat":
             return "".join(f"{m.role}: {m.text()}\n" for m in self.messages or ())
-        return _joined(self.prompt)
+        return _join(self.prompt)
 
 
-class Embed(msgspec.Struct):
+class EmbeddingRequest(msgspec.Struct):
     model: str
     input: str | list[str | int | list[int]]
     encoding_format: Literal["float", "base64"] | None = None
@@ -90,54 +87,54 @@ class Embed(msgspec.Struct):
 
     @property
     def length(self) -> int:
-        """Of each vector."""
+        """The number of dimensions per vector."""
         return 16 if self.dimensions is None else self.dimensions
 
     def texts(self) -> list[str]:
-        """Each input as text; token numbers are their own text."""
+        """Return each input as text, with token IDs written as numbers."""
         if isinstance(self.input, str):
             return [self.input]
         if self.input and isinstance(self.input[0], int):
-            return [_joined(self.input)]
-        return [_joined(item) for item in self.input]
+            return [_join(self.input)]
+        return [_join(item) for item in self.input]
 
 
-_GENERATE = msgspec.json.Decoder(Generate)
-_EMBED = msgspec.json.Decoder(Embed)
+_GENERATE = msgspec.json.Decoder(GenerationRequest)
+_EMBED = msgspec.json.Decoder(EmbeddingRequest)
 
 
-def read_generate(body: bytes, api: Api) -> Generate:
-    """Raises Refused with 400."""
-    asked = _read(_GENERATE, body)
-    if api == "chat" and not asked.messages:
-        raise Refused(400, "'messages' must not be empty", "invalid_request_error", "messages")
-    if api == "completion" and asked.prompt is None:
-        raise Refused(400, "'prompt' is required", "invalid_request_error", "prompt")
-    if asked.n not in (None, 1):
-        raise Refused(400, "only n=1 is simulated", "unsupported_value", "n")
-    if asked.limit is not None and asked.limit < 1:
-        raise Refused(400, "max_tokens must be at least 1", "invalid_request_error", "max_tokens")
-    return asked
+def read_generate(body: bytes, api: Api) -> GenerationRequest:
+    """Parse a chat or completion request. Raises ApiError (400)."""
+    params = _read(_GENERATE, body)
+    if api == "chat" and not params.messages:
+        raise ApiError(400, "'messages' must not be empty", "invalid_request_error", "messages")
+    if api == "completion" and params.prompt is None:
+        raise ApiError(400, "'prompt' is required", "invalid_request_error", "prompt")
+    if params.n not in (None, 1):
+        raise ApiError(400, "only n=1 is simulated", "unsupported_value", "n")
+    if params.limit is not None and params.limit < 1:
+        raise ApiError(400, "max_tokens must be at least 1", "invalid_request_error", "max_tokens")
+    return params
 
 
-def read_embed(body: bytes) -> Embed:
-    """Raises Refused with 400."""
-    asked = _read(_EMBED, body)
-    if not 1 <= asked.length <= 4096 or not asked.input:
-        raise Refused(400, "dimensions is 1..4096 and input is not empty", "invalid_request_error")
-    return asked
+def read_embed(body: bytes) -> EmbeddingRequest:
+    """Parse an embedding request. Raises ApiError (400)."""
+    params = _read(_EMBED, body)
+    if not 1 <= params.length <= 4096 or not params.input:
+        raise ApiError(400, "dimensions must be 1..4096 and input must not be empty", "invalid_request_error")
+    return params
 
 
 def _read(decoder: msgspec.json.Decoder[T], body: bytes) -> T:
     try:
         return decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Refused(400, str(error), "invalid_request_error") from None
+        raise ApiError(400, str(error), "invalid_request_error") from None
 
 
 @dataclass(frozen=True, slots=True)
-class Stamp:
-    """What all pieces of one answer share. number: of the request in this process; created: unix seconds."""
+class ResponseMetadata:
+    """Fields shared by all chunks of a response. `number` counts requests; `created` is Unix seconds."""
 
     api: Api
     model: str
@@ -165,34 +162,39 @@ def usage(prompt: int, answer: int, cached: int) -> dict[str, object]:
     }
 
 
-def complete(stamp: Stamp, text: str, finish: str, used: dict[str, object]) -> bytes:
-    """The whole answer of a request that did not ask for a stream."""
+def complete(metadata: ResponseMetadata, text: str, finish: str, used: dict[str, object]) -> bytes:
+    """Encode a non-streaming response."""
     choice: dict[str, object] = {"index": 0, "finish_reason": finish, "logprobs": None}
-    if stamp.api == "chat":
+    if metadata.api == "chat":
         choice["message"] = {"role": "assistant", "content": text, "refusal": None}
     else:
         choice["text"] = text
-    return msgspec.json.encode({**stamp.head(streamed=False), "choices": [choice], "usage": used})
+    return msgspec.json.encode({**metadata.head(streamed=False), "choices": [choice], "usage": used})
 
 
 def chunk(
-    stamp: Stamp, text: str | None, finish: str | None = None, *, first: bool = False, usage_asked: bool
+    metadata: ResponseMetadata,
+    text: str | None,
+    finish: str | None = None,
+    *,
+    first: bool = False,
+    wants_usage: bool,
 ) -> bytes:
-    """One event of a stream: some text, or the reason it ends. *first* names the speaker of a chat."""
+    """Encode one stream event with text or a finish reason. The *first* chat event carries the role."""
     choice: dict[str, object] = {"index": 0, "finish_reason": finish, "logprobs": None}
-    if stamp.api == "chat":
+    if metadata.api == "chat":
         choice["delta"] = ({"role": "assistant"} if first else {}) | (
             {} if text is None else {"content": text}
         )
     else:
         choice["text"] = text or ""
-    body: dict[str, object] = {**stamp.head(streamed=True), "choices": [choice]}
-    return event(body | {"usage": None} if usage_asked else body)
+    body: dict[str, object] = {**metadata.head(streamed=True), "choices": [choice]}
+    return event(body | {"usage": None} if wants_usage else body)
 
 
-def usage_chunk(stamp: Stamp, used: dict[str, object]) -> bytes:
-    """The last event but [DONE], where usage was asked for."""
-    return event({**stamp.head(streamed=True), "choices": [], "usage": used})
+def usage_chunk(metadata: ResponseMetadata, used: dict[str, object]) -> bytes:
+    """Encode the usage event that precedes [DONE]."""
+    return event({**metadata.head(streamed=True), "choices": [], "usage": used})
 
 
 def event(body: dict[str, object]) -> bytes:
@@ -202,18 +204,18 @@ def event(body: dict[str, object]) -> bytes:
 DONE = b"data: [DONE]\n\n"
 
 
-def embeddings(asked: Embed, vectors: list[list[float]], prompt_tokens: int) -> bytes:
-    def shown(vector: list[float]) -> list[float] | str:
-        if asked.encoding_format != "base64":
+def embeddings(params: EmbeddingRequest, vectors: list[list[float]], prompt_tokens: int) -> bytes:
+    def encode(vector: list[float]) -> list[float] | str:
+        if params.encoding_format != "base64":
             return vector
         return base64.b64encode(struct.pack(f"<{len(vector)}f", *vector)).decode()
 
     return msgspec.json.encode(
         {
             "object": "list",
-            "model": asked.model,
+            "model": params.model,
             "data": [
-                {"object": "embedding", "index": index, "embedding": shown(vector)}
+                {"object": "embedding", "index": index, "embedding": encode(vector)}
                 for index, vector in enumerate(vectors)
             ],
             "usage": {"prompt_tokens": prompt_tokens, "total_tokens": prompt_tokens},
@@ -233,7 +235,7 @@ def error(status: int, message: str, code: str, param: str | None = None) -> byt
     return msgspec.json.encode({"error": {"message": message, "type": kind, "param": param, "code": code}})
 
 
-def _joined(value: object) -> str:
+def _join(value: object) -> str:
     if isinstance(value, list):
-        return " ".join(map(_joined, value))
+        return " ".join(map(_join, value))
     return "" if value is None else str(value)

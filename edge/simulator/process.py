@@ -1,4 +1,4 @@
-"""The simulator's sockets: the API's listener, which the `down` fault takes away, and the fault switches."""
+"""Run the simulator's API and admin listeners. The `down` fault closes the API listener."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from edge.simulator.admin_api import Switches
+from edge.simulator.admin_api import SimulatorAdmin
 from edge.simulator.server import Simulator
 from grid.telemetry import admin
 from grid.telemetry.admin import AdminServer
@@ -22,9 +22,12 @@ _DRAIN_S = 2.0
 
 
 @dataclass(slots=True)
-class Process:
-    """A running simulator. port: of the API, kept over a `down`. linger_s: how long open connections may
-    still send requests after a stop."""
+class SimulatorProcess:
+    """A running simulator.
+
+    port: the API port, reused after a `down` fault.
+    linger_s: how long open connections may still send requests after a stop.
+    """
 
     simulator: Simulator
     port: int = 0
@@ -40,7 +43,7 @@ class Process:
         return self._admin.port if self._admin else 0
 
     async def run(self, stop: asyncio.Event, ready: asyncio.Event | None = None) -> None:
-        """Serves until *stop* is set. Raises OSError when an address cannot be bound."""
+        """Serve until *stop* is set. Raises OSError if an address cannot be bound."""
         settings = self.simulator.settings
         app = self.simulator.app()
         app.on_response_prepare.append(self._close_if_stopping)
@@ -50,7 +53,7 @@ class Process:
         await self._runner.setup()
         try:
             await self._listen(settings.port)
-            pages = Switches(self.simulator, self._on_change).pages()
+            pages = SimulatorAdmin(self.simulator, self._on_change).pages()
             self._admin = await admin.serve(pages, settings.admin_host, settings.admin_port)
             log.info("listening", extra={"address": settings.host, "port": self.port})
             if ready is not None:
@@ -85,7 +88,7 @@ class Process:
             response.force_close()
 
     async def _follow_faults(self) -> None:
-        """Comes back from `down` when it is switched off or its time is over."""
+        """Reopen the listener and restore capacity when faults are disabled or expire."""
         while True:
             end = self.simulator.faults.next_end()
             wait = None if end is None else max(0.0, end - self.simulator.now())
@@ -93,7 +96,7 @@ class Process:
                 async with asyncio.timeout(wait):
                     await self._changed.wait()
             self._changed.clear()
-            self.simulator.take_over_faults()
+            self.simulator.apply_capacity_fault()
             if self._listener is None and not self._is_down():
                 await self._listen(self.port)
 
@@ -101,11 +104,11 @@ class Process:
         if self._is_down():
             self._close_listener()
             self._abort_connections()
-        self.simulator.take_over_faults()
+        self.simulator.apply_capacity_fault()
         self._changed.set()
 
     def _is_down(self) -> bool:
-        return self.simulator.faults.present("down", self.simulator.now()) is not None
+        return self.simulator.faults.active("down", self.simulator.now()) is not None
 
     async def _listen(self, port: int) -> None:
         assert self._runner is not None and self._runner.server is not None  # noqa: S101, PT018  # set by setup()

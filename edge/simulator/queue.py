@@ -1,4 +1,4 @@
-"""Lets requests run in the order they came: the waiting that `load.Load` only counts."""
+"""A FIFO queue that makes requests wait for capacity in the load model."""
 
 from __future__ import annotations
 
@@ -7,42 +7,41 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from edge.simulator.load import Load
-from edge.simulator.openai_api import Refused
+from edge.simulator.load import LoadModel
+from edge.simulator.openai_api import ApiError
 
 
 @dataclass(slots=True)
-class Queue:
-    load: Load
-    _turns: dict[int, asyncio.Event] = field(default_factory=dict)
+class RequestQueue:
+    load: LoadModel
+    _waiters: dict[int, asyncio.Event] = field(default_factory=dict)
     _last: int = 0
 
     @asynccontextmanager
-    async def turn(self) -> AsyncIterator[int]:
-        """Waits until the request runs and gives its number; its place is free again afterwards.
+    async def slot(self) -> AsyncIterator[int]:
+        """Wait for a free slot, and yield the request number while holding it.
 
-        Raises Refused (429) when as many wait as may. A request that is cancelled while it waits leaves the
-        queue.
+        Raises ApiError (429) if the queue is full. A cancelled request leaves the queue.
         """
         self._last += 1
         number = self._last
-        place = self.load.offer(number)
-        if place == "refused":
-            raise Refused(429, "the request queue is full", "queue_full")
+        state = self.load.offer(number)
+        if state == "refused":
+            raise ApiError(429, "the request queue is full", "queue_full")
         try:
-            if place == "waiting":
-                self._turns[number] = asyncio.Event()
-                await self._turns[number].wait()
+            if state == "waiting":
+                self._waiters[number] = asyncio.Event()
+                await self._waiters[number].wait()
             yield number
         finally:
-            self._turns.pop(number, None)
+            self._waiters.pop(number, None)
             self._start(self.load.done(number))
 
     def resize(self, capacity: int) -> None:
-        """Changes how many run at once; those who have room now start."""
+        """Change the capacity and start the requests that now fit."""
         self.load.capacity = capacity
         self._start(self.load.advance())
 
     def _start(self, numbers: tuple[int, ...]) -> None:
         for number in numbers:
-            self._turns[number].set()
+            self._waiters[number].set()

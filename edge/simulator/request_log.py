@@ -1,4 +1,4 @@
-"""What one request came to: collected while it is served, counted and logged once at its end."""
+"""Log and count each simulator request once, when it ends."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ log = logging.getLogger("edge.simulator")
 
 
 @dataclass(slots=True)
-class Seen:
-    """outcome: answered, refused, error, reset, malformed, hung or gone (the client left)."""
+class RequestRecord:
+    """A request's log fields. `outcome` is answered, refused, error, reset, malformed, hung or gone."""
 
     request_id: str
     path: str
@@ -26,34 +26,34 @@ class Seen:
     tokens_out: int = 0
     first_token_s: float | None = None
 
-    def spoiled_by(self, fault: str, outcome: str) -> None:
+    def mark_fault(self, fault: str, outcome: str) -> None:
         self.fault, self.outcome = fault, outcome
 
 
-def account(seen: Seen, seconds: float, metrics: SimMetrics, settings: Settings) -> None:
-    """Counts *seen* and writes its line; *seconds* is all the time it took."""
-    failed = seen.status >= 500 or seen.outcome in {"reset", "malformed", "hung"}
-    metrics.ended(seconds, failed=failed)
-    if seen.model is not None:
-        reason = "stop" if seen.outcome == "answered" else "abort"
-        metrics.prompt_tokens.add(seen.model, by=seen.tokens_in)
-        metrics.generated.add(seen.model, by=seen.tokens_out)
-        metrics.finished.add(seen.model, reason)
-        metrics.whole.observe(seconds, seen.model)
+def log_request(record: RequestRecord, seconds: float, metrics: SimMetrics, settings: Settings) -> None:
+    """Update the metrics and write the log line for a request that took *seconds*."""
+    failed = record.status >= 500 or record.outcome in {"reset", "malformed", "hung"}
+    metrics.record_request(seconds, failed=failed)
+    if record.model is not None:
+        reason = "stop" if record.outcome == "answered" else "abort"
+        metrics.prompt_tokens.add(record.model, by=record.tokens_in)
+        metrics.generated.add(record.model, by=record.tokens_out)
+        metrics.finished.add(record.model, reason)
+        metrics.request_latency.observe(seconds, record.model)
     log.info(
         "request",
         extra={
             "provider": settings.provider,
             "instance": settings.instance,
-            "request_id": seen.request_id,
-            "path": seen.path,
-            "model": seen.model,
-            "status": seen.status,
-            "outcome": seen.outcome,
-            "fault": seen.fault,
-            "tokens_in": seen.tokens_in,
-            "tokens_out": seen.tokens_out,
-            "first_token_ms": None if seen.first_token_s is None else round(seen.first_token_s * 1000, 1),
+            "request_id": record.request_id,
+            "path": record.path,
+            "model": record.model,
+            "status": record.status,
+            "outcome": record.outcome,
+            "fault": record.fault,
+            "tokens_in": record.tokens_in,
+            "tokens_out": record.tokens_out,
+            "first_token_ms": None if record.first_token_s is None else round(record.first_token_s * 1000, 1),
             "duration_ms": round(seconds * 1000, 1),
         },
     )

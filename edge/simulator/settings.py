@@ -1,4 +1,4 @@
-"""What one simulator is told at its start: who it is, where it listens, how fast and how large it is."""
+"""Simulator settings from flags and environment variables."""
 
 from __future__ import annotations
 
@@ -12,15 +12,9 @@ Mode = Literal["echo", "random"]
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """provider, instance: who answers, in headers and log. pool: the `name` label of llm-d's metrics.
+    """Simulator settings; `_HELP` describes each field.
 
-    models: names served, the first is the default of a bare lab. bearer_file: its content is the expected
-    token, read again when it changes; bearer: the token itself; neither means that none is asked for.
-    ttft_ms, itl_ms: time to the first token and between tokens on an idle server; prefill_us: more time to
-    the first token for each prompt token that is not cached; jitter: the largest relative deviation from all
-    of them, 0..1. load_factor: how many times slower everything is at full capacity. running, waiting:
-    requests served at once, and queued behind them before 429. kv_blocks, block_tokens: size of the KV cache.
-    tokens: length of an answer in random mode.
+    The token is `bearer` or the content of `bearer_file`. With neither, requests need no authentication.
     """
 
     host: str = "127.0.0.1"
@@ -50,45 +44,45 @@ class Settings:
 _HELP = {
     "host": "address of the API",
     "port": "port of the API, 0 for any",
-    "admin_host": "address of the fault switches",
-    "admin_port": "port of the fault switches, 0 for any",
+    "admin_host": "address of the admin API",
+    "admin_port": "port of the admin API, 0 for any",
     "provider": "value of x-sim-provider",
     "instance": "value of x-sim-instance",
     "pool": "pool name in llm-d's metrics",
     "models": "models served, separated by commas",
     "bearer_file": "file that holds the expected bearer token",
-    "mode": "where the text of an answer comes from: echo or random",
-    "seed": "makes texts and times repeatable",
-    "ttft_ms": "time to the first token, idle",
-    "itl_ms": "time between tokens, idle",
-    "prefill_us": "more time to the first token per uncached prompt token",
-    "jitter": "largest relative deviation of times",
-    "load_factor": "how many times slower at full capacity",
+    "mode": "echo the prompt or generate random text",
+    "seed": "random seed for text and latency",
+    "ttft_ms": "time to first token on an idle server",
+    "itl_ms": "time between tokens on an idle server",
+    "prefill_us": "extra time to first token per uncached prompt token",
+    "jitter": "maximum relative latency deviation, 0..1",
+    "load_factor": "latency multiplier at full capacity",
     "running": "requests served at once",
     "waiting": "requests queued before 429",
     "kv_blocks": "blocks of the KV cache",
     "block_tokens": "tokens in a block",
-    "tokens": "length of an answer in random mode",
+    "tokens": "completion length in random mode",
 }
-"""By field of Settings. The bearer itself is not here: in argv it would be on everybody's screen."""
+"""Help per Settings field. The bearer token has no flag, because argv is visible to other users."""
 
 _EPILOG = """\
-Each flag has a variable: PRAXIS_SIM_TTFT_MS for --ttft-ms. The bearer token may stand in PRAXIS_SIM_BEARER.
+Each flag has a variable: PRAXIS_SIM_TTFT_MS for --ttft-ms. Set the bearer token in PRAXIS_SIM_BEARER.
 
-Faults are switched while it runs:
+Inject faults at run time:
   curl -X PUT localhost:8001/faults/slow -d '{"factor": 20}'
   curl -X PUT localhost:8001/faults/error -d '{"status": 503, "requests": 3}'
   curl -X DELETE localhost:8001/faults
-and so are down, hang, reset, malformed, capacity, unhealthy.
+Other faults: down, hang, reset, malformed, capacity, unhealthy.
 """
 
-_MOST_MS = 3_600_000
+_MAX_MS = 3_600_000
 _BOUNDS: Mapping[str, tuple[float, float]] = {
     "port": (0, 65_535),
     "admin_port": (0, 65_535),
-    "ttft_ms": (0, _MOST_MS),
-    "itl_ms": (0, _MOST_MS),
-    "prefill_us": (0, _MOST_MS * 1000),
+    "ttft_ms": (0, _MAX_MS),
+    "itl_ms": (0, _MAX_MS),
+    "prefill_us": (0, _MAX_MS * 1000),
     "jitter": (0, 1),
     "load_factor": (1, 1000),
     "running": (1, 1_000_000),
@@ -101,10 +95,10 @@ _BOUNDS: Mapping[str, tuple[float, float]] = {
 
 
 def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
-    """Settings from flags, each with a variable behind it (`--ttft-ms`, `PRAXIS_SIM_TTFT_MS`).
+    """Parse flags, each with an environment fallback (`--ttft-ms`, `PRAXIS_SIM_TTFT_MS`).
 
-    Addresses default to POD_IP, so that many simulators share one machine: the API to 0.0.0.0 without it, the
-    fault switches to loopback. Exits with usage on anything it does not know, as argparse does.
+    Addresses default to POD_IP, so that simulators can share a machine. Without it the API binds 0.0.0.0 and
+    the admin API loopback. Invalid input exits with a usage message.
     """
     pod = environ.get("POD_IP") or None
     base = replace(
@@ -125,16 +119,16 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
         shown = ",".join(default) if isinstance(default, tuple) else default
         chosen = _variable(environ, name, shown)
         choices = get_args(Mode) if name == "mode" else None
-        told = text if default is None else f"{text} (%(default)s)"
+        help_text = text if default is None else f"{text} (%(default)s)"
         parser.add_argument(
-            f"--{name.replace('_', '-')}", default=chosen, type=kind, help=told, choices=choices
+            f"--{name.replace('_', '-')}", default=chosen, type=kind, help=help_text, choices=choices
         )
     found = vars(parser.parse_args(argv))
     found["models"] = tuple(model.strip() for model in found["models"].split(",") if model.strip())
     if not found["models"]:
         parser.error("--models: name at least one model")
-    if found["mode"] not in get_args(Mode):  # argparse does not look at defaults, which a variable is to it
-        parser.error(f"--mode: {found['mode']!r} is none of {', '.join(get_args(Mode))}")
+    if found["mode"] not in get_args(Mode):  # argparse does not validate defaults from the environment
+        parser.error(f"--mode: {found['mode']!r} is not one of {', '.join(get_args(Mode))}")
     for name, (least, most) in _BOUNDS.items():
         if not least <= found[name] <= most:
             parser.error(f"--{name.replace('_', '-')}: {found[name]} is not within {least}..{most}")
@@ -142,7 +136,6 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
 
 
 def _variable(environ: Mapping[str, str], name: str, otherwise: object) -> object:
-    """A Service called praxis-sim puts PRAXIS_SIM_PORT=tcp://... into every pod beside it: that is not
-    ours."""
+    """Read a setting's variable, ignoring the `tcp://` values that a Service named praxis-sim injects."""
     found = environ.get(f"PRAXIS_SIM_{name.upper()}")
     return otherwise if found is None or found.startswith(("tcp://", "udp://")) else found

@@ -1,7 +1,7 @@
-"""Text to tokens and back, and answers that depend on the seed and the question alone.
+"""A toy tokenizer, with seeded text and embeddings.
 
-A token is a word with the space after it, or 4 characters of a longer run: close enough to count by, and
-joining the tokens of a text gives the text back, byte for byte.
+A token is up to 4 characters with any following space. That is close enough for counting, and joining the
+tokens restores the text exactly.
 """
 
 from __future__ import annotations
@@ -20,24 +20,24 @@ _WORDS = _SENTENCE.split()
 
 
 def split(text: str) -> list[str]:
-    """Tokens of *text*, in order; `"".join` of them is *text*."""
+    """Split *text* into tokens without losing any character."""
     return _TOKEN.findall(text)
 
 
 def rng(seed: int, *parts: str) -> random.Random:
-    """A source of numbers fixed by the seed and *parts*: what else is in flight does not move it."""
+    """Return a generator seeded by *seed* and *parts*, independent of concurrent requests."""
     digest = hashlib.sha256("\x1f".join((str(seed), *parts)).encode(errors="surrogatepass")).digest()
     return random.Random(digest)  # noqa: S311  # a repeatable simulation, not a secret
 
 
-def invent(seed: int, model: str, prompt: str, count: int) -> list[str]:
-    """*count* tokens of an answer nobody asked for."""
+def random_tokens(seed: int, model: str, prompt: str, count: int) -> list[str]:
+    """Generate *count* tokens from the seed, model and prompt."""
     source = rng(seed, "text", model, prompt)
     return [f"{source.choice(_WORDS)} " for _ in range(count)]
 
 
 def embed(seed: int, model: str, text: str, dimensions: int) -> list[float]:
-    """A unit vector for *text*: the same text is at the same place, another one elsewhere."""
+    """Return a deterministic unit vector for *text*."""
     source = rng(seed, "vector", model, text)
     raw = [source.gauss(0, 1) for _ in range(dimensions)]
     length = sum(x * x for x in raw) ** 0.5 or 1.0
@@ -45,7 +45,7 @@ def embed(seed: int, model: str, text: str, dimensions: int) -> list[float]:
 
 
 def blocks(tokens: list[str], size: int) -> list[int]:
-    """Hash of each full block of *size* tokens together with all before it: equal prefixes, equal hashes."""
+    """Hash each full block of *size* tokens with its prefix, so that equal prefixes give equal hashes."""
     edges = range(0, len(tokens) + 1, size)
     found, chain = [], 0
     for start, end in pairwise(edges):

@@ -1,4 +1,4 @@
-"""Writes one answer, whole or token by token, and spoils it in the middle where a fault says so."""
+"""Write a completion as JSON or an event stream, applying the `reset` and `malformed` faults."""
 
 from __future__ import annotations
 
@@ -8,41 +8,43 @@ from dataclasses import dataclass
 from aiohttp import web
 
 from edge.simulator import openai_api
-from edge.simulator.faults import Fault, Faults
-from edge.simulator.latency import Pace
-from edge.simulator.openai_api import Generate, Stamp
-from edge.simulator.request_log import Seen
+from edge.simulator.faults import Fault, FaultInjector
+from edge.simulator.latency import LatencyModel
+from edge.simulator.openai_api import GenerationRequest, ResponseMetadata
+from edge.simulator.request_log import RequestRecord
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """The answer to write: its tokens, why it ends, and how many prompt tokens were cached."""
+class Completion:
+    """Generated tokens, the finish reason and the number of cached prompt tokens."""
 
-    stamp: Stamp
+    metadata: ResponseMetadata
     tokens: list[str]
     finish: str
     cached: int
 
 
-class Spoiled(Exception):
-    """The connection was broken on purpose; nothing more can be written to it."""
+class ConnectionAborted(Exception):
+    """A fault broke the connection on purpose; nothing more can be written."""
 
 
 @dataclass(frozen=True, slots=True)
-class Writer:
-    pace: Pace
-    faults: Faults
+class CompletionWriter:
+    latency: LatencyModel
+    faults: FaultInjector
     request: web.Request
-    seen: Seen
+    record: RequestRecord
     headers: dict[str, str]
 
-    async def whole(self, answer: Answer) -> web.StreamResponse:
-        """One JSON body after all tokens' time has passed. Raises Spoiled."""
-        await self.pace.next_tokens(self.seen, 1, len(answer.tokens) - 1)
-        self.seen.tokens_out = len(answer.tokens)
-        body = openai_api.complete(answer.stamp, "".join(answer.tokens), answer.finish, self._usage(answer))
+    async def write_json(self, completion: Completion) -> web.StreamResponse:
+        """Wait for all tokens, then respond with one JSON body. Raises ConnectionAborted."""
+        await self.latency.next_tokens(self.record, 1, len(completion.tokens) - 1)
+        self.record.tokens_out = len(completion.tokens)
+        body = openai_api.complete(
+            completion.metadata, "".join(completion.tokens), completion.finish, self._usage(completion)
+        )
         headers = {**self.headers, "Content-Type": "application/json"}
-        if self._meets("reset") is None:
+        if self._trigger("reset") is None:
             return web.Response(body=body, headers=headers)
         broken = web.StreamResponse(headers=headers)
         broken.content_length = len(body)
@@ -50,43 +52,47 @@ class Writer:
         await broken.write(body[: len(body) // 2])
         raise self._reset()
 
-    async def stream(self, asked: Generate, answer: Answer) -> web.StreamResponse:
-        """Server-sent events, one a token. Raises Spoiled, and ConnectionError when the client has left."""
-        reset, malformed = self._meets("reset"), self._meets("malformed")
+    async def stream(self, params: GenerationRequest, completion: Completion) -> web.StreamResponse:
+        """Send one event per token. Raises ConnectionAborted, or ConnectionError if the client left."""
+        reset, malformed = self._trigger("reset"), self._trigger("malformed")
         response = web.StreamResponse(headers=self.headers)
         response.headers.update({"Content-Type": "text/event-stream", "Cache-Control": "no-cache"})
         response.enable_chunked_encoding()
         await response.prepare(self.request)
-        usage_asked = asked.usage_asked
-        for index, token in enumerate(answer.tokens):
+        wants_usage = params.wants_usage
+        for index, token in enumerate(completion.tokens):
             if reset is not None and index == reset.after:
                 raise self._reset()
             if malformed is not None and index == malformed.after:
                 await self._malform(response, malformed)
             if index:
-                await self.pace.next_tokens(self.seen, index)
+                await self.latency.next_tokens(self.record, index)
             first = index == 0
-            await response.write(openai_api.chunk(answer.stamp, token, first=first, usage_asked=usage_asked))
-            self.seen.tokens_out = index + 1
+            await response.write(
+                openai_api.chunk(completion.metadata, token, first=first, wants_usage=wants_usage)
+            )
+            self.record.tokens_out = index + 1
         if reset is not None:
             raise self._reset()
-        await response.write(openai_api.chunk(answer.stamp, None, answer.finish, usage_asked=usage_asked))
-        if usage_asked:
-            await response.write(openai_api.usage_chunk(answer.stamp, self._usage(answer)))
+        await response.write(
+            openai_api.chunk(completion.metadata, None, completion.finish, wants_usage=wants_usage)
+        )
+        if wants_usage:
+            await response.write(openai_api.usage_chunk(completion.metadata, self._usage(completion)))
         await response.write(openai_api.DONE)
         await response.write_eof()
         return response
 
-    def _meets(self, kind: str) -> Fault | None:
-        fault = self.faults.meet(
-            "reset" if kind == "reset" else "malformed", self.seen.request_id, self.pace.now()
+    def _trigger(self, kind: str) -> Fault | None:
+        fault = self.faults.trigger(
+            "reset" if kind == "reset" else "malformed", self.record.request_id, self.latency.now()
         )
         if fault is not None:
-            self.seen.spoiled_by(kind, kind)
+            self.record.mark_fault(kind, kind)
         return fault
 
     async def _malform(self, response: web.StreamResponse, fault: Fault) -> None:
-        """Writes the broken piece; after broken JSON the stream goes on, after broken framing it cannot."""
+        """Write a malformed chunk. The stream continues after bad JSON but not after bad framing."""
         if fault.form == "json":
             await response.write(b'data: {"id": "broken", "choices": [{"delta": {"con\n\n')
             return
@@ -95,12 +101,12 @@ class Writer:
             transport.write(b"zz\r\nnot a chunk size\r\n")
             await asyncio.sleep(0)
             transport.close()
-        raise Spoiled
+        raise ConnectionAborted
 
-    def _reset(self) -> Spoiled:
+    def _reset(self) -> ConnectionAborted:
         if self.request.transport is not None:
             self.request.transport.abort()
-        return Spoiled()
+        return ConnectionAborted()
 
-    def _usage(self, answer: Answer) -> dict[str, object]:
-        return openai_api.usage(self.seen.tokens_in, len(answer.tokens), answer.cached)
+    def _usage(self, completion: Completion) -> dict[str, object]:
+        return openai_api.usage(self.record.tokens_in, len(completion.tokens), completion.cached)

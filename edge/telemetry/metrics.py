@@ -1,17 +1,16 @@
-"""The gateway's metrics: every name and every label's closed set, in one place.
+"""The gateway's Prometheus metrics and their allowed label values.
 
-Names are the reference's where it has them. `route` and `endpoint` labels are left out: a route is its
-cluster, and an endpoint is an address, which does not belong in a series. `grid.telemetry.metrics` turns
-unknown values into `other`.
+Names follow the reference implementation. There is no `route` label, since a route is its cluster, and no
+`endpoint` label, since addresses do not belong in series. Unknown label values become `other`.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 
-from edge.routing.bindings import Outcome as Binding
+from edge.routing.bindings import BindingOutcome as Binding
 from edge.routing.decision import Reason
-from edge.routing.overlay_store import Outcome as Reload
+from edge.routing.overlay_store import ReloadOutcome as Reload
 from edge.wire.faults import Cause
 from grid.contract.reasons import RejectReason
 from grid.telemetry.metrics import Cell, Label, Metrics, Reading
@@ -61,94 +60,139 @@ REFUSALS = (
 
 
 class EdgeMetrics:
-    """Counts of one process; they outlive every reload.
-
-    active: (listener,) -> requests being answered, as one number to be counted up and down.
-    """
+    """Process-wide metrics that survive reloads. `active` counts requests in flight per listener."""
 
     def __init__(self) -> None:
-        self.metrics = made = Metrics()
+        self.metrics = registry = Metrics()
         self.cluster = Label("cluster", {"none"})
         self.listener = Label("listener")
         method, status_class = Label("method", set(METHODS)), Label("status_class", set(CLASSES))
         cause = Label("cause", {str(cause) for cause in Cause})
 
-        self.requests = made.counter(
-            "praxis_http_requests_total", "Requests.", method, status_class, self.listener, self.cluster
+        self.requests = registry.counter(
+            "praxis_http_requests_total",
+            "HTTP requests handled.",
+            method,
+            status_class,
+            self.listener,
+            self.cluster,
         )
-        self.duration = made.histogram(
-            "praxis_http_request_duration_seconds", "From head to end.", status_class, self.cluster
+        self.duration = registry.histogram(
+            "praxis_http_request_duration_seconds",
+            "Time from the request head to the end of the response.",
+            status_class,
+            self.cluster,
         )
-        self.first_byte = made.histogram(
-            "praxis_upstream_first_byte_seconds", "From head to the upstream's head.", self.cluster
+        self.first_byte = registry.histogram(
+            "praxis_upstream_first_byte_seconds",
+            "Time from the request head to the upstream response head.",
+            self.cluster,
         )
-        self.first_token = made.histogram(
-            "praxis_first_token_seconds", "From head to an event stream's first event.", self.cluster
+        self.first_token = registry.histogram(
+            "praxis_first_token_seconds",
+            "Time from the request head to the first server-sent event.",
+            self.cluster,
         )
-        self.connect = made.histogram(
-            "praxis_upstream_connect_seconds", "Look-up, TCP and TLS of a connection made.", self.cluster
+        self.connect = registry.histogram(
+            "praxis_upstream_connect_seconds",
+            "Time to connect upstream, including DNS and TLS.",
+            self.cluster,
         )
-        self.tokens = made.counter(
+        self.tokens = registry.counter(
             "praxis_tokens_total",
-            "As answers say.",
+            "Tokens reported in response usage.",
             self.cluster,
             Label("direction", {"prompt", "completion"}),
         )
-        self.stream = made.histogram("praxis_stream_duration_seconds", "From head sent to end.", self.cluster)
+        self.stream = registry.histogram(
+            "praxis_stream_duration_seconds",
+            "Time from the response head to the end of the response.",
+            self.cluster,
+        )
         self.active: defaultdict[tuple[str, ...], Cell] = defaultdict(Cell)
-        made.gauge(
+        registry.gauge(
             "praxis_http_active_requests",
-            "Being answered.",
+            "Requests in flight.",
             self.listener,
             read=lambda: {key: cell.value for key, cell in self.active.items()},
         )
-        self.errors = made.counter("praxis_errors_total", "By family.", Label("type", set(ERRORS)))
-        self.refusals = made.counter("praxis_refusals_total", "By code.", Label("code", set(REFUSALS)))
-        self.overload = made.counter(
-            "praxis_overload_rejects_total", "Refused to stay alive.", Label("reason", set(OVERLOAD))
+        self.errors = registry.counter(
+            "praxis_errors_total", "Failed requests by error type.", Label("type", set(ERRORS))
         )
-        self.upstream = made.counter(
-            "praxis_upstream_requests_total", "Asked of upstreams.", self.cluster, status_class
+        self.refusals = registry.counter(
+            "praxis_refusals_total",
+            "Requests rejected by the gateway, by error code.",
+            Label("code", set(REFUSALS)),
         )
-        self.connect_failures = made.counter(
-            "praxis_upstream_connect_failures_total", "Nothing was sent.", self.cluster, cause
+        self.overload = registry.counter(
+            "praxis_overload_rejects_total",
+            "Requests shed because of overload.",
+            Label("reason", set(OVERLOAD)),
         )
-        self.trust_failures = made.counter(
-            "praxis_mtls_trust_failures_total", "Not who they should be.", Label("side", {"peer", "upstream"})
+        self.upstream = registry.counter(
+            "praxis_upstream_requests_total", "Requests sent upstream.", self.cluster, status_class
+        )
+        self.connect_failures = registry.counter(
+            "praxis_upstream_connect_failures_total",
+            "Upstream attempts that failed before sending the request.",
+            self.cluster,
+            cause,
+        )
+        self.trust_failures = registry.counter(
+            "praxis_mtls_trust_failures_total",
+            "TLS peers that failed verification or authorization.",
+            Label("side", {"peer", "upstream"}),
         )
         self.model, self.site = Label("model"), Label("site", {"none"})
-        self.decisions = made.counter(
-            "praxis_route_decisions_total", "Of the overlay.", Label("reason", set(map(str, Reason)))
+        self.decisions = registry.counter(
+            "praxis_route_decisions_total",
+            "Routing decisions by reason.",
+            Label("reason", set(map(str, Reason))),
         )
-        self.selections = made.counter(
-            "praxis_route_selections_total", "Sent to a candidate.", self.model, self.site
+        self.selections = registry.counter(
+            "praxis_route_selections_total", "Attempts routed to each model and site.", self.model, self.site
         )
-        self.failovers = made.counter(
-            "praxis_route_failovers_total", "Candidates that gave way, unsent.", self.model, self.site, cause
+        self.failovers = registry.counter(
+            "praxis_route_failovers_total",
+            "Failovers, by the candidate that failed.",
+            self.model,
+            self.site,
+            cause,
         )
-        self.affinity = made.counter(
-            "praxis_affinity_outcomes_total", "Of sessions.", Label("outcome", set(map(str, Binding)))
+        self.affinity = registry.counter(
+            "praxis_affinity_outcomes_total",
+            "Session binding lookups by outcome.",
+            Label("outcome", set(map(str, Binding))),
         )
-        self.overlays = made.counter(
-            "praxis_overlay_reloads_total", "Documents looked at.", Label("outcome", set(map(str, Reload)))
+        self.overlays = registry.counter(
+            "praxis_overlay_reloads_total",
+            "Overlay file reads by outcome.",
+            Label("outcome", set(map(str, Reload))),
         )
-        self.overlay_rejections = made.counter(
-            "praxis_overlay_rejections_total", "By reason.", Label("reason", set(map(str, RejectReason)))
+        self.overlay_rejections = registry.counter(
+            "praxis_overlay_rejections_total",
+            "Rejected overlays by reason.",
+            Label("reason", set(map(str, RejectReason))),
         )
-        self.reloads = made.counter(
+        self.reloads = registry.counter(
             "praxis_config_reloads_total",
-            "Of the configuration.",
+            "Configuration reloads by outcome.",
             Label("outcome", {"applied", "unchanged", "rejected"}),
         )
-        self.open_fds = made.gauge("praxis_process_open_fds", "File descriptors.")
-        self.resident_bytes = made.gauge("praxis_process_resident_bytes", "Resident memory.")
-        self.access_dropped = made.counter(
-            "praxis_access_log_dropped_total", "Lines of the log that nobody took."
+        self.open_fds = registry.gauge("praxis_process_open_fds", "Open file descriptors.")
+        self.resident_bytes = registry.gauge("praxis_process_resident_bytes", "Resident memory.")
+        self.access_dropped = registry.counter(
+            "praxis_access_log_dropped_total", "Log lines dropped because the output was slow or failed."
         )
 
-    def show_endpoints(self, known: Reading, healthy: Reading, panicking: Reading) -> None:
-        """Adds the endpoint gauges, read at each scrape: (cluster,) -> how many, and 1 while the unhealthy
-        ones are asked too. Once a process."""
-        self.metrics.gauge("praxis_upstream_total_endpoints", "Known.", self.cluster, read=known)
-        self.metrics.gauge("praxis_upstream_healthy_endpoints", "Asked.", self.cluster, read=healthy)
-        self.metrics.gauge("praxis_upstream_panic", "1 while all are asked.", self.cluster, read=panicking)
+    def register_endpoint_gauges(self, known: Reading, healthy: Reading, panicking: Reading) -> None:
+        """Register the per-cluster endpoint gauges, which are read at scrape time. Call once per process."""
+        self.metrics.gauge(
+            "praxis_upstream_total_endpoints", "Configured endpoints.", self.cluster, read=known
+        )
+        self.metrics.gauge(
+            "praxis_upstream_healthy_endpoints", "Healthy endpoints.", self.cluster, read=healthy
+        )
+        self.metrics.gauge(
+            "praxis_upstream_panic", "1 while the cluster is in panic mode.", self.cluster, read=panicking
+        )

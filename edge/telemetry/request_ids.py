@@ -1,4 +1,4 @@
-"""Ids for requests that came without one."""
+"""Generate request IDs."""
 
 from __future__ import annotations
 
@@ -7,20 +7,19 @@ from typing import Final
 _LOW: Final = tuple(f"{n:02x}" for n in range(256))
 
 
-class Ids:
-    """Ids nobody had before: the process's random *prefix*, 16 hex digits, and a count of 16 more."""
+class RequestIdGenerator:
+    """Unique IDs made of a random per-process prefix and a counter, 16 hex digits each."""
 
-    __slots__ = ("_before", "_count", "_prefix")
+    __slots__ = ("_count", "_high_digits", "_prefix")
 
     def __init__(self, prefix: str) -> None:
         self._prefix = prefix
         self._count = 0
-        self._before = f"{prefix}{0:014x}"
+        self._high_digits = f"{prefix}{0:014x}"
 
     def new(self) -> str:
-        """The next one."""
         self._count = count = self._count + 1
         low = count & 0xFF
         if not low:
-            self._before = f"{self._prefix}{count >> 8:014x}"
-        return self._before + _LOW[low]
+            self._high_digits = f"{self._prefix}{count >> 8:014x}"
+        return self._high_digits + _LOW[low]

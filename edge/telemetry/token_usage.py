@@ -1,7 +1,7 @@
-"""How many tokens an answer says it took: the `usage` object at the end of an OpenAI-shaped answer.
+"""Read token counts from the `usage` object at the end of an OpenAI-style response.
 
-Event streams have it in their last event but `[DONE]`, when the client asked for it; other answers usually as
-their last member. Only the end of an answer is looked at, and what is not there is not guessed.
+In an event stream it precedes `[DONE]` if the client requested it; otherwise it is usually the last member.
+Only the tail of the response is searched, and missing counts are not estimated.
 """
 
 from __future__ import annotations
@@ -13,47 +13,46 @@ _NAME: Final = b'"usage"'
 _IN: Final = re.compile(rb'"prompt_tokens"\s*:\s*([0-9]{1,9})')
 _OUT: Final = re.compile(rb'"completion_tokens"\s*:\s*([0-9]{1,9})')
 
-# As most servers write it, which is read without a pattern: vLLM with the total in between, others without.
+# Common layouts, parsed without a regex. vLLM puts the total between the two counts.
 _PROMPT: Final = b'"usage":{"prompt_tokens":'
 _TOTAL: Final = b',"total_tokens":'
 _COMPLETION: Final = b',"completion_tokens":'
-_MOST_DIGITS: Final = 9
+_MAX_DIGITS: Final = 9
 
 
 Tokens = tuple[int, int]
-"""Of the prompt and of the completion, as the answer says; 0 where there is none, as for embeddings."""
+"""(prompt, completion) token counts. Embeddings have 0 completion tokens."""
 
 
-def tokens(tail: bytes) -> Tokens | None:
-    """Of an answer that ends with *tail*; None when it does not say."""
+def parse_usage(tail: bytes) -> Tokens | None:
+    """Return the token counts in the *tail* of a response, or None if it has none."""
     at = tail.rfind(_NAME)
     if at < 0:
         return None
-    said = tail[at:]
-    if said.startswith(_PROMPT):
-        prompt, end = _number(said, len(_PROMPT))
-        if said[end : end + len(_TOTAL)] == _TOTAL:
-            end = _number(said, end + len(_TOTAL))[1]
+    usage = tail[at:]
+    if usage.startswith(_PROMPT):
+        prompt, end = _number(usage, len(_PROMPT))
+        if usage[end : end + len(_TOTAL)] == _TOTAL:
+            end = _number(usage, end + len(_TOTAL))[1]
         begin = end + len(_COMPLETION)
-        if said[end:begin] == _COMPLETION:
-            completion, end = _number(said, begin)
+        if usage[end:begin] == _COMPLETION:
+            completion, end = _number(usage, begin)
             if prompt >= 0 and completion >= 0:
                 return prompt, completion
-    found = _IN.search(said)
+    found = _IN.search(usage)
     if found is None:
         return None
-    out = _OUT.search(said)
+    out = _OUT.search(usage)
     return int(found[1]), 0 if out is None else int(out[1])
 
 
 def _number(text: bytes, at: int) -> tuple[int, int]:
-    """The number whose digits begin at *at*, and where they end; -1 when there are none, or more than a count
-    has."""
-    end, last, value = at, min(len(text), at + _MOST_DIGITS + 1), 0
+    """Parse the digits at *at* and return (value, end). The value is -1 for no digits or too many."""
+    end, last, value = at, min(len(text), at + _MAX_DIGITS + 1), 0
     while end < last:
         digit = text[end] - 0x30
         if digit < 0 or digit > 9:
             break
         value = value * 10 + digit
         end += 1
-    return (value if 0 < end - at <= _MOST_DIGITS else -1), end
+    return (value if 0 < end - at <= _MAX_DIGITS else -1), end

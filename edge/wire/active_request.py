@@ -1,56 +1,54 @@
-"""One request's turn on a client connection: its phases, and what is written for it.
+"""Drive one request through its handler's phases and start forwarding it.
 
-    begin ─► on_head ─► (body) ─► on_body ─► Forwarding ─► begin_reply, body*, end_reply
-                 └── answer ◄───────┴─────────────┴────────────── break_reply
+    begin ─► on_head ─► (read body) ─► on_body ─► Forwarder
 
-Everything due to one event is written at once, and nothing waits for more to come: head and first piece leave
-together, a chunk leaves as it arrives. `_over` runs exactly once, and so does the handler's on_end.
+Either phase can end the request with a local response.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from edge.wire.chunks import LAST_CHUNK, data_of
+from edge.wire.chunks import LAST_CHUNK, chunk_payloads
 from edge.wire.encoder import CONTINUE, chunk, reply_head
 from edge.wire.faults import End, LocalFault, RemoteFault
-from edge.wire.forwarder import Forwarding
-from edge.wire.framing import Until
+from edge.wire.forwarder import Forwarder
+from edge.wire.framing import BodyFraming
 from edge.wire.messages import Reply, Response
-from edge.wire.request_parser import Arriving
+from edge.wire.request_parser import IncomingRequest
 from edge.wire.sse import error_event, is_event_stream
 from edge.wire.timer_wheel import NEVER
 
 if TYPE_CHECKING:
-    from edge.wire.downstream import Downstream
+    from edge.wire.downstream import DownstreamConnection
 
-# Looked up once: on Python 3.11 a member of an Enum costs as much as a call.
+# On Python 3.11 an Enum member lookup costs as much as a call.
 _COMPLETE: Final = End.COMPLETE
-_LENGTH: Final = Until.LENGTH
-_HEAD: Final = Until.HEAD
+_LENGTH: Final = BodyFraming.LENGTH
+_HEAD: Final = BodyFraming.HEAD
 
 _TAIL_BYTES: Final = 1024
-"""Of a reply's last two pieces, kept to see how it ended; a usage event takes some 300."""
+"""Kept from each of the last two response pieces; a usage event takes about 300 bytes."""
 
 TOO_LARGE: Final = LocalFault(413, "request_too_large", "The request body is larger than allowed.")
 
 
-class Turn:
-    """request: being answered. handler: its decisions. wants_body: it has passed the head phase and waits."""
+class ActiveRequest:
+    """The response side of one request. `wants_body` is set while the request body is awaited."""
 
     __slots__ = (
-        "_before",
-        "_before_framed",
         "_chunked",
         "_downstream",
         "_ended",
         "_ends_by_close",
-        "_forwarding",
-        "_keep",
+        "_forwarder",
+        "_keep_alive",
         "_last",
         "_last_framed",
         "_limit",
         "_out",
+        "_previous",
+        "_previous_framed",
         "_sent",
         "_streams_events",
         "handler",
@@ -58,29 +56,29 @@ class Turn:
         "wants_body",
     )
 
-    def __init__(self, downstream: Downstream, request: Arriving) -> None:
+    def __init__(self, downstream: DownstreamConnection, request: IncomingRequest) -> None:
         self._downstream = downstream
         self.request = request
         self.handler = downstream.listener.service.open(request, downstream.peer)
         self._out: list[bytes] = []
-        self._forwarding: Forwarding | None = None
+        self._forwarder: Forwarder | None = None
         self.wants_body = self._chunked = self._ends_by_close = False
-        self._keep = self._streams_events = self._ended = False
-        self._before = self._last = b""
-        self._before_framed = self._last_framed = False
+        self._keep_alive = self._streams_events = self._ended = False
+        self._previous = self._last = b""
+        self._previous_framed = self._last_framed = False
         self._sent = self._limit = 0
 
     @property
     def paused(self) -> bool:
-        """The client does not keep up."""
+        """Whether the client is reading too slowly."""
         return self._downstream.paused
 
     def begin(self) -> None:
-        """The head phase, and the body phase too when the body is already there."""
+        """Run the head phase, and the body phase too if the body is complete."""
         handler, request, limits = self.handler, self.request, self._downstream.listener.limits
         response = handler.on_head()
         if response is not None:
-            self.answer(response)
+            self.respond(response)
             return
         self._limit = limit = min(handler.body_limit, limits.body_bytes)
         if request.complete and request.received <= limit:
@@ -89,32 +87,32 @@ class Turn:
         self.wants_body = True
         if request.expects_continue and not request.received and request.declared_length <= limit:
             self._downstream.write(CONTINUE)
-        self.more()
+        self.on_body_data()
 
-    def more(self) -> None:
-        """More of the body, or its end, or what is wrong with it."""
+    def on_body_data(self) -> None:
+        """Check the body received so far, and run the body phase once it is complete."""
         request = self.request
         if request.fault is not None:
-            self.answer(self.handler.refuse(request.fault))
+            self.respond(self.handler.refuse(request.fault))
         elif max(request.declared_length, request.received) > self._limit:
-            self.answer(self.handler.refuse(TOO_LARGE))
+            self.respond(self.handler.refuse(TOO_LARGE))
         elif request.complete:
             self.wants_body = False
             self._proceed()
 
     def refuse(self, fault: LocalFault) -> None:
-        """Something went wrong while the body was awaited."""
-        self.answer(self.handler.refuse(fault))
+        """Reject the request while its body is being read."""
+        self.respond(self.handler.refuse(fault))
 
-    def answer(self, response: Response) -> None:
-        """Write a whole answer made here."""
+    def respond(self, response: Response) -> None:
+        """Write a complete local response."""
         self.wants_body = False
-        self._forwarding = None
+        self._forwarder = None
         engine = self._downstream.listener.engine
         fields = [(b"date", engine.date()), *response.fields]
         reply = Reply(response.status, fields, local=True)
         self.handler.on_reply(reply)
-        self._keep = not response.close and self._downstream.may_keep(self.request)
+        self._keep_alive = not response.close and self._downstream.can_keep_alive(self.request)
         bodiless = reply.status in (204, 304)
         framing = b"" if bodiless else b"content-length: %d\r\n" % len(response.body)
         self._out = reply_head(reply, framing + self._connection_line())
@@ -122,52 +120,52 @@ class Turn:
             self._out.append(response.body)
             self._sent = len(response.body)
         self._flush()
-        self._over(_COMPLETE)
+        self._finish(_COMPLETE)
 
-    def gone(self, end: End) -> None:
-        """The client is gone, or is cut: end the work for it."""
-        if self._forwarding is not None:
-            self._forwarding.cancel()
-        self._keep = False
-        self._over(end)
+    def cancel(self, end: End) -> None:
+        """Cancel the request because the client left or is being disconnected."""
+        if self._forwarder is not None:
+            self._forwarder.cancel()
+        self._keep_alive = False
+        self._finish(end)
 
-    def crashed(self) -> None:
-        """A bug on our side: end the connection, which ends this turn."""
-        self._downstream.cut()
+    def on_internal_error(self) -> None:
+        """Abort the client connection after a bug in the gateway."""
+        self._downstream.abort()
 
     def pause(self) -> None:
-        """The client does not keep up: neither must the upstream."""
-        if self._forwarding is not None:
-            self._forwarding.pause()
+        """Stop reading from the upstream while the client is slow."""
+        if self._forwarder is not None:
+            self._forwarder.pause()
 
     def resume(self) -> None:
-        """It keeps up again."""
-        if self._forwarding is not None:
-            self._forwarding.resume()
+        """Resume reading from the upstream."""
+        if self._forwarder is not None:
+            self._forwarder.resume()
 
-    # The upstream's side, through Forwarding.
+    # Called by the forwarder.
 
-    def begin_reply(self, reply: Reply, until: Until | None, length: bytes | None) -> None:
-        """The upstream's head; it leaves with the next flush."""
+    def begin_reply(self, reply: Reply, until: BodyFraming | None, length: bytes | None) -> None:
+        """Run the reply filters and queue the response head for the next write."""
         self.handler.on_reply(reply)
         request = self.request
-        self._keep = self._downstream.may_keep(request)
+        self._keep_alive = self._downstream.can_keep_alive(request)
         if until is _LENGTH or (until is _HEAD and length is not None and reply.status != 204):
             framing = b"content-length: %b\r\n" % (length or b"0")
         elif until is _HEAD:
             framing = b""
         else:
             framing = self._begin_open_ended(reply)
-        if not self._keep or not request.minor:
+        if not self._keep_alive or not request.minor:
             framing += self._connection_line()
         self._out = reply_head(reply, framing)
 
     def stream(self, pieces: list[bytes]) -> None:
-        """Pieces of the upstream's body, with its head if that is still due: they leave at once."""
+        """Write body data immediately, with the head if it is still queued."""
         out = self._out
         if pieces:
             piece = pieces[0] if len(pieces) == 1 else b"".join(pieces)
-            self._note(piece)
+            self._track(piece)
             if self._chunked:
                 piece = b"%x\r\n%b\r\n" % (len(piece), piece)
             if not out:
@@ -176,12 +174,12 @@ class Turn:
             out.append(piece)
         self._flush()
 
-    def pass_on(self, chunks: bytes, data_bytes: int) -> None:
-        """*chunks* is chunks of the upstream's body, whole and nothing else, with so much data in them."""
+    def forward_chunks(self, chunks: bytes, data_bytes: int) -> None:
+        """Forward complete upstream chunks that carry *data_bytes* of payload."""
         if not self._chunked:
-            self.stream(data_of(chunks))
+            self.stream(chunk_payloads(chunks))
             return
-        self._note_chunks(chunks, data_bytes)
+        self._track_chunks(chunks, data_bytes)
         if self._out:
             self._out.append(chunks)
             self._flush()
@@ -189,21 +187,21 @@ class Turn:
             self._downstream.write(chunks)
 
     def end_chunks(self, chunks: bytes, data_bytes: int) -> None:
-        """As `pass_on`, with the last chunk behind them: the upstream's body is whole."""
+        """Forward chunks that include the final one, and finish the request."""
         if not self._chunked:
-            self.end_reply(data_of(chunks))
+            self.end_reply(chunk_payloads(chunks))
             return
         if data_bytes:
-            self._note_chunks(chunks, data_bytes)
+            self._track_chunks(chunks, data_bytes)
         self._out.append(chunks)
         self._flush()
-        self._over(_COMPLETE)
+        self._finish(_COMPLETE)
 
     def end_reply(self, pieces: list[bytes]) -> None:
-        """The upstream's body is whole, with *pieces* as its last ones: all that is due leaves at once."""
+        """Write the last body data and finish the request."""
         out = self._out
         for piece in pieces:
-            self._note(piece)
+            self._track(piece)
         if self._chunked:
             if pieces:
                 out.append(chunk(b"".join(pieces)))
@@ -212,41 +210,43 @@ class Turn:
             out += pieces
         if out:
             self._downstream.write(out[0] if len(out) == 1 else b"".join(out))
-        self._over(_COMPLETE)
+        self._finish(_COMPLETE)
 
-    def _note(self, piece: bytes) -> None:
-        """Count a piece of the body, and keep the end of it."""
+    def _track(self, piece: bytes) -> None:
+        """Count a piece of the body and keep its tail."""
         if not self._sent and self._streams_events:
             self.handler.on_first_event()
         self._sent += len(piece)
-        self._before, self._before_framed = self._last, self._last_framed
+        self._previous, self._previous_framed = self._last, self._last_framed
         self._last, self._last_framed = piece if len(piece) <= _TAIL_BYTES else piece[-_TAIL_BYTES:], False
 
-    def _note_chunks(self, chunks: bytes, data_bytes: int) -> None:
-        """The same for whole chunks, which are only taken apart when the end of the reply is asked for."""
+    def _track_chunks(self, chunks: bytes, data_bytes: int) -> None:
+        """Count framed chunks and keep their tail, decoding it only when needed."""
         if len(chunks) > _TAIL_BYTES:
-            self._note(b"".join(data_of(chunks)))
+            self._track(b"".join(chunk_payloads(chunks)))
             return
         if not self._sent and self._streams_events:
             self.handler.on_first_event()
         self._sent += data_bytes
-        self._before, self._before_framed = self._last, self._last_framed
+        self._previous, self._previous_framed = self._last, self._last_framed
         self._last, self._last_framed = chunks, True
 
     def break_reply(self, fault: RemoteFault) -> None:
-        """The upstream broke after its head was passed on: the client must see that this is not the whole."""
+        """End a response whose upstream failed midway, so that the client sees it as incomplete."""
         response = self.handler.on_failed(fault)
         event = (
-            error_event(response.body, _plain(self._last, self._last_framed)) if self._streams_events else b""
+            error_event(response.body, _payload(self._last, self._last_framed))
+            if self._streams_events
+            else b""
         )
         if event and self.request.method != b"HEAD":
             self._out.append(chunk(event) if self._chunked else event)
         self._flush()
-        self._keep = False
-        self._over(End.UPSTREAM_BROKE, reset=self._ends_by_close and not event)
+        self._keep_alive = False
+        self._finish(End.UPSTREAM_BROKE, reset=self._ends_by_close and not event)
 
     def _flush(self) -> None:
-        """Write what is due, in one piece: each write of its own would cost a system call."""
+        """Write the queued output with one system call."""
         out, self._out = self._out, []
         if out:
             self._downstream.write(b"".join(out))
@@ -254,37 +254,37 @@ class Turn:
     def _proceed(self) -> None:
         outcome = self.handler.on_body()
         if isinstance(outcome, Response):
-            self.answer(outcome)
+            self.respond(outcome)
             return
         downstream = self._downstream
-        downstream.deadline = NEVER  # the client's clock stops, the upstream's runs
-        forwarding = self._forwarding = Forwarding(self, downstream.listener.engine, outcome)
-        forwarding.attempt()
+        downstream.deadline = NEVER  # upstream timeouts apply from here
+        forwarder = self._forwarder = Forwarder(self, downstream.listener.engine, outcome)
+        forwarder.attempt()
 
     def _begin_open_ended(self, reply: Reply) -> bytes:
-        """Nobody knows yet how long the body is: chunks, or for HTTP/1.0 everything until the close."""
+        """Frame a body of unknown length: chunked, or close-delimited for HTTP/1.0."""
         self._chunked = self.request.minor > 0
         self._ends_by_close = not self._chunked
-        self._keep = self._keep and self._chunked
+        self._keep_alive = self._keep_alive and self._chunked
         self._streams_events = is_event_stream(reply.get(b"content-type"))
         return b"transfer-encoding: chunked\r\n" if self._chunked else b""
 
     def _connection_line(self) -> bytes:
-        if not self._keep:
+        if not self._keep_alive:
             return b"connection: close\r\n"
         return b"" if self.request.minor else b"connection: keep-alive\r\n"
 
-    def _over(self, end: End, *, reset: bool = False) -> None:
+    def _finish(self, end: End, *, reset: bool = False) -> None:
         if self._ended:
             return
         self._ended = True
-        self._forwarding = None
-        tail = _plain(self._last, self._last_framed)
-        if self._before:
-            tail = _plain(self._before, self._before_framed) + tail
+        self._forwarder = None
+        tail = _payload(self._last, self._last_framed)
+        if self._previous:
+            tail = _payload(self._previous, self._previous_framed) + tail
         self.handler.on_end(end, self._sent, tail)
-        self._downstream.turn_over(keep=self._keep, reset=reset)
+        self._downstream.on_request_done(keep=self._keep_alive, reset=reset)
 
 
-def _plain(piece: bytes, is_framed: bool) -> bytes:
-    return b"".join(data_of(piece)) if is_framed else piece
+def _payload(piece: bytes, is_framed: bool) -> bytes:
+    return b"".join(chunk_payloads(piece)) if is_framed else piece

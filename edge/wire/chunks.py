@@ -1,9 +1,8 @@
-"""Whole chunks of a body, found without the parser when a read holds nothing else.
+"""Fast path for reads that contain only complete HTTP chunks, as most event stream reads do.
 
-A stream of events is mostly that: one read, one chunk, written plainly. Such a read leaves the parser where
-it was, between two chunks, so it need not be shown it, and can be passed on as it is. What is accepted here
-is a small part of what the parser accepts and means the same: a size without leading zeros, no extension, its
-data, CRLF. All else goes to the parser (RFC 9112, 7.1).
+Such a read would leave the parser between two chunks, where it already is, so it can be forwarded unparsed.
+Only a strict subset of RFC 9112, 7.1 qualifies: a size without leading zeros or extensions, data and CRLF.
+Everything else goes to the parser.
 """
 
 from __future__ import annotations
@@ -12,17 +11,16 @@ from typing import Final
 
 LAST_CHUNK: Final = b"0\r\n\r\n"
 
-_MOST_DIGITS: Final = 5  # more than one read holds
+_MAX_DIGITS: Final = 5  # enough for any length that fits in one read
 _CR: Final = 0x0D
 _LF: Final = 0x0A
 
 
-def past_chunks(read: bytes, at: int) -> tuple[int, int]:
-    """Where the whole, plainly written chunks end that begin at *at*, and how many bytes of data are in
-    them."""
+def scan_chunks(read: bytes, at: int) -> tuple[int, int]:
+    """Skip the complete, simple chunks starting at *at*; return their end and their payload size."""
     end, data_bytes = len(read), 0
     while at < end:
-        begin, size = _begin(read, at)
+        begin, size = _parse_size_line(read, at)
         after = begin + size
         if size == 0 or after + 2 > end or read[after] != _CR or read[after + 1] != _LF:
             break
@@ -31,23 +29,21 @@ def past_chunks(read: bytes, at: int) -> tuple[int, int]:
     return at, data_bytes
 
 
-def data_of(chunks: bytes) -> list[bytes]:
-    """The data of each, when *chunks* is nothing but chunks that `past_chunks` has passed; the last chunk,
-    which has none, may stand behind them."""
+def chunk_payloads(chunks: bytes) -> list[bytes]:
+    """Return the payloads of chunks that `scan_chunks` accepted, ignoring a final empty chunk."""
     found: list[bytes] = []
-    begin, size = _begin(chunks, 0)
+    begin, size = _parse_size_line(chunks, 0)
     while size:
         after = begin + size
         found.append(chunks[begin:after])
-        begin, size = _begin(chunks, after + 2)
+        begin, size = _parse_size_line(chunks, after + 2)
     return found
 
 
-def _begin(read: bytes, at: int) -> tuple[int, int]:
-    """Where the data begins of the chunk that begins at *at*, and its size; 0 for the last chunk, and for one
-    that is not written plainly."""
+def _parse_size_line(read: bytes, at: int) -> tuple[int, int]:
+    """Return (payload start, size) of the chunk at *at*. The size is 0 for a final or unusual chunk."""
     digits, size, end = at, 0, len(read)
-    last = min(at + _MOST_DIGITS, end)
+    last = min(at + _MAX_DIGITS, end)
     while digits < last:
         byte = read[digits]
         if 0x30 <= byte <= 0x39:
@@ -64,3 +60,8 @@ def _begin(read: bytes, at: int) -> tuple[int, int]:
     begin = digits + 2
     is_plain = begin <= end and read[digits] == _CR and read[digits + 1] == _LF
     return (begin, size) if is_plain else (at, 0)
+
+
+# Former names, kept for compatibility.
+past_chunks = scan_chunks
+data_of = chunk_payloads

@@ -1,8 +1,7 @@
-"""Where an endpoint is: its name is looked up once for all who want to know meanwhile.
+"""DNS resolution that shares one lookup among concurrent callers. Results are not cached.
 
-The system's resolver works in a few threads that everybody shares, and a name server that does not answer
-keeps one of them for many seconds. If each request and each probe asked for itself, one dead name would soon
-keep every other one from being looked up. Nothing is remembered: an answer is as old as the question.
+The system resolver runs in a small thread pool. Without sharing, requests for one unresponsive name would
+occupy every thread and block all other lookups.
 """
 
 from __future__ import annotations
@@ -14,41 +13,41 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 LookUp = Callable[[str], Awaitable[tuple[str, ...]]]
-"""Name -> its addresses, the preferred one first. Raises OSError, or ValueError for what can be no name."""
+"""Resolves a name to addresses, preferred first. Raises OSError, or ValueError for an invalid name."""
 
 
-async def ask_system(name: str) -> tuple[str, ...]:
+async def system_lookup(name: str) -> tuple[str, ...]:
     found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
     return tuple(dict.fromkeys(str(address[0]) for *_, address in found))
 
 
-class Names:
-    def __init__(self, look_up: LookUp = ask_system) -> None:
+class DnsResolver:
+    def __init__(self, look_up: LookUp = system_lookup) -> None:
         self._look_up = look_up
-        self._asked: dict[str, asyncio.Task[tuple[str, ...]]] = {}
+        self._pending: dict[str, asyncio.Task[tuple[str, ...]]] = {}
 
     async def addresses(self, host: str) -> tuple[str, ...]:
-        """At least one. Raises OSError. Whoever is cancelled leaves the question to the others."""
+        """Return at least one address or raise OSError. Cancelling a caller leaves the lookup running."""
         if _is_address(host):
             return (host,)
-        asked = self._asked.get(host)
-        if asked is None:
-            asked = self._asked[host] = asyncio.get_running_loop().create_task(self._ask(host))
-            asked.add_done_callback(partial(self._forget, host))
-        found = await asyncio.shield(asked)
+        pending = self._pending.get(host)
+        if pending is None:
+            pending = self._pending[host] = asyncio.get_running_loop().create_task(self._resolve(host))
+            pending.add_done_callback(partial(self._forget, host))
+        found = await asyncio.shield(pending)
         if not found:
             raise OSError("the name could not be looked up")
         return found
 
-    async def _ask(self, host: str) -> tuple[str, ...]:
-        """Nothing for a failure: when it comes, nobody may be waiting any more to take an exception."""
+    async def _resolve(self, host: str) -> tuple[str, ...]:
+        """Return no addresses on failure, since no caller may be left to receive an exception."""
         try:
             return await self._look_up(host)
         except (OSError, ValueError):
             return ()
 
     def _forget(self, host: str, _: object) -> None:
-        del self._asked[host]
+        del self._pending[host]
 
 
 def _is_address(host: str) -> bool:

@@ -1,4 +1,4 @@
-"""Heads and chunks as bytes: what is written to upstreams and clients."""
+"""Encode HTTP/1.1 heads and chunks."""
 
 from __future__ import annotations
 
@@ -6,27 +6,25 @@ from email.utils import formatdate
 from http import HTTPStatus
 from typing import Any, Final
 
-from edge.wire.messages import Reply, Request, Sent
+from edge.wire.messages import Reply, Request, RequestHeaderCache
 
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _CRLF: Final = b"\r\n"
 
 _REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
 STATUS_LINES: Final = {n: b"HTTP/1.1 %d %b\r\n" % (n, _REASONS.get(n, b"Status")) for n in range(200, 600)}
-"""By status. The upstream's own phrase is not passed on: it means nothing and may hold
-anything."""
+"""The upstream's reason phrase is not forwarded, since it is meaningless and untrusted."""
 
 _BODILESS: Final = frozenset((b"GET", b"HEAD", b"OPTIONS", b"DELETE"))
 
 
 def host_line(authority: str) -> bytes:
-    """The part of a request's head that is the same for a whole cluster, from the version on, without its
-    last CRLF."""
+    """Encode the per-cluster part of a request head: version, Host and Via, without the final CRLF."""
     return f" HTTP/1.1\r\nhost: {authority}\r\nvia: 1.1 praxis".encode("ascii")
 
 
 def request_head(request: Request, prefix: bytes) -> list[bytes]:
-    """The head that goes to an upstream, in pieces; *prefix* is its cluster's `host_line`."""
+    """Encode an upstream request head as a list of pieces. *prefix* is the cluster's `host_line`."""
     lines = [b"%b %b%b\r\n" % (request.method, request.target, prefix)]
     sent = request.sent
     if sent is None:
@@ -41,8 +39,8 @@ def request_head(request: Request, prefix: bytes) -> list[bytes]:
     return lines
 
 
-def _add_fields(lines: list[bytes], fields: dict[bytes, bytes], sent: Sent) -> None:
-    """What *sent* has of them as one line; it keeps only what stays the same."""
+def _add_fields(lines: list[bytes], fields: dict[bytes, bytes], sent: RequestHeaderCache) -> None:
+    """Append the headers, reusing the cached encoding of those that are unchanged."""
     if sent.is_new:
         sent.keep(list(fields), list(fields.values()))
         lines.append(sent.text)
@@ -63,12 +61,11 @@ def _add_fields(lines: list[bytes], fields: dict[bytes, bytes], sent: Sent) -> N
 
 
 def reply_head(reply: Reply, framing: bytes) -> list[bytes]:
-    """The head that goes to the client, in pieces. *framing*: the lines that say where the body ends and what
-    becomes of the connection, whole with their CRLF."""
+    """Encode a response head as pieces. *framing* holds the complete length and Connection lines."""
     fields, passed = reply.fields, reply.passed
     lines = [STATUS_LINES[reply.status]]
     at = 0
-    if passed is not None and _begin_with(fields, passed.pairs):
+    if passed is not None and _starts_with(fields, passed.pairs):
         lines.append(passed.text)
         at = len(passed.pairs)
     for name, value in fields[at:]:
@@ -80,8 +77,8 @@ def reply_head(reply: Reply, framing: bytes) -> list[bytes]:
     return lines
 
 
-def _begin_with(fields: list[Any], pairs: list[Any]) -> bool:
-    """Any: a compiler that knew of pairs would look at copies, and find none to be the same."""
+def _starts_with(fields: list[Any], pairs: list[Any]) -> bool:
+    """Compare a prefix by identity. The items are Any because mypyc would copy typed tuples."""
     at, count = 0, len(pairs)
     if len(fields) < count:
         return False
@@ -93,10 +90,10 @@ def _begin_with(fields: list[Any], pairs: list[Any]) -> bool:
 
 
 def chunk(data: bytes) -> bytes:
-    """One chunk; empty for no data, since an empty chunk would end the body."""
+    """Encode one chunk. Empty data gives no bytes, since an empty chunk would end the body."""
     return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
 
 
 def date(wall_s: float) -> bytes:
-    """A Date field's value (RFC 9110, 5.6.7)."""
+    """Format a Date header value (RFC 9110, 5.6.7)."""
     return formatdate(wall_s, usegmt=True).encode()

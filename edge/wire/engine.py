@@ -1,11 +1,11 @@
-"""The engine's shell: one loop, one wheel of deadlines, one group of dials for all listeners and clusters.
+"""The proxy engine: it owns the listeners and upstream connections of one event loop.
 
     async with Engine() as engine:
         listener = await engine.listen(service, "127.0.0.1", 8080)
         ...
         await listener.drain(within_s=30)
 
-Leaving the block ends everything that is still open.
+Leaving the block closes everything that is still open.
 """
 
 from __future__ import annotations
@@ -21,52 +21,50 @@ from functools import partial
 from types import TracebackType
 from typing import Final, Protocol, Self
 
-from edge.wire.dns import Names
+from edge.wire.dns import DnsResolver
 from edge.wire.encoder import date
 from edge.wire.faults import Cause
 from edge.wire.handler import Service
 from edge.wire.limits import Limits
 from edge.wire.listener import Listener
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
-from edge.wire.timer_wheel import TICK_S, Wheel
-from edge.wire.tls_transport import Secure, as_protocol
-from edge.wire.transports import doors, in_words
-from edge.wire.upstream import Upstream
+from edge.wire.timer_wheel import TICK_S, TimerWheel
+from edge.wire.tls_transport import TlsTransport, as_protocol
+from edge.wire.transports import describe_error, duplicate_sockets
+from edge.wire.upstream import UpstreamConnection
 
 log = logging.getLogger(__name__)
 
 _BACKLOG: Final = 4096
-_STILL_S: Final = 0.5
-_TELL_S: Final = 10.0
-"""Between two lines about one endpoint that cannot be reached."""
+_PAUSE_S: Final = 0.5
+_LOG_INTERVAL_S: Final = 10.0
+"""Minimum interval between log lines about one unreachable endpoint."""
 
-_OURS: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
-"""What this machine lacks, descriptors or memory: no failure of an upstream."""
+_LOCAL_ERRNOS: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
+"""Local shortages of descriptors or memory, which do not count as upstream failures."""
 
 
-class Dialling(Protocol):
-    """Who asked for a connection."""
+class ConnectCallbacks(Protocol):
+    """Receives the outcome of a connection attempt."""
 
-    def dialled(self, upstream: Upstream) -> None:
-        """It is there, TLS included."""
+    def on_connected(self, upstream: UpstreamConnection) -> None:
+        """Use the new connection, whose TLS handshake is complete."""
 
-    def not_dialled(self, cause: Cause) -> None:
-        """It could not be made; nothing was sent."""
+    def on_connect_failed(self, cause: Cause) -> None:
+        """Handle a failed connection attempt; nothing was sent."""
 
-    def crashed(self) -> None:
-        """One of the two calls above raised: end the request somehow."""
+    def on_internal_error(self) -> None:
+        """Abort the request after a connection callback raised."""
 
 
 class Engine:
-    """upstreams: every open upstream connection, idle ones included. listeners: those not yet closed. reads:
-    how often a connection gave bytes. busy_polling: while they do, ask for more instead of sleeping; may be
-    assigned at any time. is_polling: it does now."""
+    """A dispatcher with its open listeners and its upstream connector."""
 
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
         self.now = self.loop.time
-        self.wheel = Wheel(self.now())
-        self.upstreams: set[Upstream] = set()
+        self.wheel = TimerWheel(self.now())
+        self.upstreams: set[UpstreamConnection] = set()
         self.listeners: set[Listener] = set()
         self._group = asyncio.TaskGroup()
         self._dials: set[asyncio.Task[None]] = set()
@@ -76,7 +74,7 @@ class Engine:
         self.is_polling = False
         self._ticking: asyncio.TimerHandle | None = None
         self._date = (0, b"")
-        self._names = Names()
+        self._resolver = DnsResolver()
         self._has_waited = False
 
     async def __aenter__(self) -> Self:
@@ -87,7 +85,7 @@ class Engine:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        # The group is told of no error, so that one raised in the block comes out as it is.
+        # Do not pass the error to the task group, which would wrap it in an ExceptionGroup.
         for listener in tuple(self.listeners):
             listener.close()
         for upstream in tuple(self.upstreams):
@@ -97,7 +95,7 @@ class Engine:
         for dial in self._dials:
             dial.cancel()
         await self._group.__aexit__(None, None, None)
-        await asyncio.sleep(0)  # aborted transports tell their protocols in the next turn of the loop
+        await asyncio.sleep(0)  # aborted transports notify their protocols in the next loop iteration
 
     async def listen(
         self,
@@ -107,74 +105,82 @@ class Engine:
         *,
         limits: Limits | None = None,
         tls: ssl.SSLContext | None = None,
-        vets: Callable[[ssl.SSLObject], bool] | None = None,
+        verify_session: Callable[[ssl.SSLObject], bool] | None = None,
         max_connections: int | None = None,
-        beside: Listener | None = None,
+        share_with: Listener | None = None,
     ) -> Listener:
-        """A listener that accepts connections now. vets: asked after each handshake; False closes the
-        connection. beside: an open one whose address it shares, so that one can follow the other with nobody
-        turned away between. Raises OSError when the address cannot be had."""
-        listener = Listener(self, service, limits or Limits(), max_connections, vets)
+        """Open a listener. Raises OSError if the address cannot be bound.
+
+        verify_session: called after each TLS handshake; False closes the connection.
+        share_with: a listener whose socket is shared, so that replacing it refuses no connection.
+        """
+        listener = Listener(self, service, limits or Limits(), max_connections, verify_session)
         if tls is not None:
-            listener.accepts = partial(listener.accept_secure, tls)
-        shared = doors(beside.server) if beside is not None and beside.server is not None else ()
+            listener.protocol_factory = partial(listener.accept_secure, tls)
+        shared = (
+            duplicate_sockets(share_with.server)
+            if share_with is not None and share_with.server is not None
+            else ()
+        )
         if shared:
             listener.server = await self.loop.create_server(
-                listener.accepts, sock=shared[0], backlog=_BACKLOG
+                listener.protocol_factory, sock=shared[0], backlog=_BACKLOG
             )
         else:
-            listener.server = await self.loop.create_server(listener.accepts, host, port, backlog=_BACKLOG)
+            listener.server = await self.loop.create_server(
+                listener.protocol_factory, host, port, backlog=_BACKLOG
+            )
         self.listeners.add(listener)
         return listener
 
-    def dial(self, cluster: Cluster, endpoint: Endpoint, asker: Dialling) -> asyncio.Task[None]:
-        """Begin to connect; *asker* is told the outcome, unless the task is cancelled first."""
-        task = self._group.create_task(self._dial(cluster, endpoint, asker))
+    def dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> asyncio.Task[None]:
+        """Start connecting. *callbacks* receives the outcome unless the task is cancelled."""
+        task = self._group.create_task(self._dial(cluster, endpoint, callbacks))
         self._dials.add(task)
         task.add_done_callback(self._dials.discard)
         return task
 
     def date(self) -> bytes:
-        """The Date field's value for now, made once a second."""
+        """Return the Date header value, cached per second."""
         wall_s = int(time.time())
         if self._date[0] != wall_s:
             self._date = (wall_s, date(wall_s))
         return self._date[1]
 
-    async def _dial(self, cluster: Cluster, endpoint: Endpoint, asker: Dialling) -> None:
-        outcome = await self._outcome(cluster, endpoint)
+    async def _dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> None:
+        outcome = await self._try_connect(cluster, endpoint)
         try:
-            if isinstance(outcome, Upstream):
-                asker.dialled(outcome)
+            if isinstance(outcome, UpstreamConnection):
+                callbacks.on_connected(outcome)
             else:
-                asker.not_dialled(outcome)
-        except Exception:  # a bug in one request's handling must not end the group, and all others with it
+                callbacks.on_connect_failed(outcome)
+        except Exception:  # a bug in one request must not cancel the whole task group
             log.exception("a request's handling failed after a dial")
-            asker.crashed()
+            callbacks.on_internal_error()
 
-    async def _outcome(self, cluster: Cluster, endpoint: Endpoint) -> Upstream | Cause:
+    async def _try_connect(self, cluster: Cluster, endpoint: Endpoint) -> UpstreamConnection | Cause:
         try:
             upstream = await self._connect(cluster, endpoint)
         except (OSError, ValueError) as error:
-            endpoint.trouble = in_words(error)
-            if self.now() - endpoint.told_at >= _TELL_S:
-                endpoint.told_at = self.now()
-                facts = {"cluster": cluster.name, "upstream": str(endpoint), "reason": endpoint.trouble}
+            endpoint.last_error = describe_error(error)
+            if self.now() - endpoint.logged_at >= _LOG_INTERVAL_S:
+                endpoint.logged_at = self.now()
+                facts = {"cluster": cluster.name, "upstream": str(endpoint), "reason": endpoint.last_error}
                 log.warning("cannot connect", extra=facts)
             return _cause(error)
-        except Exception:  # nor may an endpoint we cannot deal with
+        except Exception:  # a bug in one request must not cancel the whole task group
             log.exception("a connection could not be tried")
             return Cause.REFUSED
-        endpoint.trouble = ""
+        endpoint.last_error = ""
         return upstream
 
-    async def _connect(self, cluster: Cluster, endpoint: Endpoint) -> Upstream:
-        tls, upstream = cluster.tls, Upstream(self, cluster, endpoint)
-        began_at = time.monotonic()  # the loop's own time stands still while it works
+    async def _connect(self, cluster: Cluster, endpoint: Endpoint) -> UpstreamConnection:
+        tls, upstream = cluster.tls, UpstreamConnection(self, cluster, endpoint)
+        began_at = time.monotonic()  # the loop's clock is cached within an iteration
         try:
             async with asyncio.timeout(cluster.timeouts.connect_s):
                 if tls is None:
-                    await self._reach(endpoint, lambda: upstream)
+                    await self._connect_tcp(endpoint, lambda: upstream)
                 else:
                     await self._connect_secure(upstream, tls)
         except BaseException:
@@ -184,36 +190,41 @@ class Engine:
             cluster.connected(time.monotonic() - began_at)
         return upstream
 
-    async def _reach(self, endpoint: Endpoint, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
-        """Connect to the first of its addresses that takes it. Raises OSError."""
-        *others, last = await self._names.addresses(endpoint.host)
+    async def _connect_tcp(self, endpoint: Endpoint, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
+        """Connect to the first address that accepts. Raises OSError."""
+        *others, last = await self._resolver.addresses(endpoint.host)
         for address in others:
             with suppress(OSError):
                 await self.loop.create_connection(protocol, address, endpoint.port)
                 return
         await self.loop.create_connection(protocol, last, endpoint.port)
 
-    async def _connect_secure(self, upstream: Upstream, tls: UpstreamTls) -> None:
-        shaken: asyncio.Future[None] = self.loop.create_future()
-        secure = Secure(upstream, tls.context(), self.wheel, partial(_settle, shaken), tls.server_name)
+    async def _connect_secure(self, upstream: UpstreamConnection, tls: UpstreamTls) -> None:
+        handshake: asyncio.Future[None] = self.loop.create_future()
+        secure = TlsTransport(
+            upstream, tls.context(), self.wheel, partial(_resolve_handshake, handshake), tls.server_name
+        )
         try:
-            await self._reach(upstream.endpoint, lambda: as_protocol(secure))
-            await shaken
+            await self._connect_tcp(upstream.endpoint, lambda: as_protocol(secure))
+            await handshake
         except BaseException:
-            if shaken.cancel() or shaken.cancelled():  # else it ends by itself, with an alert
+            if handshake.cancel() or handshake.cancelled():  # otherwise it closes itself with an alert
                 secure.abort()
             raise
 
     def _tick(self) -> None:
-        """After the process stood still (a paused machine), what has come meanwhile is read before anybody's
-        time is up: the loop looks at its timers first."""
+        """Advance the timers and update busy polling.
+
+        The loop runs timers before I/O. After a process pause, skip one tick so that pending input is read
+        before any timeout fires.
+        """
         now = self.now()
-        stood_still = now - self.wheel.now > _STILL_S and not self._has_waited
-        self._has_waited = stood_still
-        if stood_still:
-            self.wheel.wait(now)
+        was_paused = now - self.wheel.now > _PAUSE_S and not self._has_waited
+        self._has_waited = was_paused
+        if was_paused:
+            self.wheel.set_time(now)
         else:
-            self.wheel.turn(now)
+            self.wheel.advance(now)
         self._ticking = self.loop.call_later(TICK_S, self._tick)
         was_polling = self.is_polling
         self.is_polling = self.busy_polling and self.reads != self._reads_before
@@ -222,7 +233,7 @@ class Engine:
             self._poll()
 
     def _poll(self) -> None:
-        """What is called soon keeps the loop from sleeping: being woken costs more than a request does."""
+        """Keep the loop from sleeping, since a wake-up costs more than a request."""
         if self.is_polling:
             self.loop.call_soon(self._poll)
 
@@ -233,16 +244,16 @@ def _cause(error: Exception) -> Cause:
             return Cause.CONNECT_TIMEOUT
         case ssl.SSLError():
             return Cause.TLS
-        case OSError() if error.errno in _OURS:
+        case OSError() if error.errno in _LOCAL_ERRNOS:
             return Cause.FULL
         case _:
             return Cause.REFUSED
 
 
-def _settle(shaken: asyncio.Future[None], _: Secure, error: Exception | None) -> None:
-    if shaken.done():
+def _resolve_handshake(handshake: asyncio.Future[None], _: TlsTransport, error: Exception | None) -> None:
+    if handshake.done():
         return
     if error is None:
-        shaken.set_result(None)
+        handshake.set_result(None)
     else:
-        shaken.set_exception(error)
+        handshake.set_exception(error)

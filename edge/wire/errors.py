@@ -1,4 +1,4 @@
-"""Errors as clients of the OpenAI API expect them: one JSON shape, with the request id, without topology."""
+"""OpenAI-style JSON error responses. They carry the request ID and reveal no topology."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MESSAGES: Final = {
     "circuit_open": "The upstream keeps failing. Try again later.",
     "client_certificate_required": "A client certificate is required.",
     "concurrency_limit_exceeded": "Too many requests at once. Try again later.",
-    "https_required": "This port speaks HTTPS: the URL must begin with https://.",
+    "https_required": "This port requires HTTPS: the URL must begin with https://.",
     "internal_error": "The gateway failed to handle the request.",
     "model_not_allowed": "The model does not exist or you do not have access to it.",
     "no_cluster": "No upstream is available. Try again later.",
@@ -27,13 +27,13 @@ MESSAGES: Final = {
     "upstream_full": "The upstream is at its connection limit. Try again later.",
     "upstream_idle_timeout": "The upstream stopped sending.",
     "upstream_no_endpoint": "No upstream is available. Try again later.",
-    "upstream_protocol": "The upstream gave an answer that cannot be passed on.",
-    "upstream_reset": "The upstream closed the connection before its answer was whole.",
+    "upstream_protocol": "The upstream sent an invalid response.",
+    "upstream_reset": "The upstream closed the connection before completing its response.",
     "upstream_tls_failed": "The upstream could not be reached securely.",
     "upstream_total_timeout": "The request took longer than allowed.",
     "upstream_unsent": "No upstream is available. Try again later.",
 }
-"""By code; a code that is not here is its own message, with spaces."""
+"""Default messages by error code. An unlisted code is used as its own message."""
 
 TYPES: Final = {
     401: "authentication_error",
@@ -51,7 +51,7 @@ def error_body(
     param: str | None = None,
     request_id: str | None = None,
 ) -> bytes:
-    """The JSON text of one error, also the data of an SSE error event."""
+    """Encode an error as JSON, for a response body or an SSE error event."""
     error = {
         "message": message or MESSAGES.get(code) or code.replace("_", " ").capitalize() + ".",
         "type": TYPES.get(status, "server_error" if status >= 500 else "invalid_request_error"),
@@ -73,8 +73,7 @@ def error_response(
     request_id: str | None = None,
     close: bool = False,
 ) -> Response:
-    """A whole error answer. Never cached or transformed on its way (an intermediary's error page helps
-    nobody)."""
+    """Build an error response that intermediaries must not cache or transform."""
     fields = [(b"content-type", b"application/json"), (b"cache-control", b"no-store, no-transform")]
     if retry_after_s is not None:
         fields.append((b"retry-after", b"%d" % retry_after_s))

@@ -1,8 +1,7 @@
-"""The two families of things that go wrong on the wire: the client's side and the upstream's side.
+"""Failure values passed through the engine.
 
-A LocalFault is about the request in hand (bad framing, too large, too slow) and carries the status it earns.
-A RemoteFault is about an upstream and says the one thing failover needs: whether a byte of the request may
-have left. Both are values the engine passes on, seldom raised; codes are closed sets, fit for labels.
+A LocalFault is a problem with the client's request. A RemoteFault is an upstream failure, and says whether
+failover is safe. Their codes are closed sets, suitable for metric labels.
 """
 
 from __future__ import annotations
@@ -13,8 +12,13 @@ from enum import StrEnum
 
 @dataclass(frozen=True, slots=True)
 class LocalFault:
-    """status: what the client is told. code: snake_case, for error bodies and labels. why: one sentence.
-    param: the field at fault, in OpenAI's sense, when there is one. retry_after_s: for 429 and 503."""
+    """A rejected client request.
+
+    code: snake_case, for error bodies and labels.
+    why: a one-sentence message.
+    param: the offending field, as in OpenAI errors.
+    retry_after_s: for 429 and 503.
+    """
 
     status: int
     code: str
@@ -27,16 +31,16 @@ class Cause(StrEnum):
     """Why an upstream exchange failed."""
 
     NO_ENDPOINT = "no_endpoint"  # none healthy, or all tried
-    FULL = "full"  # the cluster's connection cap is reached, or this process has no more to give
+    FULL = "full"  # the cluster's connection limit or a local resource is exhausted
     REFUSED = "connect_failed"
     CONNECT_TIMEOUT = "connect_timeout"
     TLS = "tls_failed"
     FIRST_BYTE_TIMEOUT = "first_byte_timeout"
     IDLE_TIMEOUT = "idle_timeout"
     TOTAL_TIMEOUT = "total_timeout"
-    RESET = "reset"  # closed or reset before its answer was whole
-    PROTOCOL = "protocol"  # an answer we must not pass on
-    UNSENT = "unsent"  # a trusted hop says that it sent nothing on
+    RESET = "reset"  # closed or reset before the response was complete
+    PROTOCOL = "protocol"  # an invalid response
+    UNSENT = "unsent"  # a trusted provider gateway reports that it forwarded nothing
 
 
 TIMEOUTS = frozenset(
@@ -47,8 +51,11 @@ UNAVAILABLE = frozenset((Cause.NO_ENDPOINT, Cause.FULL, Cause.UNSENT))
 
 @dataclass(frozen=True, slots=True)
 class RemoteFault:
-    """unsent: True when certainly no byte of the request reached the upstream, so that another may be tried.
-    endpoint: "host:port" when one was chosen; for logs, never for clients."""
+    """An upstream failure.
+
+    unsent: certainly no byte of the request reached the upstream, so failover is safe.
+    endpoint: "host:port" if one was chosen; for logs, never for clients.
+    """
 
     cause: Cause
     unsent: bool
@@ -56,17 +63,17 @@ class RemoteFault:
 
     @property
     def status(self) -> int:
-        """504 for our own timeouts, 503 when nobody could be asked, else 502."""
+        """The client's status: 504 for a timeout, 503 if no upstream was available, else 502."""
         if self.cause in TIMEOUTS:
             return 504
         return 503 if self.cause in UNAVAILABLE else 502
 
 
 class End(StrEnum):
-    """How a request ended, told once to whoever decided it."""
+    """How a request ended."""
 
-    COMPLETE = "complete"  # the answer was handed to the kernel whole
+    COMPLETE = "complete"  # the whole response was written
     CLIENT_GONE = "client_gone"
-    CLIENT_STALLED = "client_stalled"  # it stopped reading and its time ran out
+    CLIENT_STALLED = "client_stalled"  # the client stopped reading and timed out
     UPSTREAM_BROKE = "upstream_broke"  # after the head was sent
-    DRAINED = "drained"  # cut at the drain's hard end
+    DRAINED = "drained"  # aborted at the drain deadline

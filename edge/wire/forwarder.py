@@ -1,10 +1,8 @@
-"""Gets one request answered by an upstream: attempts, time limits, and when to stop trying.
+"""Forward one request upstream, with timeouts, retries and failover.
 
-Whether a byte of the request may have left is a field, `may_have_sent`, set just before the first write.
-While it is False another endpoint, then another cluster, may be tried, within `caps.attempts` and
-`timeouts.attempts_s`. Once it is True there is one exception only: a connection that had been lying in the
-pool and closed without a single byte of reply did so because it was stale, and a request that is safe to
-repeat (RFC 9110, 9.2.1 and 9.2.2) goes out again. A POST never does.
+`may_have_sent` is set just before the first write. Until then other endpoints and clusters may be tried,
+within `caps.attempts` and `timeouts.attempts_s`. Afterwards there is one retry case: a safe method (RFC 9110,
+9.2.1 and 9.2.2) on a stale pooled connection that closed without any response byte. A POST is never replayed.
 """
 
 from __future__ import annotations
@@ -16,21 +14,20 @@ from edge.wire.encoder import request_head
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.messages import Response
 from edge.wire.pool import Cluster, Endpoint
-from edge.wire.upstream import Carried, Upstream
+from edge.wire.upstream import UpstreamConnection, UpstreamRequest
 
 if TYPE_CHECKING:
-    from edge.wire.active_request import Turn
+    from edge.wire.active_request import ActiveRequest
     from edge.wire.engine import Engine
 
 _SAFE: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 
 _MAX_ATTEMPTS: Final = 16
-"""Over all clusters of one request, whatever each of them allows: a route of many candidates must not make
-one request a storm."""
+"""The limit across all clusters, so that a route with many candidates cannot cause a retry storm."""
 
 
-class Forwarding(Carried):
-    """One request on its way. may_have_sent: a byte of it may have reached an upstream."""
+class Forwarder(UpstreamRequest):
+    """One request's upstream attempts. `may_have_sent` means that a byte may have reached an upstream."""
 
     __slots__ = (
         "_attempts",
@@ -38,38 +35,38 @@ class Forwarding(Carried):
         "_dial",
         "_endpoint",
         "_engine",
-        "_most",
+        "_max_attempts",
         "_replying",
         "_started_at",
         "_tried",
-        "_turn",
         "_upstream",
+        "_writer",
         "may_have_sent",
     )
 
-    def __init__(self, turn: Turn, engine: Engine, cluster: Cluster) -> None:
-        self._turn = turn
+    def __init__(self, writer: ActiveRequest, engine: Engine, cluster: Cluster) -> None:
+        self._writer = writer
         self._engine = engine
         self._cluster = cluster
         self._started_at = engine.wheel.now
         self._endpoint: Endpoint | None = None
-        self._upstream: Upstream | None = None
+        self._upstream: UpstreamConnection | None = None
         self._dial: asyncio.Task[None] | None = None
         self._tried: tuple[Endpoint, ...] = ()
         self._attempts = 0
-        self._most = cluster.caps.attempts
+        self._max_attempts = cluster.caps.attempts
         self._replying = self.may_have_sent = False
 
     def attempt(self, last: Cause | None = None) -> None:
-        """Take what the cluster offers next. last: why the attempt before this one failed."""
+        """Try the cluster's next endpoint. *last* is why the previous attempt failed."""
         cluster = self._cluster
         if cluster.key_from is None:
             choice = cluster.take(self._tried)
         else:
-            key = self._turn.handler.balance_key(cluster.key_from)
+            key = self._writer.handler.balance_key(cluster.key_from)
             choice = cluster.take(self._tried, key)
         self._attempts += 1
-        if type(choice) is Upstream:
+        if type(choice) is UpstreamConnection:
             self._endpoint = choice.endpoint
             self._send(choice)
         elif type(choice) is Endpoint:
@@ -78,23 +75,22 @@ class Forwarding(Carried):
         elif isinstance(choice, Cause):
             self._give_up(last or choice)
 
-    def dialled(self, upstream: Upstream) -> None:
-        """The connection asked for is there."""
+    def on_connected(self, upstream: UpstreamConnection) -> None:
         self._dial = None
         self._send(upstream)
 
-    def not_dialled(self, cause: Cause) -> None:
-        """It could not be made: no byte has left."""
+    def on_connect_failed(self, cause: Cause) -> None:
+        """Try the next endpoint, since nothing was sent."""
         self._dial = None
         self._drop(ok=None if cause is Cause.FULL else False)
         self._next(cause)
 
-    def crashed(self) -> None:
-        """Handling the outcome of a dial raised: nothing sensible can be answered any more."""
-        self._turn.crashed()
+    def on_internal_error(self) -> None:
+        """Abort the request after a connection callback raised."""
+        self._writer.on_internal_error()
 
     def cancel(self) -> None:
-        """The client is gone: end whatever is going on, at once."""
+        """Abort the connection attempt or upstream request, because the client is gone."""
         if self._dial is not None:
             self._dial.cancel()
             self._dial = None
@@ -103,21 +99,21 @@ class Forwarding(Carried):
         self._drop(ok=None)
 
     def pause(self) -> None:
-        """The client does not keep up."""
+        """Stop reading from the upstream while the client is slow."""
         if self._upstream is not None and self._replying:
             self._upstream.pause()
 
     def resume(self) -> None:
-        """The client keeps up again; the upstream's time starts anew."""
+        """Resume reading from the upstream and restart its idle timer."""
         if self._upstream is not None and self._replying:
             self._upstream.resume()
             self._arm(self._upstream, self._cluster.timeouts.idle_s)
 
-    # The connection's side.
+    # Called by the upstream connection.
 
-    def received(self) -> None:
-        """Bytes of the reply, or its end."""
-        upstream, turn = self._upstream, self._turn
+    def on_data(self) -> None:
+        """Forward newly parsed response data to the client."""
+        upstream, writer = self._upstream, self._writer
         if upstream is None:
             return
         reader = upstream.reader
@@ -125,108 +121,113 @@ class Forwarding(Carried):
             reply = reader.reply
             if reply is None:
                 if reader.faulty:
-                    self._broke(Cause.PROTOCOL)
+                    self._fail(Cause.PROTOCOL)
                 return
-            if reply.status == 503 and turn.handler.says_unsent(reply):
-                self._take_at_its_word()
+            if reply.status == 503 and writer.handler.says_unsent(reply):
+                self._fail_over_unsent()
                 return
             self._replying = True
-            turn.request.body = b""  # nothing is sent twice from here on, and a stream may last for hours
-            turn.begin_reply(reply, reader.until, reader.length)
+            writer.request.body = b""  # no retry is possible now, and a stream may last for hours
+            writer.begin_reply(reply, reader.until, reader.length)
         raw, pieces = reader.raw, reader.pieces
         if raw is not None:
             reader.raw = None
             if reader.complete:
                 self._complete(upstream)
-                turn.end_chunks(raw, reader.raw_bytes)
+                writer.end_chunks(raw, reader.raw_bytes)
                 return
-            turn.pass_on(raw, reader.raw_bytes)
+            writer.forward_chunks(raw, reader.raw_bytes)
         else:
             if pieces:
                 reader.pieces = []
             if reader.complete:
                 self._complete(upstream)
-                turn.end_reply(pieces)
+                writer.end_reply(pieces)
                 return
-            turn.stream(pieces)
+            writer.stream(pieces)
         if reader.faulty:
-            self._broke(Cause.PROTOCOL)
-        elif not turn.paused:
+            self._fail(Cause.PROTOCOL)
+        elif not writer.paused:
             self._arm(upstream, self._cluster.timeouts.idle_s)
 
-    def lost(self, cause: Cause) -> None:
-        """The connection ended before the reply was whole."""
+    def on_lost(self, cause: Cause) -> None:
+        """Retry a safe request that hit a stale pooled connection; otherwise fail."""
         upstream = self._upstream
         endpoint = self._endpoint
         stale = upstream is not None and upstream.used and not upstream.reader.has_begun
-        if stale and endpoint is not None and self._turn.request.method in _SAFE and not self._is_spent():
+        if (
+            stale
+            and endpoint is not None
+            and self._writer.request.method in _SAFE
+            and not self._is_exhausted()
+        ):
             self._end_upstream(ok=None)
             self._tried = tuple(e for e in self._tried if e is not endpoint)
             self._cluster.purge(endpoint)
             self.attempt(cause)
         else:
-            self._broke(cause)
+            self._fail(cause)
 
-    def expired(self) -> None:
-        """The upstream took too long."""
+    def on_timeout(self) -> None:
+        """Fail with the total, idle or first-byte timeout."""
         total_s = self._cluster.timeouts.total_s
         if total_s is not None and self._engine.wheel.now >= self._started_at + total_s:
-            self._broke(Cause.TOTAL_TIMEOUT)
+            self._fail(Cause.TOTAL_TIMEOUT)
         else:
-            self._broke(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
+            self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
 
-    def _send(self, upstream: Upstream) -> None:
-        cluster, request = self._cluster, self._turn.request
+    def _send(self, upstream: UpstreamConnection) -> None:
+        cluster, request = self._cluster, self._writer.request
         self._upstream = upstream
         self.may_have_sent = True
         upstream.send(self, request.method, request_head(request, cluster.host_line), request.body)
         self._arm(upstream, cluster.timeouts.first_byte_s)
 
-    def _arm(self, upstream: Upstream, in_s: float) -> None:
+    def _arm(self, upstream: UpstreamConnection, in_s: float) -> None:
         wheel, total_s = self._engine.wheel, self._cluster.timeouts.total_s
         if total_s is not None:
             in_s = min(in_s, self._started_at + total_s - wheel.now)
         wheel.arm(upstream, in_s)
 
     def _next(self, cause: Cause) -> None:
-        """Nothing has left: another endpoint of this cluster, if the bounds allow one more."""
-        if self._attempts < self._most and not self._is_spent():
+        """Try another endpoint of this cluster, if the limits allow it."""
+        if self._attempts < self._max_attempts and not self._is_exhausted():
             self.attempt(cause)
         else:
             self._give_up(cause)
 
     def _give_up(self, cause: Cause) -> None:
-        """This cluster has nothing more to offer and no byte has left: another cluster, or the answer."""
+        """Leave this cluster: fail over if nothing was sent, otherwise respond with an error."""
         fault = RemoteFault(cause, unsent=not self.may_have_sent, endpoint=self._name())
-        handler = self._turn.handler
-        if self.may_have_sent or self._is_spent():
-            self._turn.answer(handler.on_failed(fault))
+        handler = self._writer.handler
+        if self.may_have_sent or self._is_exhausted():
+            self._writer.respond(handler.on_failed(fault))
             return
         outcome = handler.on_unsent(fault)
         if isinstance(outcome, Response):
-            self._turn.answer(outcome)
+            self._writer.respond(outcome)
             return
         self._cluster, self._tried = outcome, ()
-        self._most = self._attempts + outcome.caps.attempts
+        self._max_attempts = self._attempts + outcome.caps.attempts
         self.attempt()
 
-    def _take_at_its_word(self) -> None:
-        """A trusted hop answered that it sent nothing on, so for this request nothing has left."""
+    def _fail_over_unsent(self) -> None:
+        """Fail over after a trusted provider gateway reported that it forwarded nothing."""
         self._end_upstream(ok=None)
         self.may_have_sent = False
         self._give_up(Cause.UNSENT)
 
-    def _broke(self, cause: Cause) -> None:
-        """Bytes may have left: the answer is an error, or what was begun is cut."""
+    def _fail(self, cause: Cause) -> None:
+        """Fail without retrying: send an error, or truncate a response that has started."""
         fault = RemoteFault(cause, unsent=False, endpoint=self._name())
         self._end_upstream(ok=False)
         if self._replying:
-            self._turn.break_reply(fault)
+            self._writer.break_reply(fault)
         else:
-            self._turn.answer(self._turn.handler.on_failed(fault))
+            self._writer.respond(self._writer.handler.on_failed(fault))
 
-    def _complete(self, upstream: Upstream) -> None:
-        """The reply is whole: the connection is free for another."""
+    def _complete(self, upstream: UpstreamConnection) -> None:
+        """Release the connection after a complete response."""
         cluster, reply = self._cluster, upstream.reader.reply
         self._upstream = self._endpoint = None
         upstream.release()
@@ -239,7 +240,7 @@ class Forwarding(Carried):
         self._drop(ok)
 
     def _drop(self, ok: bool | None) -> None:
-        """Give up what `take` has counted. ok: what passive health is told; None says nothing about it."""
+        """Release the pool slot, and report *ok* to passive health checks unless it is None."""
         endpoint, self._endpoint, self._upstream = self._endpoint, None, None
         if endpoint is not None:
             self._cluster.drop(endpoint)
@@ -247,7 +248,7 @@ class Forwarding(Carried):
             if ok is not None:
                 self._cluster.tell(endpoint, ok=ok)
 
-    def _is_spent(self) -> bool:
+    def _is_exhausted(self) -> bool:
         late = self._engine.wheel.now - self._started_at > self._cluster.timeouts.attempts_s
         return late or self._attempts >= _MAX_ATTEMPTS
 

@@ -1,12 +1,9 @@
-"""The framing rules: what the parser accepts and a gateway must not, as one table with its sources.
+"""HTTP framing rules beyond those of the parser, with their RFC sources.
 
-llhttp already refuses bare CR and LF, folded lines, spaces before the colon, control characters, two
-lengths, a length beside a transfer coding and malformed chunks. What it lets pass is judged here, when a
-head is complete and before anybody acts on it. A request that breaks a rule is answered and the connection
-closed: where its end is cannot be known. A reply that breaks one is a 502 and its connection is never used
-again.
-
-Rules with a `field` are only asked when that field is there, so an ordinary request pays for five.
+llhttp already rejects bare CR and LF, folded lines, spaces before the colon, control characters, duplicate
+lengths, a length with a transfer coding, and malformed chunks. The rest is checked here before any filter
+runs. An invalid request gets an error and its connection is closed, since its end is unknown. An invalid
+response becomes a 502, and its connection is never reused.
 """
 
 from __future__ import annotations
@@ -18,7 +15,7 @@ from enum import Enum, auto
 from typing import Final
 
 from edge.wire.faults import LocalFault
-from edge.wire.header_names import HOP_BY_HOP, listed
+from edge.wire.header_names import HOP_BY_HOP, connection_options
 from edge.wire.limits import Limits
 from edge.wire.messages import Request
 
@@ -30,8 +27,12 @@ _MAX_LENGTH_DIGITS: Final = 18
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """source: the paragraph it follows. breaks: True when this head must be refused. field: only asked when
-    this field is present; None is always asked."""
+    """A framing rule.
+
+    source: the RFC section.
+    breaks: returns True if the request must be rejected.
+    field: check only when this header is present; None always checks.
+    """
 
     source: str
     fault: LocalFault
@@ -82,7 +83,7 @@ def _codings(request: Request) -> list[bytes]:
 RULES: tuple[Rule, ...] = (
     Rule(
         "RFC 9110, 15.6.6",
-        LocalFault(505, "http_version_not_supported", "Only HTTP/1.1 and HTTP/1.0 are spoken here."),
+        LocalFault(505, "http_version_not_supported", "Only HTTP/1.1 and HTTP/1.0 are supported."),
         lambda request, _: request.minor not in (0, 1),
     ),
     Rule(
@@ -102,7 +103,7 @@ RULES: tuple[Rule, ...] = (
     ),
     Rule(
         "RFC 9112, 3.2",
-        LocalFault(400, "bad_host", "Exactly one valid Host field is needed."),
+        LocalFault(400, "bad_host", "Exactly one valid Host header is required."),
         _has_no_single_host,
     ),
     Rule(
@@ -118,7 +119,7 @@ RULES: tuple[Rule, ...] = (
     ),
     Rule(
         "RFC 9112, 6.1 and 6.3, 3",
-        LocalFault(400, "bad_framing", "A message has a length or a transfer coding, not both."),
+        LocalFault(400, "bad_framing", "Send Content-Length or Transfer-Encoding, not both."),
         lambda request, _: b"content-length" in request.fields,
         field=b"transfer-encoding",
     ),
@@ -161,8 +162,8 @@ _BY_FIELD: Final = tuple((rule.field, rule.breaks, rule.fault) for rule in RULES
 _FIELDS: Final = frozenset(rule.field for rule in RULES if rule.field is not None)
 
 
-def judge(request: Request, limits: Limits) -> LocalFault | None:
-    """The fault of the first rule this head breaks, or None. Nothing is changed."""
+def validate_head(request: Request, limits: Limits) -> LocalFault | None:
+    """Return the fault of the first rule that the request head breaks, or None."""
     for breaks, fault in _ALWAYS:
         if breaks(request, limits):
             return fault
@@ -177,11 +178,11 @@ def judge(request: Request, limits: Limits) -> LocalFault | None:
 _UNUSUAL: Final = frozenset((*HOP_BY_HOP, b"expect"))
 
 
-def settle_plain(request: Request, limits: Limits) -> bool:
-    """`judge` and `settle` in one pass for the ordinary request: HTTP/1.1 without options, a path, a host
-    seen before, perhaps a length. False, and nothing changed, for any other; then the rules have to be asked.
+def accept_common_head(request: Request, limits: Limits) -> bool:
+    """Fast path for `validate_head` plus `strip_framing`.
 
-    The caller vouches for HTTP/1.1 and for fields that are not repeated.
+    It handles a plain path, a known host and no connection options. For any other request it returns False
+    and changes nothing. The caller must ensure HTTP/1.1 and no repeated headers.
     """
     fields, target = request.fields, request.target
     if (
@@ -205,11 +206,10 @@ def settle_plain(request: Request, limits: Limits) -> bool:
     return True
 
 
-def settle(request: Request) -> bool:
-    """Take the framing and hop-by-hop fields out of a judged head: host and declared_length are set from
-    them.
+def strip_framing(request: Request) -> bool:
+    """Remove framing and hop-by-hop headers from a valid head, setting `host` and `declared_length`.
 
-    Whether the client waits for 100 Continue.
+    Return whether the client expects 100 Continue.
     """
     fields = request.fields
     request.host = fields.pop(b"host", b"")
@@ -221,7 +221,7 @@ def settle(request: Request) -> bool:
     expects = fields.pop(b"expect", None) is not None and request.minor > 0
     connection = fields.get(b"connection")
     if connection is not None and connection.lower() not in (b"keep-alive", b"close"):
-        for name in listed(connection):
+        for name in connection_options(connection):
             fields.pop(name, None)
     for name in HOP_BY_HOP:
         if name in fields:
@@ -229,19 +229,19 @@ def settle(request: Request) -> bool:
     return expects
 
 
-class Until(Enum):
-    """Where a reply's body ends (RFC 9112, 6.3)."""
+class BodyFraming(Enum):
+    """How a response body is delimited (RFC 9112, 6.3)."""
 
-    HEAD = auto()  # there is none
+    HEAD = auto()  # no body
     LENGTH = auto()
     LAST_CHUNK = auto()
     CLOSE = auto()
 
 
-def body_ends(
+def body_framing(
     method: bytes, status: int, minor: int, length: bytes | None, coding: bytes | None
-) -> Until | None:
-    """Where the body of a reply to *method* ends; None when its framing must not be trusted.
+) -> BodyFraming | None:
+    """Return the framing of a response to *method*, or None if it is invalid.
 
     length, coding: the Content-Length and Transfer-Encoding values, joined by ", " when repeated.
     """
@@ -250,7 +250,15 @@ def body_ends(
     if coding is not None and (minor == 0 or coding.lower() != b"chunked"):
         return None
     if method == b"HEAD" or status in (204, 304):
-        return Until.HEAD
+        return BodyFraming.HEAD
     if coding is not None:
-        return Until.LAST_CHUNK
-    return Until.LENGTH if length is not None else Until.CLOSE
+        return BodyFraming.LAST_CHUNK
+    return BodyFraming.LENGTH if length is not None else BodyFraming.CLOSE
+
+
+# Former names, kept for compatibility.
+judge = validate_head
+settle = strip_framing
+settle_plain = accept_common_head
+Until = BodyFraming
+body_ends = body_framing

@@ -1,12 +1,9 @@
-"""What the engine asks of whoever decides: the two ports between the wire and the chain.
+"""The interfaces between the HTTP engine and the filter chain.
 
-    head parsed ──► Service.open ──► Handler.on_head ──► (body read) ──► Handler.on_body ──► a Route
-                                          │ Response                         │ Response        │
-                                          ▼                                  ▼                 ▼
-                                       answered                           answered     Handler.on_reply ─►
-                                       on_end
+    Service.open ─► on_head ─► (read body) ─► on_body ─► (upstream) ─► on_reply ─► on_end
 
-Every call is synchronous and does no I/O. `on_end` is called exactly once for every handler opened.
+A Response from `on_head` or `on_body` skips ahead to `on_reply`. Every call is synchronous and does no I/O.
+`on_end` is called exactly once per handler.
 """
 
 from __future__ import annotations
@@ -22,10 +19,11 @@ from edge.wire.pool import Cluster
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """Who is at the other end of a client connection.
+    """The remote end of a client connection.
 
-    address: its IP as text; empty for a Unix socket. port: 0 likewise. secure: TLS was used.
-    certificate: DER of the client's leaf, verified against the listener's CA; None without one.
+    address, port: empty and 0 for a Unix socket.
+    secure: the connection uses TLS.
+    certificate: the client's leaf in DER, verified against the listener's CA, if any.
     """
 
     address: str
@@ -35,10 +33,9 @@ class Peer:
 
 
 class Handler:
-    """One request's decisions, from head to end. A class to derive from and no protocol: calls to it are what
-    the wire does most, and a compiler can make them direct.
+    """Callbacks that decide one request. A base class, not a Protocol, so that mypyc calls them directly.
 
-    body_limit: bytes of body let in; the engine reads it after on_head. Past it: `refuse` with a 413.
+    body_limit: read by the engine after `on_head`; a larger body gets 413.
     """
 
     __slots__ = ("body_limit",)
@@ -46,55 +43,55 @@ class Handler:
     body_limit: int
 
     def on_head(self) -> Response | None:
-        """Before a byte of the body is asked for. A Response ends it."""
+        """Inspect the request before its body is read. Return a Response to end it."""
         raise NotImplementedError
 
     def on_body(self) -> Response | Cluster:
-        """The whole body is in `request.body`. Where to send the request, or an answer."""
+        """Return the upstream cluster or a local response, once `request.body` is complete."""
         raise NotImplementedError
 
     def balance_key(self, key_from: KeyFrom) -> bytes:
-        """What keeps requests together at one endpoint of a cluster that hashes."""
+        """Return the request's key for consistent hashing."""
         raise NotImplementedError
 
     def on_unsent(self, fault: RemoteFault) -> Response | Cluster:
-        """A whole cluster failed before a byte left: another one to try, or the answer."""
+        """Return another cluster or a response, after a cluster failed without receiving a byte."""
         raise NotImplementedError
 
     def on_failed(self, fault: RemoteFault) -> Response:
-        """The upstream failed and nothing more will be tried: the answer. When a stream's head has already
-        been sent, the answer's body becomes the data of an SSE error event."""
+        """Return the response to a final upstream failure. Mid-stream, it becomes an SSE error event."""
         raise NotImplementedError
 
     def says_unsent(self, reply: Reply) -> bool:
-        """Whether this 503 is a trusted hop's word that it sent nothing on; then `on_unsent` follows."""
+        """Return whether this 503 is a trusted report that nothing was forwarded."""
         raise NotImplementedError
 
     def on_reply(self, reply: Reply) -> None:
-        """The head about to be written, whoever made it; may be changed. Once for a request that is
-        answered."""
+        """Inspect or modify the response head, local or upstream, before it is written."""
         raise NotImplementedError
 
     def refuse(self, fault: LocalFault) -> Response:
-        """The answer for something the engine found after the head: body too large, too slow, malformed."""
+        """Build the response for a request that the engine rejected as too large, too slow or malformed."""
         raise NotImplementedError
 
     def on_first_event(self) -> None:
-        """The first piece of an event stream is about to be written."""
+        """Note that the first server-sent event is about to be written."""
         raise NotImplementedError
 
     def on_end(self, end: End, sent_bytes: int, tail: bytes) -> None:
-        """It is over. sent_bytes: body bytes written to the client, chunk framing not counted. tail: the end
-        of an upstream's body, at most 2 KiB, without framing."""
+        """Finish the request.
+
+        sent_bytes: body bytes written to the client, excluding chunk framing.
+        tail: up to the last 2 KiB of the upstream body, without framing.
+        """
         raise NotImplementedError
 
 
 class Service(Protocol):
-    """Opens a handler per request; the listener holds one and may swap it between requests."""
+    """A listener's factory of request handlers. It can be replaced between requests."""
 
     def open(self, request: Request, peer: Peer) -> Handler:
-        """A well-formed head has arrived. The handler keeps its chain until on_end."""
+        """Create the handler for a valid request head."""
 
     def refuse(self, fault: LocalFault, peer: Peer) -> Response:
-        """The answer to bytes that never became a request. They have no id and no line in the access log,
-        which whoever sends garbage would fill; they are counted there."""
+        """Return the response to input that did not parse as a request."""

@@ -1,7 +1,6 @@
-"""Field names: lower-cased once, and the sets of names that never travel on.
+"""Header name normalisation and the hop-by-hop headers.
 
-Names repeat from request to request, so the lower-case form is looked up and not made. The table is bounded:
-names invented by a client beyond it are merely lower-cased each time.
+Lower-case names are cached, up to a limit so that clients cannot grow the cache.
 """
 
 from __future__ import annotations
@@ -20,37 +19,36 @@ HOP_BY_HOP: Final = (
     b"upgrade",
     b"http2-settings",
 )
-"""For one connection only (RFC 9110, 7.6.1), beside the names Connection lists."""
+"""Never forwarded (RFC 9110, 7.6.1), like any header listed in Connection."""
 
 
-_MOST_KNOWN: Final = 4096
+_MAX_KNOWN: Final = 4096
 _MAX_NAME_BYTES: Final = 64
 
-_known: dict[bytes, bytes] = {}
+_cache: dict[bytes, bytes] = {}
 """Name as sent -> lower case; b"" for a name that is dropped."""
 
 
 def field_name(name: bytes) -> bytes:
-    """The lower-case form, or b"" for a name that must not travel on."""
-    known = _known.get(name)
+    """Return the lower-case name, or b"" if the header must be dropped."""
+    known = _cache.get(name)
     return _lower(name) if known is None else known
 
 
 def _lower(name: bytes) -> bytes:
-    """The same, looked at for the first time.
+    """Lower-case and cache a new name.
 
-    A name with an underscore is dropped, as nginx does: CGI-like backends read X_Model and X-Model as one,
-    and a client could put its own value in the place of ours.
+    Names with underscores are dropped, as in nginx. CGI-like backends treat X_Model as X-Model, which would
+    let a client spoof the gateway's header.
     """
     lowered = b"" if b"_" in name else name.lower()
-    if len(_known) < _MOST_KNOWN and len(name) <= _MAX_NAME_BYTES:
-        _known[name] = lowered
+    if len(_cache) < _MAX_KNOWN and len(name) <= _MAX_NAME_BYTES:
+        _cache[name] = lowered
     return lowered
 
 
-def listed(connection: bytes) -> tuple[bytes, ...]:
-    """The field names a Connection value lists, lower case: options of this connection, not to be passed
-    on."""
+def connection_options(connection: bytes) -> tuple[bytes, ...]:
+    """Return the lower-case names listed in a Connection header."""
     return tuple(option.strip().lower() for option in connection.split(b","))
 
 

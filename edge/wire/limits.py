@@ -1,4 +1,4 @@
-"""What one client connection may cost: bounds in bytes, counts and seconds, each with its reason."""
+"""Size and time limits for client connections."""
 
 from __future__ import annotations
 
@@ -7,25 +7,23 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Bounds of a listener. The defaults suit a public edge.
+    """A listener's limits. The defaults suit a public edge.
 
-    head_bytes, fields: a request's head; as large as nginx (8-32 KiB) and Node (16 KiB, 2,000) let pass, with
-    fewer fields than any of them since real clients send about twenty.
-    target_bytes: method, path and query; RFC 9112, 3 asks for at least 8,000.
-    body_bytes: the outermost bound of a body; filters tighten it. A body is held whole, since its model must
-    be known before it can be routed, and failing over needs it again.
-    head_s: from the first byte of a head to its last. body_idle_s: between two reads of a body; body_s: for
-    the whole of it. Together they bound slow senders.
-    keepalive_s: a connection without a request. requests: on one connection, before it is closed so that load
-    spreads again after a change.
-    keepalive_least_s: a drain closes no idle connection sooner, since its client may be sending on it just
-    then, and nobody repeats a POST; longer than gateways and common clients keep one they do not use (as
-    nginx's keepalive_min_timeout).
-    stall_s: a client that takes nothing of its answer.
-    pipelined: requests read ahead; those after them are dropped and the connection ends after the answers.
-    linger_s: how long what a refused client still sends is read and dropped, so that it can read its answer.
-    half_close: what a client's end of stream means while it is owed an answer: False, it has gone and its
-    work is cancelled at once (completions cost money); True, answer and then close.
+    head_bytes, fields: head size and header count. nginx allows 8-32 KiB and Node 16 KiB; real clients send
+        about twenty headers.
+    target_bytes: path and query; RFC 9112, 3 asks for at least 8,000.
+    body_bytes: filters can lower it. Bodies are buffered, for routing by model and for failover.
+    head_s, body_s: total time to receive the head and the body.
+    body_idle_s: time between body reads.
+    keepalive_s: idle time between requests.
+    keepalive_least_s: minimum idle time before a drain closes a connection, like nginx's
+        keepalive_min_timeout. It exceeds common client pool timeouts, so that no POST races with the close.
+    requests: per connection, so that load rebalances after a change.
+    stall_s: how long a client may stop reading its response.
+    pipelined: requests read ahead; later ones are dropped and the connection closes after the responses.
+    linger_s: how long a rejected client's input is discarded, so that it can read the response.
+    half_close: finish the response after a client's EOF. By default the request is cancelled, since
+        completions cost money.
     """
 
     head_bytes: int = 16 * 1024

@@ -1,9 +1,8 @@
-"""Which endpoint next: the strategies, as choices among the endpoints that may be asked.
+"""Load balancing strategies.
 
-A strategy is a callable over the open endpoints, in the cluster's order, and the request's key; the pool has
-already left out the unhealthy ones (unless it panics) and those that were tried. None of them does I/O or
-knows the time; what is random comes from a source handed in. Each has a form for unequal weights, chosen when
-the cluster is built, so that equal ones cost nothing.
+A strategy picks one of the available endpoints; the pool has already removed unhealthy and tried ones.
+Strategies use no I/O or clock, and randomness is injected. Each has a separate weighted variant, so that
+equal weights cost nothing extra.
 
     round_robin        each in turn                                  in proportion to the weights
     least_connections  the fewest requests in flight, then in turn   per unit of weight
@@ -21,39 +20,37 @@ from math import log
 from typing import Final, Literal, Protocol, TypeVar
 
 
-class Loaded(Protocol):
-    """What a strategy may look at. in_flight: requests being answered by this endpoint. weight: its share,
-    relative to the others', from 1. Its text is its address."""
+class WeightedEndpoint(Protocol):
+    """An endpoint as a strategy sees it. `weight` is at least 1, and `str()` gives its address."""
 
     in_flight: int
     weight: int
 
 
-E = TypeVar("E", bound=Loaded)
+E = TypeVar("E", bound=WeightedEndpoint)
 
 
 class Strategy(Protocol[E]):
-    """One of *open_endpoints*, which is never empty. key: only consistent_hash looks at it."""
+    """Pick one of *open_endpoints*, which is never empty. Only consistent_hash uses *key*."""
 
     def __call__(self, open_endpoints: Sequence[E], key: bytes = b"", /) -> E: ...
 
 
 @dataclass(frozen=True, slots=True)
 class KeyFrom:
-    """Where a request's key is taken from. header: its name in lower case, for `header` alone."""
+    """The source of a request's hash key, with the lower-case header name if the source is `header`."""
 
     source: Literal["header", "path", "client_address", "session"]
     header: bytes = b""
 
 
 def panics(healthy: int, known: int, percent: int) -> bool:
-    """Whether so few of the *known* endpoints are *healthy* that all are asked: fewer than *percent* in a
-    hundred. 0 never panics; 1 does when none is healthy (of at most a hundred)."""
+    """Return whether fewer than *percent* of the endpoints are healthy. 0 disables panic mode."""
     return healthy * 100 < percent * known
 
 
 class RoundRobin:
-    """Each in turn. The turn counts choices, so endpoints that come and go do not reset it."""
+    """Rotate through the endpoints. Changes to the endpoint set do not reset the counter."""
 
     __slots__ = ("_turn",)
 
@@ -66,8 +63,7 @@ class RoundRobin:
 
 
 class LeastConnections:
-    """The one with the fewest requests in flight; among equals, in turn: an idle cluster must not send
-    everything to its first endpoint."""
+    """Pick the endpoint with the fewest requests in flight. Ties rotate, so an idle cluster spreads load."""
 
     __slots__ = ("_turn",)
 
@@ -82,10 +78,10 @@ class LeastConnections:
 
 
 class TwoChoices:
-    """The less busy one of two different endpoints drawn at random, the first of them when they are even
-    (Mitzenmacher 2001, "The power of two choices in randomized load balancing").
+    """Pick the less busy of two random endpoints, or the first on a tie.
 
-    draw: numbers in [0, 1), each on its own.
+    See Mitzenmacher 2001, "The power of two choices in randomized load balancing". *draw* returns independent
+    numbers in [0, 1).
     """
 
     __slots__ = ("_draw",)
@@ -103,13 +99,12 @@ class TwoChoices:
 
 
 _CYCLE: Final = 1 << 40
-"""One cycle of the virtual time below. So long that rounding a stride moves a turn once in 2**24 cycles."""
+"""One cycle of virtual time; long enough that stride rounding shifts a pick once in 2**24 cycles."""
 
 
 @dataclass(slots=True)
-class _Place:
-    """due: when its next turn is. stride: between two of its turns. offset: of a newcomer's first turn; they
-    are spread so that heavy endpoints' turns fall between light ones'."""
+class _Schedule:
+    """An endpoint's next pick time and interval. `offset` staggers first picks to interleave endpoints."""
 
     due: int
     stride: int
@@ -117,48 +112,48 @@ class _Place:
 
 
 class WeightedRoundRobin:
-    """In proportion to the weights, each one's turns spread over the cycle (stride scheduling, Waldspurger
-    1995): the endpoint whose turn is due first, whose next one is then a stride, 1/weight, later.
+    """Weighted round robin by stride scheduling (Waldspurger 1995).
 
-    Virtual time moves with the turns taken. An endpoint that was away comes back as a newcomer: it neither
-    catches up on turns it missed nor waits for others to. So whatever comes and goes, those that stay get
-    their weight within one turn.
+    The endpoint that is due first is picked and rescheduled 1/weight later in virtual time. A returning
+    endpoint starts afresh without catching up, so the others keep their share to within one pick.
     """
 
-    __slots__ = ("_now", "_places")
+    __slots__ = ("_now", "_schedules")
 
-    def __init__(self, endpoints: Iterable[Loaded]) -> None:
+    def __init__(self, endpoints: Iterable[WeightedEndpoint]) -> None:
         self._now = 0
-        self._places = {id(endpoint): _place(n, endpoint.weight) for n, endpoint in enumerate(endpoints)}
+        self._schedules = {
+            id(endpoint): _initial_schedule(n, endpoint.weight) for n, endpoint in enumerate(endpoints)
+        }
 
     def __call__(self, open_endpoints: Sequence[E], _key: bytes = b"", /) -> E:
-        places, now = self._places, self._now
+        schedules, now = self._schedules, self._now
         chosen = open_endpoints[0]
-        first: _Place | None = None
+        first: _Schedule | None = None
         for endpoint in open_endpoints:
-            place = places[id(endpoint)]
-            if place.due < now:
-                place.due = now + place.offset
-            if first is None or place.due < first.due:
-                chosen, first = endpoint, place
+            schedule = schedules[id(endpoint)]
+            if schedule.due < now:
+                schedule.due = now + schedule.offset
+            if first is None or schedule.due < first.due:
+                chosen, first = endpoint, schedule
         if first is not None:
             self._now = first.due
             first.due += first.stride
         return chosen
 
 
-def _place(number: int, weight: int) -> _Place:
+def _initial_schedule(number: int, weight: int) -> _Schedule:
     stride = _CYCLE // weight
     offset = stride * ((number * 633 + 512) % 1024) // 1024  # 633/1024 is the golden ratio's fraction
-    return _Place(offset, stride, offset)
+    return _Schedule(offset, stride, offset)
 
 
 class WeightedLeastConnections:
-    """The fewest requests in flight per unit of weight; equals take turns by weight."""
+    """Pick the fewest requests in flight per unit of weight; ties use weighted round robin."""
 
     __slots__ = ("_turns",)
 
-    def __init__(self, endpoints: Iterable[Loaded]) -> None:
+    def __init__(self, endpoints: Iterable[WeightedEndpoint]) -> None:
         self._turns = WeightedRoundRobin(endpoints)
 
     def __call__(self, open_endpoints: Sequence[E], _key: bytes = b"", /) -> E:
@@ -168,7 +163,7 @@ class WeightedLeastConnections:
 
 
 class WeightedTwoChoices:
-    """Two different endpoints drawn by weight, of which the less busy one per unit of weight."""
+    """Draw two endpoints by weight, and pick the one that is less busy per unit of weight."""
 
     __slots__ = ("_draw",)
 
@@ -176,15 +171,17 @@ class WeightedTwoChoices:
         self._draw = draw
 
     def __call__(self, open_endpoints: Sequence[E], _key: bytes = b"", /) -> E:
-        one = _drawn(open_endpoints, self._draw())
+        one = _pick_by_weight(open_endpoints, self._draw())
         if len(open_endpoints) == 1:
             return one
-        other = _drawn([endpoint for endpoint in open_endpoints if endpoint is not one], self._draw())
+        other = _pick_by_weight(
+            [endpoint for endpoint in open_endpoints if endpoint is not one], self._draw()
+        )
         return one if one.in_flight * other.weight <= other.in_flight * one.weight else other
 
 
-def _drawn(endpoints: Sequence[E], at: float) -> E:
-    """The endpoint at *at*, in [0, 1), of their weights laid end to end."""
+def _pick_by_weight(endpoints: Sequence[E], at: float) -> E:
+    """Map *at*, in [0, 1), to an endpoint by cumulative weight."""
     left = at * sum(endpoint.weight for endpoint in endpoints)
     for endpoint in endpoints:
         left -= endpoint.weight
@@ -194,20 +191,19 @@ def _drawn(endpoints: Sequence[E], at: float) -> E:
 
 
 class Rendezvous:
-    """The same endpoint for the same key: the one whose score with it is highest (Thaler and Ravishankar
-    1998).
+    """Consistent hashing by highest score (Thaler and Ravishankar 1998).
 
-    Scores depend on the key and the endpoint's address alone: all gateways agree, before and after restarts,
-    and when an endpoint leaves only its own keys move, to all the others.
+    Scores depend only on the key and endpoint address, so all gateways agree, also across restarts. Removing
+    an endpoint moves only its own keys.
     """
 
     __slots__ = ("_factors",)
 
-    def __init__(self, endpoints: Iterable[Loaded]) -> None:
+    def __init__(self, endpoints: Iterable[WeightedEndpoint]) -> None:
         self._factors = {id(endpoint): _factor(endpoint) for endpoint in endpoints}
 
     def __call__(self, open_endpoints: Sequence[E], key: bytes = b"", /) -> E:
-        factors, hashed = self._factors, _hashed(key)
+        factors, hashed = self._factors, _hash(key)
         chosen, highest = open_endpoints[0], -1
         for endpoint in open_endpoints:
             score = hashed * factors[id(endpoint)] & _64_BITS
@@ -217,16 +213,18 @@ class Rendezvous:
 
 
 class WeightedRendezvous:
-    """The same, with each endpoint's share of the keys its weight (Schindelhauer and Schomaker 2005). With
-    equal weights it chooses as `Rendezvous` does, so a change of one weight moves no more than it must."""
+    """Weighted rendezvous hashing (Schindelhauer and Schomaker 2005).
+
+    It matches `Rendezvous` for equal weights, so changing one weight moves as few keys as possible.
+    """
 
     __slots__ = ("_factors",)
 
-    def __init__(self, endpoints: Iterable[Loaded]) -> None:
+    def __init__(self, endpoints: Iterable[WeightedEndpoint]) -> None:
         self._factors = {id(endpoint): _factor(endpoint) for endpoint in endpoints}
 
     def __call__(self, open_endpoints: Sequence[E], key: bytes = b"", /) -> E:
-        factors, hashed = self._factors, _hashed(key)
+        factors, hashed = self._factors, _hash(key)
         chosen, highest = open_endpoints[0], 0.0
         for endpoint in open_endpoints:
             unit = ((hashed * factors[id(endpoint)] & _64_BITS) + 1) / _PAST_64_BITS
@@ -237,24 +235,25 @@ class WeightedRendezvous:
 
 
 _64_BITS = (1 << 64) - 1
-_PAST_64_BITS = float((1 << 64) + (1 << 12))  # what is divided by it stays below 1
+_PAST_64_BITS = float((1 << 64) + (1 << 12))  # keeps the quotient below 1
 
 
-def _factor(endpoint: Loaded) -> int:
-    """An odd number of the endpoint's own. The high bits of a hash multiplied by it depend on all of its bits
-    (Dietzfelbinger et al. 1997, multiplicative hashing)."""
-    return _hashed(str(endpoint).encode()) | 1
+def _factor(endpoint: WeightedEndpoint) -> int:
+    """Derive the endpoint's odd multiplier for multiplicative hashing (Dietzfelbinger et al. 1997)."""
+    return _hash(str(endpoint).encode()) | 1
 
 
-def _hashed(key: bytes) -> int:
+def _hash(key: bytes) -> int:
     return int.from_bytes(blake2b(key, digest_size=8).digest())
 
 
 Name = Literal["round_robin", "least_connections", "p2c", "consistent_hash"]
 
 
-def strategy_of(name: Name, endpoints: Sequence[E], draw: Callable[[], float] | None = None) -> Strategy[E]:
-    """A new strategy for a cluster of *endpoints*. draw: for p2c; by default seeded by the system."""
+def build_strategy(
+    name: Name, endpoints: Sequence[E], draw: Callable[[], float] | None = None
+) -> Strategy[E]:
+    """Create a cluster's strategy. *draw* is the random source for p2c, seeded by the system by default."""
     even = len({endpoint.weight for endpoint in endpoints}) == 1
     match name:
         case "round_robin":
@@ -262,7 +261,7 @@ def strategy_of(name: Name, endpoints: Sequence[E], draw: Callable[[], float] | 
         case "least_connections":
             return LeastConnections() if even else WeightedLeastConnections(endpoints)
         case "p2c":
-            source = draw or random.Random().random  # noqa: S311 - a draw, no secret
+            source = draw or random.Random().random  # noqa: S311 - not security-sensitive
             return TwoChoices(source) if even else WeightedTwoChoices(source)
         case "consistent_hash":
             return Rendezvous(endpoints) if even else WeightedRendezvous(endpoints)

@@ -1,8 +1,7 @@
-"""What travels: a request, a reply's head, a local response, as values the filters read and change.
+"""The request and response types that filters read and modify.
 
-Field names are lower-case bytes everywhere. The engine has taken out what belongs to one hop only
-(Connection and the names it lists, Transfer-Encoding, TE, Upgrade, ...), the framing fields and Host
-before a filter looks, and writes its own when it sends; a filter can therefore never break framing.
+Header names are lower-case bytes. The engine removes Host, framing and hop-by-hop headers before filters run
+and writes its own afterwards, so a filter cannot break framing.
 """
 
 from __future__ import annotations
@@ -17,33 +16,34 @@ _TOKEN: Final = re.compile(rb"[a-z0-9!#$%&'*+.^_`|~-]+")
 FRAMING_FIELDS: Final = frozenset(
     (b"content-length", b"transfer-encoding", b"connection", b"host", b"trailer", b"te")
 )
-"""Fields the engine alone writes; a filter that sets one has a bug."""
+"""Headers that only the engine may write."""
 
 
-_MOST_SETS: Final = 256  # of names; upstreams have a handful in earnest
+_MAX_SETS: Final = 256  # distinct sets of header names; real upstreams have a handful
 
 NOTHING: frozenset[bytes] = frozenset()
 
 
 class UnsafeField(ValueError):
-    """A field name or value that would break the head it is written into. Nothing was changed."""
+    """A header name or value would corrupt the message. Nothing was changed."""
 
 
 def check_field(name: bytes, value: bytes) -> None:
-    """Raises UnsafeField for a name that is not a lower-case token, a framing field, or a value with a
-    control character (RFC 9110, 5.5): the door through which a rewritten value could inject a field."""
+    """Guard against header injection.
+
+    Raises UnsafeField for a framing header, a name that is not a lower-case token, or a value with a control
+    character (RFC 9110, 5.5).
+    """
     if name in FRAMING_FIELDS or not _TOKEN.fullmatch(name):
         raise UnsafeField(f"{name!r} may not be set")
     if _UNSAFE_VALUE.search(value):
-        raise UnsafeField(f"the value of {name!r} holds a control character")
+        raise UnsafeField(f"the value of {name!r} contains a control character")
 
 
-class Sent:
-    """Fields as they went out for a request that comes again and again on its connection: those that were the
-    same each time, and how they are written.
+class RequestHeaderCache:
+    """The encoded leading headers of a request that repeats on one connection.
 
-    They are the same while the very same objects stand at the head's beginning; nobody compares contents.
-    names, values: in order. is_new: nothing has gone out yet.
+    Names and values are compared by identity, in order. `is_new` means that nothing is cached yet.
     """
 
     __slots__ = ("is_new", "names", "text", "values")
@@ -55,21 +55,22 @@ class Sent:
         self.text = b""
 
     def keep(self, names: list[bytes], values: list[bytes]) -> None:
-        """These have gone out."""
+        """Encode and cache these headers."""
         self.is_new = False
         self.names, self.values = names, values
         self.text = b"".join([b"%b: %b\r\n" % field for field in zip(names, values, strict=True)])
 
 
 class Request:
-    """A request as received, without its hop-by-hop fields.
+    """A client request without its hop-by-hop headers.
 
-    method: as sent, upper case. target: origin-form as sent (path and query), never decoded.
-    minor: the x of HTTP/1.x. host: the Host field, empty only for HTTP/1.0 without one.
-    fields: end-to-end fields by name; lines of one name are joined by ", " and listed in *repeated*.
-    declared_length: Content-Length; 0 without a body; -1 when chunked, until the whole body is there.
-    body: empty until it is whole, which is before body-phase filters run, and again once a reply has begun.
-    sent: what went out for the requests before it, when its head comes again.
+    target: the raw path and query, never decoded.
+    minor: the x of HTTP/1.x.
+    host: the Host header; empty only for HTTP/1.0 without one.
+    fields: headers by name. Repeated ones are joined by ", " and listed in `repeated`.
+    declared_length: Content-Length; 0 without a body; -1 while a chunked body is incomplete.
+    body: complete when the body filters run, and cleared once the response starts.
+    sent: the header cache, if this head repeats an earlier one.
     """
 
     __slots__ = (
@@ -94,12 +95,12 @@ class Request:
         self.repeated: frozenset[bytes] = NOTHING
         self.declared_length = 0
         self.body: bytes | bytearray = b""
-        self.sent: Sent | None = None
+        self.sent: RequestHeaderCache | None = None
         self._path: bytes | None = None
 
     @property
     def path(self) -> bytes:
-        """The target up to the query, as sent. To be asked once the target is whole."""
+        """The raw target without its query. Cached, so read it only once the target is complete."""
         path = self._path
         if path is None:
             path = self._path = self.target.partition(b"?")[0]
@@ -110,18 +111,17 @@ class Request:
         self.target, self._path = target, None
 
     def set(self, name: bytes, value: bytes) -> None:
-        """Replace field *name* (lower case). Raises UnsafeField; then nothing was changed."""
+        """Set a header by lower-case name, or raise UnsafeField and change nothing."""
         check_field(name, value)
         self.fields[name] = value
 
     def remove(self, name: bytes) -> None:
-        """Take field *name* out, if it is there."""
+        """Remove a header if present."""
         self.fields.pop(name, None)
 
 
-class Passed:
-    """Fields of an upstream's reply that comes again and again, and how they are written. They are the same
-    while the very same pairs stand at a reply's beginning."""
+class ResponseHeaderCache:
+    """The encoded leading headers of a repeating upstream response, compared by identity."""
 
     __slots__ = ("pairs", "text")
 
@@ -131,13 +131,12 @@ class Passed:
 
 
 class Reply:
-    """The head of an answer on its way to the client; filters may change it before it is written.
+    """A response head that filters may modify before it is written.
 
-    fields: in order, names lower case, repeated names kept apart (Set-Cookie).
-    local: True when this gateway made the answer, False when an upstream did.
-    received: the names the upstream sent, whatever became of them since; empty for a local answer. Replies of
-    one upstream share the set, so what a filter has found about it can be remembered.
-    passed: the fields it came with, when its head came before.
+    fields: ordered headers with lower-case names; repeated ones such as Set-Cookie stay separate.
+    local: the gateway generated the response.
+    received: the header names that the upstream sent; shared between responses, so usable as a cache key.
+    passed: the header cache, if this head repeats an earlier one.
     """
 
     __slots__ = ("fields", "local", "passed", "received", "status")
@@ -148,7 +147,7 @@ class Reply:
         fields: list[tuple[bytes, bytes]],
         local: bool = False,
         received: frozenset[bytes] | None = None,
-        passed: Passed | None = None,
+        passed: ResponseHeaderCache | None = None,
     ) -> None:
         self.passed = passed
         self.status = status
@@ -159,30 +158,30 @@ class Reply:
         self.received = received
 
     def get(self, name: bytes) -> bytes | None:
-        """The first value of *name* (lower case), None when absent."""
+        """Return the first value of a header by lower-case name, or None."""
         for key, value in self.fields:
             if key == name:
                 return value
         return None
 
     def add(self, name: bytes, value: bytes) -> None:
-        """One more field line. Raises UnsafeField; then nothing was changed."""
+        """Append a header, or raise UnsafeField and change nothing."""
         check_field(name, value)
         self.fields.append((name, value))
 
     def set(self, name: bytes, value: bytes) -> None:
-        """Replace every line of *name* by one. Raises UnsafeField; then nothing was changed."""
+        """Replace all values of a header, or raise UnsafeField and change nothing."""
         check_field(name, value)
         self.remove(name)
         self.fields.append((name, value))
 
     def remove(self, name: bytes) -> None:
-        """Take every line of *name* out."""
+        """Remove all values of a header."""
         self.fields = [pair for pair in self.fields if pair[0] != name]
 
 
-class Beginning(dict[frozenset[bytes], frozenset[bytes]]):
-    """names of a reply, as received -> those that begin with one of *prefixes*; looked through once a set."""
+class HeaderPrefixCache(dict[frozenset[bytes], frozenset[bytes]]):
+    """Map a set of received header names to those that start with one of *prefixes*, with caching."""
 
     __slots__ = ("_prefixes",)
 
@@ -192,19 +191,26 @@ class Beginning(dict[frozenset[bytes], frozenset[bytes]]):
 
     def __missing__(self, received: frozenset[bytes]) -> frozenset[bytes]:
         found = frozenset(name for name in received if name.startswith(self._prefixes))
-        if len(self) < _MOST_SETS:
+        if len(self) < _MAX_SETS:
             self[received] = found
         return found
 
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """An answer made here: a refusal, a static page. The engine adds Date, Content-Length and Connection.
+    """A locally generated response. The engine adds Date, Content-Length and Connection.
 
-    fields: names lower case. close: end the connection after it, whatever the client asked for.
+    fields: headers with lower-case names.
+    close: close the connection afterwards.
     """
 
     status: int
     body: bytes = b""
     fields: tuple[tuple[bytes, bytes], ...] = field(default=())
     close: bool = False
+
+
+# Former names, kept for compatibility.
+Sent = RequestHeaderCache
+Passed = ResponseHeaderCache
+Beginning = HeaderPrefixCache

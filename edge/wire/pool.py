@@ -1,12 +1,10 @@
-"""A cluster at run time: its endpoints, their idle connections, and the one decision what to use next.
+"""Upstream clusters at run time: endpoints and their connection pools.
 
-`Cluster.take` is synchronous and does no I/O: it returns a connection to reuse, an endpoint to dial or a
-Cause, and has already counted what it gave out. The relay acts on it and reports back by `give_back`, `drop`
-or `gone`; each connection is in exactly one of three places: idle in an endpoint's stack, in flight, or
-forgotten.
+`Cluster.take` does no I/O. It reserves a pooled connection or an endpoint to dial, and the caller reports
+back with `give_back`, `drop` or `gone`.
 
-Idle connections are reused last in, first out: the newest is the one least likely to have been closed by the
-other side, and the oldest ones age out (by their own timer, `caps.idle_s`).
+Idle connections are reused newest first, since those are the least likely to have been closed. The oldest
+expire after `caps.idle_s`.
 """
 
 from __future__ import annotations
@@ -20,15 +18,19 @@ from typing import Protocol
 from edge.wire.encoder import host_line
 from edge.wire.faults import Cause
 from edge.wire.load_balancing import KeyFrom, RoundRobin, Strategy, panics
-from edge.wire.response_parser import Memory
+from edge.wire.response_parser import ResponseHeadCache
 
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """Seconds, each on its own. connect: name look-up, TCP and TLS together. first_byte: from the request
-    written to the reply's head. idle: between two pieces of a reply while the client keeps up. total: from
-    the first attempt to the reply's end; None means unbounded, since a completion may stream for hours.
-    attempts_s: no new attempt is begun after this long, whatever `attempts` would allow."""
+    """Upstream timeouts in seconds.
+
+    connect_s: DNS, TCP and TLS together.
+    first_byte_s: from sending the request to the response head.
+    idle_s: between response reads, while the client keeps up.
+    total_s: from the first attempt to the end; None by default, since a completion may stream for hours.
+    attempts_s: no new attempt starts after this long.
+    """
 
     connect_s: float = 5.0
     first_byte_s: float = 300.0
@@ -39,9 +41,13 @@ class Timeouts:
 
 @dataclass(frozen=True, slots=True)
 class Caps:
-    """connections: open to the whole cluster, None is unbounded; past it requests get 503. idle: kept per
-    endpoint. idle_s: kept at most so long; below the 5 s after which common model servers close, so that they
-    seldom close under us. attempts: endpoints tried for one request, the first included."""
+    """Connection pool limits.
+
+    connections: per cluster, after which requests get 503; None is unlimited.
+    idle: pooled connections per endpoint.
+    idle_s: below the 5 s after which common model servers close idle connections.
+    attempts: endpoints tried per request, including the first.
+    """
 
     connections: int | None = None
     idle: int = 64
@@ -51,9 +57,12 @@ class Caps:
 
 @dataclass(frozen=True, slots=True)
 class Balancing:
-    """strategy: of one cluster, since it remembers its turns. key_from: what it needs a key for; None when it
-    looks at none. panic_percent: with fewer healthy endpoints than so many in a hundred, the unhealthy ones
-    are asked too; 0 never."""
+    """A cluster's load balancing settings.
+
+    strategy: stateful, so never shared between clusters.
+    key_from: the source of the hash key, if the strategy needs one.
+    panic_percent: below this healthy percentage, unhealthy endpoints get traffic too; 0 disables it.
+    """
 
     strategy: Strategy[Endpoint] = field(default_factory=RoundRobin)
     key_from: KeyFrom | None = None
@@ -62,32 +71,39 @@ class Balancing:
 
 @dataclass(frozen=True, slots=True)
 class UpstreamTls:
-    """context: called per dial, so that reloaded material is used by the next connection. server_name: SNI,
-    and the name the certificate is checked against."""
+    """Upstream TLS settings.
+
+    context: called per connection, to pick up reloaded certificates.
+    server_name: used for SNI and certificate verification.
+    """
 
     context: Callable[[], ssl.SSLContext]
     server_name: str
 
 
 class Connection(Protocol):
-    """What the pool knows of an upstream connection. endpoint: where it leads."""
+    """An upstream connection as the pool sees it."""
 
     @property
     def endpoint(self) -> Endpoint: ...
 
     def is_usable(self) -> bool:
-        """Whether it is still open as far as this side can tell without writing."""
+        """Return whether the connection still appears open, without writing to it."""
 
     def close(self) -> None:
-        """End it. The pool has already forgotten it."""
+        """Close a connection that the pool has already removed."""
 
 
 @dataclass(slots=True, eq=False)
 class Endpoint:
-    """host, port: where. healthy: set by health checks; new endpoints are healthy. idle: newest last.
-    in_flight: requests given out and not ended. open: connections, idle ones included. memory: of its
-    replies' heads. weight: its share of new requests beside the others', from 1. trouble: why it could not be
-    reached last, in words; empty when it could. told_at: when that was last logged."""
+    """One upstream address with its connection pool.
+
+    healthy: set by health checks.
+    open: connections, including idle ones.
+    idle: pooled connections, newest last.
+    weight: relative share of requests, at least 1.
+    last_error, logged_at: the last connection error, empty after a success, and when one was last logged.
+    """
 
     host: str
     port: int
@@ -95,19 +111,23 @@ class Endpoint:
     in_flight: int = 0
     open: int = 0
     idle: list[Connection] = field(default_factory=list)
-    memory: Memory = field(default_factory=Memory, repr=False)
+    head_cache: ResponseHeadCache = field(default_factory=ResponseHeadCache, repr=False)
     weight: int = 1
-    trouble: str = ""
-    told_at: float = -math.inf
+    last_error: str = ""
+    logged_at: float = -math.inf
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
 class Cluster:
-    """name: as configured. authority: the Host field upstreams see. watchers: told (endpoint, ok) when a
-    request has ended; ok means that an answer below 500 came back whole. Requests whose client left tell
-    nothing. connected: told how many seconds each connection took to be made."""
+    """A named group of upstream endpoints.
+
+    authority: the Host header sent upstream.
+    watchers: called with (endpoint, ok) when a request ends, unless its client left. Ok means a complete
+        response below 500.
+    connected: called with the seconds each new connection took.
+    """
 
     def __init__(
         self,
@@ -135,12 +155,12 @@ class Cluster:
         self._closed = False
 
     def __copy__(self) -> Cluster:
-        """The same endpoints, connections, watchers and turns; what is assigned to one is not the other's."""
-        made = Cluster(self.name, self.endpoints, timeouts=self.timeouts, caps=self.caps, tls=self.tls)
-        made.watchers, made.connected, made.host_line = self.watchers, self.connected, self.host_line
-        made.key_from, made.panic_percent = self.key_from, self.panic_percent
-        made._strategy, made._closed = self._strategy, self._closed
-        return made
+        """Make a shallow copy that shares endpoints, connections, watchers and balancing state."""
+        copy = Cluster(self.name, self.endpoints, timeouts=self.timeouts, caps=self.caps, tls=self.tls)
+        copy.watchers, copy.connected, copy.host_line = self.watchers, self.connected, self.host_line
+        copy.key_from, copy.panic_percent = self.key_from, self.panic_percent
+        copy._strategy, copy._closed = self._strategy, self._closed
+        return copy
 
     @property
     def open(self) -> int:
@@ -149,15 +169,14 @@ class Cluster:
 
     @property
     def panicking(self) -> bool:
-        """Whether endpoints are asked that are not healthy, because too few are."""
+        """Whether so few endpoints are healthy that unhealthy ones get traffic too."""
         healthy = sum(endpoint.healthy for endpoint in self.endpoints)
         return panics(healthy, len(self.endpoints), self.panic_percent)
 
     def take(self, tried: Collection[Endpoint] = (), key: bytes = b"") -> Connection | Endpoint | Cause:
-        """What to use for one request: a connection to write on, or an endpoint to dial; never one of
-        *tried*. It counts as in flight from here on. key: the request's, where there is `key_from`.
+        """Reserve a pooled connection or an endpoint to dial, avoiding *tried*. *key* is the hash key.
 
-        A Cause (NO_ENDPOINT, FULL) means that nothing can be used, and nothing was counted.
+        If nothing is available, return NO_ENDPOINT or FULL and reserve nothing.
         """
         endpoints = self.endpoints
         if len(endpoints) > 1 or tried or not endpoints[0].healthy:
@@ -186,8 +205,7 @@ class Cluster:
         return endpoint
 
     def give_back(self, endpoint: Endpoint, connection: Connection) -> bool:
-        """The request ended and the connection can carry another one: keep it, or close it if there are
-        enough."""
+        """Return a reusable connection to the pool. If the pool is full, close it and return False."""
         endpoint.in_flight -= 1
         if self._closed or len(endpoint.idle) >= self.caps.idle:
             endpoint.open -= 1
@@ -197,36 +215,35 @@ class Cluster:
         return True
 
     def drop(self, endpoint: Endpoint) -> None:
-        """The request ended and its connection (or the attempt to dial one) is not to be used again."""
+        """Release the reservation of a failed or non-reusable connection."""
         endpoint.in_flight -= 1
         endpoint.open -= 1
 
     def tell(self, endpoint: Endpoint, *, ok: bool) -> None:
-        """Let the watchers know how a request ended."""
+        """Report a request's outcome to the watchers."""
         for watcher in self.watchers:
             watcher(endpoint, ok)
 
     def gone(self, endpoint: Endpoint, connection: Connection) -> None:
-        """An idle connection was closed, or has been idle for long enough. Unknown ones are ignored."""
+        """Remove a closed or expired idle connection, if it is in the pool."""
         if connection in endpoint.idle:
             endpoint.idle.remove(connection)
             endpoint.open -= 1
 
     def purge(self, endpoint: Endpoint) -> None:
-        """Close what lies idle at *endpoint*: one connection was found stale, so the others are too."""
+        """Close all idle connections to *endpoint*; if one was stale, the others are too."""
         while endpoint.idle:
             endpoint.open -= 1
             endpoint.idle.pop().close()
 
     def close(self) -> None:
-        """Close idle connections now and the others when they are given back; for a cluster replaced by a
-        reload."""
+        """Close idle connections now and busy ones on their return, after a reload replaced the cluster."""
         self._closed = True
         for endpoint in self.endpoints:
             self.purge(endpoint)
 
     def _make_room(self) -> bool:
-        """Close one idle connection of another endpoint; an idle connection must not refuse a request."""
+        """Close one idle connection, so that idle ones never cause a request to be refused."""
         for endpoint in self.endpoints:
             if endpoint.idle:
                 endpoint.open -= 1

@@ -1,10 +1,9 @@
-"""A head that comes again, byte for byte but for its Content-Length, need not be parsed and judged again.
+"""Recognise a message head that repeats byte for byte, except for its Content-Length.
 
-Clients of one connection, and an endpoint's replies within one second, say the same head over and over. What
-was found in it the first time, by the parser and every rule, is true of the same bytes the second time. So
-this is no second parser: it only compares. It is asked where a message must begin, and agrees only when the
-read is the head and the whole body its length tells of, to the byte; anything else goes to the parser. Of a
-reply in chunks only the head is compared; what stands behind it is for `edge.wire.chunks` to judge.
+Clients repeat heads on a connection, and endpoints within a second, so the parsed and validated result can be
+reused. This module only compares bytes. A read matches if it starts at a message boundary and holds exactly
+the head and its declared body; anything else goes to the parser. For a chunked response only the head is
+compared, and `edge.wire.chunks` checks the rest.
 """
 
 from __future__ import annotations
@@ -12,19 +11,21 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from edge.wire.chunks import LAST_CHUNK, past_chunks
+from edge.wire.chunks import LAST_CHUNK, scan_chunks
 
 _LENGTH: Final = re.compile(rb"\r\ncontent-length: ?([0-9]{1,8})\r\n", re.IGNORECASE)
 _END: Final = b"\r\n\r\n"
-_MAX_DIGITS: Final = 8  # more than one read holds
+_MAX_DIGITS: Final = 8  # enough for any length that fits in one read
 
 MOST_BYTES: Final = 2048
-"""Longer heads are not remembered: a connection has to stay cheap."""
+"""Longer heads are not cached, to bound the memory per connection."""
 
 
-class Pattern:
-    """before, after: the head's bytes on both sides of Content-Length's digits; without one, *before* is all
-    of it and *after* is empty. in_chunks: the body is, so that anything may follow."""
+class HeadPattern:
+    """The bytes of a head before and after its Content-Length digits.
+
+    Without that header, *before* is the whole head. With *in_chunks*, anything may follow the head.
+    """
 
     __slots__ = ("_after", "_before", "_in_chunks", "_start")
 
@@ -34,8 +35,7 @@ class Pattern:
         self._in_chunks = in_chunks
 
     def body_at(self, read: bytes) -> int:
-        """Where the body begins in *read*, when it is this head and its whole body and nothing else, or
-        of one in chunks when it begins with this head; else 0."""
+        """Return the body offset if *read* matches this head and its framing; otherwise 0."""
         start, after, whole = self._start, self._after, len(read)
         if read[:start] != self._before:
             return 0
@@ -53,25 +53,33 @@ class Pattern:
         return at if end > start and at + length == whole and read[end:at] == after else 0
 
 
-def pattern_of(read: bytes, body_bytes: int) -> Pattern | None:
-    """Of the head in *read*, in which the parser has found one message, whole, framed by Content-Length or
-    without a body; None when it is not worth it, or when it is not certain where its length stands."""
+def fixed_length_pattern(read: bytes, body_bytes: int) -> HeadPattern | None:
+    """Build a pattern from one complete, parsed, unchunked message; None if too long or ambiguous."""
     head = read[: read.find(_END) + len(_END)]
     if len(head) > MOST_BYTES or len(read) - len(head) != body_bytes:
         return None
     found = _LENGTH.search(head)
     if found is None:
-        return None if body_bytes else Pattern(head, b"")
+        return None if body_bytes else HeadPattern(head, b"")
     if int(found[1]) != body_bytes:
         return None
-    return Pattern(head[: found.start(1)], head[found.end(1) :])
+    return HeadPattern(head[: found.start(1)], head[found.end(1) :])
 
 
-def head_of(read: bytes, data_bytes: int, *, is_whole: bool) -> Pattern | None:
-    """Of the head in *read*, behind which the parser has found so many bytes of data in chunks. is_whole: and
-    the last one. None when it is not certain where the head ends, or not worth it."""
+def chunked_pattern(read: bytes, data_bytes: int, *, is_whole: bool) -> HeadPattern | None:
+    """Build a pattern from the parsed start of a chunked response; None if too long or ambiguous.
+
+    data_bytes: the payload size that the parser found.
+    is_whole: the read includes the final chunk.
+    """
     body_at = read.find(_END) + len(_END)
-    end, found = past_chunks(read, body_at)
+    end, found = scan_chunks(read, body_at)
     if found != data_bytes or read[end:] != (LAST_CHUNK if is_whole else b"") or body_at > MOST_BYTES:
         return None
-    return Pattern(read[:body_at], b"", in_chunks=True)
+    return HeadPattern(read[:body_at], b"", in_chunks=True)
+
+
+# Former names, kept for compatibility.
+Pattern = HeadPattern
+pattern_of = fixed_length_pattern
+head_of = chunked_pattern

@@ -1,12 +1,11 @@
-"""Bytes from a client become requests: parsing, judging and bounding, without a socket.
+"""Parse, validate and bound client requests, without I/O.
 
-`feed` takes what was read; `requests` holds what has arrived, oldest first, the last one perhaps without its
-whole body. A request whose head breaks a rule carries a `fault` and is the last one: nothing after it can be
-trusted to begin where it seems to. A head that came before on this connection is recognised, see repeats.
+`feed` appends to `requests`, whose last entry may be incomplete. An invalid request carries a `fault` and
+ends parsing, since later message boundaries cannot be trusted. Repeated heads skip the parser; see
+`edge.wire.repeats`.
 
-A long body of known length does not go through the parser: `room` then gives out the place it belongs, so
-that the kernel copies it there and nobody copies it again. Everything else is read into one buffer that the
-whole process shares, and nothing keeps a view of it.
+A large body of known length is read directly into the buffer from `room`, so it is copied only once.
+Everything else uses one process-wide buffer, of which no view may be kept.
 """
 
 from __future__ import annotations
@@ -18,47 +17,49 @@ from typing import Final
 import httptools
 
 from edge.wire.faults import LocalFault
-from edge.wire.framing import judge, settle, settle_plain
+from edge.wire.framing import accept_common_head, strip_framing, validate_head
 from edge.wire.header_names import field_name
 from edge.wire.limits import Limits
-from edge.wire.messages import NOTHING, Request, Sent
-from edge.wire.repeats import Pattern, pattern_of
+from edge.wire.messages import NOTHING, Request, RequestHeaderCache
+from edge.wire.repeats import HeadPattern, fixed_length_pattern
 
 SCRATCH_BYTES: Final = 64 * 1024
 SCRATCH: Final = memoryview(bytearray(SCRATCH_BYTES))
-"""Where every socket is read into. One thread, and each read is used up before the next."""
+"""The shared read buffer. Safe because one thread consumes each read before the next."""
 
 _DIRECT_BYTES: Final = SCRATCH_BYTES
 """Bodies longer than this are read in place."""
 
-_FIRST_ROOM_BYTES: Final = 1024 * 1024
-"""Set aside at once for a long body; the rest is, doubling, as bytes come: a declared length costs a client
-nothing, so it must not cost us memory."""
+_INITIAL_BUFFER_BYTES: Final = 1024 * 1024
+"""A large body's buffer starts at this size and doubles, so a declared length alone reserves little."""
 
 _OVERHEAD_BYTES: Final = 16 * 1024
 _OVERHEAD_RATIO: Final = 8
-"""Chunk headers, extensions and trailers may take this much beside the body, and so many bytes per body byte
-(one-byte chunks take five). Node and Go bound extensions at 16 KiB likewise."""
+"""Allowed chunk overhead (sizes, extensions, trailers): a fixed part plus a ratio per body byte.
+
+One-byte chunks need a ratio of five. Node and Go also limit extensions to 16 KiB.
+"""
 
 _BLANK: Final = 0x20
 
-_LESSONS: Final = 5
-"""Heads looked at in the hope that they come again, the first of a connection aside; a client whose every
-head is new costs no more than these."""
+_CACHE_ATTEMPTS: Final = 5
+"""Heads per connection that are considered for caching; bounds the cost for clients that never repeat."""
 
 
 BAD_REQUEST: Final = LocalFault(400, "bad_request", "The bytes received are not a valid HTTP/1.1 request.")
-HEAD_TOO_LARGE: Final = LocalFault(431, "head_too_large", "The request's head is too large.")
-CHUNK_OVERHEAD: Final = LocalFault(400, "bad_framing", "The chunks carry too much beside the body.")
+HEAD_TOO_LARGE: Final = LocalFault(431, "head_too_large", "The request headers are too large.")
+CHUNK_OVERHEAD: Final = LocalFault(400, "bad_framing", "The chunked encoding has too much overhead.")
 UNKNOWN_METHOD: Final = LocalFault(501, "method_not_supported", "This method is not supported.")
 
 
-class Arriving(Request):
-    """A request that is being read.
+class IncomingRequest(Request):
+    """A request being parsed.
 
-    complete: the whole body is there, and in `body`. received: body bytes so far. expects_continue: the
-    client waits for 100 Continue before it sends the body. keep_alive: it did not ask to close. fault: why
-    this is no request; set before `complete` and final.
+    complete: `body` holds the whole body.
+    received: body bytes so far.
+    expects_continue: the client waits for 100 Continue.
+    keep_alive: the client did not ask to close.
+    fault: why the request is invalid; set before `complete` and never cleared.
     """
 
     __slots__ = ("complete", "expects_continue", "fault", "keep_alive", "parts", "raw_bytes", "received")
@@ -77,36 +78,36 @@ class Arriving(Request):
         self.sent = None
         self._path = None
 
-    def again(self, body: bytes) -> Arriving:
-        """The same head once more, as it was before any filter saw it, with another whole body."""
-        made = Arriving(self.target)
-        made.method, made.host = self.method, self.host
-        made.fields = self.fields.copy()
-        made.body = body
-        made.declared_length = made.received = len(body)
-        made.complete = True
-        made.sent = self.sent
-        made._path = self.path
-        return made
+    def clone(self, body: bytes) -> IncomingRequest:
+        """Copy this unfiltered head into a new complete request with *body*."""
+        copy = IncomingRequest(self.target)
+        copy.method, copy.host = self.method, self.host
+        copy.fields = self.fields.copy()
+        copy.body = body
+        copy.declared_length = copy.received = len(body)
+        copy.complete = True
+        copy.sent = self.sent
+        copy._path = self.path
+        return copy
 
 
-class Intake:
-    """The bytes of one connection, in order. limits: of its listener."""
+class RequestParser:
+    """The incremental request parser of one client connection."""
 
     __slots__ = (
-        "_arriving",
-        "_before",
-        "_between",
-        "_feeding",
+        "_between_messages",
+        "_cache_attempts",
+        "_cached_request",
+        "_head_completed",
         "_in_head",
-        "_large_have",
-        "_lessons",
+        "_large_bytes",
         "_limits",
-        "_moved",
         "_parser",
         "_pattern",
         "_plain",
+        "_read_bytes",
         "_repeated",
+        "_request",
         "closed",
         "head_bytes",
         "large",
@@ -114,35 +115,35 @@ class Intake:
     )
 
     def __init__(self, limits: Limits) -> None:
-        self.requests: deque[Arriving] = deque()
+        self.requests: deque[IncomingRequest] = deque()
         self.closed = False
-        """Nothing more is read as a request: a fault was found, or too many were sent ahead."""
+        """Parsing has stopped, after an invalid request or too many pipelined ones."""
         self._limits = limits
         self._parser: httptools.HttpRequestParser | None = httptools.HttpRequestParser(self)
-        self._arriving = Arriving(b"")
+        self._request = IncomingRequest(b"")
         self._repeated: set[bytes] | None = None
         self._in_head = False
-        self._between = True  # the next byte begins a message
-        self._plain = False  # the last head was an ordinary one, see settle_plain
-        self._lessons = _LESSONS
-        self._pattern: Pattern | None = None
-        self._before = self._arriving  # the head behind the pattern, as no filter has seen it
-        self._feeding = 0  # bytes of the read in progress
-        self._moved = False  # a head was completed by the read in progress
+        self._between_messages = True
+        self._plain = False  # the last head passed accept_common_head
+        self._cache_attempts = _CACHE_ATTEMPTS
+        self._pattern: HeadPattern | None = None
+        self._cached_request = self._request  # the unfiltered head that matches the pattern
+        self._read_bytes = 0  # bytes of the read in progress
+        self._head_completed = False  # during the current read
         self.head_bytes = 0
-        """Bytes of earlier reads that belong to a head in progress; above 0, one has begun."""
-        self._large_have = 0
+        """Bytes received so far of an incomplete head."""
+        self._large_bytes = 0
         self.large: bytearray | None = None
-        """A long body that is read in place: the next bytes go to `room`, and `filled` must be told."""
+        """The buffer of a large body. While it is set, read into `room` and then call `filled`."""
 
     def close(self) -> None:
-        """Read nothing more, and let go of the parser, which refers back to this."""
+        """Stop parsing and break the reference cycle with httptools."""
         self.closed = True
         self._parser = None
         self.large = None
 
     def feed(self, data: bytes) -> None:
-        """Take what was read. A transport may read more at once than the bounds are made for."""
+        """Parse *data*, in pieces small enough for the size limits to be enforced."""
         if len(data) <= SCRATCH_BYTES:
             self._feed(data)
             return
@@ -155,206 +156,211 @@ class Intake:
                 room = self.room()
                 count = min(len(room), count)
                 room[:count] = view[:count]
-                del room  # while it is held, its place cannot grow
+                del room  # a live view prevents resizing the buffer
                 self.filled(count)
             view = view[count:]
 
     def _feed(self, data: bytes) -> None:
-        if self._between and not self.requests and not self.closed:
+        if self._between_messages and not self.requests and not self.closed:
             if self._pattern is not None:
                 body_at = self._pattern.body_at(data)
                 if body_at:
-                    self.requests.append(self._before.again(data[body_at:]))
+                    self.requests.append(self._cached_request.clone(data[body_at:]))
                     return
-            if self._lessons:
-                self._learn(data)
+            if self._cache_attempts:
+                self._parse_and_cache(data)
                 return
         self._parse(data)
 
-    def _learn(self, data: bytes) -> None:
-        """Parse a read that begins a message, and remember its head if the read is all there is of it."""
-        self._lessons -= 1
+    def _parse_and_cache(self, data: bytes) -> None:
+        """Parse a read that starts a request, and cache its head if the read holds exactly that request."""
+        self._cache_attempts -= 1
         self._parse(data)
-        arriving = self._arriving
-        if self._between and self._plain and len(self.requests) == 1 and self._lessons < _LESSONS - 1:
-            self._pattern = pattern_of(data, arriving.received)
-            self._before = arriving.again(b"")
-            self._before.sent = Sent()
+        request = self._request
+        if (
+            self._between_messages
+            and self._plain
+            and len(self.requests) == 1
+            and self._cache_attempts < _CACHE_ATTEMPTS - 1
+        ):
+            self._pattern = fixed_length_pattern(data, request.received)
+            self._cached_request = request.clone(b"")
+            self._cached_request.sent = RequestHeaderCache()
 
     def _parse(self, data: bytes) -> None:
         parser = self._parser
         if parser is None or self.closed:
             return
-        self._feeding = len(data)
-        self._moved = False
+        self._read_bytes = len(data)
+        self._head_completed = False
         try:
             parser.feed_data(data)
         except httptools.HttpParserUpgrade:
-            self._fail(UNKNOWN_METHOD)  # CONNECT and Upgrade have been judged; the parser stops there anyway
+            self._fail(UNKNOWN_METHOD)  # the parser stops at CONNECT and Upgrade, already rejected
         except httptools.HttpParserInvalidMethodError:
             self._fail(UNKNOWN_METHOD)
         except httptools.HttpParserError:
             self._fail(BAD_REQUEST)
         else:
-            if not self._arriving.complete:
-                self._bound()
+            if not self._request.complete:
+                self._enforce_limits()
 
     def room(self) -> memoryview:
-        """Where the next bytes go: the rest of a long body, at least one byte, or the shared buffer."""
+        """Return a non-empty buffer for the next read: part of a large body, or the shared one."""
         large = self.large
         if large is None:
             return SCRATCH
-        if self._large_have == len(large):
-            large.extend(bytes(min(len(large), self._arriving.declared_length - len(large))))
-        return memoryview(large)[self._large_have :]
+        if self._large_bytes == len(large):
+            large.extend(bytes(min(len(large), self._request.declared_length - len(large))))
+        return memoryview(large)[self._large_bytes :]
 
     def filled(self, count: int) -> bool:
-        """*count* bytes were read into `room`. Whether the body is whole."""
-        arriving, large = self._arriving, self.large
-        self._large_have += count
-        arriving.received += count
-        if large is not None and self._large_have == arriving.declared_length:
-            arriving.body = large
-            arriving.complete = True
+        """Record that *count* bytes were read into `room`, and return whether the body is complete."""
+        request, large = self._request, self.large
+        self._large_bytes += count
+        request.received += count
+        if large is not None and self._large_bytes == request.declared_length:
+            request.body = large
+            request.complete = True
             self.large = None
-            # The parser still waits for the body it never saw; a new one knows nothing of it.
+            # Replace the parser, which is still waiting for the body that bypassed it.
             self._parser = httptools.HttpRequestParser(self)
-            self._between = True
-        return arriving.complete
+            self._between_messages = True
+        return request.complete
 
-    # The parser's side: each is called by llhttp as it goes, and must not raise.
+    # llhttp callbacks. They must not raise.
 
     def on_message_begin(self) -> None:
-        self._between = False
+        self._between_messages = False
 
     def on_url(self, url: bytes) -> None:
         if self._in_head:
-            self._arriving.target += url
+            self._request.target += url
         else:
             self._in_head = True
-            self._arriving = Arriving(url)
+            self._request = IncomingRequest(url)
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if not self._in_head:
             return  # trailers, which may be discarded (RFC 9110, 6.5.1)
         name = field_name(name)
-        fields = self._arriving.fields
+        fields = self._request.fields
         if value and value[-1] <= _BLANK:
             value = value.rstrip()  # llhttp leaves the blanks that RFC 9112, 5.1 excludes
         if name in fields:
-            self._repeat(name, value)
+            self._join_repeated(name, value)
         elif name:
             fields[name] = value
 
     def on_headers_complete(self) -> None:
-        parser, arriving = self._parser, self._arriving
+        parser, request = self._parser, self._request
         self._in_head = False
         if parser is None or self.closed:
             return
-        head_bytes, self.head_bytes = self.head_bytes + self._feeding, 0
-        self._moved = True
+        head_bytes, self.head_bytes = self.head_bytes + self._read_bytes, 0
+        self._head_completed = True
         if self.requests and len(self.requests) >= self._limits.pipelined:
             self.closed = True
             return
-        self.requests.append(arriving)
-        arriving.method = parser.get_method()
+        self.requests.append(request)
+        request.method = parser.get_method()
         # Without a Connection field only HTTP/1.1 is kept alive, so then the version need not be asked for.
         plain = (
             parser.should_keep_alive() and self._repeated is None and head_bytes <= self._limits.head_bytes
         )
-        self._plain = plain and settle_plain(arriving, self._limits)
+        self._plain = plain and accept_common_head(request, self._limits)
         if not self._plain:
             self._pattern = None
-            self._examine(arriving, parser, head_bytes)
+            self._validate(request, parser, head_bytes)
 
     def on_body(self, piece: bytes) -> None:
-        arriving = self._arriving
-        if not arriving.received:
-            arriving.body = piece
-        elif arriving.parts is None:
-            arriving.parts = [bytes(arriving.body), piece]
+        request = self._request
+        if not request.received:
+            request.body = piece
+        elif request.parts is None:
+            request.parts = [bytes(request.body), piece]
         else:
-            arriving.parts.append(piece)
-        arriving.received += len(piece)
+            request.parts.append(piece)
+        request.received += len(piece)
 
     def on_message_complete(self) -> None:
-        arriving = self._arriving
-        if arriving.parts is not None:
-            arriving.body = b"".join(arriving.parts)
-            arriving.parts = None
-        if arriving.declared_length < 0:
-            arriving.declared_length = arriving.received
-        arriving.complete = self._between = True
+        request = self._request
+        if request.parts is not None:
+            request.body = b"".join(request.parts)
+            request.parts = None
+        if request.declared_length < 0:
+            request.declared_length = request.received
+        request.complete = self._between_messages = True
 
-    def _examine(self, arriving: Arriving, parser: httptools.HttpRequestParser, head_bytes: int) -> None:
-        """Judge a head that is not plain, by every rule."""
+    def _validate(
+        self, request: IncomingRequest, parser: httptools.HttpRequestParser, head_bytes: int
+    ) -> None:
+        """Check an unusual head against all framing rules."""
         version = parser.get_http_version()
         if version != "1.1":
-            arriving.minor = 0 if version == "1.0" else -1
-        arriving.keep_alive = parser.should_keep_alive()
+            request.minor = 0 if version == "1.0" else -1
+        request.keep_alive = parser.should_keep_alive()
         if self._repeated is not None:
-            arriving.repeated = frozenset(self._repeated)
+            request.repeated = frozenset(self._repeated)
             self._repeated = None
-        if head_bytes > self._limits.head_bytes and _head_size(arriving) > self._limits.head_bytes:
-            arriving.fault = HEAD_TOO_LARGE
+        if head_bytes > self._limits.head_bytes and _head_size(request) > self._limits.head_bytes:
+            request.fault = HEAD_TOO_LARGE
         else:
-            arriving.fault = judge(arriving, self._limits)
-        if arriving.fault is not None:
+            request.fault = validate_head(request, self._limits)
+        if request.fault is not None:
             self.closed = True
         else:
-            arriving.expects_continue = settle(arriving)
+            request.expects_continue = strip_framing(request)
 
-    def _repeat(self, name: bytes, value: bytes) -> None:
-        """Lines of one name are one list (RFC 9110, 5.3); cookies are joined their own way (RFC 6265,
-        5.4)."""
-        self._arriving.fields[name] += (b"; " if name == b"cookie" else b", ") + value
+    def _join_repeated(self, name: bytes, value: bytes) -> None:
+        """Join a repeated header with commas (RFC 9110, 5.3), or semicolons for Cookie (RFC 6265, 5.4)."""
+        self._request.fields[name] += (b"; " if name == b"cookie" else b", ") + value
         if self._repeated is None:
             self._repeated = set()
         self._repeated.add(name)
 
-    def _bound(self) -> None:
-        """After a read that left a message unfinished: is its head, or what comes beside its body, too
-        large?"""
-        arriving = self._arriving
-        if self._in_head or not self.requests or self.requests[-1] is not arriving:
-            self.head_bytes += _head_size(arriving) if self._moved else self._feeding
+    def _enforce_limits(self) -> None:
+        """Check an incomplete request's head size and chunk overhead, or start a large-body read."""
+        request = self._request
+        if self._in_head or not self.requests or self.requests[-1] is not request:
+            self.head_bytes += _head_size(request) if self._head_completed else self._read_bytes
             if self.head_bytes > self._limits.head_bytes:
                 self._fail(HEAD_TOO_LARGE)
-        elif arriving.declared_length > _DIRECT_BYTES:
-            self._read_in_place(arriving)
-        elif arriving.declared_length < 0:
-            if not self._moved:  # the read that brought the head is not counted
-                arriving.raw_bytes += self._feeding
-            if arriving.raw_bytes > _OVERHEAD_BYTES + arriving.received * (1 + _OVERHEAD_RATIO):
+        elif request.declared_length > _DIRECT_BYTES:
+            self._read_in_place(request)
+        elif request.declared_length < 0:
+            if not self._head_completed:  # the read that brought the head is not counted
+                request.raw_bytes += self._read_bytes
+            if request.raw_bytes > _OVERHEAD_BYTES + request.received * (1 + _OVERHEAD_RATIO):
                 self._fail(CHUNK_OVERHEAD)
 
-    def _read_in_place(self, arriving: Arriving) -> None:
-        large = bytearray(min(arriving.declared_length, _FIRST_ROOM_BYTES))
+    def _read_in_place(self, request: IncomingRequest) -> None:
+        large = bytearray(min(request.declared_length, _INITIAL_BUFFER_BYTES))
         have = 0
-        for part in _parts(arriving):
+        for part in _parts(request):
             large[have : have + len(part)] = part
             have += len(part)
-        arriving.body, arriving.parts = b"", None
-        self.large, self._large_have = large, have
+        request.body, request.parts = b"", None
+        self.large, self._large_bytes = large, have
 
     def _fail(self, fault: LocalFault) -> None:
-        """The message in progress is not a request. One that came whole before it stays."""
+        """Mark the current request as invalid, keeping the complete requests before it."""
         self.closed = True
         last = self.requests[-1] if self.requests else None
-        if last is not None and last is self._arriving and not last.complete:
+        if last is not None and last is self._request and not last.complete:
             last.fault = last.fault or fault
             return
         if last is not None and last.fault is not None:
             return
-        broken = Arriving(b"")
+        broken = IncomingRequest(b"")
         broken.fault = fault
         self.requests.append(broken)
 
 
-def _parts(arriving: Arriving) -> Iterable[bytes | bytearray]:
-    return arriving.parts if arriving.parts is not None else (arriving.body,)
+def _parts(request: IncomingRequest) -> Iterable[bytes | bytearray]:
+    return request.parts if request.parts is not None else (request.body,)
 
 
-def _head_size(arriving: Arriving) -> int:
-    """About what the head took on the wire; asked only when the reads it came in were larger than allowed."""
-    return len(arriving.target) + sum(len(name) + len(value) + 4 for name, value in arriving.fields.items())
+def _head_size(request: IncomingRequest) -> int:
+    """Estimate a head's size on the wire. Needed only when its reads exceeded the limit."""
+    return len(request.target) + sum(len(name) + len(value) + 4 for name, value in request.fields.items())

@@ -1,7 +1,6 @@
-"""How a broken event stream ends: with an error event, never with what looks like a clean end.
+"""End a broken event stream with an error event, so that clients cannot mistake it for a complete one.
 
-A client must not take half an answer for a whole one. Beside the event, the body is left without its last
-chunk, so that clients which look only at HTTP see the break too.
+The final HTTP chunk is omitted too, for clients that only check the framing.
 """
 
 from __future__ import annotations
@@ -17,10 +16,9 @@ def is_event_stream(content_type: bytes | None) -> bool:
 
 
 def error_event(data: bytes, last_piece: bytes) -> bytes:
-    """The bytes to send after *last_piece*, the last ones of the broken stream, with *data* (one line) as the
-    event's data; nothing when the stream had already said [DONE].
+    """Encode an error event with the single line *data*; empty if *last_piece* contained [DONE].
 
-    An event cut in the middle is ended first, so that the error is an event of its own.
+    A partial event is terminated first, so that the error is a separate event.
     """
     if _DONE in last_piece:
         return b""

@@ -1,8 +1,8 @@
-"""Many deadlines, one timer: a wheel of coarse buckets, without a clock.
+"""A timer wheel for connection deadlines.
 
-Deadlines move far more often than they pass: each chunk moves one. So moving one later only sets a number,
-and the wheel looks again when the bucket it lies in comes up. Time is what `turn` was last told: nobody asks
-a clock to move a deadline. A timer fires up to three ticks after it is due, never before.
+Every chunk extends a deadline, and few ever expire. So extending one only sets a number, which is checked
+when its bucket comes up. Time advances only through the caller. A timer fires up to three ticks late and
+never early.
 """
 
 from __future__ import annotations
@@ -18,24 +18,22 @@ NEVER: Final = math.inf
 
 
 class Timer:
-    """What can be put on the wheel. deadline: in the wheel's time, NEVER when off; may be set to NEVER, or to
-    something later, without asking the wheel."""
+    """An object with a deadline. `deadline` may be assigned directly, but only to a later time or NEVER."""
 
-    __slots__ = ("_bucket", "_looked_at", "deadline")
+    __slots__ = ("_bucket", "_scheduled_at", "deadline")
 
     def __init__(self) -> None:
         self.deadline = NEVER
-        self._looked_at = NEVER
+        self._scheduled_at = NEVER
         self._bucket = 0
 
     def expire(self) -> None:
-        """The deadline has passed; it is off now."""
+        """Handle the deadline, which has already been cleared."""
         raise NotImplementedError
 
 
-class Wheel:
-    """Timers by bucket; each timer lies in at most one. now: a tick past the last turn, so that what is due
-    after some time from now never is too early."""
+class TimerWheel:
+    """Timers grouped in buckets. `now` runs one tick ahead, so that no timer fires early."""
 
     __slots__ = ("_buckets", "_next", "now")
 
@@ -48,46 +46,46 @@ class Wheel:
         return sum(len(bucket) for bucket in self._buckets.values())
 
     def arm(self, timer: Timer, in_s: float) -> None:
-        """Let *timer* expire *in_s* seconds from now, whatever was wished before."""
+        """Set *timer* to expire in *in_s* seconds, replacing its deadline."""
         deadline = timer.deadline = self.now + in_s
-        if deadline < timer._looked_at:
-            self._place(timer, deadline)
+        if deadline < timer._scheduled_at:
+            self._schedule(timer, deadline)
 
-    def forget(self, timer: Timer) -> None:
-        """Take *timer* off, and keep no reference to it."""
-        timer.deadline = timer._looked_at = NEVER
+    def cancel(self, timer: Timer) -> None:
+        """Cancel *timer* and drop the reference to it."""
+        timer.deadline = timer._scheduled_at = NEVER
         bucket = self._buckets.get(timer._bucket)
         if bucket is not None:
             bucket.discard(timer)
 
-    def wait(self, now: float) -> None:
-        """It is *now*, but let what is due wait for the next turn."""
+    def set_time(self, now: float) -> None:
+        """Update the time without firing timers."""
         self.now = now + TICK_S
 
-    def turn(self, now: float) -> None:
-        """It is *now*: expire what is due, move what has been put off."""
+    def advance(self, now: float) -> None:
+        """Update the time, fire the due timers and reschedule the extended ones."""
         self.now = now + TICK_S
         last = int(now / TICK_S)
         while self._next <= last:
             due = self._buckets.pop(self._next, ())
-            self._next += 1  # first: what is armed from here on must land in a bucket yet to come
+            self._next += 1  # first, so that timers armed by callbacks land in a later bucket
             for timer in due:
-                self._look_at(timer, now)
+                self._check(timer, now)
 
-    def _look_at(self, timer: Timer, now: float) -> None:
-        timer._looked_at = NEVER
+    def _check(self, timer: Timer, now: float) -> None:
+        timer._scheduled_at = NEVER
         deadline = timer.deadline
         if deadline <= now:
             timer.deadline = NEVER
             try:
                 timer.expire()
-            except Exception:  # a bug in one request's handling must not stop everybody's deadlines
+            except Exception:  # a bug in one request must not stop all timers
                 log.exception("the handling of a deadline failed")
-        elif deadline != NEVER:  # not `is`: compiled, a float is a number without an identity
-            self._place(timer, deadline)
+        elif deadline != NEVER:  # not `is`: compiled floats have no identity
+            self._schedule(timer, deadline)
 
-    def _place(self, timer: Timer, deadline: float) -> None:
-        self.forget(timer)
-        timer.deadline = timer._looked_at = deadline
+    def _schedule(self, timer: Timer, deadline: float) -> None:
+        self.cancel(timer)
+        timer.deadline = timer._scheduled_at = deadline
         timer._bucket = max(int(deadline / TICK_S) + 1, self._next)
         self._buckets.setdefault(timer._bucket, set()).add(timer)

@@ -1,17 +1,17 @@
-"""TLS between a plain transport and one of our connections: protocol of the one, transport of the other.
+"""A TLS layer that is the protocol of a plain transport and the transport of an inner connection.
 
     socket ─► buffer_updated ─► incoming ─► read ──► inner.buffer_updated
     socket ◄─ raw.write ◄────── outgoing ◄─ write ◄─ inner
 
-    SHAKING ──► OPEN ──close()──► CLOSING ──their close_notify──► ENDED
-                  └──theirs first, and an answer is owed──► HALF ──close()──┘     (faults, deadlines: ENDED)
+    HANDSHAKING ─► OPEN ──close()──► CLOSING ──peer's close_notify──► ENDED
+                    └──peer's close_notify──► HALF_CLOSED ──close()──► ENDED
 
-uvloop's own layer asks OpenSSL for more after each record, and pays an exception for the answer that there is
-none; this one looks first whether a byte is left. Ciphertext is read into one buffer that the whole process
-shares, as plaintext is, and goes through in pieces of a record, so that what OpenSSL keeps stays small.
+Errors and timeouts also lead to ENDED. uvloop's TLS layer pays for an exception after every record; this one
+checks for pending bytes first. Ciphertext uses a process-wide buffer and is fed one record at a time, which
+keeps OpenSSL's buffers small.
 
-`inner` hears of a connection when the handshake is over. An end of stream without close_notify is no end in
-order (RFC 8446, 6.1): then only `connection_lost` is called, never `eof_received`.
+`inner` is connected after the handshake. EOF without close_notify is unclean (RFC 8446, 6.1), so it calls
+only `connection_lost`, never `eof_received`.
 """
 
 from __future__ import annotations
@@ -25,40 +25,41 @@ from typing import Final, cast
 from edge.wire.encoder import reply_head
 from edge.wire.errors import error_response
 from edge.wire.messages import Reply
-from edge.wire.timer_wheel import Timer, Wheel
-from edge.wire.transports import Inner
+from edge.wire.timer_wheel import Timer, TimerWheel
+from edge.wire.transports import BufferedConnection
 
 HANDSHAKE_S: Final = 10.0
-"""From a client's connection to the end of its handshake; who dials has a limit of its own."""
+"""The server-side handshake timeout. Outbound connections use the connect timeout."""
 
-_FAREWELL_S: Final = 30.0
-"""For the other side to answer our close_notify; asyncio and uvloop give as long."""
+_SHUTDOWN_S: Final = 30.0
+"""Time for the peer to answer close_notify, as in asyncio and uvloop."""
 
 _FLUSH_S: Final = 1.0
-"""For the kernel to take an alert, or what was written before the other side ended."""
+"""Time to flush an alert or remaining output before aborting."""
 
-_DISCARDED_MOST_BYTES: Final = 1024 * 1024
-"""Read and dropped after our close_notify; who sends more is not waiting to read an answer."""
+_MAX_DISCARDED_BYTES: Final = 1024 * 1024
+"""Input discarded while closing. A peer that sends more is not waiting for the response."""
 
 _RECORD_BYTES: Final = 16 * 1024
-"""The most plaintext in a record (RFC 8446, 5.1). A memory BIO never shrinks, so it is given no more at
-once."""
+"""Maximum plaintext per record (RFC 8446, 5.1). A memory BIO never shrinks, so feed it no more at once."""
 
 _CIPHER: Final = memoryview(bytearray(64 * 1024))
-"""Where every socket is read into. One thread, and each read is used up before the next."""
+"""The shared read buffer. Safe because one thread consumes each read before the next."""
 
-_VOID: Final = memoryview(bytearray(_RECORD_BYTES))
+_DISCARD_BUFFER: Final = memoryview(bytearray(_RECORD_BYTES))
 
-_SHAKING: Final = 0
+_HANDSHAKING: Final = 0
 _OPEN: Final = 1
 _CLOSING: Final = 2
-_HALF: Final = 3
+_HALF_CLOSED: Final = 3
 _ENDED: Final = 4
 
 
-class Secure(Timer):
-    """One connection's TLS. shaken: told once how the handshake ended, with None when it succeeded; `inner`
-    has heard of the connection by then. A timer for the handshake and for the end."""
+class TlsTransport(Timer):
+    """TLS for one connection.
+
+    Calls `on_handshake` once: with the error, or with None after connecting `inner`.
+    """
 
     __slots__ = (
         "_discarded",
@@ -67,12 +68,12 @@ class Secure(Timer):
         "_inner",
         "_loop",
         "_more",
+        "_on_handshake",
         "_outgoing",
         "_paused",
         "_peer_ended",
         "_raw",
         "_read",
-        "_shaken",
         "_state",
         "_tls",
         "_unread",
@@ -81,41 +82,41 @@ class Secure(Timer):
 
     def __init__(
         self,
-        inner: Inner,
+        inner: BufferedConnection,
         context: ssl.SSLContext,
-        wheel: Wheel,
-        shaken: Callable[[Secure, Exception | None], None],
+        wheel: TimerWheel,
+        on_handshake: Callable[[TlsTransport, Exception | None], None],
         server_name: str | None = None,
     ) -> None:
-        """server_name: of the server to connect to; None when this side is the server."""
+        """Act as a client of *server_name*, or as the server if it is None."""
         Timer.__init__(self)
         self._inner = inner
         self._wheel = wheel
-        self._shaken: Callable[[Secure, Exception | None], None] | None = shaken
+        self._on_handshake: Callable[[TlsTransport, Exception | None], None] | None = on_handshake
         self._loop = asyncio.get_running_loop()
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(
             self._incoming, self._outgoing, server_side=server_name is None, server_hostname=server_name
         )
-        # With a buffer it returns a count, which its type does not say.
+        # Given a buffer, `read` returns a count, which its type stub omits.
         self._read = cast("Callable[[int, memoryview], int]", self._tls.read)
         self._raw: asyncio.Transport | None = None
-        self._state = _SHAKING
+        self._state = _HANDSHAKING
         self._fault: Exception | None = None
-        self._more = False  # OpenSSL may hold plaintext that had no room
-        self._unread = False  # of a long read, something has not been shown to OpenSSL yet
+        self._more = False  # OpenSSL may hold plaintext that did not fit the buffer
+        self._unread = False  # part of a long read has not been fed to OpenSSL yet
         self._paused = False
         self._peer_ended = False
         self._discarded = 0
 
-    # The loop's side.
+    # Event loop callbacks.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._raw = cast("asyncio.Transport", transport)  # a stream connection's transport is one
+        self._raw = cast("asyncio.Transport", transport)  # always true for a stream connection
         if self._tls.server_side:
             self._wheel.arm(self, HANDSHAKE_S)
-        self._shake()
+        self._handshake()
 
     def get_buffer(self, sizehint: int) -> memoryview:  # noqa: ARG002 - asyncio's signature
         return _CIPHER
@@ -129,10 +130,10 @@ class Secure(Timer):
             if self._state <= _CLOSING:
                 self._unread = begin + _RECORD_BYTES < nbytes
                 self._incoming.write(_CIPHER[begin : min(begin + _RECORD_BYTES, nbytes)])
-                self._take()
+                self._process_input()
 
     def data_received(self, data: bytes) -> None:
-        """For asyncio's own loop, which knows a buffered protocol by its class alone."""
+        """Accept data from the asyncio loop, which uses buffers only for BufferedProtocol subclasses."""
         view = memoryview(data)
         for begin in range(0, len(view), len(_CIPHER)):
             piece = view[begin : begin + len(_CIPHER)]
@@ -140,36 +141,36 @@ class Secure(Timer):
             self.buffer_updated(len(piece))
 
     def eof_received(self) -> bool:
-        if self._state != _HALF:
+        if self._state != _HALF_CLOSED:
             self._end()
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._wheel.forget(self)
+        self._wheel.cancel(self)
         self._state = _ENDED
         self._raw = None
-        if self._shaken is not None:
-            self._tell(self._fault or exc or ConnectionResetError())
+        if self._on_handshake is not None:
+            self._report_handshake(self._fault or exc or ConnectionResetError())
         else:
             self._inner.connection_lost(self._fault or exc)
 
     def pause_writing(self) -> None:
-        if self._shaken is None:
+        if self._on_handshake is None:
             self._inner.pause_writing()
 
     def resume_writing(self) -> None:
-        if self._shaken is None:
+        if self._on_handshake is None:
             self._inner.resume_writing()
 
     def expire(self) -> None:
         self.abort()
 
-    # The transport's side.
+    # The transport interface for the inner connection.
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Encrypt and hand on; dropped once it is closing."""
+        """Encrypt and send *data*, or drop it if the connection is closing."""
         raw, state = self._raw, self._state
-        if state not in (_OPEN, _HALF) or raw is None or not data:
+        if state not in (_OPEN, _HALF_CLOSED) or raw is None or not data:
             return
         try:
             if len(data) <= _RECORD_BYTES:
@@ -181,68 +182,66 @@ class Secure(Timer):
             self._fail(error)
 
     def close(self) -> None:
-        """Say so, and end when the other side has said so too; what it still sends is dropped."""
+        """Send close_notify and wait for the peer's, discarding any other input."""
         raw, state = self._raw, self._state
-        if state not in (_OPEN, _HALF) or raw is None:
+        if state not in (_OPEN, _HALF_CLOSED) or raw is None:
             return
-        self._say_goodbye()
+        self._send_close_notify()
         if self._peer_ended:
             self._end()
             return
         self._state = _CLOSING
-        self._wheel.arm(self, _FAREWELL_S)
+        self._wheel.arm(self, _SHUTDOWN_S)
         if self._paused:
             self._paused = False
             raw.resume_reading()
 
     def abort(self) -> None:
-        """End it now, without a word."""
+        """Close immediately, without close_notify."""
         self._state = _ENDED
         if self._raw is not None:
             self._raw.abort()
 
     def can_write_eof(self) -> bool:
-        """False: `close` is what lets an answer be read."""
+        """Return False; `close` already lets the peer read the response."""
         return False
 
     def is_closing(self) -> bool:
-        """Nothing can be written any more."""
         state = self._state
-        return state not in (_OPEN, _HALF) or self._raw is None or self._raw.is_closing()
+        return state not in (_OPEN, _HALF_CLOSED) or self._raw is None or self._raw.is_closing()
 
     def pause_reading(self) -> None:
-        """Nothing more is read, nor given to `inner`."""
+        """Stop reading from the socket and delivering data to `inner`."""
         if self._state == _OPEN and self._raw is not None:
             self._paused = True
             self._raw.pause_reading()
 
     def resume_reading(self) -> None:
-        """The opposite; what had been read comes in a turn of the loop of its own."""
+        """Resume reading. Buffered data is delivered in a later loop iteration."""
         if self._state == _OPEN and self._raw is not None:
             self._paused = False
             self._raw.resume_reading()
             if self._more or self._incoming.pending:
-                self._loop.call_soon(self._take)
+                self._loop.call_soon(self._process_input)
 
     def get_write_buffer_size(self) -> int:
-        """Bytes the kernel has not taken yet, as ciphertext."""
+        """Return the ciphertext bytes not yet passed to the kernel."""
         return self._raw.get_write_buffer_size() if self._raw is not None else 0
 
     def get_extra_info(self, name: str, default: object = None) -> object:
-        """ssl_object is this layer's, and so is unread, whether something was read that `inner` has not been
-        given; all else is the plain transport's."""
+        """Add `ssl_object` and `unread` (whether undelivered input exists) to the plain transport's info."""
         if name == "ssl_object":
             return self._tls
         if name == "unread":
             return self._unread or self._more or self._incoming.pending > 0
         return self._raw.get_extra_info(name, default) if self._raw is not None else default
 
-    # Between the two.
+    # Internals.
 
-    def _take(self) -> None:
-        """Something has been read: do with it what the state wants."""
-        if self._state == _SHAKING:
-            self._shake()
+    def _process_input(self) -> None:
+        """Handshake, decrypt or discard new input, depending on the state."""
+        if self._state == _HANDSHAKING:
+            self._handshake()
             if not self._incoming.pending:
                 return
         if self._state == _OPEN:
@@ -250,7 +249,7 @@ class Secure(Timer):
         elif self._state == _CLOSING:
             self._discard()
 
-    def _shake(self) -> None:
+    def _handshake(self) -> None:
         try:
             self._tls.do_handshake()
         except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
@@ -258,18 +257,18 @@ class Secure(Timer):
             return
         except ssl.SSLError as error:
             if error.reason == "HTTP_REQUEST" and self._raw is not None:
-                self._outgoing.read()  # an alert, which such a client cannot read
+                self._outgoing.read()  # drop the alert, which a plaintext client cannot read
                 self._raw.write(_plain_http())
             self._fail(error)
             return
         self._flush()
-        self._wheel.forget(self)
+        self._wheel.cancel(self)
         self._state = _OPEN
-        self._inner.connection_made(cast("asyncio.BaseTransport", self))  # it has all of one that is used
-        self._tell(None)
+        self._inner.connection_made(cast("asyncio.BaseTransport", self))  # duck-typed
+        self._report_handshake(None)
 
     def _decrypt(self) -> None:
-        """Give `inner` what can be read, until it wants no more or there is none."""
+        """Deliver plaintext to `inner` until it pauses or the input runs out."""
         inner = self._inner
         while self._state == _OPEN and not self._paused:
             count = self._fill(inner.get_buffer(-1))
@@ -280,7 +279,7 @@ class Secure(Timer):
             if self._fault is not None:
                 self._fail(self._fault)
             elif self._peer_ended:
-                self._hear_goodbye()
+                self._on_close_notify()
                 return
             elif not self._more:
                 return
@@ -288,7 +287,7 @@ class Secure(Timer):
             self._discard()
 
     def _fill(self, room: memoryview) -> int:
-        """How many bytes were put into *room*; `_more`, `_peer_ended` and `_fault` say what stopped it."""
+        """Decrypt into *room* and return the count. May set `_more`, `_peer_ended` or `_fault`."""
         size, have = len(room), 0
         self._more = False
         try:
@@ -312,11 +311,11 @@ class Secure(Timer):
         return have
 
     def _discard(self) -> None:
-        """Drop what comes after our close_notify, up to theirs."""
+        """Discard input until the peer's close_notify."""
         try:
-            while count := self._read(_RECORD_BYTES, _VOID):
+            while count := self._read(_RECORD_BYTES, _DISCARD_BUFFER):
                 self._discarded += count
-                if self._discarded > _DISCARDED_MOST_BYTES:
+                if self._discarded > _MAX_DISCARDED_BYTES:
                     self.abort()
                     return
         except ssl.SSLWantReadError:
@@ -332,26 +331,26 @@ class Secure(Timer):
             pieces.append(self._outgoing.read())
         return pieces
 
-    def _hear_goodbye(self) -> None:
-        """They write nothing more. For `inner` it is the end, unless it still owes an answer."""
+    def _on_close_notify(self) -> None:
+        """Report EOF to `inner`, and close unless it still has a response to write."""
         if self._state == _OPEN:
-            self._state = _HALF
+            self._state = _HALF_CLOSED
             if not self._inner.eof_received():
                 self.close()
 
-    def _say_goodbye(self) -> None:
-        with suppress(ssl.SSLError):  # it always wants their answer, which may never come
+    def _send_close_notify(self) -> None:
+        with suppress(ssl.SSLError):  # unwrap raises until the peer answers, which it may never do
             self._tls.unwrap()
         self._flush()
 
     def _fail(self, error: Exception) -> None:
-        """Tell the other side by OpenSSL's alert, and end."""
+        """Send OpenSSL's alert and close."""
         self._fault = error
         self._flush()
         self._end()
 
     def _end(self) -> None:
-        """End once the kernel has taken what is written, in bounded time."""
+        """Close after flushing the output, with a timeout."""
         self._state = _ENDED
         if self._raw is not None:
             self._wheel.arm(self, _FLUSH_S)
@@ -361,20 +360,20 @@ class Secure(Timer):
         if self._raw is not None and self._outgoing.pending:
             self._raw.write(self._outgoing.read())
 
-    def _tell(self, error: Exception | None) -> None:
-        shaken, self._shaken = self._shaken, None
-        if shaken is not None:
-            shaken(self, error)
+    def _report_handshake(self, error: Exception | None) -> None:
+        on_handshake, self._on_handshake = self._on_handshake, None
+        if on_handshake is not None:
+            on_handshake(self, error)
 
 
 def _plain_http() -> bytes:
-    """For a client that does not speak TLS here, the one answer that it understands."""
+    """Encode the plaintext 400 response for a client that sent HTTP to a TLS port."""
     response = error_response(400, "https_required")
     reply = Reply(response.status, [*response.fields], local=True)
     framing = b"content-length: %d\r\nconnection: close\r\n" % len(response.body)
     return b"".join([*reply_head(reply, framing), response.body])
 
 
-def as_protocol(secure: Secure) -> asyncio.BaseProtocol:
-    """For asyncio's signatures: it is one in all but name, so that it can be compiled."""
+def as_protocol(secure: TlsTransport) -> asyncio.BaseProtocol:
+    """Cast for asyncio. TlsTransport does not inherit from BaseProtocol, so that it can be compiled."""
     return cast("asyncio.BaseProtocol", secure)

@@ -1,5 +1,4 @@
-"""What a transport can be asked or told beyond reading and writing: who is there, is it still, end it
-hard."""
+"""Socket-level helpers for asyncio transports and servers."""
 
 from __future__ import annotations
 
@@ -15,11 +14,11 @@ from typing import Any, Final, Protocol
 
 from edge.wire.handler import Peer
 
-_MOST_WAITING: Final = 4096
+_MAX_BACKLOG: Final = 4096
 
 
-class Inner(Protocol):
-    """What asyncio asks of a buffered protocol, as our connections are to whoever reads for them."""
+class BufferedConnection(Protocol):
+    """The methods of asyncio.BufferedProtocol that client and upstream connections implement."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None: ...
     def get_buffer(self, sizehint: int) -> memoryview: ...
@@ -30,13 +29,12 @@ class Inner(Protocol):
     def resume_writing(self) -> None: ...
 
 
-class InPlace(asyncio.BufferedProtocol):
-    """Takes a connection's place while much is read, so that it is copied once. For small reads that costs
-    more than it saves: a transport asks for the place each time."""
+class DirectReadProtocol(asyncio.BufferedProtocol):
+    """Replace a connection's protocol during a large read, to avoid a copy. It is slower for small reads."""
 
     __slots__ = ("_connection",)
 
-    def __init__(self, connection: Inner) -> None:
+    def __init__(self, connection: BufferedConnection) -> None:
         self._connection = connection
 
     def get_buffer(self, sizehint: int) -> memoryview:
@@ -59,15 +57,14 @@ class InPlace(asyncio.BufferedProtocol):
 
 
 def reset_on_close(transport: asyncio.Transport) -> None:
-    """Let the end of this connection be seen as an error: a close in order would say that the body is
-    whole."""
+    """Make closing send a TCP reset, since a clean close would imply a complete body."""
     with suppress(OSError):
         sock = transport.get_extra_info("socket")
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 def peer_of(transport: asyncio.Transport) -> Peer:
-    """Who is at the other end, as far as the socket and TLS can say."""
+    """Return the peer's address and TLS certificate."""
     name = transport.get_extra_info("peername")
     address, port = (str(name[0]), int(name[1])) if isinstance(name, tuple) else ("", 0)
     tls = transport.get_extra_info("ssl_object")
@@ -76,16 +73,18 @@ def peer_of(transport: asyncio.Transport) -> Peer:
     return Peer(address, port, secure=True, certificate=tls.getpeercert(binary_form=True))
 
 
-def unread(transport: asyncio.Transport) -> Callable[[int], object]:
-    """Asked with 0, whether bytes or an end of stream lie unread now; on an idle connection either means that
-    it is no longer good. For as long as *transport* is open."""
+def readable_poll(transport: asyncio.Transport) -> Callable[[int], object]:
+    """Return a poll function that, called with 0, reports pending data or EOF while *transport* is open.
+
+    Either one makes an idle connection unusable.
+    """
     poll = select.poll()
     poll.register(transport.get_extra_info("socket").fileno(), select.POLLIN)
     return poll.poll
 
 
-def in_words(error: Exception) -> str:
-    """Why there was no connection, for whoever runs the gateway; never for clients."""
+def describe_error(error: Exception) -> str:
+    """Describe a connection error for the log; never send this to clients."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return error.verify_message
     if isinstance(error, ssl.SSLError):
@@ -97,21 +96,20 @@ def in_words(error: Exception) -> str:
     return (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__
 
 
-def doors(server: asyncio.Server) -> list[socket.socket]:
-    """What *server* listens on, each a second time: open for as long as one of the two is."""
-    loops_own: Any = server  # loops differ in what its sockets are, and in; all have a number
-    return [socket.socket(fileno=os.dup(each.fileno())) for each in loops_own.sockets]
+def duplicate_sockets(server: asyncio.Server) -> list[socket.socket]:
+    """Duplicate the listening sockets of *server*, so that they stay open after it closes."""
+    untyped: Any = server  # socket types differ between loops, but all have fileno()
+    return [socket.socket(fileno=os.dup(each.fileno())) for each in untyped.sockets]
 
 
-def shut(server: asyncio.Server) -> list[socket.socket]:
-    """Close *server*; who stood in its door: connections the kernel had made by then, which closing alone
-    would reset, with the requests that may lie in them."""
-    ours = doors(server)
+def close_and_accept_backlog(server: asyncio.Server) -> list[socket.socket]:
+    """Close *server* and return its backlog, whose connections and requests would otherwise be reset."""
+    duplicates = duplicate_sockets(server)
     found: list[socket.socket] = []
     server.close()
-    for door in ours:
-        with door, suppress(OSError):
-            door.settimeout(0)
-            while len(found) < _MOST_WAITING:  # who keeps coming meanwhile must not keep us here
-                found.append(door.accept()[0])
+    for sock in duplicates:
+        with sock, suppress(OSError):
+            sock.settimeout(0)
+            while len(found) < _MAX_BACKLOG:  # new arrivals must not keep this loop running
+                found.append(sock.accept()[0])
     return found

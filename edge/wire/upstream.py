@@ -1,7 +1,4 @@
-"""One connection to an upstream endpoint: idle in its pool, or carrying one exchange.
-
-It moves bytes and tells its exchange; what they mean for the request is decided in forward.py.
-"""
+"""A connection to an upstream endpoint, either idle in its pool or carrying one request."""
 
 from __future__ import annotations
 
@@ -13,41 +10,41 @@ from typing import TYPE_CHECKING, cast
 from edge.wire.faults import Cause
 from edge.wire.pool import Cluster, Endpoint
 from edge.wire.request_parser import SCRATCH, SCRATCH_BYTES
-from edge.wire.response_parser import ReplyReader
+from edge.wire.response_parser import ResponseParser
 from edge.wire.timer_wheel import NEVER, Timer
-from edge.wire.transports import unread
+from edge.wire.transports import readable_poll
 
 if TYPE_CHECKING:
     from edge.wire.engine import Engine
 
 
-class Carried:
-    """The exchange a connection carries; to derive from, as `edge.wire.handler.Handler` is."""
+class UpstreamRequest:
+    """A request in flight upstream. A base class, not a Protocol, so that mypyc calls it directly."""
 
     __slots__ = ()
 
-    def received(self) -> None:
-        """The reader took bytes in."""
+    def on_data(self) -> None:
+        """Handle newly parsed response data."""
         raise NotImplementedError
 
-    def lost(self, cause: Cause) -> None:
-        """The connection ended before the reply was whole. It is closed and must be dropped."""
+    def on_lost(self, cause: Cause) -> None:
+        """Handle a connection that closed before the response was complete, and release its pool slot."""
         raise NotImplementedError
 
-    def expired(self) -> None:
-        """The deadline the exchange had set has passed."""
+    def on_timeout(self) -> None:
+        """Handle the expiry of the connection's deadline."""
         raise NotImplementedError
 
 
-class Upstream(asyncio.Protocol, Timer):
-    """used: it has carried a request before. carried: None while it is idle."""
+class UpstreamConnection(asyncio.Protocol, Timer):
+    """The asyncio protocol of an upstream connection. `used` means that it has been pooled before."""
 
     __slots__ = (
         "_engine",
         "_has_more",
         "_is_large",
         "_unread",
-        "carried",
+        "active_request",
         "cluster",
         "endpoint",
         "reader",
@@ -62,18 +59,19 @@ class Upstream(asyncio.Protocol, Timer):
         self._is_large = self._has_more = False
         self._unread: Callable[[int], object] | None = None
         self.cluster = cluster
-        self.carried: Carried | None = None
-        self.reader = ReplyReader(endpoint.memory)
+        self.active_request: UpstreamRequest | None = None
+        self.reader = ResponseParser(endpoint.head_cache)
         self.transport: asyncio.Transport | None = None
         self.used = False
 
-    def send(self, carried: Carried, method: bytes, head: list[bytes], body: bytes | bytearray) -> None:
-        """Write one request, whose head comes in pieces; its reply goes to *carried*. A small one leaves as
-        one."""
-        self.carried = carried
+    def send(
+        self, active_request: UpstreamRequest, method: bytes, head: list[bytes], body: bytes | bytearray
+    ) -> None:
+        """Send a request, in one write if it is small. *active_request* receives the response."""
+        self.active_request = active_request
         transport = self.transport
         if transport is None:
-            raise RuntimeError("an upstream connection is used after its end")
+            raise RuntimeError("an upstream connection was used after it closed")
         if isinstance(body, bytes) and len(body) <= SCRATCH_BYTES:
             self._is_large = False
             head.append(body)
@@ -82,19 +80,20 @@ class Upstream(asyncio.Protocol, Timer):
             self._is_large = True
             transport.write(b"".join(head))
             transport.write(body)
-        self.reader.expect(method)  # once the request is on its way: nothing is read before this returns
+        self.reader.expect(method)  # safe after the write: nothing is read before this returns
 
     def release(self) -> bool:
-        """The reply is whole: give this connection back to its pool, if it is certain where the next reply
-        would begin and that all of the request has left. Whether it was kept; if not, it is closed and
-        dropped."""
+        """Pool the connection after a complete response, and return whether it was kept.
+
+        It is closed instead if the next response boundary is uncertain or the request is not fully sent.
+        """
         reader, cluster = self.reader, self.cluster
         is_sure = reader.reusable and not reader.excess and not self._holds_more
         if not is_sure or (self._is_large and not self._is_drained):
             self.close()
             cluster.drop(self.endpoint)
             return False
-        self.carried = None
+        self.active_request = None
         if not cluster.give_back(self.endpoint, self):
             return False
         wheel = self._engine.wheel
@@ -104,108 +103,110 @@ class Upstream(asyncio.Protocol, Timer):
 
     @property
     def _holds_more(self) -> bool:
-        """Something was read behind what the reader has seen, here or in the TLS layer: it would be taken for
-        the next reply, and the kernel, which is asked before each use, does not have it any more."""
+        """Whether unparsed input is buffered here or in the TLS layer.
+
+        It would be mistaken for the next response, and polling the socket would not reveal it.
+        """
         if self._has_more or self.cluster.tls is None or self.transport is None:
             return self._has_more
         return bool(self.transport.get_extra_info("unread"))
 
     @property
     def _is_drained(self) -> bool:
-        """An early answer may come while a body is still being sent."""
+        """Whether the request is fully sent; an early response can arrive before that."""
         return self.transport is not None and self.transport.get_write_buffer_size() == 0
 
     def is_usable(self) -> bool:
-        """Whether it is still open as far as can be told without writing.
+        """Return whether the connection still appears open, without writing to it.
 
-        The kernel is asked each time: what it has read since the loop's last turn the loop does not know, and
-        a server that ends closes its idle connections all at once.
+        The socket is polled every time: the loop may not have seen a close yet, and a stopping server closes
+        all its idle connections at once.
         """
         transport = self.transport
         if transport is None or transport.is_closing():
             return False
         if self._unread is None:
-            self._unread = unread(transport)
+            self._unread = readable_poll(transport)
         return not self._unread(0)
 
     def close(self) -> None:
-        """End it at once; nothing more is told to anybody."""
-        self.carried = None
-        self._engine.wheel.forget(self)
+        """Abort the connection without notifying its request."""
+        self.active_request = None
+        self._engine.wheel.cancel(self)
         self.reader.close()
         if self.transport is not None:
             self.transport.abort()
 
     def abandon(self) -> None:
-        """The dial was given up, perhaps just after it succeeded: uvloop then closes without telling."""
+        """Clean up after a cancelled dial. If it had just succeeded, uvloop closes without a callback."""
         self._engine.upstreams.discard(self)
         self.close()
 
     def pause(self) -> None:
-        """Read no more for now: the client does not keep up. Its own time limit stops meanwhile."""
+        """Stop reading and suspend the timeout while the client is slow."""
         self.deadline = NEVER
         if self.transport is not None:
             self.transport.pause_reading()
 
     def resume(self) -> None:
-        """Read again."""
+        """Resume reading from the upstream."""
         if self.transport is not None:
             self.transport.resume_reading()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast("asyncio.Transport", transport)  # a stream connection's transport is one
+        self.transport = cast("asyncio.Transport", transport)  # always true for a stream connection
         self._engine.upstreams.add(self)
 
     def data_received(self, data: bytes) -> None:
         self._engine.reads += 1
-        while len(data) > SCRATCH_BYTES:  # more at once than the reader's bounds are made for
+        while len(data) > SCRATCH_BYTES:  # the parser's limits assume reads of at most this size
             self._has_more = True
-            self._take(data[:SCRATCH_BYTES])
+            self._feed(data[:SCRATCH_BYTES])
             data = data[SCRATCH_BYTES:]
         self._has_more = False
-        self._take(data)
+        self._feed(data)
 
-    def _take(self, data: bytes) -> None:
+    def _feed(self, data: bytes) -> None:
         self.reader.feed(data)
-        carried = self.carried
-        if carried is not None:
-            carried.received()
+        active_request = self.active_request
+        if active_request is not None:
+            active_request.on_data()
         else:
-            self._gone()  # bytes nobody asked for: never reuse it (RFC 9112, 9.2: response splitting)
+            self._evict()  # unsolicited bytes: never reuse it (RFC 9112, 9.2: response splitting)
 
     def get_buffer(self, sizehint: int) -> memoryview:  # noqa: ARG002 - asyncio's signature
         return SCRATCH
 
     def buffer_updated(self, nbytes: int) -> None:
-        """That many bytes were read into `get_buffer`: by TLS."""
+        """Handle bytes that TLS placed in `get_buffer`."""
         self.data_received(SCRATCH[:nbytes].tobytes())
 
     def eof_received(self) -> bool:
-        carried = self.carried
-        if carried is None:
-            self._gone()
+        active_request = self.active_request
+        if active_request is None:
+            self._evict()
         elif self.reader.end():
-            carried.received()
+            active_request.on_data()
         else:
-            carried.lost(Cause.RESET)
+            active_request.on_lost(Cause.RESET)
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._engine.upstreams.discard(self)
-        carried = self.carried
-        if carried is None:
-            self._gone()
+        active_request = self.active_request
+        if active_request is None:
+            self._evict()
         else:
-            carried.lost(Cause.TLS if isinstance(exc, ssl.SSLError) else Cause.RESET)
+            active_request.on_lost(Cause.TLS if isinstance(exc, ssl.SSLError) else Cause.RESET)
         self.transport = None
 
     def expire(self) -> None:
-        if self.carried is not None:
-            self.carried.expired()
+        if self.active_request is not None:
+            self.active_request.on_timeout()
         else:
-            self._gone()
+            self._evict()
 
-    def _gone(self) -> None:
-        """It was idle, or only just let go: the pool must not hand it out again."""
+    def _evict(self) -> None:
+        """Remove the connection from its pool and close it."""
         self.cluster.gone(self.endpoint, self)
         self.close()

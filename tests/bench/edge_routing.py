@@ -15,11 +15,11 @@ import statistics
 import time
 from collections.abc import Callable, Iterator
 
-from edge.routing.affinity import Secret, read_session, session_key
-from edge.routing.binding_rate import Rate
-from edge.routing.bindings import Bindings, Limits
-from edge.routing.placement import Rules, Session, place
-from edge.routing.select import Asked, Policy, Spread, select
+from edge.routing.affinity import AffinitySecret, read_session, session_key
+from edge.routing.binding_rate import BindingRate
+from edge.routing.bindings import BindingLimits, SessionBindings
+from edge.routing.placement import PlacementRules, Session, place
+from edge.routing.select import RouteQuery, SelectionPolicy, Spread, select
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.overlay import MAX_CANDIDATES, Candidate, Tier
 from tests.kit.routing import KIND, Everywhere, candidate, overlay
@@ -29,9 +29,12 @@ CALLS = 1_000
 ROUNDS = 15
 GOAL_US = 15.0
 TIERS = (Tier.SAME_SITE, Tier.SAME_ZONE, Tier.SAME_REGION, Tier.CROSS_REGION)
-RULES = Rules(secrets=(Secret(bytes(range(32))),), limits=Limits(rate=Rate(per_s=1e9, burst=10**9)))
-ROTATING = Rules(secrets=(*RULES.secrets, Secret(b"previous")), limits=RULES.limits)
-TURNS = Rules(Policy(spread=Spread.ROUND_ROBIN))
+RULES = PlacementRules(
+    secrets=(AffinitySecret(bytes(range(32))),),
+    limits=BindingLimits(rate=BindingRate(per_s=1e9, burst=10**9)),
+)
+ROTATING = PlacementRules(secrets=(*RULES.secrets, AffinitySecret(b"previous")), limits=RULES.limits)
+TURNS = PlacementRules(SelectionPolicy(spread=Spread.ROUND_ROBIN))
 
 
 def world(models: int, tiers: tuple[Tier, ...]) -> list[Candidate]:
@@ -43,17 +46,19 @@ def world(models: int, tiers: tuple[Tier, ...]) -> list[Candidate]:
     ]  # fmt: skip
 
 
-def requests(snapshot: Snapshot, sessions: Iterator[bytes] | None) -> Callable[[Rules, Bindings], None]:
+def requests(
+    snapshot: Snapshot, sessions: Iterator[bytes] | None
+) -> Callable[[PlacementRules, SessionBindings], None]:
     names = itertools.cycle([name for _, name in snapshot.routes])
     allowed = frozenset(name for _, name in snapshot.routes)
 
-    def one(rules: Rules, bindings: Bindings) -> None:
+    def one(rules: PlacementRules, bindings: SessionBindings) -> None:
         value = next(sessions) if sessions else None
         read = read_session(value, repeated=False)
         session = None if read is None else Session("tenant-42", read)
         if (
             place(
-                snapshot, Asked(KIND, next(names), allowed), session, rules, bindings, 0.0
+                snapshot, RouteQuery(KIND, next(names), allowed), session, rules, bindings, 0.0
             ).decision.candidate
             is None
         ):
@@ -62,27 +67,27 @@ def requests(snapshot: Snapshot, sessions: Iterator[bytes] | None) -> Callable[[
     return one
 
 
-def selections(snapshot: Snapshot) -> Callable[[Rules, Bindings], None]:
+def selections(snapshot: Snapshot) -> Callable[[PlacementRules, SessionBindings], None]:
     """Key and selection alone: what every edge computes for a session nobody has placed yet."""
     names = itertools.cycle([name for _, name in snapshot.routes])
     sessions = fresh_sessions()
 
-    def one(rules: Rules, bindings: Bindings) -> None:
+    def one(rules: PlacementRules, bindings: SessionBindings) -> None:
         name = next(names)
         key = session_key(rules.secrets[0], "tenant-42", next(sessions), KIND, name)
-        if select(snapshot, Asked(KIND, name), key=key).candidate is None:
+        if select(snapshot, RouteQuery(KIND, name), key=key).candidate is None:
             raise AssertionError("nobody was open")
 
     return one
 
 
-def median_us(one: Callable[[Rules, Bindings], None], rules: Rules) -> float:
+def median_us(one: Callable[[PlacementRules, SessionBindings], None], rules: PlacementRules) -> float:
     """CPU microseconds a call. The bindings are as a gateway of 20,000 sessions has them."""
     rounds = []
-    bindings = Bindings()
+    bindings = SessionBindings()
     for _ in range(ROUNDS):
         if len(bindings) >= rules.limits.max_entries - CALLS:
-            bindings = Bindings()
+            bindings = SessionBindings()
         started = time.process_time()
         for _ in range(CALLS):
             one(rules, bindings)

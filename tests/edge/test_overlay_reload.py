@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from edge.overlay_reload import OverlayFile, follow, follow_all, read
-from edge.routing.overlay_store import Accepted, Outcome
+from edge.overlay_reload import OverlayFile, read, watch_overlay, watch_overlays
+from edge.routing.overlay_store import OverlayStore, ReloadOutcome
 from tests.kit.eventually import eventually
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
 from tests.kit.routing import Everywhere
@@ -27,11 +27,11 @@ class Followed:
     """An overlay file, its follower's outcomes and what requests would see."""
 
     def __init__(self, path: Path) -> None:
-        self.file = OverlayFile(path, Accepted())
+        self.file = OverlayFile(path, OverlayStore())
         self.view = self.file.view(Everywhere())
-        self.told: Counter[Outcome] = Counter()
+        self.told: Counter[ReloadOutcome] = Counter()
 
-    def hear(self, _: OverlayFile, outcome: Outcome) -> None:
+    def hear(self, _: OverlayFile, outcome: ReloadOutcome) -> None:
         self.told[outcome] += 1
 
     async def serves(self, site: str) -> None:
@@ -46,7 +46,7 @@ class Followed:
 async def following(path: Path) -> AsyncIterator[Followed]:
     made = Followed(path)
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(follow(made.file, lambda: GENERATED_AT_S + 1, made.hear))
+        task = group.create_task(watch_overlay(made.file, lambda: GENERATED_AT_S + 1, made.hear))
         yield made
         task.cancel()
 
@@ -96,7 +96,7 @@ async def test_a_projected_volume_that_swaps_its_link(tmp_path: Path) -> None:
 
 async def test_a_file_that_is_absent_and_then_there(tmp_path: Path) -> None:
     async with following(tmp_path / "grid-config.json") as edge:
-        await eventually(lambda: edge.told[Outcome.REJECTED] == 1, "its absence is noticed")
+        await eventually(lambda: edge.told[ReloadOutcome.REJECTED] == 1, "its absence is noticed")
         replace(tmp_path / "grid-config.json", overlay("a", 1))
         await edge.serves("a")
 
@@ -121,7 +121,7 @@ async def test_a_bad_file_changes_nothing_and_the_next_good_one_does(tmp_path: P
     async with following(path) as edge:
         await edge.serves("a")
         replace(path, bad)
-        await eventually(lambda: edge.told[Outcome.REJECTED] == 1, "it is refused")
+        await eventually(lambda: edge.told[ReloadOutcome.REJECTED] == 1, "it is refused")
         assert edge.site() == "a"
         replace(path, overlay("b", 2))
         await edge.serves("b")
@@ -135,12 +135,12 @@ async def test_a_document_that_trips_over_a_bug_ends_nothing(
     async with asyncio.TaskGroup() as group:
         made = Followed(path)
 
-        def hear(file: OverlayFile, outcome: Outcome) -> None:
-            if outcome is Outcome.REJECTED:
+        def hear(file: OverlayFile, outcome: ReloadOutcome) -> None:
+            if outcome is ReloadOutcome.REJECTED:
                 raise RuntimeError("a bug")
             made.hear(file, outcome)
 
-        task = group.create_task(follow(made.file, lambda: GENERATED_AT_S + 1, hear))
+        task = group.create_task(watch_overlay(made.file, lambda: GENERATED_AT_S + 1, hear))
         await made.serves("a")
         replace(path, b"{")
         await eventually(lambda: "looking at the overlay failed" in caplog.text, "the bug is logged")
@@ -152,14 +152,14 @@ async def test_a_document_that_trips_over_a_bug_ends_nothing(
 async def test_a_longer_silence_is_waited_for_and_a_writer_that_never_pauses_is_not(tmp_path: Path) -> None:
     path = tmp_path / "grid-config.json"
     replace(path, overlay("a", 1))
-    file, accepted = OverlayFile(path, Accepted()), list[int | None]()
+    file, accepted = OverlayFile(path, OverlayStore()), list[int | None]()
 
-    def hear(heard: OverlayFile, outcome: Outcome) -> None:
-        if outcome is Outcome.ACCEPTED and heard.accepted.overlay is not None:
+    def hear(heard: OverlayFile, outcome: ReloadOutcome) -> None:
+        if outcome is ReloadOutcome.ACCEPTED and heard.accepted.overlay is not None:
             accepted.append(heard.accepted.overlay.revision)
 
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(follow(file, lambda: GENERATED_AT_S + 1, hear, 2_000))
+        task = group.create_task(watch_overlay(file, lambda: GENERATED_AT_S + 1, hear, 2_000))
         await eventually(lambda: accepted == [1], "the first is taken at once")
         for revision in range(2, 7):
             replace(path, overlay("b", revision))
@@ -174,9 +174,11 @@ async def test_the_files_of_the_configuration_in_use_are_followed(tmp_path: Path
     current = {one.file: 25}
     replace(one.file.path, overlay("a", 1))
     async with asyncio.TaskGroup() as group:
-        told: Counter[Outcome] = Counter()
+        told: Counter[ReloadOutcome] = Counter()
         task = group.create_task(
-            follow_all(lambda: current, lambda: GENERATED_AT_S + 1, lambda _, outcome: told.update([outcome]))
+            watch_overlays(
+                lambda: current, lambda: GENERATED_AT_S + 1, lambda _, outcome: told.update([outcome])
+            )
         )
         await one.serves("a")
         del current[one.file]
@@ -186,7 +188,7 @@ async def test_the_files_of_the_configuration_in_use_are_followed(tmp_path: Path
         replace(one.file.path, overlay("c", 2))
         replace(other.file.path, overlay("d", 2))
         await other.serves("d")
-        await eventually(lambda: told[Outcome.ACCEPTED] == 3, "all three are told")
+        await eventually(lambda: told[ReloadOutcome.ACCEPTED] == 3, "all three are told")
         task.cancel()
     assert one.site() == "a"
 

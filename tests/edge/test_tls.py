@@ -18,7 +18,7 @@ from edge.tls import (
     ClientCertMode,
     ListenerFiles,
     ListenerTls,
-    TlsUnusable,
+    TlsConfigError,
     UpstreamContext,
     UpstreamFiles,
     leaf_digest,
@@ -33,7 +33,7 @@ async def _serving(tls: ListenerTls) -> AsyncIterator[int]:
     """A server that says one word to whoever completes the handshake and is let in."""
 
     async def hello(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if tls.vets(writer.get_extra_info("ssl_object")):
+        if tls.verify_session(writer.get_extra_info("ssl_object")):
             writer.write(b"hello\n")
         writer.close()
 
@@ -154,7 +154,7 @@ async def test_a_renewed_certificate_is_shown_after_reload_and_a_broken_one_neve
         tls.reload()
         assert await _shown(port, client_context(ca), "localhost") == new.der
         new.key.write_text("not a key")
-        with pytest.raises(TlsUnusable):
+        with pytest.raises(TlsConfigError):
             tls.reload()
         assert await _shown(port, client_context(ca), "localhost") == new.der
 
@@ -197,7 +197,7 @@ def test_unusable_material_is_refused_by_name(tmp_path: Path, certificate: str, 
     ca.leaf("other")
     (tmp_path / "junk.crt").write_text("junk")
     (tmp_path / "locked.key").write_text("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n")
-    with pytest.raises(TlsUnusable) as refusal:
+    with pytest.raises(TlsConfigError) as refusal:
         ListenerTls(ListenerFiles((CertificateFiles(tmp_path / certificate, tmp_path / key),)))
     assert why in str(refusal.value)
     assert str(tmp_path) in refusal.value.what
@@ -205,12 +205,12 @@ def test_unusable_material_is_refused_by_name(tmp_path: Path, certificate: str, 
 
 def test_asking_for_client_certificates_needs_a_ca(tmp_path: Path) -> None:
     leaf = Authority(tmp_path).leaf()
-    with pytest.raises(TlsUnusable):
+    with pytest.raises(TlsConfigError):
         ListenerTls(ListenerFiles((_files(leaf),), None, "require"))
 
 
 def test_half_a_client_certificate_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(TlsUnusable):
+    with pytest.raises(TlsConfigError):
         UpstreamContext(UpstreamFiles(certificate=Authority(tmp_path).leaf().certificate))
 
 
@@ -229,7 +229,7 @@ def test_a_reloaded_upstream_context_is_a_new_one_and_a_broken_file_keeps_the_ol
     after = upstream()
     assert after is not before
     ca.path.unlink()
-    with pytest.raises(TlsUnusable):
+    with pytest.raises(TlsConfigError):
         upstream.reload()
     assert upstream() is after
 

@@ -13,15 +13,15 @@ from functools import partial
 from pathlib import Path
 
 from edge.admin import endpoints, status_metrics
-from edge.admin.certificate_expiry import material
+from edge.admin.certificate_expiry import read_expiry
 from edge.admin.readiness import Readiness
-from edge.config.load import look
-from edge.main import overlay_files, say, taking_over
-from edge.overlay_reload import follow_all, heard
+from edge.config.load import load_partial
+from edge.main import config_activator, monitor_readiness, overlay_files
+from edge.overlay_reload import count_reload, watch_overlays
 from edge.server.build import build
-from edge.server.config_reload import Reloader
+from edge.server.config_reload import ConfigReloader
 from edge.server.lifecycle import Server
-from edge.server.runtime_config import Built, Outside
+from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.wire.engine import Engine
 
 
@@ -31,10 +31,10 @@ class Edge:
 
     file: Path
     server: Server
-    reloader: Reloader
-    outside: Outside
+    reloader: ConfigReloader
+    outside: ProcessContext
     lines: list[bytes] = field(default_factory=list)
-    ports: endpoints.Ports = field(default_factory=endpoints.Ports)
+    ports: endpoints.AdminPorts = field(default_factory=endpoints.AdminPorts)
     readiness: Readiness | None = None
 
     @property
@@ -57,16 +57,16 @@ def write(folder: Path, text: str) -> Path:
     return file
 
 
-def outside(lines: list[bytes]) -> Outside:
+def outside(lines: list[bytes]) -> ProcessContext:
     ids = itertools.count(1)
-    return Outside(
+    return ProcessContext(
         time.monotonic, time.time, lambda: f"id-{next(ids)}", lambda row: lines.append(row.line().encode())
     )
 
 
-def built(file: Path, environ: Mapping[str, str] | None = None) -> Built:
+def built(file: Path, environ: Mapping[str, str] | None = None) -> RuntimeConfig:
     """What `-t` checks. Raises ConfigRejected."""
-    return build(look(file, environ or {}), outside([]))
+    return build(load_partial(file, environ or {}), outside([]))
 
 
 @asynccontextmanager
@@ -76,24 +76,24 @@ async def edge(folder: Path, text: str | None, *, follow: bool = False) -> Async
     file = folder / "praxis.yaml" if text is None else write(folder, text)
     lines: list[bytes] = []
     everything = outside(lines)
-    first = build(look(file, {}), everything)
+    first = build(load_partial(file, {}), everything)
     async with Engine() as engine, AsyncExitStack() as stack:
         server = Server(engine, everything)
-        readiness = Readiness(server, time.time, material(first))
-        status_metrics.show(everything.metrics, readiness)
-        reloader = Reloader(
+        readiness = Readiness(server, time.time, read_expiry(first))
+        status_metrics.register_gauges(everything.metrics, readiness)
+        reloader = ConfigReloader(
             first,
-            lambda before: build(look(file, {}), everything, before),
-            taking_over(server, readiness, first.status_tls),
+            lambda before: build(load_partial(file, {}), everything, before),
+            config_activator(server, readiness, first.status_tls),
             everything.metrics.reloads,
             time.time,
             loaded_at=time.time(),
         )
         await server.start(first)
-        shown = endpoints.Shown(server, reloader, readiness, everything.metrics)
+        shown = endpoints.AdminEndpoints(server, reloader, readiness, everything.metrics)
         ports = await endpoints.serve(stack, first, shown)
         made = Edge(file, server, reloader, everything, lines, ports, readiness)
-        tasks = (*_following(made, first), say(readiness)) if follow else ()
+        tasks = (*_following(made, first), monitor_readiness(readiness)) if follow else ()
         following = [asyncio.ensure_future(task) for task in tasks]
         try:
             yield made
@@ -105,9 +105,9 @@ async def edge(folder: Path, text: str | None, *, follow: bool = False) -> Async
             await server.stop(0)
 
 
-def _following(made: Edge, first: Built) -> tuple[Coroutine[None, None, None], ...]:
-    metrics = made.outside.metrics
-    overlays = follow_all(
-        lambda: overlay_files((made.server.built or first).chains), time.time, partial(heard, metrics)
+def _following(made: Edge, first: RuntimeConfig) -> tuple[Coroutine[None, None, None], ...]:
+    metrics = made.process.metrics
+    overlays = watch_overlays(
+        lambda: overlay_files((made.server.config or first).chains), time.time, partial(count_reload, metrics)
     )
     return made.reloader.run(), overlays

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from edge.chain import Chain, Exchange, Filter, Reply, Request, Response, Step
-from edge.filters.context import Files, FilterType, Kept, Setup
+from edge.filters.context import FilterContext, FilterStateStore, FilterType, SecretReader
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.faults import End
 from edge.wire.handler import Peer
@@ -34,16 +34,18 @@ class Bench:
     """A setup whose parts a test can look at. lines: of the access log."""
 
     clock: Clock = field(default_factory=Clock)
-    kept: Kept = field(default_factory=Kept)
+    kept: FilterStateStore = field(default_factory=FilterStateStore)
     metrics: EdgeMetrics = field(default_factory=EdgeMetrics)
     lines: list[bytes] = field(default_factory=list)
 
-    def setup(self, place: str = "main/filter#0", clusters: tuple[str, ...] = ("east", "west")) -> Setup:
+    def setup(
+        self, place: str = "main/filter#0", clusters: tuple[str, ...] = ("east", "west")
+    ) -> FilterContext:
         ids = itertools.count(1)
-        return Setup(
+        return FilterContext(
             place,
-            self.kept,
-            Files(),
+            self.state,
+            SecretReader(),
             self.metrics,
             {name: Cluster(name, [Endpoint("127.0.0.1", 1)]) for name in clusters},
             self.clock.now,

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from edge.routing.affinity import Secret
-from edge.routing.bindings import Bindings, Limits
-from edge.routing.placement import Placement, Rules, Session, place
-from edge.routing.select import Asked
+from edge.routing.affinity import AffinitySecret
+from edge.routing.bindings import BindingLimits, SessionBindings
+from edge.routing.placement import Placement, PlacementRules, Session, place
+from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.digest import stable_id
 from grid.contract.overlay import Admission, Candidate, Format, Overlay, Tier
 
 MODEL = "shared-model"
 KIND = "inference_model"
-SECRET = Secret(bytes(range(32)))
+SECRET = AffinitySecret(bytes(range(32)))
 SITES = ("east-a", "east-b", "east-c", "west-a", "west-b", "north-a")
 
 
@@ -65,9 +65,9 @@ def snapshot(*candidates: Candidate, accepted_at: float = 0.0, valid_until: floa
 class Edge:
     """One gateway's routing over time: its bindings stay while snapshots come and go."""
 
-    def __init__(self, rules: Rules | None = None) -> None:
-        self.rules = rules or Rules(secrets=(SECRET,), limits=Limits())
-        self.bindings = Bindings()
+    def __init__(self, rules: PlacementRules | None = None) -> None:
+        self.rules = rules or PlacementRules(secrets=(SECRET,), limits=BindingLimits())
+        self.bindings = SessionBindings()
 
     def ask(
         self,
@@ -80,7 +80,7 @@ class Edge:
         now: float = 0.0,
     ) -> Placement:
         who = None if session is None or tenant is None else Session(tenant, session)
-        return place(snapshot, Asked(KIND, name, tried=tried), who, self.rules, self.bindings, now)
+        return place(snapshot, RouteQuery(KIND, name, tried=tried), who, self.rules, self.bindings, now)
 
     def site(
         self, snapshot: Snapshot, session: bytes | None = b"conversation-7", *, now: float = 0.0

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from edge.simulator.process import Process
+from edge.simulator.process import SimulatorProcess
 from edge.simulator.server import Simulator
 from edge.simulator.settings import Settings
 
@@ -16,10 +16,10 @@ QUICK = Settings(port=0, admin_port=0, ttft_ms=2, itl_ms=1, models=("shared-mode
 
 
 @asynccontextmanager
-async def running(settings: Settings = QUICK, **changes: object) -> AsyncIterator[Process]:
+async def running(settings: Settings = QUICK, **changes: object) -> AsyncIterator[SimulatorProcess]:
     """A simulator that serves inside the block; *changes* are fields of Settings."""
     made = replace(settings, **changes)  # type: ignore[arg-type]  # checked by the dataclass at run time
-    process = Process(Simulator(made, time.monotonic, time.time))
+    process = SimulatorProcess(Simulator(made, time.monotonic, time.time))
     stop, ready = asyncio.Event(), asyncio.Event()
     async with asyncio.TaskGroup() as group:
         group.create_task(process.run(stop, ready))

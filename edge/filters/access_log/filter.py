@@ -1,10 +1,8 @@
-"""One JSON line a request, at its end: how it went, how long it took, and nothing that names a person or a
-secret.
+"""Log one JSON line per request, without personal data or secrets.
 
-At a request's end its values are only gathered; the sink has lines made of them many at a time. The line
-is written by hand, since an encoder over twenty fields costs as much as three other filters: numbers as they
-are; the members whose values repeat are made once for every set of values, as few are in use at a time. Field
-names are those of the log's allow-list.
+`on_end` only collects values; the log writer formats them in batches. Lines are built by hand, with repeated
+fields cached, because a JSON encoder costs as much as three other filters. Field names come from the log's
+allow-list.
 """
 
 from __future__ import annotations
@@ -17,10 +15,10 @@ from datetime import UTC, datetime
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Traits
-from edge.config.networks import truncated
+from edge.config.networks import anonymize
 from edge.filters.access_log.options import Options
-from edge.filters.context import Setup
-from edge.telemetry.log_writer import Access
+from edge.filters.context import FilterContext
+from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.token_usage import Tokens
 from edge.wire.faults import End, RemoteFault
 
@@ -29,7 +27,7 @@ _UNPRINTABLE: Final = re.compile(r"[^\x21-\x7e]")
 _TRACE: Final = re.compile(rb"[0-9a-f]{2}-([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}")
 _MILLIS: Final = tuple(f'{n:03d}Z",' for n in range(1000))
 _DIGITS: Final = tuple(map(str, range(1000)))
-_REMEMBERED: Final = 1024  # keys and texts of at most 10 KiB: 10 MiB in the worst case
+_CACHE_SIZE: Final = 1024  # keys and texts of at most 10 KiB: 10 MiB in the worst case
 _COMPLETE: Final = End.COMPLETE
 _TRACEPARENT: Final = b"traceparent"
 
@@ -40,8 +38,8 @@ _Key = tuple[
 _NO_KEY: Final[_Key] = (b"", b"", None, "", None, None, None, None, None, False)
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -50,34 +48,34 @@ class _Kind:
 
 
 @dataclass(slots=True, repr=False)
-class AccessLog(_Kind):
-    """takes_all: nothing is left out. put: takes a row."""
+class AccessLog(_FilterMetadata):
+    """The access log filter. `logs_all` skips sampling, and `put` queues a record."""
 
     options: Options
-    takes_all: bool
-    put: Access
+    logs_all: bool
+    put: AccessLogSink
     wall: Callable[[], float]
-    _frames: dict[_Key, str] = field(default_factory=dict)
+    _shared_cache: dict[_Key, str] = field(default_factory=dict)
     _second: int = -1
     _at: str = ""
-    _owed: float = 0.0
+    _sample_credit: float = 0.0
 
     @classmethod
-    def build(cls, options: Options, setup: Setup) -> AccessLog:
-        takes_all = options.sample_rate == 1 and not options.min_duration_ms
-        return cls(options, takes_all, setup.access, setup.wall)
+    def build(cls, options: Options, context: FilterContext) -> AccessLog:
+        logs_all = options.sample_rate == 1 and not options.min_duration_ms
+        return cls(options, logs_all, context.access, context.wall)
 
     def on_end(self, exchange: Exchange) -> None:
-        """Facts that are not there are left out. bytes_in: as declared, or as read where nothing was."""
+        """Queue the request's record. `bytes_in` is the declared length, or else the bytes read."""
         started_at, ended_at, reply_at = exchange.started_at, exchange.ended_at, exchange.reply_at
         if ended_at is None:
             ended_at = started_at
         duration_ms = (ended_at - started_at) * 1000
-        if not self.takes_all and not self._is_wanted(exchange.status, duration_ms):
+        if not self.logs_all and not self._should_log(exchange.status, duration_ms):
             return
         request, address = exchange.request, exchange.client_address
         bytes_in = request.declared_length
-        row = _Row(self, exchange.request_id, exchange.end)
+        row = _AccessRecord(self, exchange.request_id, exchange.end)
         row.key = (
             request.path,
             request.method,
@@ -102,43 +100,43 @@ class AccessLog(_Kind):
             or exchange.first_event_at is not None
             or _TRACEPARENT in request.fields
         ):
-            row.rest = _rare(exchange)
+            row.rest = _optional_fields(exchange)
         if exchange.record is not None:
             row.rest += exchange.record()
         self.put(row)
 
     def on_refused(self, exchange: Exchange) -> None:
-        """There is no method then, nor a path."""
+        """Log input that did not parse as a request; it has no method or path."""
         self.on_end(exchange)
 
-    def _is_wanted(self, status: int | None, duration_ms: float) -> bool:
+    def _should_log(self, status: int | None, duration_ms: float) -> bool:
         if status is None or status >= 500:
             return True
         if duration_ms < self.options.min_duration_ms:
             return False
-        self._owed += self.options.sample_rate
-        if self._owed < 1:
+        self._sample_credit += self.options.sample_rate
+        if self._sample_credit < 1:
             return False
-        self._owed -= 1
+        self._sample_credit -= 1
         return True
 
     def second(self, second: int) -> str:
-        """The text of a second, made once for all its lines."""
+        """Return the timestamp prefix, cached per second."""
         if second != self._second:
             self._second = second
             self._at = datetime.fromtimestamp(second, UTC).strftime('{"at":"%Y-%m-%dT%H:%M:%S.')
         return self._at
 
-    def frame(self, key: _Key) -> str:
-        """The members that repeat from request to request, made once for all that agree in them."""
-        frame = self._frames.get(key)
-        if frame is None:
-            if len(self._frames) >= _REMEMBERED:
-                self._frames.clear()
-            frame = self._frames[key] = self._made(key)
-        return frame
+    def shared_fields(self, key: _Key) -> str:
+        """Return the cached JSON for the fields that repeat across requests."""
+        shared_fields = self._shared_cache.get(key)
+        if shared_fields is None:
+            if len(self._shared_cache) >= _CACHE_SIZE:
+                self._shared_cache.clear()
+            shared_fields = self._shared_cache[key] = self._format_shared(key)
+        return shared_fields
 
-    def _made(self, key: _Key) -> str:
+    def _format_shared(self, key: _Key) -> str:
         path, method, status, address, model, cluster, reason, candidate, identity, known = key
         members = {
             "log": "edge.access",
@@ -163,16 +161,15 @@ class AccessLog(_Kind):
     def _client(self, address: str) -> str | None:
         match self.options.client:
             case "truncated":
-                return truncated(address)
+                return anonymize(address)
             case "full":
                 return address
             case "none":
                 return None
 
 
-class _Row:
-    """One request's values, until its line is made. stream_ms: -1 when nothing was answered. rest: members
-    that not every request has."""
+class _AccessRecord:
+    """One request's log values. `stream_ms` is -1 without a response; `rest` holds optional JSON fields."""
 
     __slots__ = (
         "bytes_in",
@@ -200,24 +197,28 @@ class _Row:
         self.rest = ""
 
     def line(self) -> str:
-        """With its end."""
+        """Format the log line, including its newline."""
         log, wall, tokens, request_id = self.log, self.wall, self.tokens, self.request_id
         second = int(wall)
-        at, millis, frame = log.second(second), _MILLIS[int((wall - second) * 1000)], log.frame(self.key)
+        at, millis, shared_fields = (
+            log.second(second),
+            _MILLIS[int((wall - second) * 1000)],
+            log.shared_fields(self.key),
+        )
         duration_ms, stream_ms = self.duration_ms, self.stream_ms
-        if request_id and self.end is _COMPLETE and tokens is not None and stream_ms >= 0:  # as most are
+        if request_id and self.end is _COMPLETE and tokens is not None and stream_ms >= 0:  # fast path
             return (
-                f'{at}{millis}{frame}"request_id":"{request_id}","outcome":"complete","duration_ms":'
+                f'{at}{millis}{shared_fields}"request_id":"{request_id}","outcome":"complete","duration_ms":'
                 f'{_digits(duration_ms)},"stream_ms":{_digits(stream_ms)},"bytes_in":{self.bytes_in},"bytes_out":'
                 f'{self.bytes_out},"tokens_in":{_digits(tokens[0])},"tokens_out":{_digits(tokens[1])}{self.rest}}}\n'
             )
-        named = f'"request_id":"{request_id}",' if request_id else ""  # safe, by its filter
-        lasted = f'"stream_ms":{stream_ms},' if stream_ms >= 0 else ""
-        said = "" if tokens is None else f',"tokens_in":{tokens[0]},"tokens_out":{tokens[1]}'
+        id_field = f'"request_id":"{request_id}",' if request_id else ""  # already validated
+        stream = f'"stream_ms":{stream_ms},' if stream_ms >= 0 else ""
+        usage = "" if tokens is None else f',"tokens_in":{tokens[0]},"tokens_out":{tokens[1]}'
         return (
-            f'{at}{millis}{frame}{named}"outcome":"{"complete" if self.end is _COMPLETE else self.end}",'
-            f'"duration_ms":{duration_ms},{lasted}'
-            f'"bytes_in":{self.bytes_in},"bytes_out":{self.bytes_out}{said}{self.rest}}}\n'
+            f'{at}{millis}{shared_fields}{id_field}"outcome":"{"complete" if self.end is _COMPLETE else self.end}",'
+            f'"duration_ms":{duration_ms},{stream}'
+            f'"bytes_in":{self.bytes_in},"bytes_out":{self.bytes_out}{usage}{self.rest}}}\n'
         )
 
 
@@ -225,8 +226,8 @@ def _digits(number: int) -> str:
     return _DIGITS[number] if 0 <= number < 1000 else str(number)
 
 
-def _rare(exchange: Exchange) -> str:
-    """What few requests have."""
+def _optional_fields(exchange: Exchange) -> str:
+    """Format the fault, first-token and trace fields, which most requests lack."""
     line, fault, fields = "", exchange.fault, exchange.request.fields
     if fault is not None:
         line = f',"fault":"{fault.cause}","phase":"{_phase(exchange, fault)}"'
@@ -238,14 +239,14 @@ def _rare(exchange: Exchange) -> str:
 
 
 def _phase(exchange: Exchange, fault: RemoteFault) -> str:
-    """How far the upstream exchange had come when it failed."""
+    """Return the phase in which the upstream request failed."""
     if exchange.end is End.UPSTREAM_BROKE:
         return "replying"
     return "connect" if fault.unsent else "sent"
 
 
 def _text(value: str) -> str:
-    """Printable ASCII, at most 256 characters."""
+    """Reduce *value* to at most 256 printable ASCII characters."""
     return _UNPRINTABLE.sub("?", value[:_MAX_TEXT])
 
 

@@ -1,4 +1,4 @@
-"""Options of `access_log`, as in `edge.filters.access_log.filter`."""
+"""Options of the `access_log` filter."""
 
 from __future__ import annotations
 
@@ -6,12 +6,16 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
-    """client: how much of the client's address is kept. sample_rate: the part of requests logged; failures
-    (500 and above) always are. min_duration_ms: only what took longer, and failures."""
+class Options(StrictModel):
+    """Access log settings. Responses of 500 and above are always logged.
+
+    client: how much of the client address is logged.
+    sample_rate: the fraction of requests logged.
+    min_duration_ms: skip faster requests.
+    """
 
     client: Literal["truncated", "full", "none"] = "truncated"
     sample_rate: Annotated[float, Field(gt=0, le=1)] = 1.0

@@ -1,8 +1,8 @@
-"""Turns an API key into a tenant, by the key's SHA-256; the key itself goes no further than this file.
+"""Map an API key to a tenant by its SHA-256, and strip the key from the request.
 
-Keys are random and long, so one plain hash is enough: there is nothing to guess. The look-up is by the digest
-of what was sent, which an attacker cannot steer, so its time tells nothing about the keys that exist. Nor
-does that by a header known to be good: it is hashed with a secret of the process before anything is compared.
+Keys are long and random, so an unsalted hash is enough. Lookup timing reveals nothing about valid keys: an
+attacker cannot steer the digest, and the cache of valid headers is hashed with a per-process secret before
+any comparison.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from typing import ClassVar, Final
 from pydantic import ValidationError
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.api_key_auth.options import Key, KeyFile, Options
-from edge.filters.context import Setup, Unusable
+from edge.filters.api_key_auth.options import ApiKey, KeyFile, Options
+from edge.filters.context import FilterConfigError, FilterContext
 
 _AUTHORIZATION: Final = b"authorization"
-_BEARER: Final = b"Bearer "  # as nearly everybody writes it
+_BEARER: Final = b"Bearer "  # the usual spelling
 _sha256: Final = hashlib.sha256
 _MAX_KEY: Final = 512  # bytes; longer values are not hashed at all
 _CHALLENGE: Final = ((b"www-authenticate", b"Bearer"),)
-_REMEMBERED: Final = 1024
+_CACHE_SIZE: Final = 1024
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -38,25 +38,32 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class ApiKeyAuth(_Kind):
-    """tenants: digest of a key -> tenant. is_bearer: the key stands in Authorization, after `Bearer`. known:
-    headers whose key was found -> tenant, in memory until there are too many or the configuration changes.
-    place: identifies the filter across reloads. file_digests: the keys that came from the key file."""
+class ApiKeyAuth(_FilterMetadata):
+    """The API key filter.
+
+    tenants: tenant by key digest.
+    is_bearer: the key is sent as `Authorization: Bearer`.
+    filter_id: identifies the filter across reloads.
+    file_digests: the keys that came from the key file.
+    known: bounded cache of tenant by valid header value, dropped on reload.
+    """
 
     tenants: dict[bytes, str]
     header: bytes
     is_bearer: bool
     demo_tenant: str | None
-    place: str
+    filter_id: str
     file_digests: frozenset[bytes]
     known: dict[bytes, str] = field(default_factory=dict)
 
     @classmethod
-    def build(cls, options: Options, setup: Setup) -> ApiKeyAuth:
-        in_file = _read(setup, options.file) if options.file else []
+    def build(cls, options: Options, context: FilterContext) -> ApiKeyAuth:
+        in_file = _read(context, options.file) if options.file else []
         tenants, header = _by_digest([*options.keys, *in_file]), options.header.lower().encode()
         file_digests = frozenset(_by_digest(in_file))
-        return cls(tenants, header, header == _AUTHORIZATION, options.demo_tenant, setup.place, file_digests)
+        return cls(
+            tenants, header, header == _AUTHORIZATION, options.demo_tenant, context.filter_id, file_digests
+        )
 
     def revoke(self, digests: Iterable[bytes]) -> None:
         """Stop accepting these keys. Call it on the event loop's thread."""
@@ -68,7 +75,7 @@ class ApiKeyAuth(_Kind):
         fields = exchange.request.fields
         sent = fields.pop(self.header, None)
         if not self.is_bearer:
-            fields.pop(_AUTHORIZATION, None)  # whatever it says, it is not for the next hop
+            fields.pop(_AUTHORIZATION, None)  # never forward a client's credential
         tenant = None
         if sent is not None:
             tenant = self.known.get(sent) or self._tenant(sent)
@@ -90,37 +97,39 @@ class ApiKeyAuth(_Kind):
             return None
         tenant = self.tenants.get(_sha256(key).digest())
         if tenant is not None:
-            if len(self.known) >= _REMEMBERED:
+            if len(self.known) >= _CACHE_SIZE:
                 self.known.clear()
             self.known[sent] = tenant
         return tenant
 
 
-def _by_digest(keys: Iterable[Key]) -> dict[bytes, str]:
-    """Raises Unusable when one key would be two tenants."""
+def _by_digest(keys: Iterable[ApiKey]) -> dict[bytes, str]:
+    """Index tenants by key digest. Raises FilterConfigError if two tenants share a key."""
     tenants: dict[bytes, str] = {}
     for key in keys:
         digest = bytes.fromhex(key.sha256)
         known = tenants.setdefault(digest, key.tenant)
         if not hmac.compare_digest(known, key.tenant):
-            raise Unusable(f"one key belongs to two tenants, {known} and {key.tenant}", "keys")
+            raise FilterConfigError(f"one key belongs to two tenants, {known} and {key.tenant}", "keys")
     return tenants
 
 
-def _read(setup: Setup, file: str) -> list[Key]:
+def _read(context: FilterContext, file: str) -> list[ApiKey]:
     try:
-        return KeyFile.model_validate(json.loads(setup.files.read(file, "file"))).keys
+        return KeyFile.model_validate(json.loads(context.files.read(file, "file"))).keys
     except ValidationError as error:
         places = ", ".join(
-            ".".join(map(str, e["loc"])) or "the whole" for e in error.errors(include_input=False)[:8]
+            ".".join(map(str, e["loc"])) or "the top level" for e in error.errors(include_input=False)[:8]
         )
-        raise Unusable(f"{file} is not a list of keys: see {places}", "file") from None
+        raise FilterConfigError(f"{file} is not a list of keys: see {places}", "file") from None
     except json.JSONDecodeError as error:
-        raise Unusable(f"{file} is not JSON: see line {error.lineno}, column {error.colno}", "file") from None
+        raise FilterConfigError(
+            f"{file} is not JSON: see line {error.lineno}, column {error.colno}", "file"
+        ) from None
     except ValueError:
-        raise Unusable(f"{file} is not JSON", "file") from None
+        raise FilterConfigError(f"{file} is not JSON", "file") from None
 
 
 def _is_loopback(address: str) -> bool:
-    """Of a peer's address as the kernel writes it; a mapped one (`::ffff:127…`) is not taken for it."""
+    """Test a peer address for loopback. IPv4-mapped addresses (`::ffff:127…`) do not count."""
     return address.startswith("127.") or address == "::1"

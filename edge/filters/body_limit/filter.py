@@ -1,5 +1,4 @@
-"""Refuses a body over the bound by its declared length, 413, before a byte is read; bounds the others as they
-arrive."""
+"""Reject oversized request bodies with 413: at once by Content-Length, otherwise while reading."""
 
 from __future__ import annotations
 
@@ -8,11 +7,11 @@ from typing import ClassVar
 
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.filters.body_limit.options import Options
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -21,13 +20,13 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class BodyLimit(_Kind):
-    """max_bytes: the largest body let through, inclusive."""
+class BodyLimit(_FilterMetadata):
+    """Allow request bodies of up to and including `max_bytes`."""
 
     max_bytes: int
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> BodyLimit:
+    def build(cls, options: Options, _: FilterContext) -> BodyLimit:
         return cls(options.max_bytes)
 
     def on_head(self, exchange: Exchange) -> Response | None:

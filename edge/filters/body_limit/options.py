@@ -1,4 +1,4 @@
-"""Options of `body_limit`, as in `edge.filters.body_limit.filter`."""
+"""Options of the `body_limit` filter."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from typing import Annotated
 
 from pydantic import Field
 
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
+class Options(StrictModel):
     max_bytes: Annotated[int, Field(ge=0, le=1 << 30)]

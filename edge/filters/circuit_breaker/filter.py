@@ -1,8 +1,7 @@
-"""Stops asking a cluster that keeps failing, and lets one request at a time find out whether it is back.
+"""Stop sending requests to a failing cluster, then probe it with one request at a time.
 
-What the counts mean is `edge.filters.circuit_breaker.state`'s; here is who is asked about what. A failure is an answer of 500
-or more, or none. A client that leaves says nothing about the cluster; neither does a pool of ours that is
-full. Counts outlive a reload.
+A failure is a 5xx response or no response. A client disconnect or a full local pool does not count. Breaker
+state survives reloads.
 """
 
 from __future__ import annotations
@@ -13,8 +12,8 @@ from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.filters.circuit_breaker.options import Options
-from edge.filters.circuit_breaker.state import Breaker, BreakerSettings, admit, forget_probe, record
-from edge.filters.context import Setup, Unusable
+from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
+from edge.filters.context import FilterConfigError, FilterContext
 from edge.wire.faults import Cause
 
 _STATE: Final = ((b"x-circuit-state", b"open"),)
@@ -22,13 +21,13 @@ _STATE: Final = ((b"x-circuit-state", b"open"),)
 
 @dataclass(slots=True)
 class Circuit:
-    """One cluster's breaker as it is now."""
+    """Mutable holder of one cluster's breaker state."""
 
-    breaker: Breaker = field(default_factory=Breaker)
+    breaker: BreakerState = field(default_factory=BreakerState)
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -37,8 +36,8 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
-    """name: of the cluster. circuit: its breaker, which outlives this rule."""
+class CircuitRule:
+    """One cluster's breaker settings and its circuit, which survives reloads."""
 
     name: str
     settings: BreakerSettings
@@ -46,29 +45,33 @@ class Rule:
 
 
 @dataclass(frozen=True, slots=True)
-class CircuitBreaker(_Kind):
-    """rules: by cluster. asked: admitted requests -> the rule and index of the admitted attempt. probes:
-    those of them that are half-open probes."""
+class CircuitBreaker(_FilterMetadata):
+    """The circuit breaker filter.
 
-    rules: Mapping[str, Rule]
+    rules: by cluster name.
+    in_flight: the rule and attempt index of each admitted request.
+    probes: the admitted requests that are half-open probes.
+    """
+
+    rules: Mapping[str, CircuitRule]
     now: Callable[[], float]
-    asked: dict[Exchange, tuple[Rule, int]] = field(default_factory=dict)
+    in_flight: dict[Exchange, tuple[CircuitRule, int]] = field(default_factory=dict)
     probes: set[Exchange] = field(default_factory=set)
 
     @classmethod
-    def build(cls, options: Options, setup: Setup) -> CircuitBreaker:
-        for index, guarded in enumerate(options.clusters):
-            if guarded.name not in setup.clusters:
-                raise Unusable(f"no cluster {guarded.name!r}", "clusters", index, "name")
+    def build(cls, options: Options, context: FilterContext) -> CircuitBreaker:
+        for index, cluster in enumerate(options.clusters):
+            if cluster.name not in context.clusters:
+                raise FilterConfigError(f"no cluster {cluster.name!r}", "clusters", index, "name")
         rules = {
-            guarded.name: Rule(
-                guarded.name,
-                guarded.settings,
-                setup.kept.keep(f"{setup.place}/{guarded.name}", Circuit, Circuit),
+            cluster.name: CircuitRule(
+                cluster.name,
+                cluster.settings,
+                context.state.get_or_create(f"{context.filter_id}/{cluster.name}", Circuit, Circuit),
             )
-            for guarded in options.clusters
+            for cluster in options.clusters
         }
-        return cls(rules, setup.now)
+        return cls(rules, context.now)
 
     def on_body(self, exchange: Exchange) -> Response | None:
         """Admit one attempt. An open circuit fails over, or responds with 503 if no candidate is left."""
@@ -77,15 +80,15 @@ class CircuitBreaker(_Kind):
         rule = self.rules.get(exchange.cluster or "")
         if rule is None:
             return None
-        wait_s = None if rule.circuit.breaker.opened_at is None else self._enter(exchange, rule)
+        wait_s = None if rule.circuit.breaker.opened_at is None else self._admit_probe(exchange, rule)
         if wait_s is None:
-            self.asked[exchange] = rule, len(exchange.attempts)
+            self.in_flight[exchange] = rule, len(exchange.attempts)
             return None
         exchange.skip_candidate(Cause.NO_ENDPOINT)
         return refuse(exchange, 503, "circuit_open", retry_after_s=wait_s, fields=_STATE)
 
-    def _enter(self, exchange: Exchange, rule: Rule) -> int | None:
-        """None when the request may go where the circuit is open; else after how many seconds one may."""
+    def _admit_probe(self, exchange: Exchange, rule: CircuitRule) -> int | None:
+        """Admit a request to an open circuit and return None, or return the seconds to wait."""
         admission = admit(rule.circuit.breaker, rule.settings, self.now())
         rule.circuit.breaker = admission.after
         if not admission.allowed:
@@ -95,11 +98,11 @@ class CircuitBreaker(_Kind):
         return None
 
     def on_end(self, exchange: Exchange) -> None:
-        admitted = self.asked.pop(exchange, None)
+        admitted = self.in_flight.pop(exchange, None)
         if admitted is None:
             return
         rule, attempt = admitted
-        circuit, ok = rule.circuit, _verdict(exchange, attempt)
+        circuit, ok = rule.circuit, _attempt_succeeded(exchange, attempt)
         breaker = circuit.breaker
         probe = bool(self.probes) and exchange in self.probes
         if probe:
@@ -112,7 +115,7 @@ class CircuitBreaker(_Kind):
             circuit.breaker = forget_probe(breaker)
 
 
-def _verdict(exchange: Exchange, attempt: int) -> bool | None:
+def _attempt_succeeded(exchange: Exchange, attempt: int) -> bool | None:
     """Whether the attempt with this index succeeded; None if it says nothing about its cluster."""
     if attempt < len(exchange.attempts):
         return None if exchange.attempts[attempt].cause is Cause.FULL else False

@@ -1,4 +1,4 @@
-"""Options of `circuit_breaker`, as in `edge.filters.circuit_breaker.filter`."""
+"""Options of the `circuit_breaker` filter."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from typing import Annotated
 
 from pydantic import Field
 
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 from edge.filters.circuit_breaker.state import BreakerSettings
 
 
-class Guarded(Strict):
-    """half_open_timeout_secs: a probe that has not ended by then no longer stands in the way of another."""
+class ClusterBreakerOptions(StrictModel):
+    """One cluster's breaker. An unfinished probe blocks the next for `half_open_timeout_secs`."""
 
     name: str
     consecutive_failures: Annotated[int, Field(ge=1)]
@@ -25,5 +25,5 @@ class Guarded(Strict):
         )
 
 
-class Options(Strict):
-    clusters: Annotated[list[Guarded], Field(min_length=1)]
+class Options(StrictModel):
+    clusters: Annotated[list[ClusterBreakerOptions], Field(min_length=1)]

@@ -1,4 +1,4 @@
-"""Options of `concurrency_limit`, as in `edge.filters.concurrency_limit.filter`."""
+"""Options of the `concurrency_limit` filter."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ from typing import Annotated
 
 from pydantic import Field, model_validator
 
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
+class Options(StrictModel):
     max_requests: Annotated[int, Field(ge=1)] | None = None
     max_per_tenant: Annotated[int, Field(ge=1)] | None = None
     retry_after_secs: Annotated[int, Field(ge=1, le=3600)] = 1
 
     @model_validator(mode="after")
-    def _something(self) -> Options:
+    def _check_not_empty(self) -> Options:
         if self.max_requests is None and self.max_per_tenant is None:
             raise ValueError("needs max_requests or max_per_tenant")
         return self

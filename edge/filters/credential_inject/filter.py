@@ -1,8 +1,7 @@
-"""Puts the provider's own credential on the request at the last hop; the client's never goes there.
+"""Replace the client's credential with the provider's at the last hop.
 
-Which one is named by the routing decision (`exchange.credential`, `namespace/name/key`), or is the default.
-The bytes are read from Secret files when the configuration is built and live in this object alone: not in its
-repr, not in a log.
+The route names the credential as `namespace/name/key`; otherwise the default applies. Secrets are read when
+the configuration is built and never appear in a repr or log.
 """
 
 from __future__ import annotations
@@ -12,15 +11,15 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.context import Setup, Unusable
+from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.credential_inject.options import Credential, Options
 
 _AUTHORIZATION: Final = b"authorization"
 _MAX: Final = 16 * 1024
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -28,17 +27,17 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class CredentialInject(_Kind):
-    """fields: reference -> the header field to write."""
+class CredentialInject(_FilterMetadata):
+    """The credential filter. `fields` maps a credential reference to the header to set."""
 
     fields: Mapping[str, tuple[bytes, bytes]] = field(repr=False)
     default: str | None
     traits: Traits
 
     @classmethod
-    def build(cls, options: Options, setup: Setup) -> CredentialInject:
+    def build(cls, options: Options, context: FilterContext) -> CredentialInject:
         fields = {
-            credential.reference: _field(credential, setup, index)
+            credential.reference: _field(credential, context, index)
             for index, credential in enumerate(options.credentials)
         }
         reads = {"cluster"} | ({"credential"} if options.default is None else set())
@@ -57,13 +56,13 @@ class CredentialInject(_Kind):
         return None
 
 
-def _field(credential: Credential, setup: Setup, index: int) -> tuple[bytes, bytes]:
+def _field(credential: Credential, context: FilterContext, index: int) -> tuple[bytes, bytes]:
     at = ("credentials", index, "file")
-    token = setup.files.read(credential.file, *at).strip()
+    token = context.files.read(credential.file, *at).strip()
     if not token or len(token) > _MAX:
-        raise Unusable(f"{credential.file} must hold 1 byte to 16 KiB", *at)
+        raise FilterConfigError(f"{credential.file} must contain 1 byte to 16 KiB", *at)
     if any(byte <= 0x20 or byte >= 0x7F for byte in token):
-        raise Unusable(f"{credential.file} holds characters that cannot stand in a header", *at)
+        raise FilterConfigError(f"{credential.file} contains characters that are invalid in a header", *at)
     if credential.strategy == "bearer_token":
         return _AUTHORIZATION, b"Bearer " + token
     return credential.header.lower().encode(), token

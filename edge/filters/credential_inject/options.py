@@ -1,4 +1,4 @@
-"""Options of `credential_inject`, as in `edge.filters.credential_inject.filter`."""
+"""Options of the `credential_inject` filter."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from pydantic import Field, model_validator
 
 from edge.config.expand import FilePath
 from edge.config.headers import HeaderName
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 Part = Annotated[str, Field(min_length=1, max_length=256, pattern=r"^[A-Za-z0-9._-]+$")]
 
 
-class Credential(Strict):
-    """file: holds the token. header: for strategy api_key; bearer_token always writes Authorization."""
+class Credential(StrictModel):
+    """A token file. `header` applies to the api_key strategy; bearer_token always sets Authorization."""
 
     name: Part
     namespace: Part = "default"
@@ -28,17 +28,17 @@ class Credential(Strict):
         return f"{self.namespace}/{self.name}/{self.key}"
 
 
-class Options(Strict):
-    """default: reference of the credential for requests whose route names none."""
+class Options(StrictModel):
+    """Credentials, and the `default` reference for routes that name none."""
 
     credentials: Annotated[list[Credential], Field(min_length=1, max_length=1024)]
     default: str | None = None
 
     @model_validator(mode="after")
-    def _known(self) -> Options:
+    def _check_references(self) -> Options:
         references = [credential.reference for credential in self.credentials]
         if len(set(references)) != len(references):
-            raise ValueError("a credential stands twice")
+            raise ValueError("a credential appears twice")
         if self.default is not None and self.default not in references:
-            raise ValueError(f"default {self.default!r} is none of {', '.join(references[:8])}")
+            raise ValueError(f"default {self.default!r} is not one of {', '.join(references[:8])}")
         return self

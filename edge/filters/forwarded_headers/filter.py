@@ -1,7 +1,7 @@
-"""Says upstream who the client is, believing what is already said only when a trusted proxy said it.
+"""Set the X-Forwarded-* headers, keeping existing values only from trusted proxies.
 
-The client's address is the last one in X-Forwarded-For that is not itself a trusted proxy: anything left of
-it may have been written by the client.
+The client address is the last X-Forwarded-For entry that is not a trusted proxy. The client could have forged
+any entry before it.
 """
 
 from __future__ import annotations
@@ -10,16 +10,16 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits
-from edge.config.networks import Networks, parse
-from edge.filters.context import Setup
+from edge.config.networks import CidrSet, parse
+from edge.filters.context import FilterContext
 from edge.filters.forwarded_headers.options import Options
 
 _FOR, _PROTO, _HOST, _STANDARD = b"x-forwarded-for", b"x-forwarded-proto", b"x-forwarded-host", b"forwarded"
-_MAX_CHAIN: Final = 32  # proxies in a row; more is somebody playing
+_MAX_CHAIN: Final = 32  # proxy hops; a longer chain is not genuine
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -28,28 +28,28 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class ForwardedHeaders(_Kind):
-    trusted: Networks
+class ForwardedHeaders(_FilterMetadata):
+    trusted: CidrSet
     standard: bool
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> ForwardedHeaders:
-        return cls(Networks(options.trusted_proxies), options.use_standard_header)
+    def build(cls, options: Options, _: FilterContext) -> ForwardedHeaders:
+        return cls(CidrSet(options.trusted_proxies), options.use_standard_header)
 
     def on_head(self, exchange: Exchange) -> Response | None:
         fields, peer = exchange.request.fields, exchange.peer
-        believed = bool(self.trusted) and peer.address in self.trusted
-        said = fields.get(_FOR, b"") if believed else b""
-        if said:
-            exchange.client_address = self._client(said.decode("latin-1"), peer.address)
-            fields[_FOR] = said + b", " + peer.address.encode()
+        is_trusted = bool(self.trusted) and peer.address in self.trusted
+        forwarded_for = fields.get(_FOR, b"") if is_trusted else b""
+        if forwarded_for:
+            exchange.client_address = self._client(forwarded_for.decode("latin-1"), peer.address)
+            fields[_FOR] = forwarded_for + b", " + peer.address.encode()
         else:
             fields[_FOR] = peer.address.encode()
-        if not believed or _PROTO not in fields:
+        if not is_trusted or _PROTO not in fields:
             fields[_PROTO] = b"https" if peer.secure else b"http"
-        if not believed or _HOST not in fields:
+        if not is_trusted or _HOST not in fields:
             fields[_HOST] = exchange.request.host
-        if not believed:
+        if not is_trusted:
             fields.pop(_STANDARD, None)
         if self.standard:
             self._write_standard(fields, peer.address)

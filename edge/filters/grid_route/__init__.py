@@ -1,1 +1,1 @@
-"""The grid_route filter: what its configuration may say, and what it does with a request."""
+"""The `grid_route` filter: choose a provider from the routing overlay."""

@@ -1,7 +1,7 @@
-"""A routing decision as members of the request's log line: whose view, who was chosen, by which overlay.
+"""Format a routing decision as access log fields.
 
-What is the same for every request to a candidate is written once a snapshot and kept with it; names are
-bounded by the contract. No tenant, session, address or credential is among them.
+Per-candidate fields are cached with the snapshot, and the overlay contract bounds their length. They include
+no tenant, session, address or credential.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from edge.chain import Attempt
-from edge.filters.grid_route.targets import Onward
-from edge.routing.bindings import Outcome
+from edge.filters.grid_route.targets import RouteTarget
+from edge.routing.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from grid.contract.overlay import Candidate
 
 
 @dataclass(slots=True)
-class Records:
-    """site, region: the gateway's own, as configured; the overlay knows its site."""
+class DecisionFormatter:
+    """Formatter of routing log fields. The overlay's site takes precedence over the configured `site`."""
 
     site: str
     region: str
@@ -29,52 +29,56 @@ class Records:
     def record(
         self,
         snapshot: Snapshot,
-        onward: Onward | None,
-        binding: Outcome,
+        target: RouteTarget | None,
+        binding: BindingOutcome,
         attempts: Sequence[Attempt],
         age_s: float | None,
     ) -> str:
-        """Begins with a comma. onward: None when nobody was chosen; one of *snapshot*. age_s: of the overlay,
-        None for static candidates; negative when the clock was set back, which makes nothing older."""
-        if onward is None:
-            made = self._make(snapshot, None, binding)
+        """Return JSON members with a leading comma.
+
+        target: None if no candidate was chosen.
+        age_s: the overlay's age; None for static candidates. A negative age, after a clock step, is logged as
+            0.
+        """
+        if target is None:
+            text = self._format(snapshot, None, binding)
         else:
-            made = onward.said.get(binding) or self._say(snapshot, onward, binding)
+            text = target.log_fields.get(binding) or self._format_cached(snapshot, target, binding)
         if age_s is not None:
             tenths = int(age_s * 10) if age_s > 0 else 0
             if tenths != self._tenths:
                 self._tenths, self._age = tenths, f',"age_s":{tenths / 10}'
-            made += self._age
-        return made + _of_attempts(attempts) if attempts else made
+            text += self._age
+        return text + _attempt_fields(attempts) if attempts else text
 
-    def _say(self, snapshot: Snapshot, onward: Onward, binding: Outcome) -> str:
-        made = onward.said[binding] = self._make(snapshot, onward.candidate, binding)
-        return made
+    def _format_cached(self, snapshot: Snapshot, target: RouteTarget, binding: BindingOutcome) -> str:
+        text = target.log_fields[binding] = self._format(snapshot, target.candidate, binding)
+        return text
 
-    def _make(self, snapshot: Snapshot, candidate: Candidate | None, binding: Outcome) -> str:
-        facts: dict[str, object] = {**self._of_overlay(snapshot)}
-        if binding is not Outcome.NO_SESSION:
-            facts["binding"] = binding
+    def _format(self, snapshot: Snapshot, candidate: Candidate | None, binding: BindingOutcome) -> str:
+        fields: dict[str, object] = {**self._overlay_fields(snapshot)}
+        if binding is not BindingOutcome.NO_SESSION:
+            fields["binding"] = binding
         if candidate is not None:
-            facts |= _of_candidate(candidate)
-        return _members(facts)
+            fields |= _candidate_fields(candidate)
+        return _members(fields)
 
-    def _of_overlay(self, snapshot: Snapshot) -> dict[str, str]:
+    def _overlay_fields(self, snapshot: Snapshot) -> dict[str, str]:
         overlay = snapshot.overlay
-        facts = {"site": overlay.site or self.site, "region": self.region}
-        facts |= {"revision": overlay.label, "digest": overlay.digest}
-        return {name: value for name, value in facts.items() if value}
+        fields = {"site": overlay.site or self.site, "region": self.region}
+        fields |= {"revision": overlay.label, "digest": overlay.digest}
+        return {name: value for name, value in fields.items() if value}
 
 
-def _of_candidate(candidate: Candidate) -> dict[str, object]:
-    facts: dict[str, object] = {"provider": candidate.site, "admission": candidate.admission}
+def _candidate_fields(candidate: Candidate) -> dict[str, object]:
+    fields: dict[str, object] = {"provider": candidate.site, "admission": candidate.admission}
     if candidate.tier is not None:
-        facts["tier"] = candidate.tier
-    return {**facts, "rank": candidate.rank}
+        fields["tier"] = candidate.tier
+    return {**fields, "rank": candidate.rank}
 
 
-def _of_attempts(attempts: Iterable[Attempt]) -> str:
-    """Those before the last."""
+def _attempt_fields(attempts: Iterable[Attempt]) -> str:
+    """Format the attempts that failed over."""
     tried = [
         {"candidate": attempt.candidate, "cluster": attempt.cluster, "fault": attempt.cause}
         for attempt in attempts
@@ -82,5 +86,5 @@ def _of_attempts(attempts: Iterable[Attempt]) -> str:
     return _members({"attempts": tried})
 
 
-def _members(facts: Mapping[str, object]) -> str:
-    return "," + json.dumps(facts, separators=(",", ":"))[1:-1]
+def _members(fields: Mapping[str, object]) -> str:
+    return "," + json.dumps(fields, separators=(",", ":"))[1:-1]

@@ -1,49 +1,51 @@
-"""One request's way through the candidates: the first, and another after each attempt of which no byte left.
-
-`Routing` is what all requests of a grid_route share; a Trip is one request's use of it.
-"""
+"""Choose a request's first candidate, and the next one after each attempt that sent nothing."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from edge.chain import Exchange
-from edge.filters.grid_route.state import Routing
-from edge.filters.grid_route.targets import CANDIDATE, REQUEST_ID, REVISION, Onward, Ready
-from edge.routing.attempts import Attempts
-from edge.routing.bindings import Outcome
+from edge.filters.grid_route.state import RoutingState
+from edge.filters.grid_route.targets import CANDIDATE, REQUEST_ID, REVISION, ModelTargets, RouteTarget
+from edge.routing.attempts import AttemptBudget
+from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
 from edge.routing.placement import Session
-from edge.routing.select import Asked
+from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster
 from grid.contract.names import INFERENCE_MODEL
 
-_UNREACHED: Final = frozenset((Cause.REFUSED, Cause.CONNECT_TIMEOUT, Cause.TLS, Cause.NO_ENDPOINT))
-_NO_SESSION: Final = Outcome.NO_SESSION
+_UNREACHABLE: Final = frozenset((Cause.REFUSED, Cause.CONNECT_TIMEOUT, Cause.TLS, Cause.NO_ENDPOINT))
+_NO_SESSION: Final = BindingOutcome.NO_SESSION
 _RANK: Final = Reason.RANK
 _BOUND: Final = Reason.BOUND
 
 
-class Trip:
-    """snapshot: taken once; what an overlay brings while the request lasts is for later ones."""
+class RequestFailover:
+    """One request's attempts. All of them use the same snapshot, even if the overlay is reloaded."""
 
     __slots__ = (
         "_attempts",
         "_began_at",
         "_exchange",
         "_model",
-        "_onward",
         "_outcome",
         "_routing",
         "_session",
         "_snapshot",
+        "_target",
         "_turn",
     )
 
     def __init__(
-        self, routing: Routing, exchange: Exchange, model: str, snapshot: Snapshot, session: Session | None
+        self,
+        routing: RoutingState,
+        exchange: Exchange,
+        model: str,
+        snapshot: Snapshot,
+        session: Session | None,
     ) -> None:
         self._routing = routing
         self._exchange = exchange
@@ -51,114 +53,116 @@ class Trip:
         self._session = session
         self._model = model
         self._began_at = routing.now()
-        self._attempts: Attempts | None = None
-        self._onward: Onward | None = None
+        self._attempts: AttemptBudget | None = None
+        self._target: RouteTarget | None = None
         self._outcome = _NO_SESSION
         self._turn = -1
 
     def begin(self) -> Reason | None:
-        """Sends the request to its first candidate, or says why there is none."""
+        """Route to the first candidate, or return the reason why there is none."""
         routing, session = self._routing, self._session
-        ready = routing.ready(self._snapshot, self._model)
-        if ready is None:
+        cached = routing.cached_targets(self._snapshot, self._model)
+        if cached is None:
             return self._place(self._began_at)
         if session is None:
-            if ready.first is None:
+            if cached.first is None:
                 return self._place(self._began_at)
             self._exchange.decision = _RANK
-            routing.decided[_RANK].value += 1
-            self._send_to(ready.first, self._began_at)
+            routing.decision_counts[_RANK].value += 1
+            self._send_to(cached.first, self._began_at)
             return None
-        return self._stay(ready, session)
+        return self._reuse_binding(cached, session)
 
-    def _stay(self, ready: Ready, session: Session) -> Reason | None:
-        """A session that is bound stays where it is; any other is placed."""
+    def _reuse_binding(self, cached: ModelTargets, session: Session) -> Reason | None:
+        """Route a bound session from the cache, falling back to full selection."""
         routing, exchange = self._routing, self._exchange
-        key = session.key_under(routing.rules, INFERENCE_MODEL, self._model)
+        key = session.affinity_key(routing.rules, INFERENCE_MODEL, self._model)
         found = routing.bindings.find(key, routing.rules.limits, self._began_at)
-        held = None if found is None else ready.held.get(found.stable_id)
-        if found is None or held is None:
+        target = None if found is None else cached.bound.get(found.stable_id)
+        if found is None or target is None:
             return self._place(self._began_at)
-        self._outcome = routing.bindings.renew(found, key, held.stable_id, self._began_at)
+        self._outcome = routing.bindings.renew(found, key, target.stable_id, self._began_at)
         exchange.decision, exchange.session = _BOUND, key
-        routing.decided[_BOUND].value += 1
-        routing.bound[self._outcome].value += 1
-        self._send_to(held, self._began_at)
+        routing.decision_counts[_BOUND].value += 1
+        routing.binding_counts[self._outcome].value += 1
+        self._send_to(target, self._began_at)
         return None
 
     def next(self, fault: RemoteFault) -> Cluster | None:
-        """The next candidate's cluster, None when none is left or it has been tried enough."""
+        """Return the next candidate's cluster, or None if candidates or attempts are exhausted."""
         routing = self._routing
-        if self._onward is None:
+        if self._target is None:
             return None
-        failed, now = self._onward.candidate, routing.now()
-        if fault.cause in _UNREACHED:
-            routing.cooling.failed(failed.cluster, now)
-        before = self._attempts or Attempts(most=routing.most, until=self._began_at + routing.within_s)
+        failed, now = self._target.candidate, routing.now()
+        if fault.cause in _UNREACHABLE:
+            routing.ejections.eject(failed.cluster, now)
+        before = self._attempts or AttemptBudget(
+            max_attempts=routing.max_attempts, until=self._began_at + routing.within_s
+        )
         self._attempts = before.failed(failed.stable_id)
         if not self._attempts.may_try(now) or self._place(now) is not None:
             return None
         routing.metrics.failovers.add(failed.name, failed.site, fault.cause)
-        return routing.clusters.get(self._onward.cluster)
+        return routing.clusters.get(self._target.cluster)
 
     def record(self) -> str:
-        """The decision as members of a log line."""
+        """Format the decision as access log fields."""
         routing, snapshot = self._routing, self._snapshot
         age_s = None if routing.age is None else routing.wall() - snapshot.accepted_at
-        return routing.records.record(snapshot, self._onward, self._outcome, self._exchange.attempts, age_s)
+        return routing.records.record(snapshot, self._target, self._outcome, self._exchange.attempts, age_s)
 
     def _place(self, now: float) -> Reason | None:
-        """A candidate, or why there is none."""
-        routing, exchange, asked = self._routing, self._exchange, self._asked()
-        placed = routing.place(self._snapshot, asked, self._session, now)
+        """Select a candidate and route to it, or return the reason why there is none."""
+        routing, exchange, query = self._routing, self._exchange, self._query()
+        placed = routing.place(self._snapshot, query, self._session, now)
         reason = placed.decision.reason
         exchange.decision, exchange.session, self._outcome = reason, placed.key, placed.outcome
-        routing.decided[reason].value += 1
+        routing.decision_counts[reason].value += 1
         if self._session is not None:
-            routing.bound[placed.outcome].value += 1
+            routing.binding_counts[placed.outcome].value += 1
         candidate = placed.decision.candidate
         if candidate is None:
             return reason
-        onward = routing.onward(self._snapshot, candidate)
+        target = routing.target(self._snapshot, candidate)
         if self._attempts is None:
-            routing.remember(self._snapshot, asked, onward, reason)
-        self._send_to(onward, now)
+            routing.remember(self._snapshot, query, target, reason)
+        self._send_to(target, now)
         return None
 
-    def _asked(self) -> Asked:
-        """A request takes one turn, however often it is tried."""
+    def _query(self) -> RouteQuery:
+        """Build the route query. A request advances round robin once, however many attempts it makes."""
         routing, model = self._routing, self._model
-        asked = Asked(INFERENCE_MODEL, model)
+        query = RouteQuery(INFERENCE_MODEL, model)
         if self._attempts is not None:
-            asked.tried = self._attempts.tried
-        if routing.takes_turns and (INFERENCE_MODEL, model) in self._snapshot.routes:
+            query.tried = self._attempts.tried
+        if routing.is_round_robin and (INFERENCE_MODEL, model) in self._snapshot.routes:
             if self._turn < 0:
                 self._turn = routing.turn(model)
-            asked.turn = self._turn
+            query.turn = self._turn
         elif routing.spreads_by_key:
-            asked.spread_key = (self._exchange.request_id or "").encode()
-        return asked
+            query.spread_key = (self._exchange.request_id or "").encode()
+        return query
 
-    def _send_to(self, onward: Onward, now: float) -> None:
-        """Everything that depends on the candidate; a second time it writes over the first."""
+    def _send_to(self, target: RouteTarget, now: float) -> None:
+        """Set the exchange fields and routing headers for *target*, replacing an earlier attempt's."""
         routing, exchange = self._routing, self._exchange
-        if onward.selected is None:
-            routing.metrics.selections.add(onward.candidate.name, onward.candidate.site)
+        if target.selected is None:
+            routing.metrics.selections.add(target.candidate.name, target.candidate.site)
         else:
-            onward.selected.value += 1
-        if routing.cooling.until:
-            routing.cooling.chosen(onward.cluster, now)
-        self._onward = onward
-        exchange.cluster = onward.cluster
-        exchange.candidate = onward.stable_id
-        exchange.trusts_unsent = onward.trusts_unsent
-        exchange.credential = onward.credential
-        if onward.is_hop:
+            target.selected.value += 1
+        if routing.ejections.until:
+            routing.ejections.start_probe(target.cluster, now)
+        self._target = target
+        exchange.cluster = target.cluster
+        exchange.candidate = target.stable_id
+        exchange.trusts_unsent = target.trusts_unsent
+        exchange.credential = target.credential
+        if target.is_hop:
             fields = exchange.request.fields
-            fields[CANDIDATE] = onward.told
+            fields[CANDIDATE] = target.candidate_header
             fields[REQUEST_ID] = routing.new_id().encode()
-            fields[REVISION] = onward.revision
-        elif self._attempts is not None:  # the one before may have been a hop
+            fields[REVISION] = target.revision
+        elif self._attempts is not None:  # the previous target may have been a provider gateway
             fields = exchange.request.fields
             for name in (CANDIDATE, REQUEST_ID, REVISION):
                 fields.pop(name, None)

@@ -1,5 +1,4 @@
-"""`GET /v1/models` and `/v1/models/NAME` as OpenAI answers them: the names a tenant may use, and nothing of
-where they run."""
+"""OpenAI-style responses for `GET /v1/models` and `/v1/models/NAME`. They reveal no topology."""
 
 from __future__ import annotations
 
@@ -10,8 +9,8 @@ from collections.abc import Iterable
 from edge.wire.messages import Response
 
 
-class Granted:
-    """Names that patterns allow, in which `*` stands for any characters."""
+class AllowedModels:
+    """The model names that match a tenant's patterns, where `*` matches anything."""
 
     def __init__(self, patterns: Iterable[str]) -> None:
         parts = [".*".join(map(re.escape, pattern.split("*"))) for pattern in patterns]
@@ -22,18 +21,16 @@ class Granted:
         return isinstance(name, str) and self._matches(name) is not None
 
 
-def listing(names: Iterable[str]) -> Response:
-    """The models' list."""
+def list_response(names: Iterable[str]) -> Response:
     return _json({"object": "list", "data": [_model(name) for name in names]})
 
 
-def entry(name: str) -> Response:
-    """One model of it."""
+def model_response(name: str) -> Response:
     return _json(_model(name))
 
 
 def _model(name: str) -> dict[str, object]:
-    """What a grid does not know of a model is said as neutrally as the shape allows."""
+    """Build a model object, with neutral values for the fields that the grid does not know."""
     return {"id": name, "object": "model", "created": 0, "owned_by": "grid"}
 
 

@@ -1,7 +1,4 @@
-"""What a configuration says of grid_route: where candidates come from, sessions, age, failover.
-
-Shapes and the rules between two fields; whether files and clusters exist is asked when the filter is built.
-"""
+"""Options of the `grid_route` filter. Files and cluster names are checked when the filter is built."""
 
 from __future__ import annotations
 
@@ -11,18 +8,18 @@ from pydantic import Field, model_validator
 
 from edge.config.expand import FilePath, Identity
 from edge.config.headers import HeaderName
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 from edge.routing.affinity import MAX_SESSION_BYTES
 from edge.routing.attempts import MAX_ATTEMPTS
-from edge.routing.binding_rate import Rate
-from edge.routing.bindings import Limits
+from edge.routing.binding_rate import BindingRate
+from edge.routing.bindings import BindingLimits
 from edge.routing.freshness import AgePolicy, HardExpiry
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 Seconds = Annotated[float, Field(gt=0, le=1e9)]
 
 
-class StaticCandidate(Strict):
+class StaticCandidate(StrictModel):
     kind: Literal["inference_model"] = "inference_model"
     name: Text
     site: Text
@@ -30,8 +27,8 @@ class StaticCandidate(Strict):
     fresh: bool = True
 
 
-class OverlayScope(Strict):
-    """What a document must say of itself; a part left out expects nothing."""
+class OverlayScope(StrictModel):
+    """The scope that an overlay must declare. An empty field matches anything."""
 
     network: str = ""
     gateway: Identity = ""
@@ -39,18 +36,20 @@ class OverlayScope(Strict):
     local_site: Identity = ""
 
 
-class Reload(Strict):
-    """enabled: whether the file is followed. debounce_ms: silence to wait for after a change. The last good
-    overlay is always kept; saying so is allowed."""
+class Reload(StrictModel):
+    """Overlay hot reload settings. The last good overlay is always kept, so `keep_last_good` must be true."""
 
     enabled: bool = True
     debounce_ms: Annotated[int, Field(ge=1, le=60_000)] = 25
     keep_last_good: Literal[True] = True
 
 
-class AffinityOptions(Strict):
-    """secret_file: at least 16 bytes, used as they are, a newline included. previous_secret_file: during a
-    rotation; bindings made under it hold. algorithm: there is one."""
+class AffinityOptions(StrictModel):
+    """Session affinity settings.
+
+    secret_file: at least 16 bytes, used verbatim including any newline.
+    previous_secret_file: keeps existing bindings valid during a rotation.
+    """
 
     enabled: bool = True
     session_header: HeaderName = "X-Praxis-Session-ID"
@@ -64,12 +63,14 @@ class AffinityOptions(Strict):
     creation_burst: Annotated[int, Field(ge=1, le=1_000_000)] = 1_000
 
     @property
-    def limits(self) -> Limits:
-        return Limits(self.ttl_secs, self.max_entries, Rate(self.creations_per_second, self.creation_burst))
+    def limits(self) -> BindingLimits:
+        return BindingLimits(
+            self.ttl_secs, self.max_entries, BindingRate(self.creations_per_second, self.creation_burst)
+        )
 
 
-class AgeOptions(Strict):
-    """Seconds since the overlay was last accepted or refreshed; left out: never."""
+class AgeOptions(StrictModel):
+    """Overlay age thresholds, in seconds since it was last accepted or refreshed. None disables one."""
 
     degraded_after_seconds: Seconds | None = 60
     not_ready_after_seconds: Seconds | None = 300
@@ -86,13 +87,18 @@ class AgeOptions(Strict):
         )
 
 
-class Options(Strict):
-    """candidates: written here, in order; else overlay_file. local_site, local_region: where this gateway
-    stands, for its log; an overlay knows the site itself. start_unready: begin without a valid overlay
-    instead of refusing to start. required_models: the gateway is ready only while each of them is open to new
-    work; none: while any model is. sites: where requests may be served at all. spread: of requests without a
-    session, among equals. max_attempts, attempts_secs: for one request, while no byte of it has left.
-    model_header: where `json_body_field` puts the model; written down for readers, the model is a fact."""
+class Options(StrictModel):
+    """Routing settings.
+
+    candidates: a static ranked list, as an alternative to `overlay_file`.
+    local_site, local_region: this gateway's location, for the log; an overlay supplies the site.
+    start_unready: start even without a valid overlay.
+    required_models: readiness requires all of these to be routable; if empty, any one model.
+    sites: restricts the sites that may serve requests.
+    spread: how requests without a session are distributed among equal candidates.
+    max_attempts, attempts_secs: failover limits per request.
+    model_header: informational; the model is read from the exchange.
+    """
 
     candidates: Annotated[list[StaticCandidate], Field(max_length=1024)] = Field(default_factory=list)
     local_site: str = ""

@@ -1,63 +1,65 @@
-"""What grid_route takes from outside while it is built: the overlay's file, static candidates, secrets."""
+"""Load grid_route's inputs at build time: the overlay file, static candidates and affinity secrets."""
 
 from __future__ import annotations
 
 from pathlib import Path
 from typing import Final
 
-from edge.filters.context import Setup, Unusable
+from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.grid_route.options import AffinityOptions, Options, OverlayScope
-from edge.overlay_reload import OverlayFile, admit, heard
-from edge.routing.affinity import Secret
-from edge.routing.overlay_store import Accepted
+from edge.overlay_reload import OverlayFile, count_reload, register_labels
+from edge.routing.affinity import AffinitySecret
+from edge.routing.overlay_store import OverlayStore
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.digest import stable_id
 from grid.contract.overlay import Candidate, Format, Overlay, Scope
 from grid.contract.reasons import RejectReason
 
-_MIN_SECRET: Final = 16  # bytes; a shorter one can be searched through
+_MIN_SECRET: Final = 16  # bytes; a shorter secret could be brute-forced
 
 
-def secrets(affinity: AffinityOptions | None, setup: Setup) -> tuple[Secret, ...]:
-    """The current one first. Raises Unusable."""
+def read_secrets(affinity: AffinityOptions | None, context: FilterContext) -> tuple[AffinitySecret, ...]:
+    """Read the affinity secrets, the current one first. Raises FilterConfigError."""
     if affinity is None:
         return ()
     paths = {"secret_file": affinity.secret_file, "previous_secret_file": affinity.previous_secret_file}
     found = []
     for name, path in paths.items():
         if path is not None:
-            material = setup.files.read(path, "affinity", name)
+            material = context.files.read(path, "affinity", name)
             if len(material) < _MIN_SECRET:
-                raise Unusable(f"{path} must hold at least {_MIN_SECRET} bytes", "affinity", name)
-            found.append(Secret(material))
+                raise FilterConfigError(f"{path} must contain at least {_MIN_SECRET} bytes", "affinity", name)
+            found.append(AffinitySecret(material))
     return tuple(found)
 
 
-def overlay_file(options: Options, setup: Setup) -> OverlayFile | None:
-    """The file, looked at once; the same one over reloads while path and scope stay. Raises Unusable."""
+def overlay_file(options: Options, context: FilterContext) -> OverlayFile | None:
+    """Read the overlay, reusing its state while path and scope are unchanged. Raises FilterConfigError."""
     if options.overlay_file is None:
         return None
-    own = options.expected_overlay_scope or OverlayScope()
-    scope = Scope(own.network, own.gateway, own.local_site)
-    place = f"overlay:{options.overlay_file}:{scope}:{own.namespace}"
+    expected = options.expected_overlay_scope or OverlayScope()
+    scope = Scope(expected.network, expected.gateway, expected.local_site)
+    state_key = f"overlay:{options.overlay_file}:{scope}:{expected.namespace}"
     path = Path(options.overlay_file)
-    file = setup.kept.keep(place, OverlayFile, lambda: OverlayFile(path, Accepted(scope, own.namespace)))
-    heard(setup.metrics, file, file.look(setup.wall()))
+    file = context.state.get_or_create(
+        state_key, OverlayFile, lambda: OverlayFile(path, OverlayStore(scope, expected.namespace))
+    )
+    count_reload(context.metrics, file, file.reload(context.wall()))
     rejection = file.accepted.last_rejection
     if file.accepted.overlay is None and rejection is not None and not options.start_unready:
-        setup.files.seen.add(path)  # another one may be what makes this configuration sound
+        context.files.seen.add(path)  # watch it: a new overlay may make this configuration valid
         if rejection.reason is RejectReason.MISSING_KEY:
-            raise Unusable(f"{path}: no such file", "overlay_file")
+            raise FilterConfigError(f"{path}: no such file", "overlay_file")
         why = f"{rejection.reason}, {file.accepted.detail}" if file.accepted.detail else rejection.reason
-        raise Unusable(f"{path} holds no overlay to start with: {why}", "overlay_file")
+        raise FilterConfigError(f"{path} is not a valid overlay: {why}", "overlay_file")
     return file
 
 
-def static(options: Options, setup: Setup) -> Snapshot:
-    """Candidates of the configuration as a snapshot of their own. Raises Unusable."""
+def static_snapshot(options: Options, context: FilterContext) -> Snapshot:
+    """Build a snapshot from the configured candidates. Raises FilterConfigError."""
     for at, given in enumerate(options.candidates):
-        if given.cluster not in setup.clusters:
-            raise Unusable(f"no cluster {given.cluster!r}", "candidates", at, "cluster")
+        if given.cluster not in context.clusters:
+            raise FilterConfigError(f"no cluster {given.cluster!r}", "candidates", at, "cluster")
     found = tuple(
         Candidate(
             given.kind,
@@ -71,5 +73,5 @@ def static(options: Options, setup: Setup) -> Snapshot:
         for rank, given in enumerate(options.candidates)
     )
     overlay = Overlay(Format.FLAT, "", "", options.local_site, "static", found)
-    admit(setup.metrics, overlay)
-    return index(overlay, setup.clusters, setup.wall())
+    register_labels(context.metrics, overlay)
+    return index(overlay, context.clusters, context.wall())

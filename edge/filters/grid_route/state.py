@@ -1,18 +1,18 @@
-"""What all requests of one grid_route share: its rules, its memory, and whom it asks the time."""
+"""State shared by all requests of one grid_route filter."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
-from edge.filters.grid_route.decision_log import Records
-from edge.filters.grid_route.targets import Known, Onward, Ready, onward
-from edge.routing.bindings import Bindings, Outcome
+from edge.filters.grid_route.decision_log import DecisionFormatter
+from edge.filters.grid_route.targets import ModelTargets, RouteTarget, TargetCache, build_target
+from edge.routing.bindings import BindingOutcome, SessionBindings
 from edge.routing.decision import Reason
-from edge.routing.ejection import Cooling
+from edge.routing.ejection import ClusterEjections
 from edge.routing.freshness import AgePolicy, may_serve
-from edge.routing.placement import Placement, Rules, Session, place
-from edge.routing.select import Asked, Spread
+from edge.routing.placement import Placement, PlacementRules, Session, place
+from edge.routing.select import RouteQuery, Spread
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster
@@ -21,98 +21,97 @@ from grid.telemetry.metrics import Cell
 
 
 @dataclass(slots=True, repr=False)
-class Routing:
-    """What requests are routed by.
+class RoutingState:
+    """Routing rules, session bindings, ejections and cached decisions.
 
-    age: None where candidates do not age; rejects: whether an overlay that has expired serves nobody. hops:
-    clusters that are told of the choice. most, within_s: bounds of one request's attempts. turns: model ->
-    its last turn. now: monotonic seconds, wall: Unix seconds. decided, bound: where reasons and outcomes are
-    counted.
+    hops: the clusters that are provider gateways.
+    age: None for static candidates.
+    max_attempts, within_s: failover limits per request.
+    now, wall: monotonic and Unix seconds.
+    rejects: an expired overlay rejects requests.
+    turns: the round-robin counter per model.
     """
 
-    rules: Rules
-    bindings: Bindings
-    cooling: Cooling
+    rules: PlacementRules
+    bindings: SessionBindings
+    ejections: ClusterEjections
     hops: frozenset[str]
     clusters: Mapping[str, Cluster]
     age: AgePolicy | None
-    most: int
+    max_attempts: int
     within_s: float
-    records: Records
+    records: DecisionFormatter
     metrics: EdgeMetrics
     now: Callable[[], float]
     wall: Callable[[], float]
     new_id: Callable[[], str]
     rejects: bool = False
     turns: dict[str, int] = field(default_factory=dict)
-    takes_turns: bool = field(init=False)
+    is_round_robin: bool = field(init=False)
     spreads_by_key: bool = field(init=False)
-    decided: dict[Reason, Cell] = field(init=False)
-    bound: dict[Outcome, Cell] = field(init=False)
-    _known: Known = field(default_factory=Known)
+    decision_counts: dict[Reason, Cell] = field(init=False)
+    binding_counts: dict[BindingOutcome, Cell] = field(init=False)
+    _cache: TargetCache = field(default_factory=TargetCache)
 
     def __post_init__(self) -> None:
-        self.takes_turns = self.rules.policy.spread is Spread.ROUND_ROBIN
+        self.is_round_robin = self.rules.policy.spread is Spread.ROUND_ROBIN
         self.spreads_by_key = self.rules.policy.spread is Spread.RENDEZVOUS
-        self.decided = {reason: self.metrics.decisions.cell(reason) for reason in Reason}
-        self.bound = {outcome: self.metrics.affinity.cell(outcome) for outcome in Outcome}
+        self.decision_counts = {reason: self.metrics.decisions.cell(reason) for reason in Reason}
+        self.binding_counts = {outcome: self.metrics.affinity.cell(outcome) for outcome in BindingOutcome}
 
     def turn(self, model: str) -> int:
-        """Which turn of the model's it is; a count for all together would give models that alternate always
-        the same one."""
+        """Advance the model's round-robin counter. A shared one would pin models that alternate."""
         if len(self.turns) > MAX_CANDIDATES:
             self.turns.clear()
         turn = self.turns[model] = self.turns.get(model, -1) + 1
         return turn
 
     def serves(self, snapshot: Snapshot) -> bool:
-        """Whether the overlay's age lets requests be routed by it."""
+        """Return whether the overlay is fresh enough to route by."""
         return not self.rejects or (self.age is not None and may_serve(snapshot, self.age, self.wall()))
 
-    def place(self, snapshot: Snapshot, asked: Asked, session: Session | None, now: float) -> Placement:
-        """A candidate, of those that could be reached lately if there is one. now: monotonic seconds."""
+    def place(self, snapshot: Snapshot, query: RouteQuery, session: Session | None, now: float) -> Placement:
+        """Select a candidate, avoiding ejected clusters if another is eligible. *now* is monotonic."""
         usable = not self.rejects or self.serves(snapshot)
-        if self.cooling.until:
-            aside = self._aside(snapshot, asked, now)
-            if aside:
-                narrower = replace(asked, tried=(*asked.tried, *aside))
+        if self.ejections.until:
+            ejected = self._ejected_candidates(snapshot, query, now)
+            if ejected:
+                narrower = replace(query, tried=(*query.tried, *ejected))
                 placed = place(snapshot, narrower, session, self.rules, self.bindings, now, usable=usable)
                 if placed.decision.candidate is not None:
                     return placed
-        return place(snapshot, asked, session, self.rules, self.bindings, now, usable=usable)
+        return place(snapshot, query, session, self.rules, self.bindings, now, usable=usable)
 
-    def ready(self, snapshot: Snapshot, model: str) -> Ready | None:
-        """What was decided by *snapshot* for requests that bring nothing of their own; None when something
-        besides it counts now."""
-        known = self._known
-        if known.snapshot is not snapshot or self.cooling.until or self.rejects:
+    def cached_targets(self, snapshot: Snapshot, model: str) -> ModelTargets | None:
+        """Return the model's cached decisions, or None if ejections or expiry could change them."""
+        cache = self._cache
+        if cache.snapshot is not snapshot or self.ejections.until or self.rejects:
             return None
-        return known.ready.get(model)
+        return cache.by_model.get(model)
 
-    def onward(self, snapshot: Snapshot, candidate: Candidate) -> Onward:
-        """What the choice of *candidate* means. Raises UnsafeField."""
-        known = self._known
-        found = known.onward.get(candidate.stable_id) if known.snapshot is snapshot else None
-        return found or onward(snapshot, candidate, self.hops, self.clusters, self.metrics)
+    def target(self, snapshot: Snapshot, candidate: Candidate) -> RouteTarget:
+        """Return the candidate's target, from the cache if possible. Raises UnsafeField."""
+        cache = self._cache
+        found = cache.by_id.get(candidate.stable_id) if cache.snapshot is snapshot else None
+        return found or build_target(snapshot, candidate, self.hops, self.clusters, self.metrics)
 
-    def remember(self, snapshot: Snapshot, asked: Asked, chosen: Onward, reason: Reason) -> None:
-        """For the next one, what was decided for a request's first attempt. Nothing while a cluster stands
-        aside, and nothing that is decided each time."""
-        if self._known.snapshot is not snapshot:
-            self._known = Known(snapshot)
-        if chosen.selected is None or self.cooling.until:
+    def remember(self, snapshot: Snapshot, query: RouteQuery, chosen: RouteTarget, reason: Reason) -> None:
+        """Cache a first attempt's decision, unless a cluster is ejected or the choice varies per request."""
+        if self._cache.snapshot is not snapshot:
+            self._cache = TargetCache(snapshot)
+        if chosen.selected is None or self.ejections.until:
             return
-        known = self._known
-        known.onward[chosen.stable_id] = chosen
-        ready = known.ready.setdefault(asked.name, Ready())
+        cache = self._cache
+        cache.by_id[chosen.stable_id] = chosen
+        cached_targets = cache.by_model.setdefault(query.name, ModelTargets())
         if reason is Reason.BOUND:
-            ready.held[chosen.stable_id] = chosen
-        elif reason is Reason.RANK and not self.takes_turns and not self.spreads_by_key:
-            ready.first = chosen
+            cached_targets.bound[chosen.stable_id] = chosen
+        elif reason is Reason.RANK and not self.is_round_robin and not self.spreads_by_key:
+            cached_targets.first = chosen
 
-    def _aside(self, snapshot: Snapshot, asked: Asked, now: float) -> tuple[str, ...]:
-        """stable_ids of candidates whose cluster could not be reached a moment ago."""
-        clusters, route = self.cooling.aside(now), snapshot.routes.get((asked.kind, asked.name))
+    def _ejected_candidates(self, snapshot: Snapshot, query: RouteQuery, now: float) -> tuple[str, ...]:
+        """Return the stable IDs of the candidates whose cluster is ejected."""
+        clusters, route = self.ejections.ejected(now), snapshot.routes.get((query.kind, query.name))
         if not clusters or route is None:
             return ()
         return tuple(each.stable_id for each in route.candidates if each.cluster in clusters)

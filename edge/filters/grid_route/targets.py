@@ -1,8 +1,4 @@
-"""What the choice of a candidate means for a request: where it goes, with what, and who is told what of it.
-
-The same for every request that is sent there by one snapshot, so it is made once for each of its candidates.
-So is what `edge.routing` decides for a request that brings nothing of its own, or a session already bound.
-"""
+"""Per-candidate forwarding data and routing decisions, cached for the life of a snapshot."""
 
 from __future__ import annotations
 
@@ -10,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from edge.routing.bindings import Outcome
+from edge.routing.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.messages import check_field
@@ -23,11 +19,15 @@ CANDIDATE, REQUEST_ID, REVISION = _HOP + b"candidate", _HOP + b"request-id", _HO
 
 
 @dataclass(slots=True, eq=False)
-class Onward:
-    """is_hop: the cluster is a gateway of the grid, which is told *told* and *revision*, and whose word that
-    nothing was sent is believed where trusts_unsent. credential: which one to inject, None for a hop, which
-    has its own. selected: where the choice is counted; None while a new overlay's names have no series yet.
-    said: outcome of the binding -> what is recorded of the choice."""
+class RouteTarget:
+    """The values needed to forward a request to one candidate.
+
+    is_hop: the cluster is a provider gateway, which receives `candidate_header` and `revision`.
+    trusts_unsent: its `x-ai-provider-unsent` header is trusted.
+    credential: the credential to inject; None for a provider gateway.
+    selected: the selection counter; None until the model and site are registered as labels.
+    log_fields: cached access log fields per binding outcome.
+    """
 
     candidate: Candidate
     cluster: str
@@ -35,58 +35,60 @@ class Onward:
     is_hop: bool
     trusts_unsent: bool
     credential: str | None
-    told: bytes
+    candidate_header: bytes
     revision: bytes
     selected: Cell | None
-    said: dict[Outcome, str] = field(default_factory=dict)
+    log_fields: dict[BindingOutcome, str] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
-class Ready:
-    """One model's. first: where a request without a session goes; held: stable_id -> where one bound to it
-    goes. None, absent: not asked for yet, or to be decided each time."""
+class ModelTargets:
+    """One model's cached decisions. A missing entry means that full selection must run.
 
-    first: Onward | None = None
-    held: dict[str, Onward] = field(default_factory=dict)
+    first: the target of requests without a session.
+    bound: the target of bound sessions, by stable ID.
+    """
+
+    first: RouteTarget | None = None
+    bound: dict[str, RouteTarget] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
-class Known:
-    """All that is remembered of one snapshot; it goes with it. ready: by model; onward: by stable_id."""
+class TargetCache:
+    """Cached route targets of one snapshot, by model and by stable ID."""
 
     snapshot: Snapshot | None = None
-    ready: dict[str, Ready] = field(default_factory=dict)
-    onward: dict[str, Onward] = field(default_factory=dict)
+    by_model: dict[str, ModelTargets] = field(default_factory=dict)
+    by_id: dict[str, RouteTarget] = field(default_factory=dict)
 
 
-def onward(
+def build_target(
     snapshot: Snapshot,
     candidate: Candidate,
     hops: frozenset[str],
     clusters: Mapping[str, Cluster],
     metrics: EdgeMetrics,
-) -> Onward:
-    """hops: clusters that are told. Raises UnsafeField: in older formats an id is whatever its writer
-    chose."""
+) -> RouteTarget:
+    """Build a candidate's target. Raises UnsafeField, since older overlay formats allow arbitrary IDs."""
     is_hop = candidate.cluster in hops
-    told = candidate.stable_id.encode()
+    candidate_header = candidate.stable_id.encode()
     if is_hop:
-        check_field(CANDIDATE, told)
+        check_field(CANDIDATE, candidate_header)
     is_counted = candidate.name in metrics.model.values and candidate.site in metrics.site.values
-    return Onward(
+    return RouteTarget(
         candidate,
         candidate.cluster,
         candidate.stable_id,
         is_hop,
         is_hop and clusters[candidate.cluster].tls is not None,
         None if is_hop else _reference(candidate),
-        told,
+        candidate_header,
         snapshot.overlay.label.encode(),
         metrics.selections.cell(candidate.name, candidate.site) if is_counted else None,
     )
 
 
 def _reference(candidate: Candidate) -> str | None:
-    """The candidate's credential as `credential_inject` names it."""
+    """Return the candidate's credential reference for `credential_inject`."""
     of = candidate.credential
     return None if of is None else f"{of.namespace}/{of.name}/{of.key}"

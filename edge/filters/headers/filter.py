@@ -1,4 +1,4 @@
-"""Adds, sets and removes header fields of requests and answers, as configured."""
+"""Add, set and remove request and response headers."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import ClassVar
 
 from edge.chain import Exchange, Reply, Response, Traits
 from edge.config.headers import HeaderField
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.headers.options import Options
 
 Pairs = tuple[tuple[bytes, bytes], ...]
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -23,8 +23,8 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class Headers(_Kind):
-    """Without a repr: a value may be a secret."""
+class Headers(_FilterMetadata):
+    """The headers filter. It has no repr, because a header value may be a secret."""
 
     request_add: Pairs
     request_set: Pairs
@@ -34,7 +34,7 @@ class Headers(_Kind):
     response_remove: tuple[bytes, ...]
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> Headers:
+    def build(cls, options: Options, _: FilterContext) -> Headers:
         def pairs(fields: list[HeaderField]) -> Pairs:
             return tuple(field.pair for field in fields)
 

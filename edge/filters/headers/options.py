@@ -1,15 +1,15 @@
-"""Options of `headers`, as in `edge.filters.headers.filter`."""
+"""Options of the `headers` filter."""
 
 from __future__ import annotations
 
 from pydantic import Field, model_validator
 
 from edge.config.headers import HeaderField, HeaderName
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
-    """Removed first, then set, then added; `add` keeps what is there already."""
+class Options(StrictModel):
+    """Header changes, applied in the order remove, set, add. `add` keeps existing values."""
 
     request_add: list[HeaderField] = Field(default_factory=list)
     request_set: list[HeaderField] = Field(default_factory=list)
@@ -19,7 +19,7 @@ class Options(Strict):
     response_remove: list[HeaderName] = Field(default_factory=list)
 
     @model_validator(mode="after")
-    def _something(self) -> Options:
+    def _check_not_empty(self) -> Options:
         if not self.model_fields_set:
-            raise ValueError("changes nothing")
+            raise ValueError("needs at least one header to add, set or remove")
         return self

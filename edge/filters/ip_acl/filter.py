@@ -1,5 +1,4 @@
-"""Lets requests in by the client's address: those allowed, or all but those denied. An unknown address is
-refused."""
+"""Allow or deny requests by client address. An unparsable address is denied."""
 
 from __future__ import annotations
 
@@ -7,13 +6,13 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.config.networks import Networks, parse
-from edge.filters.context import Setup
+from edge.config.networks import CidrSet, parse
+from edge.filters.context import FilterContext
 from edge.filters.ip_acl.options import Options
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -22,19 +21,19 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class IpAcl(_Kind):
-    allow: Networks
-    deny: Networks
+class IpAcl(_FilterMetadata):
+    allow: CidrSet
+    deny: CidrSet
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> IpAcl:
-        return cls(Networks(options.allow), Networks(options.deny))
+    def build(cls, options: Options, _: FilterContext) -> IpAcl:
+        return cls(CidrSet(options.allow), CidrSet(options.deny))
 
     def on_head(self, exchange: Exchange) -> Response | None:
-        may = self._may(exchange.address)
-        return None if may else refuse(exchange, 403, "address_not_allowed")
+        allowed = self._is_allowed(exchange.address)
+        return None if allowed else refuse(exchange, 403, "address_not_allowed")
 
-    def _may(self, address: str) -> bool:
+    def _is_allowed(self, address: str) -> bool:
         if self.allow:
             return address in self.allow
         return address not in self.deny and parse(address) is not None

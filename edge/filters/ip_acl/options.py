@@ -1,21 +1,21 @@
-"""Options of `ip_acl`, as in `edge.filters.ip_acl.filter`."""
+"""Options of the `ip_acl` filter."""
 
 from __future__ import annotations
 
 from pydantic import Field, model_validator
 
 from edge.config.networks import Cidr
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
-    """With `allow`, only those; `deny` then adds nothing. Without it, all but `deny`."""
+class Options(StrictModel):
+    """Address lists. If `allow` is set, only those addresses pass and `deny` is ignored."""
 
     allow: list[Cidr] = Field(default_factory=list)
     deny: list[Cidr] = Field(default_factory=list)
 
     @model_validator(mode="after")
-    def _something(self) -> Options:
+    def _check_not_empty(self) -> Options:
         if not self.allow and not self.deny:
             raise ValueError("needs allow or deny")
         return self

@@ -1,9 +1,8 @@
-"""Finds the model in a JSON body and says it in a header, so that routing is by what the backend will read.
+"""Copy a top-level JSON body field, usually the model, to a header for routing.
 
-The danger is that two readers see two models. So a client's own header goes first; the field must be one
-string of sane size; and a body in which its key stands twice, also spelled with escapes, is refused: JSON
-does not say which one counts (RFC 8259, 4). So is a key that a lenient parser would take for the field, such
-as `Model`.
+The gateway and the backend must read the same value. So the client's own header is removed, and the field
+must be one string of bounded size. Duplicate keys are rejected, escaped or not, because JSON does not say
+which wins (RFC 8259, 4). So is a key that a lenient parser would take for the field, such as `Model`.
 """
 
 from __future__ import annotations
@@ -16,17 +15,17 @@ from typing import Any, ClassVar, Final
 import msgspec
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.json_body_field.options import Options
 
 _MAX_VALUE: Final = 256  # bytes; model names are an index key and a header here
-_REMEMBERED: Final = 1024
+_CACHE_SIZE: Final = 1024
 _MAX_CACHED_KEY: Final = 64  # characters
-_LARGE: Final = 8 * 1024  # bytes; below it, looking for the key twice is the cheaper way
+_LARGE: Final = 8 * 1024  # bytes; below this, searching for a duplicate key is cheaper
 _HUGE: Final = 64 * 1024  # bytes; above it, finding the ends of long strings is cheaper than parsing them
-_LONG: Final = 1024  # bytes of a string that is left out; a key, however it is escaped, is shorter
-_PER_QUOTE: Final = 4096  # bytes a quote has to stand for; with more quotes the parser is faster
-_MOST_BACKSLASHES: Final = 64  # in a row
+_LONG: Final = 1024  # bytes; longer strings are skipped, and even a fully escaped key is shorter
+_PER_QUOTE: Final = 4096  # body bytes per quote; with denser quotes the parser is faster
+_MAX_BACKSLASHES: Final = 64  # in a row
 _BACKSLASH, _QUOTE = ord("\\"), ord('"')
 _MEMBERS: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _STRING: Final = msgspec.json.Decoder(str).decode
@@ -34,24 +33,23 @@ _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 _BODILESS: Final = frozenset((b"GET", b"HEAD", b"DELETE", b"OPTIONS"))
 
 
-class Finder:
-    """Reads one field out of a body without building the rest of it."""
+class JsonFieldReader:
+    """Extract one field from a JSON body without decoding the rest."""
 
     def __init__(self, name: str, header: str) -> None:
         self.name, self.header = name, header.lower().encode()
         self._is_alias = _alias_pattern(name).match
         self._safe_keys = {name}
-        self.sound: dict[str, bytes] = {}
-        """Values that have been checked, as a header has them; a model is asked for again and again."""
+        self.validated: dict[str, bytes] = {}
+        """Cache of validated values and their header encoding."""
         self._plain = json.dumps(name).encode()
-        # Any of these may begin an escaped letter of the name. Encoders do not escape ASCII letters: a body
-        # that has one is rare, and is looked at slowly.
+        # These prefixes can start an escaped letter of the name. Encoders rarely escape ASCII letters, so
+        # such bodies take the slow path.
         escapes = {b"\\u%03x" % (ord(letter) >> 4) for letter in name}
         self._escape = re.compile(b"|".join(map(re.escape, sorted(escapes)))).search
 
     def find(self, body: bytes | bytearray) -> str | None:
-        """The field's value, None when it is not there. Raises ValueError: what is wrong with it, or the
-        JSON."""
+        """Return the field's value, or None if absent. Raises ValueError for a bad field or bad JSON."""
         body, members = _top_level(body)
         if not self._safe_keys.issuperset(members):
             self._refuse_aliases(members)
@@ -61,7 +59,7 @@ class Finder:
         if len(body) <= _LARGE or self._has_room_for_duplicate(body, members):
             self._refuse_repeated(body)
         value = self._string(raw)
-        if value not in self.sound:
+        if value not in self.validated:
             self._check(value)
         return value
 
@@ -70,7 +68,7 @@ class Finder:
         for key in members:
             if key != self.name and self._is_alias(key):
                 raise ValueError(f"'{self.name}' must appear once, in exactly this spelling")
-            if len(self._safe_keys) < _REMEMBERED and len(key) <= _MAX_CACHED_KEY:
+            if len(self._safe_keys) < _CACHE_SIZE and len(key) <= _MAX_CACHED_KEY:
                 self._safe_keys.add(key)
 
     def _has_room_for_duplicate(self, body: bytes | bytearray, members: dict[str, msgspec.Raw]) -> bool:
@@ -85,24 +83,24 @@ class Finder:
             raise ValueError(f"'{self.name}' must be a string") from None
 
     def _refuse_repeated(self, body: bytes | bytearray) -> None:
-        """Raises ValueError when the key stands twice in the outermost object, however it is spelled."""
+        """Raise ValueError if the key appears twice at the top level, escaped or not."""
         is_suspect = body.count(self._plain) > 1 or (_BACKSLASH in body and self._escape(body) is not None)
-        if is_suspect and _times(body, self.name) > 1:
-            raise ValueError(f"'{self.name}' stands twice")
+        if is_suspect and _count_key(body, self.name) > 1:
+            raise ValueError(f"'{self.name}' appears twice")
 
     def _check(self, value: str) -> None:
-        """Raises ValueError, or adds it to `sound`."""
+        """Validate and cache a value. Raises ValueError."""
         if not value or len(value.encode()) > _MAX_VALUE:
             raise ValueError(f"'{self.name}' must be 1 to {_MAX_VALUE} bytes long")
         if _CONTROL.search(value):
-            raise ValueError(f"'{self.name}' must not hold control characters")
-        if len(self.sound) >= _REMEMBERED:
-            self.sound.clear()
-        self.sound[value] = value.encode()
+            raise ValueError(f"'{self.name}' must not contain control characters")
+        if len(self.validated) >= _CACHE_SIZE:
+            self.validated.clear()
+        self.validated[value] = value.encode()
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -110,39 +108,39 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class JsonBodyField(_Kind):
-    finders: tuple[Finder, ...]
+class JsonBodyField(_FilterMetadata):
+    readers: tuple[JsonFieldReader, ...]
     required: bool
     max_body_bytes: int
     traits: Traits
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> JsonBodyField:
-        finders = tuple(Finder(pair.field, pair.header) for pair in options.pairs)
-        writes = frozenset({"model"} if any(f.name == "model" for f in finders) else ())
-        return cls(finders, options.required, options.max_body_bytes, Traits(writes=writes))
+    def build(cls, options: Options, _: FilterContext) -> JsonBodyField:
+        readers = tuple(JsonFieldReader(pair.field, pair.header) for pair in options.pairs)
+        writes = frozenset({"model"} if any(f.name == "model" for f in readers) else ())
+        return cls(readers, options.required, options.max_body_bytes, Traits(writes=writes))
 
     def on_body(self, exchange: Exchange) -> Response | None:
         request = exchange.request
-        for finder in self.finders:
-            request.fields.pop(finder.header, None)
+        for reader in self.readers:
+            request.fields.pop(reader.header, None)
         body = request.body
         if not body and request.method in _BODILESS:
             return None
         if len(body) > self.max_body_bytes:
             return refuse(exchange, 413, "request_too_large")
-        for finder in self.finders:
+        for reader in self.readers:
             try:
-                value = finder.find(body)
+                value = reader.find(body)
             except (ValueError, RecursionError) as error:
-                return _refused(exchange, finder.name, error)
+                return _error_response(exchange, reader.name, error)
             if value is not None:
-                request.fields[finder.header] = finder.sound[value]
-                if finder.name == "model":
+                request.fields[reader.header] = reader.validated[value]
+                if reader.name == "model":
                     exchange.model = value
             elif self.required:
                 return refuse(
-                    exchange, 400, "model_required", f"'{finder.name}' is required.", param=finder.name
+                    exchange, 400, "model_required", f"'{reader.name}' is required.", param=reader.name
                 )
         return None
 
@@ -168,15 +166,15 @@ def _top_level(body: bytes | bytearray) -> tuple[bytes | bytearray, dict[str, ms
     return body, _MEMBERS(body)
 
 
-def _refused(exchange: Exchange, name: str, error: Exception) -> Response:
-    """msgspec's own words may quote the body; ours do not."""
+def _error_response(exchange: Exchange, name: str, error: Exception) -> Response:
+    """Build a 400 response without msgspec's message, which may quote the body."""
     if isinstance(error, msgspec.DecodeError | UnicodeError | RecursionError):
-        return refuse(exchange, 400, "invalid_body", "The body is not a JSON object that can be read.")
+        return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
     return refuse(exchange, 400, "invalid_body", f"{error}.", param=name)
 
 
-def _times(body: bytes | bytearray, name: str) -> int:
-    """How often *name* is a key of the outermost object. Raises ValueError when it is no JSON."""
+def _count_key(body: bytes | bytearray, name: str) -> int:
+    """Count the top-level keys equal to *name*. Raises ValueError for invalid JSON."""
 
     def keys(pairs: list[tuple[str, Any]]) -> list[str]:
         return [key for key, _ in pairs]
@@ -186,10 +184,10 @@ def _times(body: bytes | bytearray, name: str) -> int:
 
 
 def without_long_strings(body: bytes | bytearray) -> bytes | None:
-    """*body* with long strings made empty; None when it holds too many quotes for that to pay.
+    """Return *body* with long strings emptied, or None if it has too many quotes for that to be faster.
 
-    Only where strings begin and end is looked at: at a quote with an even number of backslashes before it.
-    What is inside the long ones is for the backend to judge.
+    Only string boundaries are examined: quotes preceded by an even number of backslashes. The backend
+    validates the contents.
     """
     kept: list[bytes | bytearray] = []
     left = len(body) // _PER_QUOTE
@@ -217,7 +215,7 @@ def without_long_strings(body: bytes | bytearray) -> bytes | None:
 
 
 def _backslashes(body: bytes | bytearray, end: int) -> int | None:
-    """How many stand in a row before *end*; None for more than are worth counting."""
-    before = body[max(0, end - _MOST_BACKSLASHES) : end]
+    """Count the backslashes just before *end*; None if there are too many."""
+    before = body[max(0, end - _MAX_BACKSLASHES) : end]
     count = len(before) - len(before.rstrip(b"\\"))
-    return None if count == _MOST_BACKSLASHES else count
+    return None if count == _MAX_BACKSLASHES else count

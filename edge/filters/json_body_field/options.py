@@ -1,4 +1,4 @@
-"""Options of `json_body_field`, as in `edge.filters.json_body_field.filter`."""
+"""Options of the `json_body_field` filter."""
 
 from __future__ import annotations
 
@@ -7,22 +7,24 @@ from typing import Annotated
 from pydantic import Field, model_validator
 
 from edge.config.headers import HeaderName
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Pair(Strict):
+class FieldMapping(StrictModel):
     field: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,63}$")]
     header: HeaderName
 
 
-class Options(Strict):
-    """field and header, or several of them as fields. required: a request that has a body must have the
-    field. max_body_bytes: tightens the body bound, since the whole body is read before its field can be
-    found."""
+class Options(StrictModel):
+    """Either `field` and `header`, or a list of `fields`.
+
+    required: a request with a body must contain the field.
+    max_body_bytes: a tighter body limit, since the whole body is buffered to find the field.
+    """
 
     field: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]{0,63}$")] | None = None
     header: HeaderName | None = None
-    fields: list[Pair] = Field(default_factory=list)
+    fields: list[FieldMapping] = Field(default_factory=list)
     required: bool = True
     max_body_bytes: Annotated[int, Field(ge=1, le=1 << 30)] = 10 * 1024 * 1024
 
@@ -33,7 +35,7 @@ class Options(Strict):
         return self
 
     @property
-    def pairs(self) -> list[Pair]:
+    def pairs(self) -> list[FieldMapping]:
         if self.field is not None and self.header is not None:
-            return [Pair(field=self.field, header=self.header)]
+            return [FieldMapping(field=self.field, header=self.header)]
         return self.fields

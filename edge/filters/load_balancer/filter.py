@@ -1,5 +1,4 @@
-"""Hands the request to the live cluster the routing named; which of its endpoints is the pool's choice, at
-the last moment."""
+"""Resolve the routed cluster name to its upstream cluster. The pool picks the endpoint at send time."""
 
 from __future__ import annotations
 
@@ -9,13 +8,13 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.load_balancer.options import Options
 from edge.wire.pool import Cluster
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -24,32 +23,32 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class LoadBalancer(_Kind):
-    """impatient: (cluster, seconds) -> the same endpoints and connections under a request's own timeout."""
+class LoadBalancer(_FilterMetadata):
+    """The load balancer filter. `timeout_variants` share a cluster's connections under a shorter timeout."""
 
     clusters: Mapping[str, Cluster]
-    impatient: dict[tuple[str, float], Cluster] = field(default_factory=dict)
+    timeout_variants: dict[tuple[str, float], Cluster] = field(default_factory=dict)
 
     @classmethod
-    def build(cls, _: Options, setup: Setup) -> LoadBalancer:
-        return cls(setup.clusters)
+    def build(cls, _: Options, context: FilterContext) -> LoadBalancer:
+        return cls(context.clusters)
 
     def on_body(self, exchange: Exchange) -> Response | None:
-        if exchange.cluster is None:  # no router's condition held
+        if exchange.cluster is None:  # no routing filter's condition matched
             return refuse(exchange, 404, "no_route")
         cluster = self.clusters.get(exchange.cluster)
         if cluster is None:
             return refuse(exchange, 503, "no_cluster", retry_after_s=1)
         seconds = exchange.first_byte_s
-        exchange.upstream = cluster if seconds is None else self._impatient(cluster, seconds)
+        exchange.upstream = cluster if seconds is None else self._with_timeout(cluster, seconds)
         return None
 
-    def _impatient(self, cluster: Cluster, seconds: float) -> Cluster:
-        """As many as there are `timeout` filters in the chain."""
+    def _with_timeout(self, cluster: Cluster, seconds: float) -> Cluster:
+        """Return *cluster* with a shorter first-byte timeout, cached per `timeout` filter."""
         key = (cluster.name, seconds)
-        found = self.impatient.get(key)
+        found = self.timeout_variants.get(key)
         if found is None:
-            found = self.impatient[key] = copy.copy(cluster)
+            found = self.timeout_variants[key] = copy.copy(cluster)
             within = min(seconds, cluster.timeouts.first_byte_s)
             found.timeouts = replace(cluster.timeouts, first_byte_s=within)
         return found

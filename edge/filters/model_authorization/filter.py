@@ -1,10 +1,7 @@
-"""Lets a tenant use the models it may, by name or pattern; whoever is not listed may use the default's,
-usually none.
+"""Authorize a tenant's model by name or pattern. Unlisted tenants get the default grant, usually empty.
 
-It stands directly after the filter that finds the model. A request without a body (a listing) passes, with
-what the tenant may see in `allowed_models`. A body whose model that filter did not read, because of a
-condition of its or since none is there, may be for any model, a backend's default among them: only who may
-use every one passes with it.
+A request without a body, such as a model listing, passes with `allowed_models` set. A body whose model was
+not extracted could target any model, including a backend's default, so it needs the `*` grant.
 """
 
 from __future__ import annotations
@@ -15,16 +12,16 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.model_authorization.options import Options
 
-_REMEMBERED: Final = 1024
-_EVERY: Final = "*"
+_CACHE_SIZE: Final = 1024
+_ALL_MODELS: Final = "*"
 
 
 @dataclass(frozen=True, slots=True)
-class Grant:
-    """allowed: models that were found to match, asked for again and again; patterns never change."""
+class ModelGrant:
+    """A tenant's model patterns, with a cache of the names that matched."""
 
     patterns: frozenset[str]
     matches: re.Pattern[str]
@@ -33,13 +30,13 @@ class Grant:
     def covers(self, model: str) -> bool:
         if self.matches.fullmatch(model) is None:
             return False
-        if len(self.allowed) < _REMEMBERED:
+        if len(self.allowed) < _CACHE_SIZE:
             self.allowed.add(model)
         return True
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -50,12 +47,12 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class ModelAuthorization(_Kind):
-    grants: Mapping[str, Grant]
-    default: Grant
+class ModelAuthorization(_FilterMetadata):
+    grants: Mapping[str, ModelGrant]
+    default: ModelGrant
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> ModelAuthorization:
+    def build(cls, options: Options, _: FilterContext) -> ModelAuthorization:
         return cls(
             {tenant: _grant(given) for tenant, given in options.tenants.items()}, _grant(options.default)
         )
@@ -65,15 +62,15 @@ class ModelAuthorization(_Kind):
         exchange.allowed_models = grant.patterns
         model = exchange.model
         if model is None:
-            may = not exchange.request.body or _EVERY in grant.patterns
+            allowed = not exchange.request.body or _ALL_MODELS in grant.patterns
         else:
-            may = model in grant.allowed or grant.covers(model)
-        if may:
+            allowed = model in grant.allowed or grant.covers(model)
+        if allowed:
             return None
         return refuse(exchange, 403, "model_not_allowed", param="model")
 
 
-def _grant(patterns: list[str]) -> Grant:
+def _grant(patterns: list[str]) -> ModelGrant:
     parts = [".*".join(map(re.escape, pattern.split("*"))) for pattern in patterns]
     # Without patterns nothing matches, not even the empty name.
-    return Grant(frozenset(patterns), re.compile("|".join(parts) if parts else r"(?!)", re.DOTALL))
+    return ModelGrant(frozenset(patterns), re.compile("|".join(parts) if parts else r"(?!)", re.DOTALL))

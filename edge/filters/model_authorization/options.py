@@ -1,4 +1,4 @@
-"""Options of `model_authorization`, as in `edge.filters.model_authorization.filter`."""
+"""Options of the `model_authorization` filter."""
 
 from __future__ import annotations
 
@@ -6,14 +6,13 @@ from typing import Annotated
 
 from pydantic import Field
 
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 Pattern = Annotated[str, Field(min_length=1, max_length=256)]
 
 
-class Options(Strict):
-    """tenants: tenant -> patterns, in which `*` stands for any characters. default: for tenants not
-    listed."""
+class Options(StrictModel):
+    """Model patterns per tenant, where `*` matches anything. `default` applies to unlisted tenants."""
 
     tenants: dict[str, list[Pattern]] = Field(default_factory=dict)
     default: list[Pattern] = Field(default_factory=list)

@@ -1,7 +1,7 @@
-"""Lets in the gateways it knows by their verified client certificate; everybody else gets 403.
+"""Authorize peer gateways by their client certificate; all other clients get 403.
 
-Within a peer all given fields must agree, and one peer must agree. The chain to the CA was checked by TLS:
-this is the second question, *which* of the certificates that CA made.
+TLS has already verified the CA chain. The certificate must also match every field of at least one trusted
+peer.
 """
 
 from __future__ import annotations
@@ -10,15 +10,15 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.context import Setup
-from edge.filters.peer_identity_trust.options import Options, Peer
+from edge.filters.context import FilterContext
+from edge.filters.peer_identity_trust.options import Options, TrustedPeer
 from edge.tls import PeerIdentity, peer_identity
 
-_REMEMBERED: Final = 1024  # certificates; a grid has a few dozen gateways, each renewed now and then
+_CACHE_SIZE: Final = 1024  # certificates; a grid has a few dozen gateways, each renewed now and then
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -29,12 +29,12 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class PeerIdentityTrust(_Kind):
-    peers: tuple[Peer, ...]
-    known: dict[bytes, str | None] = field(default_factory=dict)
+class PeerIdentityTrust(_FilterMetadata):
+    peers: tuple[TrustedPeer, ...]
+    cache: dict[bytes, str | None] = field(default_factory=dict)
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> PeerIdentityTrust:
+    def build(cls, options: Options, _: FilterContext) -> PeerIdentityTrust:
         return cls(tuple(options.trusted_peers))
 
     def on_head(self, exchange: Exchange) -> Response | None:
@@ -46,27 +46,26 @@ class PeerIdentityTrust(_Kind):
         return None
 
     def _identity(self, certificate: bytes) -> str | None:
-        """The peer's name; None when no peer agrees. Remembered: parsing one takes 0.1 ms, connections are
-        many."""
-        if certificate not in self.known:
-            if len(self.known) >= _REMEMBERED:
-                self.known.clear()
-            self.known[certificate] = self._look(certificate)
-        return self.known[certificate]
+        """Return the matching peer's name or None. Cached, because parsing a certificate takes 0.1 ms."""
+        if certificate not in self.cache:
+            if len(self.cache) >= _CACHE_SIZE:
+                self.cache.clear()
+            self.cache[certificate] = self._match_peer(certificate)
+        return self.cache[certificate]
 
-    def _look(self, certificate: bytes) -> str | None:
+    def _match_peer(self, certificate: bytes) -> str | None:
         try:
             leaf = peer_identity(certificate)
         except ValueError:
             return None
         for index, peer in enumerate(self.peers):
-            if agrees(peer, leaf):
+            if peer_matches(peer, leaf):
                 return peer.name or f"peer-{index}"
         return None
 
 
-def agrees(peer: Peer, leaf: PeerIdentity) -> bool:
-    """Whether all that *peer* asks for is so."""
+def peer_matches(peer: TrustedPeer, leaf: PeerIdentity) -> bool:
+    """Return whether the certificate matches every field set on *peer*."""
     return (
         (peer.cert_digest is None or peer.cert_digest == leaf.digest)
         and (peer.spiffe_id is None or peer.spiffe_id == leaf.spiffe)

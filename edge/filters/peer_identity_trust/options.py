@@ -1,4 +1,4 @@
-"""Options of `peer_identity_trust`, as in `edge.filters.peer_identity_trust.filter`."""
+"""Options of the `peer_identity_trust` filter."""
 
 from __future__ import annotations
 
@@ -6,12 +6,18 @@ from typing import Annotated
 
 from pydantic import Field, model_validator
 
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Peer(Strict):
-    """cert_digest: SHA-256 of the leaf's DER. spiffe_id: its URI SAN. dns_name: one of its DNS SANs, whole.
-    serial_number: decimal or hex as `0x…`. name: what log lines call it."""
+class TrustedPeer(StrictModel):
+    """Criteria for a peer's certificate.
+
+    name: shown in logs.
+    cert_digest: SHA-256 of the leaf's DER.
+    spiffe_id: its URI SAN.
+    dns_name: an exact DNS SAN.
+    serial_number: decimal, or hex with `0x`.
+    """
 
     name: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")] | None = None
     cert_digest: Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")] | None = None
@@ -21,11 +27,11 @@ class Peer(Strict):
     serial_number: Annotated[str, Field(pattern=r"^(0x[0-9a-fA-F]{1,40}|[0-9]{1,49})$")] | None = None
 
     @model_validator(mode="after")
-    def _something(self) -> Peer:
+    def _check_not_empty(self) -> TrustedPeer:
         if not self.model_fields_set - {"name"}:
             raise ValueError("needs cert_digest, spiffe_id, dns_name, organization or serial_number")
         return self
 
 
-class Options(Strict):
-    trusted_peers: Annotated[list[Peer], Field(min_length=1, max_length=256)]
+class Options(StrictModel):
+    trusted_peers: Annotated[list[TrustedPeer], Field(min_length=1, max_length=256)]

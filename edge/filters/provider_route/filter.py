@@ -1,9 +1,7 @@
-"""The provider's own map: which candidate, for which model, on which paths, goes to which private backend.
+"""Map the edge's candidate, model and path to a private backend by exact match.
 
-An edge names a candidate; what that means here is decided here alone, by exact match. A candidate that is not
-in the map is forbidden, a model or path it does not serve is not found. The routing fields end here, and so
-does the caller's credential: the backend sees the provider's own attribution and, by `credential_inject`, the
-provider's own token.
+An unknown candidate gets 403, and an unknown model or path 404. Routing headers and the caller's credential
+are stripped. The backend sees the provider's attribution headers and the token from `credential_inject`.
 """
 
 from __future__ import annotations
@@ -14,29 +12,29 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Reply, Response, Traits, refuse
-from edge.filters.context import Setup, Unusable
+from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.provider_route.options import CredentialRef, Options
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-ai-provider-", b"x-grid-peer-")
 _CANDIDATE, _REQUEST_ID = b"x-ai-routing-candidate", b"x-ai-routing-request-id"
 _REVISION: Final = b"x-ai-routing-revision"
 _UNSENT: Final = b"x-ai-provider-unsent"
-# A count, or a digest with or without its algorithm, as the formats of overlays have them.
+# Depending on the overlay format, a revision is a counter or a digest with an optional algorithm.
 _IS_REVISION: Final = re.compile(rb"[0-9]{1,20}|(?:sha256:)?[0-9a-f]{64}").fullmatch
 _IS_REQUEST_ID: Final = re.compile(rb"[\x21-\x7e]{1,128}").fullmatch
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
-    """credential: as `credential_inject` names it."""
+class BackendRoute:
+    """The allowed paths, backend cluster and credential reference for one model."""
 
     paths: frozenset[bytes]
     cluster: str
     credential: str | None
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -50,23 +48,23 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class ProviderRoute(_Kind):
-    """routes: stable_id -> model -> where to."""
+class ProviderRoute(_FilterMetadata):
+    """The provider route filter. `routes` is keyed by stable ID, then by model."""
 
     provider_id: bytes
-    routes: Mapping[str, Mapping[str, Route]]
+    routes: Mapping[str, Mapping[str, BackendRoute]]
     emits_attribution: bool
 
     @classmethod
-    def build(cls, options: Options, setup: Setup) -> ProviderRoute:
-        """Raises Unusable for a cluster nobody defined."""
-        routes: dict[str, dict[str, Route]] = {}
+    def build(cls, options: Options, context: FilterContext) -> ProviderRoute:
+        """Build the filter. Raises FilterConfigError for an undefined cluster."""
+        routes: dict[str, dict[str, BackendRoute]] = {}
         for at, given in enumerate(options.routes):
-            if given.cluster not in setup.clusters:
-                raise Unusable(f"no cluster {given.cluster!r}", "routes", at, "cluster")
+            if given.cluster not in context.clusters:
+                raise FilterConfigError(f"no cluster {given.cluster!r}", "routes", at, "cluster")
             paths = frozenset(path.encode() for path in given.paths)
-            made = Route(paths, given.cluster, _reference(given.credential))
-            routes.setdefault(given.stable_id, {})[given.model] = made
+            route = BackendRoute(paths, given.cluster, _reference(given.credential))
+            routes.setdefault(given.stable_id, {})[given.model] = route
         return cls(options.provider_id.encode(), routes, options.emit_demo_attribution)
 
     def on_body(self, exchange: Exchange) -> Response | None:
@@ -97,8 +95,10 @@ class ProviderRoute(_Kind):
         return None
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """A backend cannot say for us that nothing was sent; we say it when it is so, always with 503: the
-        edge may then ask another provider."""
+        """Respond with 503 and `x-ai-provider-unsent` if no byte reached the backend, so the edge fails over.
+
+        A backend's own copy of that header is removed.
+        """
         reply.remove(_UNSENT)
         if exchange.unsent or (reply.local and reply.status == 503 and exchange.fault is None):
             reply.status = exchange.status = 503

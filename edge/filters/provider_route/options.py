@@ -1,4 +1,4 @@
-"""Options of `provider_route`, as in `edge.filters.provider_route.filter`."""
+"""Options of the `provider_route` filter."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from typing import Annotated, Literal
 from pydantic import Field, field_validator, model_validator
 
 from edge.config.headers import HeaderName
-from edge.config.paths import comparable
-from edge.config.strict import Strict
+from edge.config.paths import check_match_path
+from edge.config.strict import StrictModel
 from grid.contract.digest import stable_id
 from grid.contract.names import INFERENCE_MODEL
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 
 
-class Named(Strict):
-    """A candidate by what its stable id is made of."""
+class CandidateRef(StrictModel):
+    """The fields from which a candidate's stable ID is computed."""
 
     kind: Text = INFERENCE_MODEL
     name: Text
@@ -24,25 +24,24 @@ class Named(Strict):
     cluster: Text
 
 
-class SecretRef(Strict):
+class SecretRef(StrictModel):
     name: Text
     namespace: Text
     key: Text
 
 
-class CredentialRef(Strict):
-    """Where `credential_inject` finds the token; never its bytes."""
+class CredentialRef(StrictModel):
+    """A reference to a credential of `credential_inject`."""
 
     strategy: Literal["bearer_token", "api_key"] = "bearer_token"
-    secretRef: SecretRef  # noqa: N815  # as the files of the reference spell it
+    secretRef: SecretRef  # noqa: N815  # the reference implementation's spelling
 
 
-class RouteOptions(Strict):
-    """candidate_id, or candidate: its parts, hashed here. model: exact. paths: exact, as they are
-    sent: another spelling of one is another path."""
+class RouteOptions(StrictModel):
+    """A route for one candidate, given by ID or by its fields. The model and raw path must match exactly."""
 
     candidate_id: Text | None = None
-    candidate: Named | None = None
+    candidate: CandidateRef | None = None
     model: Text
     paths: Annotated[list[Annotated[str, Field(max_length=256)]], Field(min_length=1, max_length=64)]
     cluster: Text
@@ -50,8 +49,8 @@ class RouteOptions(Strict):
 
     @field_validator("paths")
     @classmethod
-    def _comparable(cls, paths: list[str]) -> list[str]:
-        return [path for path in paths if comparable(path)]
+    def _check_path(cls, paths: list[str]) -> list[str]:
+        return [path for path in paths if check_match_path(path)]
 
     @model_validator(mode="after")
     def _one_name(self) -> RouteOptions:
@@ -65,8 +64,8 @@ class RouteOptions(Strict):
         return self.candidate_id or "" if of is None else stable_id(of.kind, of.name, of.site, of.cluster)
 
 
-class Options(Strict):
-    """provider_id: who the backend is told it is asked through. emit_demo_attribution: also tell the edge."""
+class Options(StrictModel):
+    """Provider routes. `provider_id` is sent to the backend, and with `emit_demo_attribution` to the edge."""
 
     provider_id: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")]
     model_header: HeaderName = "X-Model"
@@ -77,5 +76,5 @@ class Options(Strict):
     def _distinct(self) -> Options:
         served = [(route.stable_id, route.model) for route in self.routes]
         if len(set(served)) != len(served):
-            raise ValueError("a candidate stands twice for one model")
+            raise ValueError("a candidate is listed twice for the same model")
         return self

@@ -1,9 +1,7 @@
-"""Token buckets: so many requests a second with some burst, for everybody together, per address or per
-tenant.
+"""Token bucket rate limiting: global, per client address or per tenant.
 
-A bucket is two numbers, filled by the clock when it is looked at. The tables are bounded: buckets that have
-filled up again say nothing and are dropped; when still too many are left, newcomers are refused rather than
-old ones forgotten, since forgetting would give whoever fills the table a fresh start. They outlive a reload.
+Buckets refill lazily and survive reloads. The table is bounded, and full buckets are evicted. If it is still
+full, new keys are rejected: evicting active buckets would let an attacker reset their own limit.
 """
 
 from __future__ import annotations
@@ -15,9 +13,9 @@ from typing import ClassVar, Final
 
 from edge.chain import Exchange, Reply, Response, Traits, refuse
 from edge.config.networks import parse
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.rate_limit.options import Options
-from edge.wire.messages import Beginning
+from edge.wire.messages import HeaderPrefixCache
 
 _SWEEP_S: Final = 1.0
 _REFUSED: Final = "rate_limit_exceeded"
@@ -27,21 +25,21 @@ _TRAITS: Final = {
     "per_tenant": Traits(reads=frozenset({"tenant"})),
 }
 _LIMIT, _REMAINING, _RESET = b"x-ratelimit-limit", b"x-ratelimit-remaining", b"x-ratelimit-reset"
-_UPSTREAMS: Final = Beginning(b"x-ratelimit-")
+_UPSTREAM_HEADERS: Final = HeaderPrefixCache(b"x-ratelimit-")
 
 
 @dataclass(slots=True)
-class Buckets:
-    """key -> [tokens left, when that was]."""
+class TokenBuckets:
+    """A table of [tokens, last update time] by key."""
 
     rows: dict[str, list[float]] = field(default_factory=dict)
     swept_at: float = 0.0
 
-    def take(self, key: str, rate: float, burst: float, most: int, now: float) -> float:
-        """Tokens left after taking one; below 0 when there was none, by how much. -inf: the table is full."""
+    def take(self, key: str, rate: float, burst: float, max_entries: int, now: float) -> float:
+        """Take a token and return the number left: negative if there was none, -inf if the table is full."""
         row = self.rows.get(key)
         if row is None:
-            if len(self.rows) >= most and not self._make_room(rate, burst, most, now):
+            if len(self.rows) >= max_entries and not self._make_room(rate, burst, max_entries, now):
                 return -math.inf
             row = self.rows[key] = [burst, now]
         left = row[0] + (now - row[1]) * rate
@@ -54,18 +52,18 @@ class Buckets:
         row[0] = left - 1
         return row[0]
 
-    def _make_room(self, rate: float, burst: float, most: int, now: float) -> bool:
-        """Drops buckets that are full again, at most once a second; whether there is room now."""
+    def _make_room(self, rate: float, burst: float, max_entries: int, now: float) -> bool:
+        """Evict full buckets, at most once a second, and return whether there is room."""
         if now - self.swept_at >= _SWEEP_S:
             self.swept_at = now
             full = [key for key, row in self.rows.items() if row[0] + (now - row[1]) * rate >= burst]
             for key in full:
                 del self.rows[key]
-        return len(self.rows) < most
+        return len(self.rows) < max_entries
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -73,18 +71,22 @@ class _Kind:
 
 
 @dataclass(slots=True)
-class RateLimit(_Kind):
-    """per_tenant, per_ip: whose bucket a request takes from; with neither, all share one. spare_bits: of an
-    IPv6 address, which do not tell clients apart. limit: the burst, as a header says it. reset: what a header
-    says until the present second of `wall` is over, made once for all requests in it; reset_at: its end."""
+class RateLimit(_FilterMetadata):
+    """The rate limit filter.
+
+    per_tenant, per_ip: the bucket key; with neither, all requests share one bucket.
+    host_bits: the IPv6 bits ignored when identifying a client.
+    limit: the preformatted limit header.
+    reset, reset_at: the cached reset header and its Unix second.
+    """
 
     rate: float
     burst: int
-    most: int
-    buckets: Buckets
+    max_entries: int
+    buckets: TokenBuckets
     per_tenant: bool
     per_ip: bool
-    spare_bits: int
+    host_bits: int
     limit: tuple[bytes, bytes]
     wall: Callable[[], float]
     traits: Traits
@@ -92,43 +94,42 @@ class RateLimit(_Kind):
     reset: tuple[bytes, bytes] = (_RESET, b"0")
 
     @classmethod
-    def build(cls, options: Options, setup: Setup) -> RateLimit:
+    def build(cls, options: Options, context: FilterContext) -> RateLimit:
         return cls(
             options.rate,
             options.burst,
             options.max_entries,
-            setup.kept.keep(f"{setup.place}/{options.mode}", Buckets, Buckets),
+            context.state.get_or_create(f"{context.filter_id}/{options.mode}", TokenBuckets, TokenBuckets),
             options.mode == "per_tenant",
             options.mode == "per_ip",
             128 - options.ipv6_prefix_len,
             (_LIMIT, b"%d" % options.burst),
-            setup.wall,
+            context.wall,
             _TRAITS[options.mode],
         )
 
     def on_head(self, exchange: Exchange) -> Response | None:
         key = (exchange.tenant or "") if self.per_tenant else self._key(exchange)
-        left = self.buckets.take(key, self.rate, self.burst, self.most, exchange.started_at)
+        left = self.buckets.take(key, self.rate, self.burst, self.max_entries, exchange.started_at)
         if left >= 0:
             return None
         wait_s = 1 if math.isinf(left) else max(1, math.ceil(-left / self.rate))
         return refuse(exchange, 429, _REFUSED, retry_after_s=wait_s)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Says what is left now; it may be less than this request left, when others came meanwhile. Of a
-        chain's limits, the one speaks that has the least left."""
+        """Report the current bucket level in `x-ratelimit-*`. Of several limiters, the lowest wins."""
         key = (exchange.tenant or "") if self.per_tenant else self._key(exchange)
         row = self.buckets.rows.get(key)
-        theirs = _UPSTREAMS[reply.received]
-        if theirs:
-            reply.fields = [pair for pair in reply.fields if pair[0] not in theirs]
+        upstream_headers = _UPSTREAM_HEADERS[reply.received]
+        if upstream_headers:
+            reply.fields = [pair for pair in reply.fields if pair[0] not in upstream_headers]
         if row is None and exchange.refusal != _REFUSED:
-            return  # the request never came here
+            return  # the request never reached this filter
         left = 0.0 if row is None or row[0] < 0 else row[0]
-        whole = int(left)
+        remaining = int(left)
         for name, value in reply.fields:
-            if name == _REMAINING:  # another limiter's, of this chain
-                if int(value) <= whole:
+            if name == _REMAINING:  # set by another limiter in this chain
+                if int(value) <= remaining:
                     return
                 for own in (_LIMIT, _REMAINING, _RESET):
                     reply.remove(own)
@@ -137,15 +138,15 @@ class RateLimit(_Kind):
         if not self.reset_at - 1 < full_at <= self.reset_at:
             self.reset_at = math.ceil(full_at)
             self.reset = (_RESET, b"%d" % self.reset_at)
-        reply.fields += self.limit, (_REMAINING, b"%d" % whole), self.reset
+        reply.fields += self.limit, (_REMAINING, b"%d" % remaining), self.reset
 
     def _key(self, exchange: Exchange) -> str:
-        """Of the other two modes."""
-        return _client(exchange.address, self.spare_bits) if self.per_ip else ""
+        """Return the bucket key in per_ip or global mode."""
+        return _client(exchange.address, self.host_bits) if self.per_ip else ""
 
 
 def _client(text: str, bits: int) -> str:
-    """IPv4 as it is; IPv6 without its last *bits*. Addresses that do not read share one bucket."""
+    """Return an IPv4 address, or an IPv6 prefix without its last *bits*. Invalid addresses share a key."""
     if ":" not in text:
         return text
     address = parse(text)

@@ -1,4 +1,4 @@
-"""Options of `rate_limit`, as in `edge.filters.rate_limit.filter`."""
+"""Options of the `rate_limit` filter."""
 
 from __future__ import annotations
 
@@ -6,12 +6,17 @@ from typing import Annotated, Literal
 
 from pydantic import Field, model_validator
 
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
-    """rate: requests a second. burst: the most at once. max_entries: buckets kept at most. ipv6_prefix_len:
-    how much of an IPv6 address is one client; a subscriber usually has a /64."""
+class Options(StrictModel):
+    """Token bucket settings.
+
+    rate: requests per second.
+    burst: bucket capacity.
+    ipv6_prefix_len: the prefix that identifies one client; a subscriber usually has a /64.
+    max_entries: the maximum number of buckets.
+    """
 
     mode: Literal["global", "per_ip", "per_tenant"]
     rate: Annotated[float, Field(gt=0, le=1e6, allow_inf_nan=False)]
@@ -20,7 +25,7 @@ class Options(Strict):
     max_entries: Annotated[int, Field(ge=1, le=1_000_000)] = 100_000
 
     @model_validator(mode="after")
-    def _fits(self) -> Options:
+    def _check_burst(self) -> Options:
         if self.burst < self.rate:
             raise ValueError("burst must be at least rate")
         return self

@@ -1,5 +1,4 @@
-"""Gives every request an id: the client's when it is a sane one, a new one otherwise; echoed on the
-answer."""
+"""Keep a valid client request ID or generate one, and echo it in the response."""
 
 from __future__ import annotations
 
@@ -9,14 +8,14 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Reply, Response, Traits
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.request_id.options import Options
 
-_SANE: Final = re.compile(rb"[A-Za-z0-9._:-]{1,128}")
+_VALID_ID: Final = re.compile(rb"[A-Za-z0-9._:-]{1,128}")
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -25,23 +24,23 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class RequestId(_Kind):
-    """header: lower case."""
+class RequestId(_FilterMetadata):
+    """The request ID filter. `header` is lower case."""
 
     header: bytes
     trust_client: bool
     new_id: Callable[[], str]
 
     @classmethod
-    def build(cls, options: Options, setup: Setup) -> RequestId:
-        return cls(options.header_name.lower().encode(), options.trust_client, setup.new_id)
+    def build(cls, options: Options, context: FilterContext) -> RequestId:
+        return cls(options.header_name.lower().encode(), options.trust_client, context.new_id)
 
     def on_head(self, exchange: Exchange) -> Response | None:
         fields = exchange.request.fields
         given = fields.get(self.header)
-        if given is None or not self.trust_client or not _SANE.fullmatch(given):
-            exchange.request_id = made = self.new_id()
-            fields[self.header] = made.encode()
+        if given is None or not self.trust_client or not _VALID_ID.fullmatch(given):
+            exchange.request_id = generated = self.new_id()
+            fields[self.header] = generated.encode()
         else:
             exchange.request_id = given.decode()
         return None
@@ -54,4 +53,4 @@ class RequestId(_Kind):
             if name == header:
                 reply.remove(name)
                 break
-        reply.fields.append((header, request_id.encode()))  # sane by now, see above
+        reply.fields.append((header, request_id.encode()))  # validated in on_head

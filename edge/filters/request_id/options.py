@@ -1,13 +1,13 @@
-"""Options of `request_id`, as in `edge.filters.request_id.filter`."""
+"""Options of the `request_id` filter."""
 
 from __future__ import annotations
 
 from edge.config.headers import HeaderName
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
-    """trust_client: whether a sane id from outside is taken over."""
+class Options(StrictModel):
+    """Request ID settings. `trust_client` keeps a valid ID sent by the client."""
 
     header_name: HeaderName = "X-Request-ID"
     trust_client: bool = True

@@ -1,7 +1,7 @@
-"""Chooses a cluster by path, host, method and headers: the most specific route that matches, else 404.
+"""Choose a cluster by the most specific route that matches path, host, method and headers; else 404.
 
-An exact path is before a prefix, a longer prefix before a shorter one, more constraints before fewer. Paths
-are compared in their normalised form; prefixes end at a segment.
+Exact paths beat prefixes, longer prefixes beat shorter ones, and more constraints beat fewer. Paths are
+normalised first, and prefixes match whole segments.
 """
 
 from __future__ import annotations
@@ -11,19 +11,18 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Request, Response, Traits, refuse
-from edge.config.conditions import under
+from edge.config.conditions import has_path_prefix
 from edge.config.paths import normalise
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.router.options import Options, RouteOptions
 
-_REMEMBERED: Final = 1024
+_CACHE_SIZE: Final = 1024
 _MAX_PATH: Final = 256  # bytes
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
-    """path: exact when *exact*, else a prefix. host: lower case; a leading `.` stands for one label before
-    it."""
+class RouteMatcher:
+    """A compiled route. `host` is lower case, and a leading `.` matches one extra label."""
 
     exact: bool
     path: bytes
@@ -33,7 +32,7 @@ class Route:
     cluster: str
 
     def matches(self, exchange: Exchange, path: bytes) -> bool:
-        if (path != self.path) if self.exact else not under(path, self.path):
+        if (path != self.path) if self.exact else not has_path_prefix(path, self.path):
             return False
         request = exchange.request
         if self.methods and request.method not in self.methods:
@@ -45,12 +44,12 @@ class Route:
 
     @property
     def rank(self) -> tuple[bool, int, int]:
-        """Larger is more specific."""
+        """The sort key; larger is more specific."""
         return self.exact, len(self.path), len(self.headers) + bool(self.host) + bool(self.methods)
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -59,20 +58,23 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class Router(_Kind):
-    """routes: the most specific first; among equals the order of the file. chosen: (method, path, host) ->
-    cluster, of requests routed before; unused when a route looks at other fields, which filters may write."""
+class Router(_FilterMetadata):
+    """The router filter.
 
-    routes: tuple[Route, ...]
+    routes: most specific first, then in file order.
+    chosen: cache by (method, path, host); unused if a route matches on headers, which filters can change.
+    """
+
+    routes: tuple[RouteMatcher, ...]
     chosen: dict[tuple[bytes, bytes, bytes], str] = field(default_factory=dict, repr=False)
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> Router:
+    def build(cls, options: Options, _: FilterContext) -> Router:
         return cls(tuple(sorted(map(_route, options.routes), key=lambda route: route.rank, reverse=True)))
 
     @property
     def clusters(self) -> tuple[str, ...]:
-        """Where requests may be sent; the catalog checks that they exist."""
+        """The cluster names that the routes refer to; the registry checks that they exist."""
         return tuple(route.cluster for route in self.routes)
 
     def on_body(self, exchange: Exchange) -> Response | None:
@@ -96,18 +98,18 @@ class Router(_Kind):
         return None
 
     def _remember(self, request: Request, cluster: str) -> None:
-        """Without the query, which is seldom the same and may hold what nobody should keep."""
+        """Cache the route without the query string, which rarely repeats and may be sensitive."""
         path = request.path
         if len(path) > _MAX_PATH or any(route.headers for route in self.routes):
             return
-        if len(self.chosen) >= _REMEMBERED:
+        if len(self.chosen) >= _CACHE_SIZE:
             self.chosen.clear()
         self.chosen[request.method, path, request.host] = cluster
 
 
-def _route(options: RouteOptions) -> Route:
+def _route(options: RouteOptions) -> RouteMatcher:
     host = (options.host or "").lower().encode()
-    return Route(
+    return RouteMatcher(
         options.path is not None,
         (options.path or options.path_prefix or "").encode(),
         host[1:] if host.startswith(b"*.") else host,
@@ -117,10 +119,10 @@ def _route(options: RouteOptions) -> Route:
     )
 
 
-def _host_matches(given: bytes, wanted: bytes) -> bool:
+def _host_matches(given: bytes, pattern: bytes) -> bool:
     name = given.lower()
     if not name.endswith(b"]"):
         name = name.rpartition(b":")[0] or name if b":" in name else name
-    if wanted.startswith(b"."):
-        return name.endswith(wanted) and b"." not in name[: -len(wanted)] and len(name) > len(wanted)
-    return name == wanted
+    if pattern.startswith(b"."):
+        return name.endswith(pattern) and b"." not in name[: -len(pattern)] and len(name) > len(pattern)
+    return name == pattern

@@ -1,4 +1,4 @@
-"""Options of `router`, as in `edge.filters.router.filter`."""
+"""Options of the `router` filter."""
 
 from __future__ import annotations
 
@@ -6,32 +6,32 @@ from typing import Annotated
 
 from pydantic import Field, field_validator, model_validator
 
-from edge.config.headers import Matched
-from edge.config.paths import comparable
-from edge.config.strict import Strict
+from edge.config.headers import HeaderMatches
+from edge.config.paths import check_match_path
+from edge.config.strict import StrictModel
 
 
-class RouteOptions(Strict):
-    """host: a name, or `*.name` for one label before it. headers: name -> exact value."""
+class RouteOptions(StrictModel):
+    """One route. `host` may be `*.name` to match one extra label; header values match exactly."""
 
     path: str | None = None
     path_prefix: str | None = None
     host: Annotated[str, Field(max_length=253)] | None = None
     methods: list[str] = Field(default_factory=list)
-    headers: Matched = Field(default_factory=dict)
+    headers: HeaderMatches = Field(default_factory=dict)
     cluster: str
 
     @field_validator("path", "path_prefix")
     @classmethod
-    def _comparable(cls, path: str | None) -> str | None:
-        return comparable(path)
+    def _check_path(cls, path: str | None) -> str | None:
+        return check_match_path(path)
 
     @model_validator(mode="after")
-    def _one(self) -> RouteOptions:
+    def _check_exactly_one(self) -> RouteOptions:
         if (self.path is None) == (self.path_prefix is None):
             raise ValueError("needs exactly one of path, path_prefix")
         return self
 
 
-class Options(Strict):
+class Options(StrictModel):
     routes: Annotated[list[RouteOptions], Field(min_length=1, max_length=10_000)]

@@ -1,4 +1,4 @@
-"""Answers with what is written in the configuration, and lets nothing through."""
+"""Return the configured response to every request."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from edge.chain import Exchange, Response, Traits
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.static_response.options import Options
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -20,11 +20,11 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class StaticResponse(_Kind):
+class StaticResponse(_FilterMetadata):
     response: Response
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> StaticResponse:
+    def build(cls, options: Options, _: FilterContext) -> StaticResponse:
         fields = tuple(field.pair for field in options.headers)
         return cls(Response(options.status, options.body.encode(), fields))
 

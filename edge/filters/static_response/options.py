@@ -1,4 +1,4 @@
-"""Options of `static_response`, as in `edge.filters.static_response.filter`."""
+"""Options of the `static_response` filter."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import Annotated
 from pydantic import Field
 
 from edge.config.headers import HeaderField
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
+class Options(StrictModel):
     status: Annotated[int, Field(ge=200, le=599)]
     headers: list[HeaderField] = Field(default_factory=list)
     body: Annotated[str, Field(max_length=1 << 20)] = ""

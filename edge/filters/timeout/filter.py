@@ -1,7 +1,6 @@
-"""Gives a request so long to get an answer's head from its upstream; then the upstream is let go and the
-client gets 504.
+"""Abort the upstream request with 504 if its response head does not arrive in time.
 
-It does not bound the stream after the head: that is the cluster's `read_timeout_ms` and `total_timeout_ms`.
+The body is bounded separately, by the cluster's `read_timeout_ms` and `total_timeout_ms`.
 """
 
 from __future__ import annotations
@@ -10,12 +9,12 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from edge.chain import Exchange, Response, Traits
-from edge.filters.context import Setup
+from edge.filters.context import FilterContext
 from edge.filters.timeout.options import Options
 
 
-class _Kind:
-    """What the catalog and the order check ask."""
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
 
     __slots__ = ()
 
@@ -24,15 +23,15 @@ class _Kind:
 
 
 @dataclass(frozen=True, slots=True)
-class Timeout(_Kind):
+class Timeout(_FilterMetadata):
     seconds: float
 
     @classmethod
-    def build(cls, options: Options, _: Setup) -> Timeout:
+    def build(cls, options: Options, _: FilterContext) -> Timeout:
         return cls(options.timeout_ms / 1000)
 
     def on_head(self, exchange: Exchange) -> Response | None:
-        """Of several, the shortest holds."""
+        """Set the first-byte timeout. With several timeout filters, the shortest wins."""
         given = exchange.first_byte_s
         exchange.first_byte_s = self.seconds if given is None else min(given, self.seconds)
         return None

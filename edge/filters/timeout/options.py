@@ -1,10 +1,10 @@
-"""Options of `timeout`, as in `edge.filters.timeout.filter`."""
+"""Options of the `timeout` filter."""
 
 from __future__ import annotations
 
 from edge.config.model import Millis
-from edge.config.strict import Strict
+from edge.config.strict import StrictModel
 
 
-class Options(Strict):
+class Options(StrictModel):
     timeout_ms: Millis

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.admin.certificate_expiry import Material, material
+from edge.admin.certificate_expiry import CertificateExpiry, read_expiry
 from tests.kit.certs import Authority
 from tests.kit.edges import built, write
 
@@ -40,7 +40,7 @@ clusters:
     ],
 )
 def test_valid(ends: tuple[tuple[float, ...], ...], valid: bool) -> None:
-    assert Material(ends).is_valid(10.0) is valid
+    assert CertificateExpiry(ends).is_valid(10.0) is valid
 
 
 @pytest.mark.parametrize("expired", [False, True])
@@ -51,8 +51,8 @@ def test_listeners_and_the_way_to_providers_are_read(tmp_path: Path, expired: bo
         leaf=leaf.certificate, key=leaf.key, ca=authority.path, shown=shown.certificate, shown_key=shown.key
     )
     made = built(write(tmp_path, text))
-    found = material(made)
+    found = read_expiry(made)
     assert len(found.ends) == 2
     assert found.is_valid(1_800_000_000.0) is not expired
     leaf.certificate.unlink()
-    assert material(made).is_valid(1_800_000_000.0) is not expired
+    assert read_expiry(made).is_valid(1_800_000_000.0) is not expired

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from edge.admin.certificate_expiry import Material
-from edge.admin.readiness import Readiness, Standing, against
-from edge.routing.freshness import Age, Freshness
-from edge.server.runtime_config import Built
+from edge.admin.certificate_expiry import CertificateExpiry
+from edge.admin.readiness import Readiness, RouteHealth, not_ready_reasons
+from edge.routing.freshness import Freshness, OverlayAge
+from edge.server.runtime_config import RuntimeConfig
 from grid.contract.status import Coverage, NotReady
 from tests.kit.edges import built, write
 from tests.kit.overlays import Json, candidate, current, put
@@ -38,37 +38,37 @@ clusters:
 AGE = "overlay_age: {degraded_after_seconds: 10, not_ready_after_seconds: 30}"
 
 
-def aged(state: Age, coverage: Coverage = OPEN) -> Standing:
-    return Standing(Freshness(state, 1.0, serves=True), coverage)
+def aged(state: OverlayAge, coverage: Coverage = OPEN) -> RouteHealth:
+    return RouteHealth(Freshness(state, 1.0, serves=True), coverage)
 
 
 @pytest.mark.parametrize(
     ("standings", "changes", "reasons"),
     [
-        pytest.param([aged(Age.OK)], {}, (), id="all is well"),
+        pytest.param([aged(OverlayAge.OK)], {}, (), id="all is well"),
         pytest.param([], {}, (), id="a gateway without routes of a grid"),
-        pytest.param([Standing(None, OPEN)], {}, (), id="static candidates"),
-        pytest.param([aged(Age.DEGRADED)], {}, (), id="Edge reports degraded when update age crosses the warning threshold"),
-        pytest.param([aged(Age.NOT_READY)], {}, ("overlay_aged",), id="Edge becomes globally unready after the configured readiness threshold"),
-        pytest.param([aged(Age.EXPIRED)], {}, ("overlay_expired",), id="a hard-expired snapshot"),
-        pytest.param([aged(Age.ABSENT, SHUT)], {}, ("no_overlay",), id="Has it loaded a valid, sufficiently fresh overlay"),
-        pytest.param([aged(Age.OK, SHUT)], {}, ("no_coverage",), id="Is at least one eligible route available"),
-        pytest.param([aged(Age.OK), aged(Age.OK, SHUT)], {}, ("no_coverage",), id="one of two routes is of no use"),
-        pytest.param([aged(Age.OK)], {"certified": False}, ("tls_missing",), id="a failed security dependency"),
-        pytest.param([aged(Age.OK)], {"authenticates": False}, ("auth_missing",), id="required TLS/auth material"),
-        pytest.param([aged(Age.OK)], {"draining": True}, ("draining",), id="drained by hand"),
-        pytest.param([aged(Age.OK)], {"listening": False}, ("no_listener",), id="nobody listens"),
-        pytest.param([aged(Age.NOT_READY, SHUT)], {"draining": True}, ("overlay_aged", "no_coverage", "draining"), id="every reason at once"),
+        pytest.param([RouteHealth(None, OPEN)], {}, (), id="static candidates"),
+        pytest.param([aged(OverlayAge.DEGRADED)], {}, (), id="Edge reports degraded when update age crosses the warning threshold"),
+        pytest.param([aged(OverlayAge.NOT_READY)], {}, ("overlay_aged",), id="Edge becomes globally unready after the configured readiness threshold"),
+        pytest.param([aged(OverlayAge.EXPIRED)], {}, ("overlay_expired",), id="a hard-expired snapshot"),
+        pytest.param([aged(OverlayAge.ABSENT, SHUT)], {}, ("no_overlay",), id="Has it loaded a valid, sufficiently fresh overlay"),
+        pytest.param([aged(OverlayAge.OK, SHUT)], {}, ("no_coverage",), id="Is at least one eligible route available"),
+        pytest.param([aged(OverlayAge.OK), aged(OverlayAge.OK, SHUT)], {}, ("no_coverage",), id="one of two routes is of no use"),
+        pytest.param([aged(OverlayAge.OK)], {"certified": False}, ("tls_missing",), id="a failed security dependency"),
+        pytest.param([aged(OverlayAge.OK)], {"authenticates": False}, ("auth_missing",), id="required TLS/auth material"),
+        pytest.param([aged(OverlayAge.OK)], {"draining": True}, ("draining",), id="drained by hand"),
+        pytest.param([aged(OverlayAge.OK)], {"listening": False}, ("no_listener",), id="nobody listens"),
+        pytest.param([aged(OverlayAge.NOT_READY, SHUT)], {"draining": True}, ("overlay_aged", "no_coverage", "draining"), id="every reason at once"),
     ],
 )  # fmt: skip
-def test_why_not(standings: list[Standing], changes: dict[str, bool], reasons: tuple[str, ...]) -> None:
+def test_why_not(standings: list[RouteHealth], changes: dict[str, bool], reasons: tuple[str, ...]) -> None:
     facts = {"listening": True, "draining": False, "certified": True, "authenticates": True, **changes}
-    assert against(standings, **facts) == reasons
+    assert not_ready_reasons(standings, **facts) == reasons
 
 
 @dataclass
 class Server:
-    built: Built | None
+    built: RuntimeConfig | None
     draining: bool = False
     listeners: Mapping[str, int] = field(default_factory=lambda: {"main": 0})
 
@@ -99,7 +99,7 @@ def test_an_overlay_ages_until_the_gateway_is_withdrawn(
     found = []
     for after_s in (0, 12, 40, 700):
         found.append(lab.reasons(after_s))
-        lab.readiness.say()
+        lab.readiness.log_changes()
     assert found == [(), (), ("overlay_aged",), ("overlay_expired",)]
     said = [(record.message, record.levelname) for record in caplog.records]
     assert said == [
@@ -131,7 +131,7 @@ def test_routes(
 
 def test_certificates_end_by_themselves(tmp_path: Path) -> None:
     lab = Lab(tmp_path, "", [candidate("east")])
-    lab.readiness.material = Material(((time.time() + 100,),))
+    lab.readiness.certificates = CertificateExpiry(((time.time() + 100,),))
     assert lab.reasons() == ()
     assert lab.reasons(101) == ("tls_missing",)
 
@@ -140,5 +140,5 @@ def test_before_it_serves_it_is_not_ready(tmp_path: Path) -> None:
     lab = Lab(tmp_path, "", [candidate("east")])
     lab.server.listeners = {}
     assert lab.reasons() == ("no_listener",)
-    lab.server.built = None
+    lab.server.config = None
     assert lab.reasons() == ("no_listener",)

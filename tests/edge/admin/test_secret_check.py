@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from edge import main
-from edge.admin.secret_check import lost
+from edge.admin.secret_check import find_missing_secrets
 from tests.kit.edges import edge
 from tests.kit.eventually import eventually
 
@@ -29,11 +29,11 @@ def test_what_cannot_be_read_is_lost(tmp_path: Path) -> None:
     there, empty, gone = tmp_path / "there", tmp_path / "empty", tmp_path / "folder" / "gone"
     there.write_text("x")
     empty.touch()
-    assert lost([there, empty, gone]) == (empty, gone)
+    assert find_missing_secrets([there, empty, gone]) == (empty, gone)
 
 
 async def test_keys_that_go_and_come_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(main, "SAY_S", 0.02)
+    monkeypatch.setattr(main, "READINESS_INTERVAL_S", 0.02)
     keys = tmp_path / "keys" / "keys.json"
     keys.parent.mkdir()
     keys.write_text(KEYS)

@@ -69,7 +69,7 @@ def look(made: Edge) -> None:
     assert made.readiness is not None
     for route in made.readiness.routes():
         assert route.file is not None
-        route.file.look(time.time())
+        route.file.reload(time.time())
 
 
 async def test_before_the_first_overlay(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from tests.kit.overlays import current, put
 
 def scraped(made: Edge) -> dict[str, float]:
     """series -> value, of routing and readiness."""
-    text = made.outside.metrics.metrics.scrape().decode()
+    text = made.process.metrics.metrics.scrape().decode()
     lines = [line for line in text.splitlines() if not line.startswith("#")]
     wanted = ("praxis_ready", "praxis_not_ready", "praxis_overlay", "praxis_affinity")
     pairs = (line.rsplit(" ", 1) for line in lines if line.startswith(wanted))

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from edge.clusters.build import Live, find_clusters
-from edge.config.load import Loaded, load
+from edge.clusters.build import ManagedCluster, build_clusters
+from edge.config.load import LoadedConfig, load
 from edge.config.problems import ConfigRejected
 from edge.wire.load_balancing import KeyFrom
 from tests.kit.certs import Authority
@@ -25,18 +25,20 @@ clusters:
 """
 
 
-def loaded(folder: Path, more: str = "") -> Loaded:
+def loaded(folder: Path, more: str = "") -> LoadedConfig:
     return load(write(folder, TEXT.format(more=more)), {})
 
 
-def found_clusters(loaded: Loaded, previous: Mapping[str, Live], idle: int) -> dict[str, Live]:
-    found = find_clusters(loaded, previous, idle)
+def found_clusters(
+    loaded: LoadedConfig, previous: Mapping[str, ManagedCluster], idle: int
+) -> dict[str, ManagedCluster]:
+    found = build_clusters(loaded, previous, idle)
     if found.problems:
         raise ConfigRejected(found.problems)
     return found.live
 
 
-def live(folder: Path, more: str = "", previous: dict[str, Live] | None = None) -> Live:
+def live(folder: Path, more: str = "", previous: dict[str, ManagedCluster] | None = None) -> ManagedCluster:
     return found_clusters(loaded(folder, more), previous or {}, 64)["east"]
 
 
@@ -75,7 +77,7 @@ def test_renewed_material_is_used_when_the_configuration_is_and_not_before(tmp_p
     authority.leaf("edge")  # the same files, another key
     second = live(tmp_path, more, {"east": first})
     assert first.cluster.tls.context() is before
-    second.take_over()
+    second.activate_tls()
     assert first.cluster.tls.context() is not before
     leaf.key.write_text("rubbish")
     with pytest.raises(ConfigRejected, match=r"clusters\[0\]\.tls"):

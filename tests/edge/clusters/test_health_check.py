@@ -11,19 +11,19 @@ from typing import Any
 
 import pytest
 
-from edge.clusters.health_check import CheckSettings, HealthCheck
-from edge.clusters.health_state import Thresholds
+from edge.clusters.health_check import HealthCheck, HealthCheckSettings
+from edge.clusters.health_state import HealthThresholds
 from edge.tls import UpstreamContext, UpstreamFiles
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 from tests.kit.backends import OK, Answer, Received, Wire, backend, free_port
 from tests.kit.certs import Authority, server_context
 from tests.kit.eventually import eventually
 
-ONCE = Thresholds(1, 1)
+ONCE = HealthThresholds(1, 1)
 
 
 @asynccontextmanager
-async def _checking(cluster: Cluster, settings: CheckSettings) -> AsyncIterator[list[bool]]:
+async def _checking(cluster: Cluster, settings: HealthCheckSettings) -> AsyncIterator[list[bool]]:
     changes: list[bool] = []
     check = HealthCheck(cluster, settings, lambda _, endpoint: changes.append(endpoint.healthy))
     task = asyncio.ensure_future(check.run())
@@ -34,8 +34,8 @@ async def _checking(cluster: Cluster, settings: CheckSettings) -> AsyncIterator[
         await asyncio.gather(task, return_exceptions=True)
 
 
-def _settings(**changes: Any) -> CheckSettings:
-    return replace(CheckSettings(interval_s=0.01, active=ONCE), **changes)
+def _settings(**changes: Any) -> HealthCheckSettings:
+    return replace(HealthCheckSettings(interval_s=0.01, active=ONCE), **changes)
 
 
 async def test_an_endpoint_that_stops_answering_is_taken_out_and_comes_back() -> None:
@@ -51,10 +51,10 @@ async def test_an_endpoint_that_stops_answering_is_taken_out_and_comes_back() ->
             await eventually(lambda: bool(up.received), "a probe")
             answers[0] = b"HTTP/1.1 500 No\r\ncontent-length: 0\r\n\r\n"
             await eventually(lambda: changes == [False], "unhealthy")
-            assert endpoint.trouble == "answered HTTP/1.1 500 No"
+            assert endpoint.last_error == "answered HTTP/1.1 500 No"
             answers[0] = OK
             await eventually(lambda: changes == [False, True], "healthy again")
-            assert endpoint.trouble == ""
+            assert endpoint.last_error == ""
     assert up.received[0].head == b"GET /health HTTP/1.1\r\nHost: health-check\r\nConnection: close\r\n\r\n"
 
 
@@ -102,7 +102,7 @@ async def test_a_tls_endpoint_is_probed_with_tls(tmp_path: Path) -> None:
 def test_real_outcomes_speak_where_passive_thresholds_are_set() -> None:
     endpoint = Endpoint("127.0.0.1", 1)
     cluster = Cluster("a", [endpoint])
-    HealthCheck(cluster, CheckSettings(type=None, passive=Thresholds(2, 1)))
+    HealthCheck(cluster, HealthCheckSettings(type=None, passive=HealthThresholds(2, 1)))
     seen = []
     for ok in (False, False, True):
         cluster.tell(endpoint, ok=ok)
@@ -112,5 +112,7 @@ def test_real_outcomes_speak_where_passive_thresholds_are_set() -> None:
 
 async def test_without_a_type_nothing_is_probed() -> None:
     async with backend(OK) as up:
-        await HealthCheck(Cluster("a", [Endpoint("127.0.0.1", up.port)]), CheckSettings(type=None)).run()
+        await HealthCheck(
+            Cluster("a", [Endpoint("127.0.0.1", up.port)]), HealthCheckSettings(type=None)
+        ).run()
         assert up.opened == 0

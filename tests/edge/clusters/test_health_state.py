@@ -6,14 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.clusters.health_state import Health, Thresholds, observe
+from edge.clusters.health_state import EndpointHealth, HealthThresholds, observe
 
-THREE_TWO = Thresholds(3, 2)
+THREE_TWO = HealthThresholds(3, 2)
 
 
-def _after(observations: str, thresholds: Thresholds = THREE_TWO) -> str:
+def _after(observations: str, thresholds: HealthThresholds = THREE_TWO) -> str:
     """The state after each observation: H or u; observations: + or -."""
-    health, states = Health(), ""
+    health, states = EndpointHealth(), ""
     for observation in observations:
         health = observe(health, observation == "+", thresholds)
         states += "H" if health.healthy else "u"
@@ -37,12 +37,12 @@ def test_consecutive_observations_change_the_state(observations: str, states: st
 
 
 def test_a_source_without_thresholds_never_changes_it() -> None:
-    assert _after("----", Thresholds(None, None)) == "HHHH"
+    assert _after("----", HealthThresholds(None, None)) == "HHHH"
 
 
 @given(st.lists(st.booleans(), max_size=60))
 def test_a_single_odd_observation_never_flips_it(observations: list[bool]) -> None:
-    health = Health()
+    health = EndpointHealth()
     for ok in observations:
         once = observe(health, not health.healthy, THREE_TWO)
         if health.against == 0:

@@ -55,8 +55,8 @@ def counts(made: Sequence[Backend]) -> list[int]:
 
 
 def cluster_of(made: Edge) -> Cluster:
-    assert made.server.built is not None
-    return made.server.built.clusters["east"].cluster
+    assert made.server.config is not None
+    return made.server.config.clusters["east"].cluster
 
 
 async def ask(made: Edge, *requests: tuple[str, Mapping[str, str]]) -> None:
@@ -192,4 +192,4 @@ def _asked(backend: Backend) -> int:
 
 
 def _metrics(gateway: Edge) -> str:
-    return gateway.outside.metrics.metrics.scrape().decode()
+    return gateway.process.metrics.metrics.scrape().decode()

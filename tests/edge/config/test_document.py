@@ -7,7 +7,7 @@ from collections.abc import Iterable
 import pytest
 
 from edge.config import document
-from edge.config.problems import ConfigRejected, Problem
+from edge.config.problems import ConfigProblem, ConfigRejected
 
 
 @pytest.mark.parametrize(
@@ -40,13 +40,15 @@ def test_places_are_those_of_keys_and_items() -> None:
     ("text", "said"),
     [
         pytest.param("", "f.yaml: the file is empty", id="nothing at all"),
-        pytest.param("a: 1\nb: 2\na: 3\n", "f.yaml:3:1: a: stands twice, first on line 1", id="a key twice"),
+        pytest.param("a: 1\nb: 2\na: 3\n", "f.yaml:3:1: a: appears twice, first on line 1", id="a key twice"),
         pytest.param(
             "a: &x {b: 1}\nc:\n  <<: *x\n",
-            "f.yaml:3:3: c.<<: merges nothing in YAML 1.2: write out what it stands for",
+            "f.yaml:3:3: c.<<: YAML 1.2 has no merge keys: write the values out",
             id="a merge key",
         ),
-        pytest.param("a: {b: 1, b: 2}", "f.yaml:1:11: a.b: stands twice, first on line 1", id="nested twice"),
+        pytest.param(
+            "a: {b: 1, b: 2}", "f.yaml:1:11: a.b: appears twice, first on line 1", id="nested twice"
+        ),
         pytest.param("a: [1", "f.yaml:1:6: not YAML: expected ',' or ']'", id="not closed"),
         pytest.param("a: \x00", "f.yaml: not YAML", id="a control character"),
         pytest.param("[" * 100_000, "f.yaml: nested too deeply", id="very deep"),
@@ -59,7 +61,7 @@ def test_what_cannot_be_read(text: str, said: str) -> None:
         assert document.read("f.yaml", text).value == {"a": {}}
         return
     try:
-        problems: Iterable[Problem] = document.read("f.yaml", text).problems
+        problems: Iterable[ConfigProblem] = document.read("f.yaml", text).problems
     except ConfigRejected as rejected:
         problems = rejected.problems
     assert said in "\n".join(map(str, problems))

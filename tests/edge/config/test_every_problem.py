@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from edge.config import document, load
-from edge.config.expand import Surroundings
+from edge.config.expand import LoadContext
 from edge.config.model import Gateway
 from edge.config.problems import ConfigRejected
 from edge.server.build import build
@@ -101,7 +101,7 @@ def found(text: str, folder: Path = Path("/nowhere")) -> list[str]:
     try:
         folder.mkdir(exist_ok=True)
         file.write_text(textwrap.dedent(text))
-        build(load.look(file, {}), outside([]))
+        build(load.load_partial(file, {}), outside([]))
     except ConfigRejected as rejected:
         return [str(problem).removeprefix(f"{file}:") for problem in rejected.problems]
     return []
@@ -188,7 +188,7 @@ def test_all_of_them_at_once_in_the_order_of_the_file(tmp_path: Path) -> None:
             ],
             [
                 "22:9: filter_chains[0].filters[3]: ip_acl is a security filter and must not have conditions (listener public)",
-                "22:9: filter_chains[0].filters[3]: ip_acl must stand before router, which chooses where the request goes (listener public)",
+                "22:9: filter_chains[0].filters[3]: ip_acl must come before router, which chooses where the request goes (listener public)",
                 "22:34: filter_chains[0].filters[3].allow[0]: 'x' does not appear to be an IPv4 or IPv6 network",
                 "22:59: filter_chains[0].filters[3].conditions[0].when.path: must begin with '/' and be normalised: no '//', '.', '..', ';' or '%'",
             ],
@@ -212,10 +212,10 @@ def test_all_of_them_at_once_in_the_order_of_the_file(tmp_path: Path) -> None:
         pytest.param(
             [("threads: 1, ", "threads: 1, threads: 1, threds: 1, ")],
             [
-                "36:23: runtime.threads: stands twice, first on line 36",
+                "36:23: runtime.threads: appears twice, first on line 36",
                 "36:35: runtime.threds: unknown key (did you mean 'threads'?)",
             ],
-            id="a key that stands twice hides no unknown one",
+            id="a key that appears twice hides no unknown one",
         ),
         pytest.param(
             [
@@ -251,12 +251,12 @@ def test_what_is_mended_to_look_further_is_never_taken(faults: list[Fault]) -> N
     text = planted(faults)
     value = document.read("f.yaml", text).value
     try:
-        Gateway.model_validate(value, context=Surroundings())
+        Gateway.model_validate(value, context=LoadContext())
         is_valid = True
     except ValidationError:
         is_valid = False
-    loaded = load.understand("f.yaml", text, Surroundings())
+    loaded = load.parse_partial("f.yaml", text, LoadContext())
     if is_valid:
-        assert not loaded.left_out
+        assert not loaded.dropped
     else:
         assert loaded.problems

@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.config import load
-from edge.config.expand import Surroundings, expand
-from edge.config.load import Loaded
+from edge.config.expand import LoadContext, expand
+from edge.config.load import LoadedConfig
 from edge.config.problems import ConfigRejected
 
 GOOD = """
@@ -49,8 +49,8 @@ def _nested(inner: st.SearchStrategy[object]) -> st.SearchStrategy[object]:
     return st.lists(inner, max_size=4) | st.dictionaries(st.sampled_from(_WORDS), inner, max_size=5)
 
 
-def parsed(text: str, **environ: str) -> Loaded:
-    return load.parse("f.yaml", text, Surroundings(environ, Path("/etc/praxis")))
+def parsed(text: str, **environ: str) -> LoadedConfig:
+    return load.parse("f.yaml", text, LoadContext(environ, Path("/etc/praxis")))
 
 
 def problems(text: str, **environ: str) -> list[str]:
@@ -119,27 +119,27 @@ shutdown_timeout_secs: soon
         ),
         pytest.param(
             ("\nlisteners:", "\nclusters: [{name: a, endpoints: [h:1], tls: {}}]\nlisteners:"),
-            "clusters[0].tls: sni is required while certificates are verified",
+            "clusters[0].tls: sni is required unless verify is false",
             id="TLS without a name to check",
         ),
         pytest.param(
             ("\nlisteners:", "\nclusters: [{name: a, endpoints: [h:1, h:1]}]\nlisteners:"),
-            "clusters[0].endpoints: an endpoint stands twice",
+            "clusters[0].endpoints: an endpoint appears twice",
             id="an endpoint twice",
         ),
         pytest.param(
             ("\nlisteners:", "\nclusters: [{name: a, endpoints: ['{{ x }}:1']}]\nlisteners:"),
-            "is not a host and a port to connect to",
+            "is not a valid upstream host:port",
             id="a placeholder",
         ),
         pytest.param(
             ("\nlisteners:", "\nclusters: [{name: a, endpoints: ['a..b:1']}]\nlisteners:"),
-            "is not a host and a port to connect to",
+            "is not a valid upstream host:port",
             id="a name with a part that is empty",
         ),
         pytest.param(
             ("\nlisteners:", f"\nclusters: [{{name: a, endpoints: ['{'a' * 64}.b:1']}}]\nlisteners:"),
-            "is not a host and a port to connect to",
+            "is not a valid upstream host:port",
             id="a name with a part nobody can look up",
         ),
         pytest.param(
@@ -196,19 +196,21 @@ def test_names_and_addresses_are_unique() -> None:
     listener = "  - {name: main, address: '127.0.0.1:8080', filter_chains: [main]}\n"
     found = problems(GOOD.replace("filter_chains:\n  - name", f"{listener}filter_chains:\n  - name", 1))
     assert [line.partition(": ")[2] for line in found] == [
-        "listeners[1].name: 'main' stands twice",
-        "listeners[1].address: main listens there already",
+        "listeners[1].name: 'main' appears twice",
+        "listeners[1].address: main already listens on this address",
     ]
 
 
 @pytest.mark.parametrize(
     ("admin", "said"),
     [
-        pytest.param("address: 127.0.0.1:8080", ["admin.address: main listens there already"], id="the same"),
+        pytest.param(
+            "address: 127.0.0.1:8080", ["admin.address: main already listens on this address"], id="the same"
+        ),
         pytest.param("address: 127.0.0.1:0, readiness_address: 127.0.0.1:0", None, id="any port, twice"),
         pytest.param(
             "address: 127.0.0.1:1, readiness_address: 0.0.0.0:1",
-            ["admin.readiness_address: admin listens there already"],
+            ["admin.readiness_address: admin already listens on this address"],
             id="every address beside one",
         ),
         pytest.param("address: '[::1]:8080', readiness_address: '[::]:1'", None, id="the other family"),

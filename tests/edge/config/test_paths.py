@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.config.conditions import under
+from edge.config.conditions import has_path_prefix
 from edge.config.paths import normalise
 
 
@@ -51,4 +51,4 @@ def test_any_bytes_have_a_form_without_dots(path: bytes) -> None:
     ],
 )
 def test_prefixes_end_at_a_segment(path: bytes, prefix: bytes, inside: bool) -> None:
-    assert under(path, prefix) is inside
+    assert has_path_prefix(path, prefix) is inside

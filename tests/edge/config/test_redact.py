@@ -4,27 +4,29 @@ from __future__ import annotations
 
 import pytest
 
-from edge.config.redact import COVER, redact
+from edge.config.redact import REDACTED, redact
 
 
 @pytest.mark.parametrize(
     ("value", "shown"),
     [
-        pytest.param({"token": "x"}, {"token": COVER}, id="a token"),
+        pytest.param({"token": "x"}, {"token": REDACTED}, id="a token"),
         pytest.param(
-            {"api_key": "x", "sha256": "y"}, {"api_key": COVER, "sha256": COVER}, id="a key and its hash"
+            {"api_key": "x", "sha256": "y"},
+            {"api_key": REDACTED, "sha256": REDACTED},
+            id="a key and its hash",
         ),
-        pytest.param({"key_path": "/k"}, {"key_path": COVER}, id="where a key lies"),
+        pytest.param({"key_path": "/k"}, {"key_path": REDACTED}, id="where a key lies"),
         pytest.param({"cert_path": "/c"}, {"cert_path": "/c"}, id="where a certificate lies"),
         pytest.param(
-            {"name": "X-Api-Key", "value": "x"}, {"name": "X-Api-Key", "value": COVER}, id="a header"
+            {"name": "X-Api-Key", "value": "x"}, {"name": "X-Api-Key", "value": REDACTED}, id="a header"
         ),
         pytest.param(
             {"name": "X-Frame", "value": "x"}, {"name": "X-Frame", "value": "x"}, id="a harmless header"
         ),
-        pytest.param([{"a": {"password": "x"}}], [{"a": {"password": COVER}}], id="deep inside"),
+        pytest.param([{"a": {"password": "x"}}], [{"a": {"password": REDACTED}}], id="deep inside"),
         pytest.param(
-            {"headers": {"Authorization": "x"}}, {"headers": {"Authorization": COVER}}, id="a condition"
+            {"headers": {"Authorization": "x"}}, {"headers": {"Authorization": REDACTED}}, id="a condition"
         ),
         pytest.param(
             {"token": None, "max_tokens": 5}, {"token": None, "max_tokens": 5}, id="nothing to hide"

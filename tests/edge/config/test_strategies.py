@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.config.load import Loaded, load
+from edge.config.load import LoadedConfig, load
 from edge.config.problems import ConfigRejected
 from tests.kit.edges import built, write
 
@@ -19,7 +19,7 @@ clusters: [{{name: a, endpoints: {endpoints}, {more}}}]
 """
 
 
-def loaded(folder: Path, more: str, endpoints: str = "[h:1]") -> Loaded:
+def loaded(folder: Path, more: str, endpoints: str = "[h:1]") -> LoadedConfig:
     return load(write(folder, TEXT.format(more=more, endpoints=endpoints)), {})
 
 
@@ -40,7 +40,7 @@ def loaded(folder: Path, more: str, endpoints: str = "[h:1]") -> Loaded:
 def test_forms(tmp_path: Path, strategy: str, expected: tuple[str, str, str | None]) -> None:
     model = loaded(tmp_path, f"load_balancer_strategy: {strategy}").gateway.clusters[0]
     read = model.load_balancer_strategy
-    assert (read.name, read.hashes, read.header) == expected
+    assert (read.name, read.hash_source, read.header) == expected
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_forms(tmp_path: Path, strategy: str, expected: tuple[str, str, str | No
         ),
         pytest.param(
             "{name: p2c, header: X-User}",
-            "p2c hashes nothing: header and key go with consistent_hash",
+            "p2c takes no header or key: use consistent_hash",
             id="a header for a strategy that hashes nothing",
         ),
         pytest.param(

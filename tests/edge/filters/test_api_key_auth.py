@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from edge.filters.api_key_auth.filter import ApiKeyAuth
-from edge.filters.context import Unusable
+from edge.filters.context import FilterConfigError
 from edge.wire.handler import Peer
 from tests.kit.filter_bench import Bench, field_of, status_of
 
@@ -105,7 +105,7 @@ def test_what_is_no_key_file(tmp_path: Path, content: str | None, said: str) -> 
     file = tmp_path / "keys.json"
     if content is not None:
         file.write_text(content)
-    with pytest.raises(Unusable, match=said) as unusable:
+    with pytest.raises(FilterConfigError, match=said) as unusable:
         Bench().build(ApiKeyAuth, file=str(file))
     assert "canary" not in str(unusable.value)
 

@@ -6,7 +6,7 @@ import pytest
 
 from edge.chain import Attempt, Exchange
 from edge.filters.circuit_breaker.filter import CircuitBreaker
-from edge.filters.context import Unusable
+from edge.filters.context import FilterConfigError
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.pool import Cluster, Endpoint
 from tests.kit.filter_bench import Bench, answered, ended, on_body, status_of
@@ -137,7 +137,7 @@ def test_a_reload_keeps_it_open() -> None:
 
 
 def test_an_unknown_cluster_is_refused() -> None:
-    with pytest.raises(Unusable, match="no cluster 'north'"):
+    with pytest.raises(FilterConfigError, match="no cluster 'north'"):
         Bench().build(CircuitBreaker, clusters=[{**RULE, "name": "north"}])
 
 

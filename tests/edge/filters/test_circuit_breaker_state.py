@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from edge.filters.circuit_breaker.state import Breaker, BreakerSettings, admit, forget_probe, record
+from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
 
 SETTINGS = BreakerSettings(failures=3, window_s=10, probe_s=30)
 
 
-def _failed(times: int, now: float = 0.0) -> Breaker:
-    breaker = Breaker()
+def _failed(times: int, now: float = 0.0) -> BreakerState:
+    breaker = BreakerState()
     for _ in range(times):
         breaker = record(breaker, SETTINGS, now, ok=False, probe=False)
     return breaker
@@ -37,7 +37,7 @@ def test_after_the_window_exactly_one_probe_goes() -> None:
 
 def test_the_probe_decides() -> None:
     probing = admit(_failed(3), SETTINGS, 10.0).after
-    assert record(probing, SETTINGS, 11.0, ok=True, probe=True) == Breaker()
+    assert record(probing, SETTINGS, 11.0, ok=True, probe=True) == BreakerState()
     again = record(probing, SETTINGS, 11.0, ok=False, probe=True)
     assert not admit(again, SETTINGS, 20.9).allowed
     assert admit(again, SETTINGS, 21.0).probe

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.filters.context import Files, Kept, Unusable
+from edge.filters.context import FilterConfigError, FilterStateStore, SecretReader
 
 
 @dataclass
@@ -16,7 +16,7 @@ class Count:
 
 
 def test_state_is_the_same_for_the_same_place_and_type() -> None:
-    kept = Kept()
+    kept = FilterStateStore()
     kept.begin()
     first = kept.keep("main/a", Count, Count)
     kept.end()
@@ -27,7 +27,7 @@ def test_state_is_the_same_for_the_same_place_and_type() -> None:
 
 
 def test_what_nobody_asked_for_is_forgotten_when_the_new_one_serves() -> None:
-    kept = Kept()
+    kept = FilterStateStore()
     kept.begin()
     first = kept.keep("main/a", Count, Count)
     kept.end()
@@ -41,10 +41,10 @@ def test_what_nobody_asked_for_is_forgotten_when_the_new_one_serves() -> None:
 
 
 def test_files_are_remembered_also_when_they_are_missing(tmp_path: Path) -> None:
-    files = Files()
+    files = SecretReader()
     (tmp_path / "a").write_bytes(b"x")
     assert files.read(str(tmp_path / "a")) == b"x"
-    with pytest.raises(Unusable, match="cannot be read") as unusable:
+    with pytest.raises(FilterConfigError, match="cannot be read") as unusable:
         files.read(str(tmp_path / "b"), "keys", 0)
     assert unusable.value.path == ("keys", 0)
     assert files.seen == {tmp_path / "a", tmp_path / "b"}

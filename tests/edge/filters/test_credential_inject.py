@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.filters.context import Unusable
+from edge.filters.context import FilterConfigError
 from edge.filters.credential_inject.filter import CredentialInject
 from tests.kit.filter_bench import Bench, field_of, on_body, status_of
 
@@ -63,7 +63,7 @@ def test_it_does_not_show_in_its_own_description(token: Path) -> None:
     ("content", "said"),
     [
         pytest.param(None, "cannot be read", id="no file"),
-        pytest.param(b" \n", "must hold 1 byte", id="an empty one"),
+        pytest.param(b" \n", "must contain 1 byte", id="an empty one"),
         pytest.param(b"canary\r\nX-Admin: 1", "cannot stand in a header", id="a header in it"),
         pytest.param(b"canary" * 5000, "16 KiB", id="a huge one"),
         pytest.param(b"canary" * 50000, "larger than", id="a file that is none"),
@@ -73,7 +73,7 @@ def test_what_is_no_credential(tmp_path: Path, content: bytes | None, said: str)
     file = tmp_path / "token"
     if content is not None:
         file.write_bytes(content)
-    with pytest.raises(Unusable, match=said) as unusable:
+    with pytest.raises(FilterConfigError, match=said) as unusable:
         Bench().build(CredentialInject, **options(file))
     assert "canary" not in str(unusable.value)
     assert unusable.value.path == ("credentials", 0, "file")

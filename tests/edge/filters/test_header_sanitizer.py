@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from edge.filters.header_sanitizer import Door
+from edge.filters.header_sanitizer import HeaderSanitizer
 from tests.kit.filter_bench import Bench, answered
 
 CLAIMS = [
@@ -43,14 +43,14 @@ CLAIMS = [
     ],
 )
 def test_requests(for_peers: bool, left: list[str]) -> None:
-    exchange = Bench().exchange(Door(for_peers), fields=dict.fromkeys(CLAIMS, "1"))
+    exchange = Bench().exchange(HeaderSanitizer(for_peers), fields=dict.fromkeys(CLAIMS, "1"))
     exchange.on_head()
     assert [name.decode() for name in exchange.request.fields] == left
 
 
 @pytest.mark.parametrize(("for_peers", "count"), [(False, 1), (True, 3)])
 def test_answers(for_peers: bool, count: int) -> None:
-    exchange = Bench().exchange(Door(for_peers))
+    exchange = Bench().exchange(HeaderSanitizer(for_peers))
     assert (
         len(answered(exchange, fields={"x-sim-provider": "a", "x-ai-provider-unsent": "1", "x": "y"}).fields)
         == count

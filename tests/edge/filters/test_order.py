@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from edge.chain import Exchange, Response, Step, Traits
-from edge.filters.order import ClientCertMode, Problem, check_order
+from edge.filters.order import ClientCertMode, OrderProblem, check_order
 
 
 @dataclass(frozen=True)
@@ -65,19 +65,19 @@ PROVIDER = Step(
         pytest.param(
             [BALANCER],
             "none",
-            [Problem(0, "load_balancer needs the cluster, and nothing in this chain gives it")],
+            [OrderProblem(0, "load_balancer needs the cluster, and no filter in this chain sets it")],
             id="a balancer without a router",
         ),
         pytest.param(
             [BALANCER, ROUTER],
             "none",
-            [Problem(0, "load_balancer needs the cluster, and router stands after it")],
+            [OrderProblem(0, "load_balancer needs the cluster, and router sets it later in the chain")],
             id="a balancer before the router",
         ),
         pytest.param(
             [MODEL, EAGER],
             "none",
-            [Problem(1, "eager runs before the body is read and needs the model from the body")],
+            [OrderProblem(1, "eager runs before the body is read and needs the model from the body")],
             id="a head filter that needs the body",
         ),
         pytest.param([FORWARDED, ACL], "none", [], id="who the client is, and what it may"),
@@ -86,9 +86,9 @@ PROVIDER = Step(
             [ACL, FORWARDED],
             "none",
             [
-                Problem(
+                OrderProblem(
                     0,
-                    "ip_acl goes by the client_address, and forwarded_headers, which tells it, stands after it",
+                    "ip_acl goes by the client_address, and forwarded_headers, which tells it, sets it later in the chain",
                 )
             ],
             id="a list of addresses that never sees the client's",
@@ -96,13 +96,13 @@ PROVIDER = Step(
         pytest.param(
             [AUTH, ROUTER],
             "none",
-            [Problem(1, "router chooses a cluster, and no load_balancer after it sends requests there")],
+            [OrderProblem(1, "router chooses a cluster and needs a load_balancer after it")],
             id="a router without a balancer",
         ),
         pytest.param(
             [ROUTER, ROUTER, BALANCER],
             "none",
-            [Problem(1, "router sets the cluster that router has already set")],
+            [OrderProblem(1, "router sets the cluster that router has already set")],
             id="two unconditional routers",
         ),
         pytest.param(
@@ -114,47 +114,47 @@ PROVIDER = Step(
         pytest.param(
             [STATIC, ROUTER, BALANCER],
             "none",
-            [Problem(0, "static_response answers every request; router after it never runs")],
+            [OrderProblem(0, "static_response answers every request; router after it never runs")],
             id="filters after an unconditional answer",
         ),
         pytest.param(
             [Step("api_key_auth", AUTH.filter, applies=_always)],
             "none",
-            [Problem(0, "api_key_auth is a security filter and must not have conditions")],
+            [OrderProblem(0, "api_key_auth is a security filter and must not have conditions")],
             id="authentication with a condition",
         ),
         pytest.param(
             [Step("api_key_auth", AUTH.filter, open_on_error=True)],
             "none",
-            [Problem(0, "api_key_auth is a security filter and must fail closed")],
+            [OrderProblem(0, "api_key_auth is a security filter and must fail closed")],
             id="authentication that fails open",
         ),
         pytest.param(
             [ROUTER, AUTH, BALANCER],
             "none",
-            [Problem(1, "api_key_auth must stand before router, which chooses where the request goes")],
+            [OrderProblem(1, "api_key_auth must come before router, which chooses where the request goes")],
             id="authentication after routing",
         ),
         pytest.param(
             [MODEL, TRUST],
             "require",
-            [Problem(1, "peer_identity_trust must be the first filter of its chain")],
+            [OrderProblem(1, "peer_identity_trust must be the first filter of its chain")],
             id="peer trust that is not first",
         ),
         pytest.param(
             [MODEL, PROVIDER, BALANCER],
             "none",
             [
-                Problem(
+                OrderProblem(
                     1,
                     "provider_route needs peer_identity_trust as the chain's first filter, "
                     "unconditional, failing closed",
                 ),
-                Problem(1, "provider_route needs listeners with client_cert_mode: require"),
+                OrderProblem(1, "provider_route needs listeners with client_cert_mode: require"),
             ],
             id="a provider's route without its guard",
         ),
     ],
 )
-def test_every_reason_is_told(steps: list[Step], mode: ClientCertMode, expected: list[Problem]) -> None:
+def test_every_reason_is_told(steps: list[Step], mode: ClientCertMode, expected: list[OrderProblem]) -> None:
     assert list(check_order(steps, mode)) == expected

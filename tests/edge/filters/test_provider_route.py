@@ -9,7 +9,7 @@ import pytest
 from pydantic import ValidationError
 
 from edge.chain import Exchange, Response
-from edge.filters.context import Unusable
+from edge.filters.context import FilterConfigError
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.wire.faults import Cause, RemoteFault
 from grid.contract.digest import stable_id
@@ -163,5 +163,5 @@ def test_maps_that_cannot_be_right(routes: list[Any]) -> None:
 
 
 def test_a_cluster_nobody_defined_is_refused() -> None:
-    with pytest.raises(Unusable, match="no cluster 'x'"):
+    with pytest.raises(FilterConfigError, match="no cluster 'x'"):
         Bench().build(ProviderRoute, provider_id="p", routes=[{**EAST, "cluster": "x"}])

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.chain import Reply
-from edge.filters.rate_limit.filter import Buckets, RateLimit
+from edge.filters.rate_limit.filter import RateLimit, TokenBuckets
 from edge.wire.handler import Peer
 from tests.kit.filter_bench import Bench, answered, ended, status_of
 
@@ -131,7 +131,7 @@ def test_a_full_table_refuses_newcomers_until_others_have_recovered() -> None:
 
 @given(st.lists(st.floats(0, 5), max_size=60), st.floats(0.1, 10), st.integers(1, 10))
 def test_never_more_than_burst_and_rate(gaps: list[float], rate: float, burst: int) -> None:
-    buckets, now, let_through = Buckets(), 0.0, 0
+    buckets, now, let_through = TokenBuckets(), 0.0, 0
     for gap in gaps:
         now += gap
         let_through += buckets.take("k", rate, burst, 10, now) >= 0

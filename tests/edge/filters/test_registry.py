@@ -67,7 +67,7 @@ def test_a_production_chain_is_sound(tmp_path: Path) -> None:
     ("filters", "said"),
     [
         pytest.param(
-            [ROUTER, AUTH, "load_balancer"], "api_key_auth must stand before router", id="auth after routing"
+            [ROUTER, AUTH, "load_balancer"], "api_key_auth must come before router", id="auth after routing"
         ),
         pytest.param(
             ["load_balancer"], "load_balancer needs the cluster", id="a balancer without a selector"
@@ -92,7 +92,7 @@ def test_a_production_chain_is_sound(tmp_path: Path) -> None:
         ),
         pytest.param(
             [AUTH, "model_authorization", MODEL, ROUTER, "load_balancer"],
-            "json_body_field stands after it",
+            "json_body_field sets it later in the chain",
             id="a model that is not known yet",
         ),
         pytest.param(
@@ -132,12 +132,12 @@ def test_a_production_chain_is_sound(tmp_path: Path) -> None:
                 ROUTER,
                 "load_balancer",
             ],
-            "response_conditions: timeout does nothing to answers",
+            "response_conditions: timeout does not process responses",
             id="a condition on answers for a filter that sees none",
         ),
         pytest.param(
             ["timeout, timeout_ms: 5, name: a", "body_limit, max_bytes: 5, name: a", ROUTER, "load_balancer"],
-            "name: 'a' stands twice",
+            "name: 'a' appears twice",
             id="two filters of one name",
         ),
         pytest.param(
@@ -175,7 +175,7 @@ def test_the_order_of_a_sound_chain_is_told_beside_what_is_wrong_with_another(tm
     [
         pytest.param(
             chain(ROUTER, 'load_balancer, clusters: [{name: east, endpoints: ["127.0.0.1:8"]}]'),
-            "east has other endpoints or settings at the top of the file",
+            "east is defined with different endpoints or settings at the top of the file",
             id="a cluster twice, differently",
         ),
         pytest.param(

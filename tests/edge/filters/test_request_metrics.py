@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from edge.chain import Exchange, refuse
-from edge.filters.request_metrics import Observe
+from edge.filters.request_metrics import RequestMetrics
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.pool import Cluster, Endpoint
 from tests.kit.filter_bench import Bench, answered, ended
@@ -14,7 +14,7 @@ from tests.kit.filter_bench import Bench, answered, ended
 def observed(bench: Bench) -> Exchange:
     bench.metrics.listener.admit(["main"])
     bench.metrics.cluster.admit(["east"])
-    exchange = bench.exchange(Observe("main", bench.metrics))
+    exchange = bench.exchange(RequestMetrics("main", bench.metrics))
     bench.metrics.active["main",].value += 1  # where it is opened
     return exchange
 

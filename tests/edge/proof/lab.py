@@ -30,7 +30,7 @@ from typing import Any
 
 import httpx
 
-from edge.simulator.process import Process
+from edge.simulator.process import SimulatorProcess
 from forge.stack.template import render
 from tests.kit import simulators
 from tests.kit.certs import Authority, Leaf
@@ -134,7 +134,7 @@ class Lab:
     edge: Program
     east: Program
     west: Program
-    sims: dict[str, Process]
+    sims: dict[str, SimulatorProcess]
     public: ssl.SSLContext
     client: httpx.AsyncClient
     plain: httpx.AsyncClient
@@ -241,7 +241,7 @@ def site_leaf(authority: Authority, site: str) -> Leaf:
     return authority.leaf(site, names=(f"{site}.grid.internal",), organizations=("praxis-grid",), file=site)
 
 
-def _provider(folder: Path, grid: Authority, site: str, sims: Mapping[str, Process]) -> Program:
+def _provider(folder: Path, grid: Authority, site: str, sims: Mapping[str, SimulatorProcess]) -> Program:
     env = {
         "CERTS_DIR": str(laid(folder / "certs" / site, grid, site_leaf(grid, site))),
         "CREDENTIALS_DIR": str(folder / "credentials"),

@@ -14,7 +14,7 @@ import httpx
 import openai
 import pytest
 
-from edge.simulator.process import Process
+from edge.simulator.process import SimulatorProcess
 from tests.kit import simulators
 from tests.kit.edges import Edge, edge
 from tests.kit.eventually import eventually
@@ -55,7 +55,7 @@ clusters:
 
 
 @asynccontextmanager
-async def lab(folder: Path) -> AsyncIterator[tuple[Edge, Process]]:
+async def lab(folder: Path) -> AsyncIterator[tuple[Edge, SimulatorProcess]]:
     secret = folder / "token"
     secret.write_text("provider-token")
     async with simulators.running(bearer="provider-token") as sim:
@@ -65,7 +65,7 @@ async def lab(folder: Path) -> AsyncIterator[tuple[Edge, Process]]:
 
 
 @pytest.fixture
-async def made(tmp_path: Path) -> AsyncIterator[tuple[Edge, Process]]:
+async def made(tmp_path: Path) -> AsyncIterator[tuple[Edge, SimulatorProcess]]:
     async with lab(tmp_path) as running:
         yield running
 
@@ -74,13 +74,13 @@ def client(made: Edge, key: str = KEY, timeout: float = 20) -> openai.AsyncOpenA
     return openai.AsyncOpenAI(base_url=f"{made.url()}/v1", api_key=key, max_retries=0, timeout=timeout)
 
 
-async def test_a_chat(made: tuple[Edge, Process]) -> None:
+async def test_a_chat(made: tuple[Edge, SimulatorProcess]) -> None:
     async with client(made[0]) as api:
         answer = await api.chat.completions.create(model="shared-model", messages=QUESTION)
     assert answer.choices[0].message.content == "count to three, please"
 
 
-async def test_a_stream_arrives_token_by_token(made: tuple[Edge, Process]) -> None:
+async def test_a_stream_arrives_token_by_token(made: tuple[Edge, SimulatorProcess]) -> None:
     async with client(made[0]) as api:
         stream = await api.chat.completions.create(
             model="shared-model", messages=QUESTION, stream=True, stream_options={"include_usage": True}
@@ -91,7 +91,7 @@ async def test_a_stream_arrives_token_by_token(made: tuple[Edge, Process]) -> No
     assert chunks[-1].usage is not None
 
 
-async def test_the_synchronous_client(made: tuple[Edge, Process]) -> None:
+async def test_the_synchronous_client(made: tuple[Edge, SimulatorProcess]) -> None:
     def talk() -> Iterator[str]:
         with openai.OpenAI(base_url=f"{made[0].url()}/v1", api_key=KEY, timeout=20) as api:
             yield str(
@@ -109,7 +109,7 @@ async def test_the_synchronous_client(made: tuple[Edge, Process]) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:deprecated:DeprecationWarning")  # by the client; still served here
-async def test_completions_embeddings_and_models(made: tuple[Edge, Process]) -> None:
+async def test_completions_embeddings_and_models(made: tuple[Edge, SimulatorProcess]) -> None:
     async with client(made[0]) as api:
         text = await api.completions.create(model="shared-model", prompt="one two", max_tokens=1)
         vectors = await api.embeddings.create(model="shared-model", input=["a", "b"])
@@ -118,7 +118,7 @@ async def test_completions_embeddings_and_models(made: tuple[Edge, Process]) -> 
 
 
 @pytest.mark.filterwarnings("ignore:deprecated:DeprecationWarning")  # by the client; still served here
-async def test_errors_are_the_clients_own_types(made: tuple[Edge, Process]) -> None:
+async def test_errors_are_the_clients_own_types(made: tuple[Edge, SimulatorProcess]) -> None:
     async with client(made[0], key="wrong") as api:
         with pytest.raises(openai.AuthenticationError) as unknown:
             await api.models.list()
@@ -139,7 +139,7 @@ async def test_errors_are_the_clients_own_types(made: tuple[Edge, Process]) -> N
 
 
 async def test_a_client_that_leaves_ends_the_generation(
-    made: tuple[Edge, Process], caplog: pytest.LogCaptureFixture
+    made: tuple[Edge, SimulatorProcess], caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO", "edge.simulator")
     gateway, sim = made
@@ -154,20 +154,20 @@ async def test_a_client_that_leaves_ends_the_generation(
     assert json.loads(gateway.lines[0])["outcome"] == "client_gone"
 
 
-async def test_a_client_that_loses_patience(made: tuple[Edge, Process]) -> None:
+async def test_a_client_that_loses_patience(made: tuple[Edge, SimulatorProcess]) -> None:
     gateway, sim = made
     sim.simulator.faults.switch_on("hang", b"{}", sim.simulator.now())
     async with client(gateway, timeout=0.2) as api:
         with pytest.raises(openai.APITimeoutError):
             await api.chat.completions.create(model="shared-model", messages=QUESTION)
     await eventually(
-        lambda: gateway.outside.metrics.active["main",].value == 0, "nothing is left in progress"
+        lambda: gateway.process.metrics.active["main",].value == 0, "nothing is left in progress"
     )
 
 
 @pytest.mark.parametrize("fault", ["reset", "malformed"])
 async def test_a_stream_that_breaks_ends_with_an_error_and_not_as_if_it_were_whole(
-    made: tuple[Edge, Process], fault: str
+    made: tuple[Edge, SimulatorProcess], fault: str
 ) -> None:
     gateway, sim = made
     sim.simulator.faults.switch_on(fault, b'{"after": 2}', sim.simulator.now())
@@ -192,7 +192,9 @@ async def _what_arrives(answer: httpx.Response) -> str:
     return text
 
 
-async def test_a_failing_backend_opens_its_circuit_and_comes_back(made: tuple[Edge, Process]) -> None:
+async def test_a_failing_backend_opens_its_circuit_and_comes_back(
+    made: tuple[Edge, SimulatorProcess],
+) -> None:
     gateway, sim = made
     sim.simulator.faults.switch_on("error", b'{"status": 500}', sim.simulator.now())
     async with client(gateway) as api:

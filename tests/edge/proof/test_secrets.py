@@ -84,8 +84,8 @@ async def test_nothing_leaks(tmp_path: Path, log: io.StringIO) -> None:
             await made.reloader.reload()
             admin = f"http://127.0.0.1:{made.admin_port}"
             seen += [(await client.get(admin + path)).text for path in ("/config", "/status", "/metrics")]
-            assert made.server.built is not None
-            seen += [dump(made.server.built), repr(made.server.built.chains["main"].steps)]
+            assert made.server.config is not None
+            seen += [dump(made.server.config), repr(made.server.config.chains["main"].steps)]
             seen += [line.decode() for line in made.lines]
     assert backend.received[0].fields[b"authorization"] == b"Bearer " + TOKEN.encode()
     assert KEY.encode() not in backend.received[0].fields[b"authorization"]

@@ -160,7 +160,7 @@ async def test_soak(tmp_path: Path, seconds: int) -> None:
                 stop.set()
             gc.collect()
             growth = resident() - warm
-            metrics = made.outside.metrics
+            metrics = made.process.metrics
             await eventually(lambda: metrics.active["main",].value == 0, "nothing is in progress")
             await eventually(lambda: not made.server.connections()["main"], "clients are gone")
             most = tasks + 1  # the watch, which began after they were counted

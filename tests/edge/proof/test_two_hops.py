@@ -12,7 +12,7 @@ from pathlib import Path
 import openai
 import pytest
 
-from edge.simulator.process import Process
+from edge.simulator.process import SimulatorProcess
 from tests.kit import simulators
 from tests.kit.certs import Authority, Leaf
 from tests.kit.edges import Edge, edge
@@ -71,7 +71,7 @@ clusters:
 class Lab:
     public: Edge
     provider: Edge
-    sim: Process
+    sim: SimulatorProcess
 
     def client(self) -> openai.AsyncOpenAI:
         return openai.AsyncOpenAI(

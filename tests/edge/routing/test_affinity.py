@@ -16,8 +16,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.routing.affinity import (
-    BadSession,
-    Secret,
+    AffinitySecret,
+    InvalidSessionId,
     lp,
     read_session,
     rendezvous,
@@ -35,7 +35,7 @@ ID = st.binary(min_size=1, max_size=128)
 
 @pytest.mark.parametrize("vector", VECTORS, ids=lambda vector: vector["because"])
 def test_keys_and_scores_are_the_published_ones(vector: dict[str, Any]) -> None:
-    secret = Secret(bytes.fromhex(vector["secret_hex"]))
+    secret = AffinitySecret(bytes.fromhex(vector["secret_hex"]))
     session = bytes.fromhex(vector["session_hex"])
     key = session_key(secret, vector["tenant"], session, vector["kind"], vector["name"])
     assert key.hex() == vector["key_hex"]
@@ -51,7 +51,7 @@ def test_the_vectors_do_not_all_have_one_winner() -> None:
 
 @given(st.binary(min_size=1, max_size=200), st.binary(max_size=300))
 def test_signing_is_the_library_s_hmac(secret: bytes, message: bytes) -> None:
-    assert Secret(secret).sign(message) == hmac.digest(secret, message, "sha256")
+    assert AffinitySecret(secret).sign(message) == hmac.digest(secret, message, "sha256")
 
 
 @given(st.binary(min_size=32, max_size=32), st.text(st.characters(codec="utf-8"), max_size=64))
@@ -112,30 +112,30 @@ def test_a_session_header_is_one_opaque_id(value: bytes | None, repeated: bool, 
     ],
 )
 def test_malformed_oversized_or_repeated_session_header_is_refused(value: bytes, repeated: bool) -> None:
-    with pytest.raises(BadSession) as refused:
+    with pytest.raises(InvalidSessionId) as refused:
         read_session(value, repeated=repeated)
     assert "a," not in str(refused.value)
 
 
 def test_the_bound_on_a_session_id_is_configurable() -> None:
-    with pytest.raises(BadSession, match="16"):
+    with pytest.raises(InvalidSessionId, match="16"):
         read_session(b"s" * 17, repeated=False, max_bytes=16)
 
 
 def test_an_empty_secret_is_refused() -> None:
     with pytest.raises(ValueError, match="empty"):
-        Secret(b"")
+        AffinitySecret(b"")
 
 
 def test_a_secret_does_not_change_with_the_buffer_it_came_from() -> None:
     buffer = bytearray(b"material")
-    secret = Secret(buffer)
+    secret = AffinitySecret(buffer)
     buffer[:] = bytes(len(buffer))
     assert secret.sign(b"x") == hmac.digest(b"material", b"x", "sha256")
 
 
 def test_a_secret_s_bytes_are_nowhere_in_it() -> None:
-    secret = Secret(b"very-secret-material")
+    secret = AffinitySecret(b"very-secret-material")
     held = gc.get_referents(secret)  # its class has no __slots__ when it is compiled
     assert len(held) >= 2
     assert not any(isinstance(part, bytes | bytearray | str) for part in held)
@@ -145,7 +145,7 @@ def test_a_secret_s_bytes_are_nowhere_in_it() -> None:
 @pytest.mark.parametrize("leave", [pickle.dumps, copy.deepcopy], ids=["pickled", "copied"])
 def test_a_secret_cannot_leave_its_process(leave: Any) -> None:
     with pytest.raises(TypeError):
-        leave(Secret(b"material"))
+        leave(AffinitySecret(b"material"))
 
 
 def test_a_tenant_s_tag_is_neither_its_name_nor_a_session_s_key() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from edge.routing.coverage import coverage, is_covered, routable
-from edge.routing.select import Policy
+from edge.routing.select import SelectionPolicy
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.overlay import Admission
 from grid.contract.status import Coverage
@@ -24,13 +24,17 @@ WORLD = snapshot(
 @pytest.mark.parametrize(
     ("allowed", "policy", "names"),
     [
-        pytest.param(None, Policy(), ("also-open", "open"), id="only what is routable"),
-        pytest.param(frozenset({"open", "closed"}), Policy(), ("open",), id="filtered by tenant"),
-        pytest.param(frozenset(), Policy(), (), id="a tenant without models"),
-        pytest.param(None, Policy(sites=frozenset({"east"})), ("open",), id="only at the sites allowed"),
+        pytest.param(None, SelectionPolicy(), ("also-open", "open"), id="only what is routable"),
+        pytest.param(frozenset({"open", "closed"}), SelectionPolicy(), ("open",), id="filtered by tenant"),
+        pytest.param(frozenset(), SelectionPolicy(), (), id="a tenant without models"),
+        pytest.param(
+            None, SelectionPolicy(sites=frozenset({"east"})), ("open",), id="only at the sites allowed"
+        ),
     ],
 )
-def test_models_listed(allowed: frozenset[str] | None, policy: Policy, names: tuple[str, ...]) -> None:
+def test_models_listed(
+    allowed: frozenset[str] | None, policy: SelectionPolicy, names: tuple[str, ...]
+) -> None:
     assert routable(WORLD, allowed, policy) == names
 
 

@@ -7,7 +7,7 @@ import hashlib
 
 import pytest
 
-from edge.routing.overlay_store import Accepted, Outcome
+from edge.routing.overlay_store import OverlayStore, ReloadOutcome
 from grid.contract.canonical import canonical
 from grid.contract.overlay import Scope
 from grid.contract.reasons import RejectReason
@@ -37,7 +37,7 @@ def envelope(namespace: str) -> dict[str, object]:
     }
 
 
-def sites(accepted: Accepted) -> list[str]:
+def sites(accepted: OverlayStore) -> list[str]:
     return [] if accepted.overlay is None else [found.site for found in accepted.overlay.candidates]
 
 
@@ -56,22 +56,22 @@ def sites(accepted: Accepted) -> list[str]:
     ],
 )  # fmt: skip
 def test_invalid_replacement_retains_last_known_good(content: bytes | None, reason: RejectReason) -> None:
-    accepted = Accepted(SCOPE)
+    accepted = OverlayStore(SCOPE)
     view = accepted.view(Everywhere())
     accepted.offer(A, NOW)
     before = view.snapshot
-    assert accepted.offer(content, NOW + 5) is Outcome.REJECTED
+    assert accepted.offer(content, NOW + 5) is ReloadOutcome.REJECTED
     assert view.snapshot is before
     assert before is not None
     assert (sites(accepted), accepted.accepted_at) == (["provider-a"], NOW)
     assert dict(accepted.rejections) == {reason: 1}
     assert accepted.last_rejection is not None
     assert (accepted.last_rejection.reason, accepted.last_rejection.at) == (reason, NOW + 5)
-    assert accepted.offer(B, NOW + 6) is Outcome.ACCEPTED
+    assert accepted.offer(B, NOW + 6) is ReloadOutcome.ACCEPTED
 
 
 def test_an_update_from_a_to_b_changes_every_view_and_no_snapshot_already_taken() -> None:
-    accepted = Accepted(SCOPE)
+    accepted = OverlayStore(SCOPE)
     early = accepted.view(Everywhere())
     accepted.offer(A, NOW)
     taken, late = early.snapshot, accepted.view({"gateway-provider-b"})
@@ -86,7 +86,7 @@ def test_an_update_from_a_to_b_changes_every_view_and_no_snapshot_already_taken(
 
 
 def test_views_of_two_configurations_index_the_same_overlay_each_for_itself() -> None:
-    accepted = Accepted(SCOPE)
+    accepted = OverlayStore(SCOPE)
     has, lacks = accepted.view({"gateway-provider-a"}), accepted.view(frozenset())
     accepted.offer(A, NOW)
     assert has.snapshot is not None
@@ -95,70 +95,73 @@ def test_views_of_two_configurations_index_the_same_overlay_each_for_itself() ->
 
 
 def test_the_same_bytes_are_not_looked_at_again() -> None:
-    accepted = Accepted(SCOPE)
-    assert accepted.offer(A, NOW) is Outcome.ACCEPTED
-    assert accepted.offer(A, NOW + 9) is Outcome.UNCHANGED
+    accepted = OverlayStore(SCOPE)
+    assert accepted.offer(A, NOW) is ReloadOutcome.ACCEPTED
+    assert accepted.offer(A, NOW + 9) is ReloadOutcome.UNCHANGED
     assert accepted.accepted_at == NOW
-    assert [accepted.offer(b"{", NOW), accepted.offer(b"{", NOW)] == [Outcome.REJECTED, Outcome.UNCHANGED]
+    assert [accepted.offer(b"{", NOW), accepted.offer(b"{", NOW)] == [
+        ReloadOutcome.REJECTED,
+        ReloadOutcome.UNCHANGED,
+    ]
     assert accepted.rejections.total() == 1
 
 
 @pytest.mark.parametrize("between", [None, b"{"], ids=["missing", "bad"])
 def test_the_accepted_bytes_put_back_make_nothing_younger(between: bytes | None) -> None:
-    accepted = Accepted(SCOPE)
+    accepted = OverlayStore(SCOPE)
     accepted.offer(A, NOW)
     accepted.offer(between, NOW + 1)
-    assert accepted.offer(between, NOW + 2) is Outcome.UNCHANGED
-    assert accepted.offer(A, NOW + 3) is Outcome.UNCHANGED
+    assert accepted.offer(between, NOW + 2) is ReloadOutcome.UNCHANGED
+    assert accepted.offer(A, NOW + 3) is ReloadOutcome.UNCHANGED
     assert (accepted.accepted_at, accepted.rejections.total()) == (NOW, 1)
-    assert accepted.offer(between, NOW + 4) is Outcome.REJECTED
+    assert accepted.offer(between, NOW + 4) is ReloadOutcome.REJECTED
 
 
 def test_before_the_first_overlay_there_is_nothing_to_route_by() -> None:
-    accepted = Accepted(SCOPE)
+    accepted = OverlayStore(SCOPE)
     view = accepted.view(Everywhere())
     accepted.offer(b"{", NOW)
     assert (view.snapshot, accepted.overlay) == (None, None)
 
 
 def test_the_same_routes_stated_anew_refresh_the_age() -> None:
-    accepted = Accepted(SCOPE)
+    accepted = OverlayStore(SCOPE)
     view = accepted.view(Everywhere())
     accepted.offer(A, NOW)
-    assert accepted.offer(AGAIN, NOW + 70) is Outcome.REFRESHED
+    assert accepted.offer(AGAIN, NOW + 70) is ReloadOutcome.REFRESHED
     assert view.snapshot is not None
     assert view.snapshot.accepted_at == NOW + 70
 
 
 def test_a_document_from_the_future_is_looked_at_again_later() -> None:
-    accepted = Accepted(SCOPE)
-    assert accepted.offer(FUTURE, NOW) is Outcome.REJECTED
-    assert accepted.offer(FUTURE, NOW + 3600) is Outcome.ACCEPTED
+    accepted = OverlayStore(SCOPE)
+    assert accepted.offer(FUTURE, NOW) is ReloadOutcome.REJECTED
+    assert accepted.offer(FUTURE, NOW + 3600) is ReloadOutcome.ACCEPTED
 
 
 @pytest.mark.parametrize(
     ("namespace", "outcome"),
     [
-        pytest.param("grid-system", Outcome.ACCEPTED, id="as expected"),
-        pytest.param("", Outcome.ACCEPTED, id="nothing expected"),
-        pytest.param("other", Outcome.REJECTED, id="another namespace's"),
+        pytest.param("grid-system", ReloadOutcome.ACCEPTED, id="as expected"),
+        pytest.param("", ReloadOutcome.ACCEPTED, id="nothing expected"),
+        pytest.param("other", ReloadOutcome.REJECTED, id="the namespace does not match"),
     ],
 )
-def test_an_envelope_says_its_namespace(namespace: str, outcome: Outcome) -> None:
-    accepted = Accepted(namespace=namespace)
+def test_an_envelope_says_its_namespace(namespace: str, outcome: ReloadOutcome) -> None:
+    accepted = OverlayStore(namespace=namespace)
     assert accepted.offer(encoded(envelope("grid-system")), NOW) is outcome
-    assert Accepted(namespace=namespace).offer(A, NOW) is Outcome.ACCEPTED
+    assert OverlayStore(namespace=namespace).offer(A, NOW) is ReloadOutcome.ACCEPTED
 
 
 def test_a_file_that_is_absent_and_then_there_is_accepted() -> None:
-    accepted = Accepted(SCOPE)
-    assert accepted.offer(None, NOW) is Outcome.REJECTED
-    assert accepted.offer(A, NOW) is Outcome.ACCEPTED
+    accepted = OverlayStore(SCOPE)
+    assert accepted.offer(None, NOW) is ReloadOutcome.REJECTED
+    assert accepted.offer(A, NOW) is ReloadOutcome.ACCEPTED
     assert sites(accepted) == ["provider-a"]
 
 
 def test_a_view_nobody_holds_is_forgotten() -> None:
-    accepted = Accepted(SCOPE)
+    accepted = OverlayStore(SCOPE)
     view = accepted.view(Everywhere())
     del view
     gc.collect()

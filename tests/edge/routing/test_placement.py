@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.routing.affinity import Secret
-from edge.routing.binding_rate import Rate
-from edge.routing.bindings import Limits, Outcome
+from edge.routing.affinity import AffinitySecret
+from edge.routing.binding_rate import BindingRate
+from edge.routing.bindings import BindingLimits, BindingOutcome
 from edge.routing.decision import Reason
-from edge.routing.placement import Rules
+from edge.routing.placement import PlacementRules
 from grid.contract.overlay import Admission, Candidate, Tier
 from tests.kit.routing import MODEL, SECRET, Edge, candidate, snapshot
 
@@ -20,7 +20,7 @@ NEAR = [candidate(site, rank) for rank, site in enumerate(["near-a", "near-b", "
 FAR = [candidate(site, rank + 3, tier=Tier.CROSS_REGION) for rank, site in enumerate(["far-a", "far-b"])]
 WORLD = snapshot(*NEAR, *FAR)
 CORPUS = [b"conversation-%d" % n for n in range(200)]
-OTHER_SECRET = Secret(b"another secret of the fleet")
+OTHER_SECRET = AffinitySecret(b"another secret of the fleet")
 
 
 def without(*sites: str, admission: Admission | None = None) -> list[Candidate]:
@@ -125,10 +125,10 @@ def test_a_binding_is_a_tenant_s_and_a_model_s() -> None:
     both = snapshot(*NEAR, *[candidate(found.site, found.rank, name="other") for found in NEAR])
     edge = Edge()
     edge.ask(both)
-    assert edge.ask(both).outcome is Outcome.REUSED
-    assert edge.ask(both, tenant="tenant-43").outcome is Outcome.CREATED
-    assert edge.ask(both, name="other").outcome is Outcome.CREATED
-    assert edge.ask(both).outcome is Outcome.REUSED
+    assert edge.ask(both).outcome is BindingOutcome.REUSED
+    assert edge.ask(both, tenant="tenant-43").outcome is BindingOutcome.CREATED
+    assert edge.ask(both, name="other").outcome is BindingOutcome.CREATED
+    assert edge.ask(both).outcome is BindingOutcome.REUSED
     assert len(edge.bindings) == 3
 
 
@@ -143,13 +143,13 @@ def test_a_binding_is_a_tenant_s_and_a_model_s() -> None:
 def test_without_session_or_tenant_there_is_no_affinity(session: bytes | None, tenant: str | None) -> None:
     edge = Edge()
     found = edge.ask(WORLD, session, tenant=tenant)
-    assert (found.decision.reason, found.outcome, found.key) == (Reason.RANK, Outcome.NO_SESSION, None)
+    assert (found.decision.reason, found.outcome, found.key) == (Reason.RANK, BindingOutcome.NO_SESSION, None)
     assert len(edge.bindings) == 0
 
 
 def test_without_a_secret_affinity_is_off() -> None:
-    found = Edge(Rules()).ask(WORLD)
-    assert (found.decision.reason, found.outcome, found.key) == (Reason.RANK, Outcome.NO_SESSION, None)
+    found = Edge(PlacementRules()).ask(WORLD)
+    assert (found.decision.reason, found.outcome, found.key) == (Reason.RANK, BindingOutcome.NO_SESSION, None)
 
 
 def test_overlays_without_tiers_keep_ordered_selection_with_affinity_off() -> None:
@@ -162,7 +162,7 @@ def test_overlays_without_tiers_keep_ordered_selection_with_affinity_off() -> No
 def test_refused_requests_bind_nothing() -> None:
     edge = Edge()
     found = edge.ask(WORLD, name="absent")
-    assert (found.decision.reason, found.outcome) == (Reason.UNKNOWN, Outcome.NO_SESSION)
+    assert (found.decision.reason, found.outcome) == (Reason.UNKNOWN, BindingOutcome.NO_SESSION)
     assert len(edge.bindings) == 0
 
 
@@ -171,7 +171,7 @@ def test_a_bound_session_that_fails_over_before_connect_rebinds() -> None:
     first = edge.ask(WORLD).decision.candidate
     assert first is not None
     second = edge.ask(WORLD, tried=(first.stable_id,))
-    assert second.outcome is Outcome.REBOUND
+    assert second.outcome is BindingOutcome.REBOUND
     assert second.decision.candidate is not None
     assert second.decision.candidate.tier is Tier.SAME_REGION
     assert edge.ask(WORLD).decision.candidate == second.decision.candidate != first
@@ -190,11 +190,11 @@ def test_failing_over_ends_when_nobody_is_left() -> None:
 
 
 def test_a_session_beyond_the_bounds_is_routed_the_same_and_not_held() -> None:
-    tight = Limits(max_entries=1, rate=Rate(burst=1))
-    edge = Edge(Rules(secrets=(SECRET,), limits=tight))
-    assert edge.ask(WORLD, CORPUS[0]).outcome is Outcome.CREATED
+    tight = BindingLimits(max_entries=1, rate=BindingRate(burst=1))
+    edge = Edge(PlacementRules(secrets=(SECRET,), limits=tight))
+    assert edge.ask(WORLD, CORPUS[0]).outcome is BindingOutcome.CREATED
     unbound = edge.ask(WORLD, CORPUS[1])
-    assert unbound.outcome is Outcome.FULL
+    assert unbound.outcome is BindingOutcome.FULL
     assert unbound.decision == Edge().ask(WORLD, CORPUS[1]).decision
 
 
@@ -222,10 +222,10 @@ class TestRotation:
     def test_new_sessions_are_placed_under_the_current_secret(self) -> None:
         edge = Edge()
         self.rotated(edge)
-        assert placed(edge, NEAR + FAR) == placed(Edge(Rules(secrets=(OTHER_SECRET,))), NEAR + FAR)
+        assert placed(edge, NEAR + FAR) == placed(Edge(PlacementRules(secrets=(OTHER_SECRET,))), NEAR + FAR)
 
     def test_another_secret_places_otherwise(self) -> None:
-        assert placed(Edge(), NEAR) != placed(Edge(Rules(secrets=(OTHER_SECRET,))), NEAR)
+        assert placed(Edge(), NEAR) != placed(Edge(PlacementRules(secrets=(OTHER_SECRET,))), NEAR)
 
 
 def test_raw_tenant_and_session_identifiers_are_in_nothing_that_is_kept_or_said() -> None:

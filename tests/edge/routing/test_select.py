@@ -10,12 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.routing.decision import Decision, Reason
-from edge.routing.select import ANYWHERE, Asked, Policy, Spread, select
+from edge.routing.select import ANYWHERE, RouteQuery, SelectionPolicy, Spread, select
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.overlay import TIER_ORDER, Admission, Candidate, Tier
 from tests.kit.routing import KIND, MODEL, candidate, overlay, snapshot
 
-ASKED = Asked(KIND, MODEL)
+ASKED = RouteQuery(KIND, MODEL)
 KEY = bytes(range(32))
 EAST = candidate("east", 0)
 WEST = candidate("west", 1, tier=Tier.CROSS_REGION)
@@ -29,7 +29,7 @@ def with_(found: Candidate, **changes: object) -> Candidate:
 
 def decide(
     world: list[Candidate],
-    policy: Policy = ANYWHERE,
+    policy: SelectionPolicy = ANYWHERE,
     *,
     key: bytes | None = None,
     bound: str | None = None,
@@ -37,7 +37,7 @@ def decide(
     **asked: Any,
 ) -> Decision:
     """A selection over *world*; *asked* is of Asked, for the usual model if it does not say."""
-    wanted = Asked(**{"kind": KIND, "name": MODEL, **asked})
+    wanted = RouteQuery(**{"kind": KIND, "name": MODEL, **asked})
     return select(snapshot(*world), wanted, policy, key=key, bound=bound, usable=usable)
 
 
@@ -51,161 +51,161 @@ EXISTING, NONE = Admission.EXISTING_ONLY, Admission.NONE
 @pytest.mark.parametrize(
     ("candidates", "asked", "policy", "expected"),
     [
-        pytest.param([EAST, WEST], {}, Policy(), ("east", Reason.RANK, 1), id="Grid's first of the best tier"),
+        pytest.param([EAST, WEST], {}, SelectionPolicy(), ("east", Reason.RANK, 1), id="Grid's first of the best tier"),
         pytest.param(
             [with_(EAST, rank=1), with_(WEST, rank=0)],
             {},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.RANK, 1),
             id="Candidate order/rank remains authoritative across tiers",
         ),
         pytest.param(
             [with_(EAST, rank=1), with_(WEST, rank=0)],
             {"key": KEY},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.AFFINITY, 1),
             id="a session too goes to the tier Grid ranks first",
         ),
         pytest.param(
             [with_(EAST, admission=NONE), WEST],
             {},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.RANK, 1),
             id="A healthy cross-region provider must win over an unavailable same-region provider",
         ),
         pytest.param(
             [with_(EAST, fresh=False), WEST],
             {},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.RANK, 1),
             id="stale same-region provider loses to fresh cross-region provider",
         ),
         pytest.param(
             [with_(EAST, fresh=False), with_(WEST, fresh=False)],
             {},
-            Policy(),
+            SelectionPolicy(),
             ("east", Reason.RANK, 1),
             id="where all are stale Grid's order stands",
         ),
         pytest.param(
             [with_(EAST, score=1.0), with_(WEST, score=99.0)],
             {},
-            Policy(),
+            SelectionPolicy(),
             ("east", Reason.RANK, 1),
             id="a score decides nothing",
         ),
         pytest.param(
             [with_(EAST, admission=EXISTING), WEST],
             {"key": KEY},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.AFFINITY, 1),
             id="existing_only takes no new session",
         ),
         pytest.param(
             [with_(EAST, admission=EXISTING), WEST],
             {"key": KEY, "bound": EAST.stable_id},
-            Policy(),
+            SelectionPolicy(),
             ("east", Reason.BOUND, 1),
             id="the binding remains authoritative while the candidate is eligible for existing work",
         ),
         pytest.param(
             [with_(EAST, admission=NONE), WEST],
             {"key": KEY, "bound": EAST.stable_id},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.AFFINITY, 1),
             id="A none candidate breaks the binding",
         ),
         pytest.param(
             [WEST],
             {"key": KEY, "bound": EAST.stable_id},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.AFFINITY, 1),
             id="provider loss breaks the binding",
         ),
         pytest.param(
             [EAST, WEST],
             {"key": KEY, "bound": EAST.stable_id},
-            Policy(sites=frozenset({"west"})),
+            SelectionPolicy(sites=frozenset({"west"})),
             ("west", Reason.AFFINITY, 1),
             id="policy loss breaks the binding",
         ),
         pytest.param(
             [EAST, with_(WEST, fresh=False)],
             {"key": KEY, "bound": WEST.stable_id},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.BOUND, 1),
             id="a stale candidate keeps the sessions it has",
         ),
         pytest.param(
             [EAST, WEST],
             {"key": KEY, "bound": WEST.stable_id},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.BOUND, 1),
             id="Recovery does not automatically pull a rebound session back",
         ),
         pytest.param(
             [EAST, WEST],
             {"key": KEY, "bound": EAST.stable_id, "tried": (EAST.stable_id,)},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.AFFINITY, 1),
             id="a bound session whose candidate failed this request goes on",
         ),
         pytest.param(
             [EAST, WEST],
             {"tried": (EAST.stable_id,)},
-            Policy(),
+            SelectionPolicy(),
             ("west", Reason.RANK, 1),
             id="failover goes to the next eligible in order",
         ),
         pytest.param(
             [with_(EAST, tier=None), with_(WEST, tier=None)],
             {"key": KEY},
-            Policy(spread=Spread.ROUND_ROBIN),
+            SelectionPolicy(spread=Spread.ROUND_ROBIN),
             ("east", Reason.RANK, 1),
             id="older overlays without selectionTier preserve their current ordered behavior",
         ),
         pytest.param(
             [with_(EAST, tier=None), with_(WEST, tier=None)],
             {"key": KEY, "bound": WEST.stable_id},
-            Policy(),
+            SelectionPolicy(),
             ("east", Reason.RANK, 1),
             id="without tiers affinity is off for bound sessions too",
         ),
         pytest.param(
             NEAR + FAR,
             {},
-            Policy(),
+            SelectionPolicy(),
             ("a", Reason.RANK, 3),
             id="missing session ID uses ordinary non-affinity selection",
         ),
         pytest.param(
             NEAR + FAR,
             {"turn": 4},
-            Policy(spread=Spread.ROUND_ROBIN),
+            SelectionPolicy(spread=Spread.ROUND_ROBIN),
             ("b", Reason.SPREAD, 3),
             id="equals in turns",
         ),
         pytest.param(
             [EAST, WEST],
             {"turn": 1},
-            Policy(spread=Spread.ROUND_ROBIN),
+            SelectionPolicy(spread=Spread.ROUND_ROBIN),
             ("east", Reason.RANK, 1),
             id="turns stay in the tier",
         ),
-        pytest.param([EAST, WEST], {"allowed": frozenset({"x"})}, Policy(), (None, Reason.FORBIDDEN, 0), id="Authorize tenant-to-model access before routing"),
-        pytest.param([EAST], {"name": "absent", "allowed": frozenset({"x"})}, Policy(), (None, Reason.FORBIDDEN, 0), id="what is forbidden is not told to be unknown"),
-        pytest.param([EAST], {"name": "absent"}, Policy(), (None, Reason.UNKNOWN, 0), id="Unknown model"),
-        pytest.param([], {}, Policy(), (None, Reason.CLOSED, 0), id="an authoritative empty overlay has no model, and 503 for each"),
-        pytest.param([EAST], {"kind": "mcp_tool"}, Policy(), (None, Reason.UNKNOWN, 0), id="affinity cannot cross model or tool boundaries: another kind is another capability"),
-        pytest.param([with_(EAST, admission=NONE), with_(WEST, admission=EXISTING)], {}, Policy(), (None, Reason.CLOSED, 2), id="No eligible provider: 503, not random fallback"),
-        pytest.param([EAST, WEST], {}, Policy(sites=frozenset({"north"})), (None, Reason.NOT_RESIDENT, 2), id="no site is allowed"),
-        pytest.param([EAST, WEST], {"tried": (EAST.stable_id, WEST.stable_id)}, Policy(), (None, Reason.EXHAUSTED, 2), id="each candidate failed for this request"),
+        pytest.param([EAST, WEST], {"allowed": frozenset({"x"})}, SelectionPolicy(), (None, Reason.FORBIDDEN, 0), id="Authorize tenant-to-model access before routing"),
+        pytest.param([EAST], {"name": "absent", "allowed": frozenset({"x"})}, SelectionPolicy(), (None, Reason.FORBIDDEN, 0), id="what is forbidden is not told to be unknown"),
+        pytest.param([EAST], {"name": "absent"}, SelectionPolicy(), (None, Reason.UNKNOWN, 0), id="Unknown model"),
+        pytest.param([], {}, SelectionPolicy(), (None, Reason.CLOSED, 0), id="an authoritative empty overlay has no model, and 503 for each"),
+        pytest.param([EAST], {"kind": "mcp_tool"}, SelectionPolicy(), (None, Reason.UNKNOWN, 0), id="affinity cannot cross model or tool boundaries: another kind is another capability"),
+        pytest.param([with_(EAST, admission=NONE), with_(WEST, admission=EXISTING)], {}, SelectionPolicy(), (None, Reason.CLOSED, 2), id="No eligible provider: 503, not random fallback"),
+        pytest.param([EAST, WEST], {}, SelectionPolicy(sites=frozenset({"north"})), (None, Reason.NOT_RESIDENT, 2), id="no site is allowed"),
+        pytest.param([EAST, WEST], {"tried": (EAST.stable_id, WEST.stable_id)}, SelectionPolicy(), (None, Reason.EXHAUSTED, 2), id="each candidate failed for this request"),
     ],
 )  # fmt: skip
 def test_selection(
     candidates: list[Candidate],
     asked: dict[str, Any],
-    policy: Policy,
+    policy: SelectionPolicy,
     expected: tuple[str | None, Reason, int],
 ) -> None:
     decision = decide(candidates, policy, **asked)
@@ -226,7 +226,7 @@ def test_a_capability_without_a_configured_cluster_is_known_and_closed() -> None
     ],
 )
 def test_an_overlay_that_may_not_serve_serves_nobody(asked: dict[str, Any], reason: Reason) -> None:
-    assert decide([EAST], Policy(), usable=False, **asked) == Decision(None, reason, 0)
+    assert decide([EAST], SelectionPolicy(), usable=False, **asked) == Decision(None, reason, 0)
 
 
 # Small worlds: some sites of three tiers, each in any state, ranked as Grid ranks by default.
@@ -253,7 +253,7 @@ def test_permutation_of_candidates_changes_nothing(
 ) -> None:
     shuffled = data.draw(st.permutations(world))
     bound = data.draw(st.none() | st.sampled_from([found.stable_id for found in world]))
-    policy = Policy(spread=spread)
+    policy = SelectionPolicy(spread=spread)
     asked: dict[str, Any]
     for asked in ({"turn": turn, "spread_key": key}, {"key": key, "bound": bound, "turn": turn}):
         assert decide(shuffled, policy, **asked) == decide(world, policy, **asked)
@@ -268,7 +268,7 @@ def test_affinity_never_selects_a_provider_from_a_worse_selection_tier(
     best = min((TIER_ORDER[found.tier] for found in open_now if found.tier), default=None)
     asked: dict[str, Any]
     for asked in ({"key": key}, {"turn": turn, "spread_key": key}):
-        chosen = decide(world, Policy(spread=spread), **asked).candidate
+        chosen = decide(world, SelectionPolicy(spread=spread), **asked).candidate
         assert (None if chosen is None or chosen.tier is None else TIER_ORDER[chosen.tier]) == best
 
 
@@ -300,14 +300,14 @@ def test_a_binding_outlives_everything_but_its_own_candidate(world: list[Candida
 
 @given(worlds(), st.sets(st.sampled_from([f"s{n}" for n in range(8)])))
 def test_a_gateway_s_own_sites_only_narrow(world: list[Candidate], sites: set[str]) -> None:
-    within = select(snapshot(*world), ASKED, Policy(sites=frozenset(sites)))
+    within = select(snapshot(*world), ASKED, SelectionPolicy(sites=frozenset(sites)))
     assert within.candidate is None or within.candidate.site in sites
     assert within.candidate == select(snapshot(*[c for c in world if c.site in sites]), ASKED).candidate
 
 
 def test_the_two_ways_of_spreading_reach_every_equal_and_nobody_else() -> None:
     found = snapshot(*NEAR, *FAR)
-    turns = [site(select(found, dataclasses.replace(ASKED, turn=n), Policy(spread=Spread.ROUND_ROBIN))) for n in range(6)]  # fmt: skip
+    turns = [site(select(found, dataclasses.replace(ASKED, turn=n), SelectionPolicy(spread=Spread.ROUND_ROBIN))) for n in range(6)]  # fmt: skip
     assert turns == ["a", "b", "c", "a", "b", "c"]
     hashed = {_by_key(found, n) for n in range(64)}
     assert hashed == {"a", "b", "c"}
@@ -316,4 +316,4 @@ def test_the_two_ways_of_spreading_reach_every_equal_and_nobody_else() -> None:
 
 def _by_key(found: Snapshot, n: int) -> str | None:
     asked = dataclasses.replace(ASKED, spread_key=b"request-%d" % n)
-    return site(select(found, asked, Policy(spread=Spread.RENDEZVOUS)))
+    return site(select(found, asked, SelectionPolicy(spread=Spread.RENDEZVOUS)))

@@ -14,8 +14,8 @@ from watchfiles import awatch
 from watchfiles.main import FileChange
 
 from edge.server import config_reload
-from edge.server.config_reload import watched
-from edge.server.runtime_config import Built
+from edge.server.config_reload import watched_folders
+from edge.server.runtime_config import RuntimeConfig
 from tests.kit import backends
 from tests.kit.edges import edge, write
 from tests.kit.eventually import eventually
@@ -56,7 +56,7 @@ filter_chains:
 async def test_a_replaced_file(tmp_path: Path) -> None:
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, PLAIN.format(body="two"))
-        await eventually(lambda: made.outside.metrics.reloads.value("applied") == 1, "applied")
+        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
 
 
 async def test_a_projected_volume(tmp_path: Path) -> None:
@@ -69,7 +69,7 @@ async def test_a_projected_volume(tmp_path: Path) -> None:
     async with edge(tmp_path, None, follow=True) as made:
         (tmp_path / "..data_tmp").symlink_to("..two")
         (tmp_path / "..data_tmp").replace(tmp_path / "..data")
-        await eventually(lambda: made.outside.metrics.reloads.value("applied") == 1, "applied")
+        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
 
 
 async def test_a_secret_that_was_renewed(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ async def test_a_secret_that_was_renewed(tmp_path: Path) -> None:
     ):
         (tmp_path / "secret" / "new").write_text("new")
         (tmp_path / "secret" / "new").replace(token)
-        await eventually(lambda: made.outside.metrics.reloads.value("applied") == 1, "applied")
+        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
         async with httpx.AsyncClient(timeout=20) as client:
             await client.get(made.url())
     assert backend.received[0].fields[b"authorization"] == b"Bearer new"
@@ -90,28 +90,28 @@ async def test_a_secret_that_was_renewed(tmp_path: Path) -> None:
 
 async def test_asked_for_by_signal_with_nothing_new(tmp_path: Path) -> None:
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
-        made.reloader.ask()
-        await eventually(lambda: made.outside.metrics.reloads.value("unchanged") > 0, "unchanged")
-        assert made.outside.metrics.reloads.value("applied") == 0
+        made.reloader.request_reload()
+        await eventually(lambda: made.process.metrics.reloads.value("unchanged") > 0, "unchanged")
+        assert made.process.metrics.reloads.value("applied") == 0
 
 
 async def test_a_change_without_an_event_is_found_by_looking(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A watch on a folder that was moved away says nothing any more."""
-    monkeypatch.setattr(config_reload, "_LOOK_AGAIN_MS", 50)
+    monkeypatch.setattr(config_reload, "_POLL_MS", 50)
     async with edge(tmp_path / "a", PLAIN.format(body="one"), follow=True) as made:
         (tmp_path / "a").rename(tmp_path / "gone")
         (tmp_path / "a").mkdir()
         write(tmp_path / "a", PLAIN.format(body="two"))
-        await eventually(lambda: made.outside.metrics.reloads.value("applied") == 1, "applied")
+        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
 
 
 async def test_a_file_replaced_while_it_is_built_is_built_again(tmp_path: Path) -> None:
     async with edge(tmp_path, PLAIN.format(body="one")) as made:
         build = made.reloader.build
 
-        def overtaken(before: Built) -> Built:
+        def overtaken(before: RuntimeConfig) -> RuntimeConfig:
             found = build(before)
             made.reloader.build = build
             write(tmp_path, PLAIN.format(body="three"))
@@ -120,7 +120,7 @@ async def test_a_file_replaced_while_it_is_built_is_built_again(tmp_path: Path) 
         made.reloader.build = overtaken
         write(tmp_path, PLAIN.format(body="two"))
         assert await made.reloader.reload()
-        assert made.reloader.asked.is_set()
+        assert made.reloader.requested.is_set()
         assert await made.reloader.reload()
         async with httpx.AsyncClient(timeout=20) as client:
             assert (await client.get(made.url())).text == "three"
@@ -129,7 +129,7 @@ async def test_a_file_replaced_while_it_is_built_is_built_again(tmp_path: Path) 
 async def test_a_bug_of_ours_on_the_way_does_not_end_what_serves(tmp_path: Path) -> None:
     async with edge(tmp_path, PLAIN.format(body="one")) as made:
 
-        def trip(_: Built) -> Built:
+        def trip(_: RuntimeConfig) -> RuntimeConfig:
             raise KeyError("ours")
 
         made.reloader.build = trip
@@ -152,20 +152,20 @@ async def test_a_system_without_watches_to_give_is_polled(
         return awatch(*folders, force_polling=True, **options)
 
     monkeypatch.setattr(config_reload, "awatch", stingy)
-    monkeypatch.setattr(config_reload, "_LOOK_AGAIN_MS", 200)
+    monkeypatch.setattr(config_reload, "_POLL_MS", 200)
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, PLAIN.format(body="two"))
-        await eventually(lambda: made.outside.metrics.reloads.value("applied") == 1, "applied")
+        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
     assert len(refused) == 1
 
 
 async def test_what_was_refused_is_said_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(config_reload, "_LOOK_AGAIN_MS", 20)
+    monkeypatch.setattr(config_reload, "_POLL_MS", 20)
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, "nonsense: 1")
         await eventually(lambda: made.reloader.rejections == 1, "refused")
         write(tmp_path, PLAIN.format(body="two"))
-        await eventually(lambda: made.outside.metrics.reloads.value("applied") == 1, "applied")
+        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
     assert made.reloader.rejections == 1
 
 
@@ -179,7 +179,7 @@ async def test_a_refusal_is_said_once_for_each_content_and_whenever_asked(tmp_pa
             assert not await made.reloader.reload()
             seen.append(made.reloader.rejections)
         assert seen == [1, 1, 1, 2, 2, 2]
-        made.reloader.ask()
+        made.reloader.request_reload()
         assert not await made.reloader.reload()
         assert made.reloader.rejections == 3
 
@@ -195,7 +195,7 @@ async def test_what_a_refused_configuration_lacks_is_waited_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, missing: str, content: bytes
 ) -> None:
     """In whatever folder: nobody has to touch the configuration again."""
-    monkeypatch.setattr(config_reload, "_LOOK_AGAIN_MS", 50)
+    monkeypatch.setattr(config_reload, "_POLL_MS", 50)
     file = tmp_path / missing
     file.parent.mkdir()
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
@@ -205,24 +205,24 @@ async def test_what_a_refused_configuration_lacks_is_waited_for(
         new = file.with_name(".new")
         new.write_bytes(content)
         new.replace(file)
-        await eventually(lambda: made.outside.metrics.reloads.value("applied") == 1, "applied")
+        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
         assert made.reloader.rejections == 1
 
 
 async def test_an_address_that_was_taken_is_tried_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(config_reload, "_LOOK_AGAIN_MS", 50)
+    monkeypatch.setattr(config_reload, "_POLL_MS", 50)
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         with socket.create_server(("127.0.0.1", 0)) as taken:
             port = taken.getsockname()[1]
             write(tmp_path, PLAIN.format(body="two").replace("127.0.0.1:0", f"127.0.0.1:{port}"))
             await eventually(lambda: made.reloader.rejections == 1, "refused")
-        await eventually(lambda: made.outside.metrics.reloads.value("applied") == 1, "applied")
+        await eventually(lambda: made.process.metrics.reloads.value("applied") == 1, "applied")
         assert made.reloader.rejections == 1
 
 
 def test_folders_are_watched_each_once(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     files = frozenset({tmp_path / "a" / "x", tmp_path / "a" / "y", tmp_path / "gone" / "z"})
-    assert watched(files) == (tmp_path / "a",)
+    assert watched_folders(files) == (tmp_path / "a",)

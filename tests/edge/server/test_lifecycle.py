@@ -119,15 +119,15 @@ async def test_a_bad_file_changes_nothing(tmp_path: Path) -> None:
             assert not await made.reloader.reload()
             assert (await get(made)).text == "one"
         assert made.reloader.rejections == 3
-        assert made.outside.metrics.reloads.value("rejected") == 3
+        assert made.process.metrics.reloads.value("rejected") == 3
 
 
 async def test_a_file_that_says_the_same_is_not_built(tmp_path: Path) -> None:
     async with edge(tmp_path, static("one")) as made:
-        before = made.server.built
+        before = made.server.config
         write(tmp_path, static("one"))
         assert not await made.reloader.reload()
-        assert made.server.built is before
+        assert made.server.config is before
 
 
 async def test_a_file_from_windows_is_built_once(tmp_path: Path) -> None:
@@ -237,7 +237,7 @@ async def test_health_checks_take_an_endpoint_out_and_back(tmp_path: Path) -> No
         well = False
         await eventually(lambda: not _endpoint(made).healthy, "unhealthy")
         assert (await get(made)).status_code == 503
-        text = made.outside.metrics.metrics.scrape().decode()
+        text = made.process.metrics.metrics.scrape().decode()
         assert 'praxis_upstream_healthy_endpoints{cluster="east"} 0.0' in text
         well = True
         await eventually(lambda: _endpoint(made).healthy, "healthy again")
@@ -252,7 +252,7 @@ async def test_overload_refuses_new_requests_and_says_when_to_come_back(tmp_path
         while (answer := await get(made)).status_code != 503:
             assert time.monotonic() < deadline
         assert (answer.headers["retry-after"], answer.headers["connection"]) == ("1", "close")
-        assert made.outside.metrics.overload.value("memory") == 1
+        assert made.process.metrics.overload.value("memory") == 1
     assert ballast
 
 
@@ -262,7 +262,7 @@ async def test_too_many_connections_to_a_listener(tmp_path: Path) -> None:
         assert (await first.get(made.url())).status_code == 200
         answer = await get(made)
         assert (answer.status_code, answer.headers["retry-after"]) == (503, "1")
-        assert made.outside.metrics.overload.value("listener_connections") == 1
+        assert made.process.metrics.overload.value("listener_connections") == 1
 
 
 async def test_too_many_connections_over_all_listeners(tmp_path: Path) -> None:
@@ -271,9 +271,11 @@ async def test_too_many_connections_over_all_listeners(tmp_path: Path) -> None:
         await first.get(made.url())
         async with httpx.AsyncClient(timeout=20) as second:
             await second.get(made.url())
-            await eventually(lambda: made.server.closed_by == "global_connections", "the gate is closed")
+            await eventually(
+                lambda: made.server.overload_reason == "global_connections", "the gate is closed"
+            )
             assert (await second.get(made.url())).status_code == 503
-        await eventually(lambda: made.server.closed_by is None, "the gate is open again")
+        await eventually(lambda: made.server.overload_reason is None, "the gate is open again")
         assert (await first.get(made.url())).status_code == 200
 
 
@@ -284,8 +286,8 @@ async def test_who_waits_for_nothing_makes_room_when_descriptors_are_short(tmp_p
         waiting = [await asyncio.open_connection("127.0.0.1", made.port()) for _ in range(60)]
         for _, writer in waiting:
             stack.callback(writer.close)
-        await eventually(lambda: made.server.closed_by == "file_descriptors", "shed")
-        await eventually(lambda: made.server.closed_by is None, "over")
+        await eventually(lambda: made.server.overload_reason == "file_descriptors", "shed")
+        await eventually(lambda: made.server.overload_reason is None, "over")
         assert 0 < made.server.connections()["main"] < 60
         # The clients' ends count too, in this process. Left open, they would keep it exactly at the limit.
         for reader, writer in waiting:
@@ -387,5 +389,5 @@ def _accepts(listener: Listener) -> bool:
 
 def _endpoint(made: Edge) -> Endpoint:
     """Looked up anew each time: a reload may exchange it."""
-    assert made.server.built is not None
-    return made.server.built.clusters["east"].cluster.endpoints[0]
+    assert made.server.config is not None
+    return made.server.config.clusters["east"].cluster.endpoints[0]

@@ -7,19 +7,19 @@ import json
 from edge.chain import Chain, Reply, Request, Response, Step
 from edge.filters.access_log.filter import AccessLog
 from edge.filters.rate_limit.filter import RateLimit
-from edge.filters.request_metrics import Observe
-from edge.server.service import ChainService, Gate
+from edge.filters.request_metrics import RequestMetrics
+from edge.server.service import ChainService, OverloadState
 from edge.wire.faults import End, LocalFault
 from edge.wire.handler import Peer
 from tests.kit.filter_bench import Bench
 
 
-def service(bench: Bench, gate: Gate) -> ChainService:
+def service(bench: Bench, gate: OverloadState) -> ChainService:
     limit = bench.build(RateLimit, mode="global", rate=1, burst=1)
     log = bench.build(AccessLog)
     bench.metrics.listener.admit(["main"])
     steps = [
-        Step("observe", Observe("main", bench.metrics)),
+        Step("request_metrics", RequestMetrics("main", bench.metrics)),
         Step("rate_limit", limit),
         Step("access_log", log),
     ]
@@ -34,7 +34,7 @@ def request() -> Request:
 
 def test_a_closed_gate() -> None:
     bench = Bench()
-    made = service(bench, Gate("memory"))
+    made = service(bench, OverloadState("memory"))
     handler = made.open(request(), Peer("192.0.2.1"))
     assert bench.metrics.active["main",].value == 1
     response = handler.on_head()
@@ -50,17 +50,17 @@ def test_a_closed_gate() -> None:
 
 def test_an_open_gate_takes_nothing_from_the_limits_of_those_refused() -> None:
     bench = Bench()
-    gate = Gate("memory")
+    gate = OverloadState("memory")
     made = service(bench, gate)
     for _ in range(3):
         made.open(request(), Peer("192.0.2.1")).on_head()
-    gate.closed_by = None
+    gate.overload_reason = None
     assert made.open(request(), Peer("192.0.2.1")).on_head() is None
 
 
 def test_what_never_became_a_request_is_counted_and_logged() -> None:
     bench = Bench()
-    made = service(bench, Gate())
+    made = service(bench, OverloadState())
     response = made.refuse(LocalFault(400, "bad_request", "No."), Peer("192.0.2.1"))
     assert response.status == 400
     made.refuse(LocalFault(503, "overloaded", "Full.", retry_after_s=1), Peer("192.0.2.1"))

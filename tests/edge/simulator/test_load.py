@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.simulator.load import Load, Pins, slower
+from edge.simulator.load import LoadModel, MetricOverrides, slowdown
 
 
-def load(capacity: int = 2, room: int = 1) -> Load:
-    return Load(capacity, room, kv_blocks=4, block_tokens=4)
+def load(capacity: int = 2, room: int = 1) -> LoadModel:
+    return LoadModel(capacity, room, kv_blocks=4, block_tokens=4)
 
 
 def test_requests_run_wait_and_are_refused_in_that_order() -> None:
@@ -61,7 +61,7 @@ def test_the_oldest_prefix_makes_room() -> None:
 
 def test_pins_are_shown_instead_of_the_load() -> None:
     made = load()
-    made.pins = Pins(queue=40, kv=0.9)
+    made.pins = MetricOverrides(queue=40, kv=0.9)
     assert (made.waiting, made.kv) == (40, 0.9)
 
 
@@ -74,7 +74,7 @@ def test_pins_are_shown_instead_of_the_load() -> None:
     ],
 )
 def test_times_stretch_with_the_load(fullness: float, factor: float) -> None:
-    assert slower(fullness, 3.0) == factor
+    assert slowdown(fullness, 3.0) == factor
 
 
 @given(st.lists(st.tuples(st.sampled_from(["offer", "done"]), st.integers(0, 9))))

@@ -13,7 +13,7 @@ import openai
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from edge.simulator.process import Process
+from edge.simulator.process import SimulatorProcess
 from tests.kit import simulators
 
 QUESTION: list[openai.types.chat.ChatCompletionMessageParam] = [
@@ -22,37 +22,37 @@ QUESTION: list[openai.types.chat.ChatCompletionMessageParam] = [
 
 
 @pytest.fixture
-async def sim() -> AsyncIterator[Process]:
+async def sim() -> AsyncIterator[SimulatorProcess]:
     async with simulators.running(
         provider="provider-east", instance="sim-a", bearer="right", itl_ms=1
     ) as made:
         yield made
 
 
-def client(sim: Process, key: str = "right") -> openai.AsyncOpenAI:
+def client(sim: SimulatorProcess, key: str = "right") -> openai.AsyncOpenAI:
     return openai.AsyncOpenAI(
         base_url=f"http://127.0.0.1:{sim.port}/v1", api_key=key, max_retries=0, timeout=20
     )
 
 
-async def switch(sim: Process, method: str, path: str, **parameters: object) -> httpx.Response:
+async def switch(sim: SimulatorProcess, method: str, path: str, **parameters: object) -> httpx.Response:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.admin_port}") as admin:
         return await admin.request(method, path, json=parameters)
 
 
-async def samples(sim: Process) -> dict[str, float]:
+async def samples(sim: SimulatorProcess) -> dict[str, float]:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}") as plain:
         text = (await plain.get("/metrics")).text
     return {s.name: s.value for family in text_string_to_metric_families(text) for s in family.samples}
 
 
-async def ask(sim: Process, **more: object) -> httpx.Response:
+async def ask(sim: SimulatorProcess, **more: object) -> httpx.Response:
     body = {"model": "shared-model", "messages": QUESTION, **more}
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}", timeout=20) as plain:
         return await plain.post("/v1/chat/completions", json=body, headers={"Authorization": "Bearer right"})
 
 
-async def test_a_chat_echoes_the_last_user_message(sim: Process) -> None:
+async def test_a_chat_echoes_the_last_user_message(sim: SimulatorProcess) -> None:
     async with client(sim) as api:
         answer = await api.chat.completions.create(model="shared-model", messages=QUESTION)
     assert answer.choices[0].message.content == "count to three, please"
@@ -61,7 +61,7 @@ async def test_a_chat_echoes_the_last_user_message(sim: Process) -> None:
     assert answer.usage.total_tokens == answer.usage.prompt_tokens + answer.usage.completion_tokens
 
 
-async def test_a_stream_is_token_by_token_and_ends_with_usage(sim: Process) -> None:
+async def test_a_stream_is_token_by_token_and_ends_with_usage(sim: SimulatorProcess) -> None:
     async with client(sim) as api:
         stream = await api.chat.completions.create(
             model="shared-model", messages=QUESTION, stream=True, stream_options={"include_usage": True}
@@ -73,7 +73,7 @@ async def test_a_stream_is_token_by_token_and_ends_with_usage(sim: Process) -> N
     assert [chunk.usage is not None for chunk in chunks] == [False] * (len(chunks) - 1) + [True]
 
 
-async def test_the_synchronous_client_reads_the_same(sim: Process) -> None:
+async def test_the_synchronous_client_reads_the_same(sim: SimulatorProcess) -> None:
     def talk() -> str:
         with openai.OpenAI(base_url=f"http://127.0.0.1:{sim.port}/v1", api_key="right", timeout=20) as api:
             stream = api.chat.completions.create(model="shared-model", messages=QUESTION, stream=True)
@@ -83,13 +83,13 @@ async def test_the_synchronous_client_reads_the_same(sim: Process) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:deprecated:DeprecationWarning")  # by the client; still served here
-async def test_a_completion_stops_at_its_limit(sim: Process) -> None:
+async def test_a_completion_stops_at_its_limit(sim: SimulatorProcess) -> None:
     async with client(sim) as api:
         answer = await api.completions.create(model="other-model", prompt="one two three four", max_tokens=2)
     assert (answer.choices[0].text, answer.choices[0].finish_reason) == ("one two ", "length")
 
 
-async def test_embeddings_come_as_numbers_and_are_the_same_twice(sim: Process) -> None:
+async def test_embeddings_come_as_numbers_and_are_the_same_twice(sim: SimulatorProcess) -> None:
     async with client(sim) as api:
         asked = [
             await api.embeddings.create(model="shared-model", input=["a", "b"], dimensions=8)
@@ -100,12 +100,12 @@ async def test_embeddings_come_as_numbers_and_are_the_same_twice(sim: Process) -
     assert asked[0].data[0].embedding != asked[0].data[1].embedding
 
 
-async def test_models_are_listed(sim: Process) -> None:
+async def test_models_are_listed(sim: SimulatorProcess) -> None:
     async with client(sim) as api:
         assert [model.id async for model in api.models.list()] == ["shared-model", "other-model"]
 
 
-async def test_the_answer_says_who_gave_it(sim: Process) -> None:
+async def test_the_answer_says_who_gave_it(sim: SimulatorProcess) -> None:
     async with client(sim) as api:
         raw = await api.chat.completions.with_raw_response.create(
             model="shared-model", messages=QUESTION, extra_headers={"x-request-id": "abc"}
@@ -114,7 +114,7 @@ async def test_the_answer_says_who_gave_it(sim: Process) -> None:
     assert [raw.headers[name] for name in names] == ["provider-east", "sim-a", "abc"]
 
 
-async def test_a_wrong_bearer_is_refused_but_health_and_metrics_ask_for_none(sim: Process) -> None:
+async def test_a_wrong_bearer_is_refused_but_health_and_metrics_ask_for_none(sim: SimulatorProcess) -> None:
     async with client(sim, key="wrong") as api:
         with pytest.raises(openai.AuthenticationError) as refused:
             await api.chat.completions.create(model="shared-model", messages=QUESTION)
@@ -163,7 +163,7 @@ async def test_a_replaced_bearer_file_is_read_again(tmp_path: Path) -> None:
     ],
 )
 async def test_what_cannot_be_answered_has_openais_shape(
-    sim: Process, path: str, body: bytes, status: int, code: str
+    sim: SimulatorProcess, path: str, body: bytes, status: int, code: str
 ) -> None:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}/v1/") as plain:
         answer = await plain.post(path, content=body, headers={"Authorization": "Bearer right"})
@@ -198,7 +198,7 @@ async def test_the_queue_is_bounded_and_shows_in_the_metrics() -> None:
             task.cancel()
 
 
-async def test_prefixes_are_found_again(sim: Process) -> None:
+async def test_prefixes_are_found_again(sim: SimulatorProcess) -> None:
     long = [{"role": "user", "content": "tell me about the grid " * 20}]
     first, second = await ask(sim, messages=long), await ask(sim, messages=long)
     cached = [answer.json()["usage"]["prompt_tokens_details"]["cached_tokens"] for answer in (first, second)]
@@ -207,14 +207,14 @@ async def test_prefixes_are_found_again(sim: Process) -> None:
     assert (await samples(sim))["praxis_sim_prefix_hit_ratio"] == pytest.approx(0.5)
 
 
-async def test_llm_d_names_carry_the_pool(sim: Process) -> None:
+async def test_llm_d_names_carry_the_pool(sim: SimulatorProcess) -> None:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}") as plain:
         text = (await plain.get("/metrics")).text
     for name in ("llm_d_router_epp_average_queue_size", "inference_pool_average_kv_cache_utilization"):
         assert f'{name}{{name="sim"}} 0.0' in text
 
 
-async def test_pinned_values_are_shown_until_they_are_let_go(sim: Process) -> None:
+async def test_pinned_values_are_shown_until_they_are_let_go(sim: SimulatorProcess) -> None:
     await switch(sim, "PUT", "/load", queue=40, kv=0.9)
     shown = await samples(sim)
     assert (shown["vllm:num_requests_waiting"], shown["vllm:kv_cache_usage_perc"]) == (40, 0.9)
@@ -223,7 +223,7 @@ async def test_pinned_values_are_shown_until_they_are_let_go(sim: Process) -> No
     assert (await samples(sim))["vllm:num_requests_waiting"] == 0
 
 
-async def test_down_refuses_and_resets_until_it_is_over(sim: Process) -> None:
+async def test_down_refuses_and_resets_until_it_is_over(sim: SimulatorProcess) -> None:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}", timeout=20) as plain:
         assert (await plain.get("/health")).status_code == 200
         await switch(sim, "PUT", "/faults/down")
@@ -240,7 +240,7 @@ async def test_down_refuses_and_resets_until_it_is_over(sim: Process) -> None:
                     await asyncio.sleep(0.01)
 
 
-async def test_down_may_end_by_itself(sim: Process) -> None:
+async def test_down_may_end_by_itself(sim: SimulatorProcess) -> None:
     await switch(sim, "PUT", "/faults/down", seconds=0.05)
     async with (
         httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}", timeout=20) as plain,
@@ -255,7 +255,7 @@ async def test_down_may_end_by_itself(sim: Process) -> None:
 
 
 async def test_hang_never_answers_and_the_client_may_leave(
-    sim: Process, caplog: pytest.LogCaptureFixture
+    sim: SimulatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO", "edge.simulator")
     await switch(sim, "PUT", "/faults/hang")
@@ -268,7 +268,7 @@ async def test_hang_never_answers_and_the_client_may_leave(
 
 
 async def test_a_client_that_leaves_stops_the_generation(
-    sim: Process, caplog: pytest.LogCaptureFixture
+    sim: SimulatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO", "edge.simulator")
     await switch(sim, "PUT", "/faults/slow", factor=50)
@@ -283,7 +283,7 @@ async def test_a_client_that_leaves_stops_the_generation(
     assert (await samples(sim))["vllm:num_requests_running"] == 0
 
 
-async def test_an_error_status_may_hit_the_next_request_only(sim: Process) -> None:
+async def test_an_error_status_may_hit_the_next_request_only(sim: SimulatorProcess) -> None:
     await switch(sim, "PUT", "/faults/error", status=503, retry_after=7, requests=1)
     first, second = await ask(sim), await ask(sim)
     assert (first.status_code, first.headers["retry-after"], second.status_code) == (503, "7", 200)
@@ -293,19 +293,19 @@ async def test_an_error_status_may_hit_the_next_request_only(sim: Process) -> No
 @pytest.mark.parametrize(
     "streamed", [pytest.param(True, id="in a stream"), pytest.param(False, id="in a body")]
 )
-async def test_reset_breaks_the_answer_in_the_middle(sim: Process, streamed: bool) -> None:
+async def test_reset_breaks_the_answer_in_the_middle(sim: SimulatorProcess, streamed: bool) -> None:
     await switch(sim, "PUT", "/faults/reset", after=2)
     with pytest.raises(httpx.TransportError):
         await ask(sim, stream=streamed)
 
 
-async def test_malformed_framing_is_a_protocol_error(sim: Process) -> None:
+async def test_malformed_framing_is_a_protocol_error(sim: SimulatorProcess) -> None:
     await switch(sim, "PUT", "/faults/malformed", after=1)
     with pytest.raises(httpx.RemoteProtocolError):
         await ask(sim, stream=True)
 
 
-async def test_malformed_json_breaks_one_event(sim: Process) -> None:
+async def test_malformed_json_breaks_one_event(sim: SimulatorProcess) -> None:
     await switch(sim, "PUT", "/faults/malformed", after=1, form="json")
     events = (await ask(sim, stream=True)).text.strip().split("\n\n")
     broken = [event for event in events[:-1] if not _reads(event)]
@@ -321,27 +321,27 @@ def _reads(event: str) -> bool:
     return True
 
 
-async def test_unhealthy_is_seen_by_health_checks_alone(sim: Process) -> None:
+async def test_unhealthy_is_seen_by_health_checks_alone(sim: SimulatorProcess) -> None:
     await switch(sim, "PUT", "/faults/unhealthy")
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}") as plain:
         assert (await plain.get("/health")).status_code == 503
     assert (await ask(sim)).status_code == 200
 
 
-async def test_an_error_of_all_scope_hits_health_and_metrics(sim: Process) -> None:
+async def test_an_error_of_all_scope_hits_health_and_metrics(sim: SimulatorProcess) -> None:
     await switch(sim, "PUT", "/faults/error", status=500, scope="all")
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}") as plain:
         assert [(await plain.get(path)).status_code for path in ("/health", "/metrics")] == [500, 500]
 
 
-async def test_reduced_capacity_shows_in_the_status(sim: Process) -> None:
+async def test_reduced_capacity_shows_in_the_status(sim: SimulatorProcess) -> None:
     await switch(sim, "PUT", "/faults/capacity", running=1)
     assert (await switch(sim, "GET", "/status")).json()["capacity"] == 1
     await switch(sim, "DELETE", "/faults")
     assert (await switch(sim, "GET", "/status")).json()["capacity"] == 8
 
 
-async def test_an_unknown_fault_changes_nothing(sim: Process) -> None:
+async def test_an_unknown_fault_changes_nothing(sim: SimulatorProcess) -> None:
     assert (await switch(sim, "PUT", "/faults/explode")).status_code == 404
     wrong = await switch(sim, "PUT", "/faults/slow", faktor=2)
     assert (wrong.status_code, "faktor" in wrong.text) == (400, True)
@@ -349,7 +349,7 @@ async def test_an_unknown_fault_changes_nothing(sim: Process) -> None:
 
 
 async def test_the_log_accounts_for_every_request_by_its_id(
-    sim: Process, caplog: pytest.LogCaptureFixture
+    sim: SimulatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO", "edge.simulator")
     async with client(sim) as api:
@@ -388,7 +388,7 @@ async def test_a_token_file_emptied_while_it_runs_lets_nobody_in(tmp_path: Path)
         ),
     ],
 )
-async def test_null_is_as_good_as_nothing(sim: Process, path: str, body: dict[str, object]) -> None:
+async def test_null_is_as_good_as_nothing(sim: SimulatorProcess, path: str, body: dict[str, object]) -> None:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}/v1") as plain:
         answer = await plain.post(
             f"/{path}", json={"model": "shared-model", **body}, headers={"Authorization": "Bearer right"}
@@ -405,7 +405,7 @@ async def test_null_is_as_good_as_nothing(sim: Process, path: str, body: dict[st
     ],
 )
 async def test_every_refusal_has_the_shape_of_the_api(
-    sim: Process, method: str, path: str, size: int, status: int
+    sim: SimulatorProcess, method: str, path: str, size: int, status: int
 ) -> None:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}", timeout=20) as plain:
         answer = await plain.request(
@@ -417,6 +417,6 @@ async def test_every_refusal_has_the_shape_of_the_api(
 
 
 @pytest.mark.parametrize("pins", [{"queue": -1}, {"kv": 1.5}, {"kv": -0.1}])
-async def test_a_load_that_cannot_be_is_not_shown(sim: Process, pins: dict[str, float]) -> None:
+async def test_a_load_that_cannot_be_is_not_shown(sim: SimulatorProcess, pins: dict[str, float]) -> None:
     assert (await switch(sim, "PUT", "/load", **pins)).status_code == 400
     assert (await samples(sim))["praxis_sim_kv_ratio"] == 0

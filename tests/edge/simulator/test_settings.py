@@ -74,5 +74,5 @@ def test_help_knows_defaults_variables_and_every_fault(capsys: pytest.CaptureFix
     with pytest.raises(SystemExit):
         parse(["--help"], {"PRAXIS_SIM_TTFT_MS": "7.5"})
     told = capsys.readouterr().out
-    assert "time to the first token, idle (7.5)" in " ".join(told.split())
+    assert "time to first token on an idle server (7.5)" in " ".join(told.split())
     assert [kind for kind in KINDS if kind not in told.partition("Faults are")[2]] == []

@@ -15,10 +15,10 @@ def test_tokens_joined_are_the_text(text: str) -> None:
 
 
 def test_an_invented_answer_depends_on_seed_model_and_prompt_alone() -> None:
-    first = tokens.invent(1, "m", "hello", 8)
-    assert first == tokens.invent(1, "m", "hello", 8)
-    assert first != tokens.invent(2, "m", "hello", 8)
-    assert first != tokens.invent(1, "m", "other", 8)
+    first = tokens.random_tokens(1, "m", "hello", 8)
+    assert first == tokens.random_tokens(1, "m", "hello", 8)
+    assert first != tokens.random_tokens(2, "m", "hello", 8)
+    assert first != tokens.random_tokens(1, "m", "other", 8)
     assert len(first) == 8
 
 

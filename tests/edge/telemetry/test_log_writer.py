@@ -12,7 +12,7 @@ from typing import BinaryIO
 
 import pytest
 
-from edge.telemetry.log_writer import Sink
+from edge.telemetry.log_writer import LogWriter
 from grid.telemetry.metrics import Counter
 from tests.kit.eventually import eventually
 
@@ -31,7 +31,7 @@ class Said:
 
 async def test_lines_are_written_in_order() -> None:
     output = io.BytesIO()
-    made = Sink(output, Counter("dropped_total", ""))
+    made = LogWriter(output, Counter("dropped_total", ""))
     running = asyncio.ensure_future(made.run())
     for n in range(100):
         made.take(Said(f"{n}\n"))
@@ -45,7 +45,7 @@ async def test_lines_are_written_in_order() -> None:
 
 def test_what_there_is_no_room_for_is_counted() -> None:
     dropped = Counter("dropped_total", "")
-    made = Sink(io.BytesIO(), dropped)
+    made = LogWriter(io.BytesIO(), dropped)
     large = Said("x" * (1 << 20))
     for _ in range(64):  # as many as are made into lines at once
         made.take(large)
@@ -58,7 +58,7 @@ def test_what_there_is_no_room_for_is_counted() -> None:
 
 def test_a_line_that_cannot_be_made_costs_no_other_one(caplog: pytest.LogCaptureFixture) -> None:
     output = io.BytesIO()
-    made = Sink(output, Counter("dropped_total", ""))
+    made = LogWriter(output, Counter("dropped_total", ""))
     for each in (Said("first\n"), Said(None), Said("last\n")):
         made.take(each)
     made.finish()
@@ -68,7 +68,7 @@ def test_a_line_that_cannot_be_made_costs_no_other_one(caplog: pytest.LogCapture
 
 def test_an_output_that_is_gone_ends_nothing() -> None:
     closed = io.BytesIO()
-    made = Sink(closed, Counter("dropped_total", ""))
+    made = LogWriter(closed, Counter("dropped_total", ""))
     made.take(Said("x\n"))
     closed.close()
     made.finish()
@@ -77,7 +77,7 @@ def test_an_output_that_is_gone_ends_nothing() -> None:
 def test_what_a_full_disk_did_not_take_is_counted() -> None:
     dropped = Counter("dropped_total", "")
     with Path("/dev/full").open("wb", buffering=0) as full:
-        made = Sink(full, dropped)
+        made = LogWriter(full, dropped)
         made.take(Said("x\n"))
         made.write("y\n")
         made.finish()
@@ -93,7 +93,7 @@ async def test_lines_of_the_processs_own_log_wait_for_no_reader() -> None:
     os.set_blocking(writer, True)
     dropped = Counter("dropped_total", "")
     with os.fdopen(writer, "wb", buffering=0) as output, os.fdopen(reader, "rb") as late:
-        made = Sink(output, dropped)
+        made = LogWriter(output, dropped)
         running = asyncio.ensure_future(made.run())
         for n in range(10_100):
             made.write(f"{n}\n")

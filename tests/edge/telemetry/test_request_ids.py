@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from edge.telemetry.request_ids import Ids
+from edge.telemetry.request_ids import RequestIdGenerator
 
 PREFIX = "0123456789abcdef"
 
 
 def test_ids_are_distinct_and_of_one_length() -> None:
-    ids = Ids(PREFIX)
+    ids = RequestIdGenerator(PREFIX)
     made = [ids.new() for _ in range(600)]
     assert len(set(made)) == 600
     assert {(len(each), each[:16]) for each in made} == {(32, PREFIX)}

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.telemetry.token_usage import Tokens, tokens
+from edge.telemetry.token_usage import Tokens, parse_usage
 from tests.kit import backends
 from tests.kit.backends import Received, Wire
 from tests.kit.edges import edge
@@ -54,7 +54,7 @@ insecure_options: {{allow_root: true}}
     ],
 )
 def test_ends_of_answers(tail: bytes, expected: Tokens | None) -> None:
-    assert tokens(tail) == expected
+    assert parse_usage(tail) == expected
 
 
 @given(
@@ -69,14 +69,14 @@ def test_however_it_is_spaced(prompt: int, total: int | None, completion: int, b
     if total is not None:
         members.append(b'"total_tokens":%b%d' % (blank, total))
     members.append(b'"completion_tokens":%b%d' % (blank, completion))
-    said = tokens(b'{"usage":{%b}}' % b",".join(members))
+    said = parse_usage(b'{"usage":{%b}}' % b",".join(members))
     assert said == (int(str(prompt)[:9]), int(str(completion)[:9]))  # more digits are no count
 
 
 @given(st.binary(max_size=200))
 def test_any_bytes_say_something_or_nothing(tail: bytes) -> None:
-    tokens(tail)
-    tokens(b'"usage"' + tail)
+    parse_usage(tail)
+    parse_usage(b'"usage"' + tail)
 
 
 async def _stream(_: Received, wire: Wire) -> None:
@@ -109,7 +109,7 @@ async def test_through_the_gateway(tmp_path: Path, answer: backends.Answer, is_s
         for _ in range(2):
             await client.post(f"{made.url()}/v1", json={"model": "m"})
         await eventually(lambda: len(made.lines) == 2, "logged")
-        metrics = made.outside.metrics
+        metrics = made.process.metrics
         assert metrics.tokens.value("east", "prompt") == 14
         assert metrics.tokens.value("east", "completion") == 10
         text = metrics.metrics.scrape().decode()

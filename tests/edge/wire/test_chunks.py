@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from edge.wire.chunks import LAST_CHUNK, data_of, past_chunks
-from edge.wire.response_parser import Memory, ReplyReader
+from edge.wire.chunks import LAST_CHUNK, chunk_payloads, scan_chunks
+from edge.wire.response_parser import ResponseHeadCache, ResponseParser
 
 HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
@@ -37,9 +37,9 @@ Outcome = tuple[bytes, bool, bool, bool]
     ],
 )
 def test_what_is_taken_without_the_parser(read: bytes, taken: int, data: list[bytes]) -> None:
-    assert past_chunks(read, 0) == (taken, sum(map(len, data)))
-    assert past_chunks(b"any" + read, 3) == (taken + 3, sum(map(len, data)))
-    assert data_of(read[:taken]) == data_of(read[:taken] + LAST_CHUNK) == data
+    assert scan_chunks(read, 0) == (taken, sum(map(len, data)))
+    assert scan_chunks(b"any" + read, 3) == (taken + 3, sum(map(len, data)))
+    assert chunk_payloads(read[:taken]) == chunk_payloads(read[:taken] + LAST_CHUNK) == data
 
 
 PIECES = st.sampled_from(
@@ -79,7 +79,7 @@ def test_every_two_cuts_of_a_plain_body(damage: bytes, is_known: bool) -> None:
 
 
 def test_a_read_of_whole_chunks_is_handed_on_as_it_is() -> None:
-    reader = ReplyReader()
+    reader = ResponseParser()
     reader.expect(b"POST")
     _feed(reader, HEAD + b"3\r\nabc\r\n")
     before = reader.raw
@@ -91,7 +91,7 @@ def _outcome(reads: list[bytes], *, is_known: bool = False) -> Outcome:
     """The body, and whether it is complete, must not be trusted, or is followed by what nobody asked for.
 
     Read byte by byte no read is a whole chunk: then all of it is the parser's."""
-    reader = ReplyReader(_known() if is_known else None)
+    reader = ResponseParser(_known() if is_known else None)
     reader.expect(b"POST")
     body = b""
     for at, read in enumerate(reads):
@@ -102,31 +102,31 @@ def _outcome(reads: list[bytes], *, is_known: bool = False) -> Outcome:
     return (body if not reader.faulty else b"", reader.complete, reader.faulty, reader.excess)
 
 
-def _known() -> Memory:
+def _known() -> ResponseHeadCache:
     """Of an endpoint whose last reply began with HEAD."""
-    memory = Memory()
-    reader = ReplyReader(memory)
+    memory = ResponseHeadCache()
+    reader = ResponseParser(memory)
     reader.expect(b"POST")
     _feed(reader, HEAD)
     assert memory.streams.body_at(HEAD) == len(HEAD)
     return memory
 
 
-def _taken(reader: ReplyReader) -> bytes:
-    data = b"".join(reader.pieces if reader.raw is None else data_of(reader.raw))
+def _taken(reader: ResponseParser) -> bytes:
+    data = b"".join(reader.pieces if reader.raw is None else chunk_payloads(reader.raw))
     assert reader.raw is None or (len(data) == reader.raw_bytes and not reader.pieces)
     reader.pieces, reader.raw = [], None
     return data
 
 
-def _feed(reader: ReplyReader, read: bytes) -> None:
+def _feed(reader: ResponseParser, read: bytes) -> None:
     reader.feed(read)
 
 
 def test_a_known_head_leaves_the_parser_out_until_it_is_needed() -> None:
     """Two streams on one connection: a plain one, and one whose end only the parser understands."""
     memory = _known()
-    reader = ReplyReader(memory)
+    reader = ResponseParser(memory)
     for end in (LAST_CHUNK, b"0\r\nT: 1\r\n\r\n", LAST_CHUNK):
         reader.expect(b"POST")
         _feed(reader, HEAD + b"3\r\nabc\r\n")
@@ -137,7 +137,7 @@ def test_a_known_head_leaves_the_parser_out_until_it_is_needed() -> None:
 
 
 def test_a_head_alone_is_known_too() -> None:
-    reader = ReplyReader(_known())
+    reader = ResponseParser(_known())
     reader.expect(b"POST")
     _feed(reader, HEAD)
     assert (reader.raw, reader.pieces, reader.complete) == (None, [], False)
@@ -154,8 +154,8 @@ def test_a_head_alone_is_known_too() -> None:
     ],
 )
 def test_streams_whose_head_is_not_remembered(read: bytes) -> None:
-    memory = Memory()
-    reader = ReplyReader(memory)
+    memory = ResponseHeadCache()
+    reader = ResponseParser(memory)
     reader.expect(b"POST")
     _feed(reader, read)
     assert memory.streams.pattern is None

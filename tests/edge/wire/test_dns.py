@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from edge.wire.dns import Names, ask_system
+from edge.wire.dns import DnsResolver, system_lookup
 
 
 @dataclass
@@ -28,7 +28,7 @@ class Resolver:
 
 async def test_all_who_ask_meanwhile_share_one_question() -> None:
     resolver = Resolver(("10.0.0.1", "10.0.0.2"))
-    names = Names(resolver.look_up)
+    names = DnsResolver(resolver.look_up)
     asking = [asyncio.ensure_future(names.addresses("a.example")) for _ in range(50)]
     await asyncio.sleep(0)
     for one in asking[:25]:  # the first, who began it, among them
@@ -44,7 +44,7 @@ async def test_all_who_ask_meanwhile_share_one_question() -> None:
 @pytest.mark.parametrize("error", [OSError("no such name"), UnicodeError("label empty")], ids=repr)
 async def test_what_cannot_be_looked_up_is_an_oserror_for_everybody(error: Exception) -> None:
     resolver = Resolver(error)
-    names = Names(resolver.look_up)
+    names = DnsResolver(resolver.look_up)
     asking = [asyncio.ensure_future(names.addresses("a..b")) for _ in range(2)]
     resolver.may_answer.set()
     found = await asyncio.gather(*asking, return_exceptions=True)
@@ -53,8 +53,8 @@ async def test_what_cannot_be_looked_up_is_an_oserror_for_everybody(error: Excep
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
 async def test_an_address_needs_no_question(address: str) -> None:
-    assert await Names(Resolver(()).look_up).addresses(address) == (address,)
+    assert await DnsResolver(Resolver(()).look_up).addresses(address) == (address,)
 
 
 async def test_the_system_knows_this_machine() -> None:
-    assert "127.0.0.1" in await Names(ask_system).addresses("localhost")
+    assert "127.0.0.1" in await DnsResolver(system_lookup).addresses("localhost")

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.wire.encoder import reply_head, request_head
-from edge.wire.messages import Passed, Reply, Request, Sent
+from edge.wire.messages import Reply, Request, RequestHeaderCache, ResponseHeaderCache
 
 CAME: dict[bytes, bytes] = {b"user-agent": b"x", b"accept": b"*/*", b"authorization": b"Bearer k"}
 PREFIXES = (b" HTTP/1.1\r\nhost: a", b" HTTP/1.1\r\nhost: b")
@@ -17,7 +17,7 @@ CHANGES = st.lists(st.tuples(NAMES, st.none() | st.sampled_from([b"1", b"*/*", b
 @given(st.lists(st.tuples(CHANGES, st.sampled_from(PREFIXES), st.binary(max_size=3)), max_size=6))
 def test_requests(turns: list[tuple[list[tuple[bytes, bytes | None]], bytes, bytes]]) -> None:
     """turns: what filters write over or take out, where the request goes, and its body."""
-    remembered = Sent()
+    remembered = RequestHeaderCache()
     for changes, prefix, body in turns:
         request = Request(b"/v1")
         request.method, request.fields, request.body = b"POST", CAME.copy(), body
@@ -35,7 +35,7 @@ def test_requests(turns: list[tuple[list[tuple[bytes, bytes | None]], bytes, byt
 def test_replies(turns: list[tuple[int, list[tuple[bytes, bytes | None]]]]) -> None:
     """turns: how many of its fields a filter takes from a reply's beginning, and what is written after them."""
     came = list(CAME.items())
-    passed = Passed(came)
+    passed = ResponseHeaderCache(came)
     for taken, changes in turns:
         fields = came[taken:] + [(name, value) for name, value in changes if value is not None]
         plain = b"".join(reply_head(Reply(200, fields.copy()), b""))
@@ -43,7 +43,7 @@ def test_replies(turns: list[tuple[int, list[tuple[bytes, bytes | None]]]]) -> N
 
 
 def test_what_stays_the_same_is_kept_and_no_more() -> None:
-    remembered = Sent()
+    remembered = RequestHeaderCache()
     for n in range(3):
         request = Request(b"/")
         request.method, request.fields, request.sent = b"GET", CAME.copy(), remembered

@@ -6,7 +6,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from edge.wire.framing import RULES, Until, body_ends, judge, settle, settle_plain
+from edge.wire.framing import (
+    RULES,
+    BodyFraming,
+    accept_common_head,
+    body_framing,
+    strip_framing,
+    validate_head,
+)
 from edge.wire.limits import Limits
 from edge.wire.messages import Request
 
@@ -50,10 +57,10 @@ def test_what_is_plain_breaks_no_rule_and_is_settled_alike(
     head: tuple[bytes, bytes, dict[bytes, bytes]],
 ) -> None:
     by_rules, plain = _request(head), _request(head)
-    fault = judge(by_rules, LIMITS)
-    if settle_plain(plain, LIMITS):
+    fault = validate_head(by_rules, LIMITS)
+    if accept_common_head(plain, LIMITS):
         assert fault is None
-        assert not settle(by_rules)
+        assert not strip_framing(by_rules)
         assert _seen(plain) == _seen(by_rules)
     else:
         assert plain.fields == head[2]
@@ -61,9 +68,9 @@ def test_what_is_plain_breaks_no_rule_and_is_settled_alike(
 
 def test_an_ordinary_request_is_plain_once_its_host_is_known() -> None:
     head = (b"POST", b"/v1", {b"host": b"known", b"content-length": b"5", b"accept": b"*/*"})
-    assert judge(_request(head), LIMITS) is None
+    assert validate_head(_request(head), LIMITS) is None
     request = _request(head)
-    assert settle_plain(request, LIMITS)
+    assert accept_common_head(request, LIMITS)
     assert _seen(request) == (b"known", 5, {b"accept": b"*/*"})
 
 
@@ -79,20 +86,20 @@ def test_fields_connection_lists_are_taken_out_with_the_hop_by_hop_ones() -> Non
         {b"host": b"a", b"connection": b"X-Hop , close", b"x-hop": b"1", b"te": b"t", b"x-a": b"1"},
     )
     request = _request(head)
-    settle(request)
+    strip_framing(request)
     assert request.fields == {b"x-a": b"1"}
 
 
 @pytest.mark.parametrize(
     ("method", "status", "minor", "length", "coding", "expected"),
     [
-        (b"GET", 200, 1, b"5", None, Until.LENGTH),
-        (b"GET", 200, 1, None, b"chunked", Until.LAST_CHUNK),
-        (b"GET", 200, 1, None, None, Until.CLOSE),
-        (b"GET", 200, 0, None, None, Until.CLOSE),
-        (b"HEAD", 200, 1, b"5", None, Until.HEAD),
-        (b"GET", 204, 1, None, None, Until.HEAD),
-        (b"GET", 304, 1, b"5", None, Until.HEAD),
+        (b"GET", 200, 1, b"5", None, BodyFraming.LENGTH),
+        (b"GET", 200, 1, None, b"chunked", BodyFraming.LAST_CHUNK),
+        (b"GET", 200, 1, None, None, BodyFraming.CLOSE),
+        (b"GET", 200, 0, None, None, BodyFraming.CLOSE),
+        (b"HEAD", 200, 1, b"5", None, BodyFraming.HEAD),
+        (b"GET", 204, 1, None, None, BodyFraming.HEAD),
+        (b"GET", 304, 1, b"5", None, BodyFraming.HEAD),
         (b"GET", 200, 1, b"5", b"chunked", None),
         (b"HEAD", 200, 1, b"5", b"chunked", None),
         (b"GET", 200, 1, b"5, 5", None, None),
@@ -102,6 +109,11 @@ def test_fields_connection_lists_are_taken_out_with_the_hop_by_hop_ones() -> Non
     ],
 )
 def test_where_a_reply_ends(
-    method: bytes, status: int, minor: int, length: bytes | None, coding: bytes | None, expected: Until | None
+    method: bytes,
+    status: int,
+    minor: int,
+    length: bytes | None,
+    coding: bytes | None,
+    expected: BodyFraming | None,
 ) -> None:
-    assert body_ends(method, status, minor, length, coding) is expected
+    assert body_framing(method, status, minor, length, coding) is expected

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.wire.faults import Cause
-from edge.wire.load_balancing import Name, TwoChoices, panics, strategy_of
+from edge.wire.load_balancing import Name, TwoChoices, build_strategy, panics
 from edge.wire.pool import Balancing, Cluster, Endpoint
 
 NAMES: tuple[Name, ...] = ("round_robin", "least_connections", "p2c", "consistent_hash")
@@ -29,14 +29,14 @@ def seeded() -> random.Random:
 
 def chosen(name: Name, endpoints: Sequence[Endpoint], times: int) -> Counter[str]:
     """host -> how often, of so many requests that end at once, each with a key of its own."""
-    strategy = strategy_of(name, endpoints, seeded().random)
+    strategy = build_strategy(name, endpoints, seeded().random)
     return Counter(strategy(endpoints, b"%d" % n).host for n in range(times))
 
 
 @given(weights_of, st.integers(1, 4))
 def test_turns_keep_the_weights_within_one_over_a_cycle(weights: list[int], cycles: int) -> None:
     endpoints = some(*weights)
-    strategy = strategy_of("round_robin", endpoints)
+    strategy = build_strategy("round_robin", endpoints)
     for _ in range(cycles):
         counts = Counter(strategy(endpoints) for _ in range(sum(weights)))
         assert all(abs(counts[endpoint] - endpoint.weight) <= 1 for endpoint in endpoints)
@@ -47,7 +47,7 @@ def test_those_that_stay_keep_their_weights_while_others_come_and_go(
     weights: list[int], data: st.DataObject
 ) -> None:
     endpoints = some(*weights)
-    strategy = strategy_of("round_robin", endpoints)
+    strategy = build_strategy("round_robin", endpoints)
     for _ in range(data.draw(st.integers(0, 30))):
         strategy(data.draw(st.lists(st.sampled_from(endpoints), min_size=1, unique=True)))
     left = data.draw(st.lists(st.sampled_from(endpoints), min_size=1, unique=True))
@@ -62,7 +62,7 @@ def test_those_that_stay_keep_their_weights_while_others_come_and_go(
 
 def test_a_heavy_endpoints_turns_are_spread() -> None:
     endpoints = some(5, 1, 1)
-    strategy = strategy_of("round_robin", endpoints)
+    strategy = build_strategy("round_robin", endpoints)
     turns = "".join(strategy(endpoints).host[-1] for _ in range(14))
     assert "00000" not in turns
     assert Counter(turns) == {"0": 10, "1": 2, "2": 2}
@@ -70,7 +70,7 @@ def test_a_heavy_endpoints_turns_are_spread() -> None:
 
 def test_an_endpoint_that_comes_back_does_not_catch_up() -> None:
     endpoints = some(2, 1)
-    strategy = strategy_of("round_robin", endpoints)
+    strategy = build_strategy("round_robin", endpoints)
     for _ in range(300):
         strategy(endpoints[:1])
     assert Counter(strategy(endpoints).host[-1] for _ in range(6)) == {"0": 4, "1": 2}
@@ -94,7 +94,7 @@ def test_weights_are_shares_of_idle_endpoints(name: Name) -> None:
 @given(data=st.data())
 def test_only_open_endpoints_are_chosen(name: Name, data: st.DataObject) -> None:
     endpoints = some(*data.draw(weights_of))
-    strategy = strategy_of(name, endpoints, seeded().random)
+    strategy = build_strategy(name, endpoints, seeded().random)
     for _ in range(10):
         for endpoint in endpoints:
             endpoint.in_flight = data.draw(st.integers(0, 5))
@@ -107,7 +107,7 @@ def test_only_the_keys_of_an_endpoint_that_leaves_move(weights: list[int], data:
     endpoints = some(*weights)
     gone = data.draw(st.sampled_from(endpoints))
     left = [endpoint for endpoint in endpoints if endpoint is not gone]
-    strategy, without = strategy_of("consistent_hash", endpoints), strategy_of("consistent_hash", left)
+    strategy, without = build_strategy("consistent_hash", endpoints), build_strategy("consistent_hash", left)
     for key in data.draw(st.lists(st.binary(max_size=20), max_size=50)):
         before = strategy(endpoints, key)
         assert strategy(left, key) is without(left, key)
@@ -118,7 +118,7 @@ def test_only_the_keys_of_an_endpoint_that_leaves_move(weights: list[int], data:
 def test_a_key_has_one_endpoint_whatever_their_order(key: bytes, order: list[int]) -> None:
     endpoints = some(1, 2, 3, 4, 5)
     shuffled = [endpoints[n] for n in order]
-    assert strategy_of("consistent_hash", endpoints)(endpoints, key) is strategy_of(
+    assert build_strategy("consistent_hash", endpoints)(endpoints, key) is build_strategy(
         "consistent_hash", shuffled
     )(shuffled, key)
 
@@ -126,7 +126,7 @@ def test_a_key_has_one_endpoint_whatever_their_order(key: bytes, order: list[int
 @given(st.lists(st.binary(max_size=20), max_size=50), st.integers(1, 100))
 def test_only_the_heavier_endpoint_gains_keys(keys: list[bytes], weight: int) -> None:
     light, heavy = some(1, 1, 1), some(1, 1 + weight, 1)
-    before, after = strategy_of("consistent_hash", light), strategy_of("consistent_hash", heavy)
+    before, after = build_strategy("consistent_hash", light), build_strategy("consistent_hash", heavy)
     for key in keys:
         assert after(heavy, key).host in (before(light, key).host, heavy[1].host)
 
@@ -139,7 +139,7 @@ def test_keys_are_spread_evenly(count: int) -> None:
 
 def test_keys_stay_where_they_are_over_versions() -> None:
     endpoints = some(1, 1, 1, 1)
-    strategy = strategy_of("consistent_hash", endpoints)
+    strategy = build_strategy("consistent_hash", endpoints)
     places = "".join(strategy(endpoints, b"user-%d" % n).host[-1] for n in range(12))
     assert places == "331301330220"  # other numbers would move every session at an upgrade
 
@@ -166,7 +166,7 @@ def test_busy_is_per_unit_of_weight(
     endpoints = some(*weights)
     for endpoint, load in zip(endpoints, loads, strict=True):
         endpoint.in_flight = load
-    strategy = strategy_of(name, endpoints, seeded().random)
+    strategy = build_strategy(name, endpoints, seeded().random)
     assert {strategy(endpoints) for _ in range(20)} == {endpoints[expected]}
 
 
@@ -189,7 +189,7 @@ def test_panic_is_under_the_threshold(healthy: int, known: int, percent: int, ex
 def test_no_unhealthy_endpoint_is_asked_unless_the_cluster_panics(name: Name, data: st.DataObject) -> None:
     endpoints = some(*data.draw(weights_of))
     percent = data.draw(st.integers(0, 99))
-    strategy = strategy_of(name, endpoints, seeded().random)
+    strategy = build_strategy(name, endpoints, seeded().random)
     cluster = Cluster("c", endpoints, balancing=Balancing(strategy, None, percent))
     for endpoint in endpoints:
         endpoint.healthy = data.draw(st.booleans())
@@ -202,7 +202,7 @@ def test_no_unhealthy_endpoint_is_asked_unless_the_cluster_panics(name: Name, da
 @pytest.mark.parametrize("name", NAMES)
 def test_in_panic_all_are_reached(name: Name) -> None:
     endpoints = some(1, 2, 3)
-    cluster = Cluster("c", endpoints, balancing=Balancing(strategy_of(name, endpoints), None, 50))
+    cluster = Cluster("c", endpoints, balancing=Balancing(build_strategy(name, endpoints), None, 50))
     for endpoint in endpoints[1:]:
         endpoint.healthy = False
     asked = {cluster.take((), b"%d" % n) for n in range(400)}

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from edge.wire.chunks import data_of
+from edge.wire.chunks import chunk_payloads
 from edge.wire.limits import Limits
-from edge.wire.repeats import MOST_BYTES, Pattern, pattern_of
-from edge.wire.request_parser import Arriving, Intake
-from edge.wire.response_parser import Memory, ReplyReader
+from edge.wire.repeats import MOST_BYTES, HeadPattern, fixed_length_pattern
+from edge.wire.request_parser import IncomingRequest, RequestParser
+from edge.wire.response_parser import ResponseHeadCache, ResponseParser
 from tests.edge.wire.smuggling import CORPUS
 from tests.kit.raw_http import get, post
 
@@ -32,7 +32,7 @@ ORDINARY = [
 
 def _requests(reads: Sequence[bytes], *, learns: bool) -> list[tuple[object, ...]]:
     """What comes out of *reads*, each request answered before the next read, as an ordinary client's are."""
-    intake = Intake(Limits())
+    intake = RequestParser(Limits())
     seen = []
     for data in reads:
         if not learns:
@@ -43,7 +43,7 @@ def _requests(reads: Sequence[bytes], *, learns: bool) -> list[tuple[object, ...
     return [*seen, ("closed", intake.closed, len(intake.requests))]
 
 
-def _seen(request: Arriving) -> tuple[object, ...]:
+def _seen(request: IncomingRequest) -> tuple[object, ...]:
     if request.fault is not None:
         return ("refused", request.fault.status)
     facts = (request.method, request.target, request.host, request.minor, request.fields, request.repeated)
@@ -81,7 +81,7 @@ def test_with_and_without_recognition_the_same_requests_come(
 
 
 def test_a_repeated_head_is_recognised_with_another_length() -> None:
-    intake, request = Intake(Limits()), Arriving(b"")
+    intake, request = RequestParser(Limits()), IncomingRequest(b"")
     for body in (b"one", b"two", b"three and more", b""):
         raw = post(body, b"/a", b"X-Model: m")
         intake.feed(raw)
@@ -113,7 +113,7 @@ def test_a_repeated_head_is_recognised_with_another_length() -> None:
     ],
 )
 def test_what_is_recognised(read: bytes, body_at: int) -> None:
-    pattern = pattern_of(HEAD + b"hello", 5)
+    pattern = fixed_length_pattern(HEAD + b"hello", 5)
     assert pattern is not None
     assert pattern.body_at(read) == body_at
 
@@ -129,12 +129,12 @@ def test_what_is_recognised(read: bytes, body_at: int) -> None:
     ],
 )
 def test_what_is_not_remembered(read: bytes, body_bytes: int) -> None:
-    assert pattern_of(read, body_bytes) is None
+    assert fixed_length_pattern(read, body_bytes) is None
 
 
 def test_a_head_without_a_body_is_recognised_whole() -> None:
-    pattern = pattern_of(get(b"/a"), 0)
-    assert isinstance(pattern, Pattern)
+    pattern = fixed_length_pattern(get(b"/a"), 0)
+    assert isinstance(pattern, HeadPattern)
     assert pattern.body_at(get(b"/a")) == len(get(b"/a"))
     assert pattern.body_at(get(b"/a") + b"x") == 0
 
@@ -164,16 +164,18 @@ REPLIES = [
 def test_replies_mean_the_same_with_and_without_recognition(replies: list[tuple[bytes, bytes]]) -> None:
     """One memory for all, as an endpoint has, against a fresh one each time; a new connection where the last
     one could not be used again."""
-    memory = Memory()
-    assert [_reply(memory, *each) for each in replies] == [_reply(Memory(), *each) for each in replies]
+    memory = ResponseHeadCache()
+    assert [_reply(memory, *each) for each in replies] == [
+        _reply(ResponseHeadCache(), *each) for each in replies
+    ]
 
 
-def _reply(memory: Memory, data: bytes, method: bytes) -> tuple[object, ...]:
-    reader = ReplyReader(memory)
+def _reply(memory: ResponseHeadCache, data: bytes, method: bytes) -> tuple[object, ...]:
+    reader = ResponseParser(memory)
     reader.expect(method)
     reader.feed(data)
     reply = reader.reply
-    body = b"".join(reader.pieces if reader.raw is None else data_of(reader.raw))
+    body = b"".join(reader.pieces if reader.raw is None else chunk_payloads(reader.raw))
     facts = (reader.complete, reader.faulty, reader.excess, reader.has_begun, body)
     if reply is None:
         return facts
@@ -182,7 +184,7 @@ def _reply(memory: Memory, data: bytes, method: bytes) -> tuple[object, ...]:
 
 
 def test_an_endpoint_whose_heads_never_repeat_is_soon_left_alone() -> None:
-    memory = Memory()
+    memory = ResponseHeadCache()
     for n in range(200):
         _reply(memory, REPLY.replace(b"now", b"%d" % n) + b"hello", b"POST")
     assert memory.whole.let_pass > 50

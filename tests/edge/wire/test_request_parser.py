@@ -9,14 +9,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from edge.wire.limits import Limits
-from edge.wire.request_parser import Arriving, Intake
+from edge.wire.request_parser import IncomingRequest, RequestParser
 from tests.edge.wire.smuggling import CORPUS
 from tests.kit.raw_http import get, post
 
 SHORT = [row.raw for row in CORPUS if len(row.raw) < 1_000]
 
 
-def _feed(intake: Intake, data: bytes) -> None:
+def _feed(intake: RequestParser, data: bytes) -> None:
     """As the connection does: in place when a long body is being read, through the shared buffer else."""
     while data:
         room = intake.room()
@@ -31,14 +31,14 @@ def _feed(intake: Intake, data: bytes) -> None:
 
 
 def _read(data: bytes, cuts: list[int]) -> list[tuple[object, ...]]:
-    intake = Intake(Limits())
+    intake = RequestParser(Limits())
     edges = [0, *sorted(cut % (len(data) + 1) for cut in cuts), len(data)]
     for start, end in pairwise(edges):
         _feed(intake, data[start:end])
     return [_seen(request) for request in intake.requests]
 
 
-def _seen(request: Arriving) -> tuple[object, ...]:
+def _seen(request: IncomingRequest) -> tuple[object, ...]:
     if request.fault is not None:
         return ("refused", request.fault.status)
     body = bytes(request.body) if request.complete else None
@@ -66,7 +66,7 @@ def test_any_cut_of_several_requests_gives_the_same_requests(
 @given(st.lists(st.binary(min_size=1, max_size=300), max_size=12))
 @settings(max_examples=300)
 def test_any_bytes_are_requests_or_one_refusal_at_the_end(pieces: list[bytes]) -> None:
-    intake = Intake(Limits())
+    intake = RequestParser(Limits())
     for piece in pieces:
         _feed(intake, piece)
     faults = [request.fault is not None for request in intake.requests]
@@ -75,7 +75,7 @@ def test_any_bytes_are_requests_or_one_refusal_at_the_end(pieces: list[bytes]) -
 
 
 def test_a_declared_length_costs_nothing_until_bytes_come() -> None:
-    intake = Intake(Limits())
+    intake = RequestParser(Limits())
     _feed(intake, b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9000000\r\n\r\nx")
     assert intake.large is not None
     assert len(intake.large) <= 1024 * 1024
@@ -83,7 +83,7 @@ def test_a_declared_length_costs_nothing_until_bytes_come() -> None:
 
 def test_a_long_body_is_read_in_place_and_the_next_request_follows() -> None:
     body = bytes(range(256)) * 20_000
-    intake = Intake(Limits())
+    intake = RequestParser(Limits())
     _feed(intake, post(body) + get(b"/next"))
     first, second = intake.requests
     assert bytes(first.body) == body
@@ -91,14 +91,14 @@ def test_a_long_body_is_read_in_place_and_the_next_request_follows() -> None:
 
 
 def test_more_requests_than_the_bound_are_not_kept() -> None:
-    intake = Intake(Limits(pipelined=3))
+    intake = RequestParser(Limits(pipelined=3))
     _feed(intake, get() * 500)
     assert len(intake.requests) == 3
     assert intake.closed
 
 
 def test_many_small_requests_before_half_a_head_are_no_large_head() -> None:
-    intake = Intake(Limits(pipelined=10_000, head_bytes=4096))
+    intake = RequestParser(Limits(pipelined=10_000, head_bytes=4096))
     _feed(intake, get() * 400 + b"GET / HT")
     assert len(intake.requests) == 400
     assert not intake.closed
@@ -106,7 +106,7 @@ def test_many_small_requests_before_half_a_head_are_no_large_head() -> None:
 
 
 def test_fields_of_one_name_are_joined_and_known_as_repeated() -> None:
-    intake = Intake(Limits())
+    intake = RequestParser(Limits())
     _feed(intake, get(b"/", b"X-Model: a", b"x-model: b", b"Cookie: c=1", b"Cookie: d=2"))
     (request,) = intake.requests
     assert request.fields == {b"x-model": b"a, b", b"cookie": b"c=1; d=2"}

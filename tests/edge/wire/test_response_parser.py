@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from edge.wire.framing import Until
-from edge.wire.response_parser import ReplyReader
+from edge.wire.framing import BodyFraming
+from edge.wire.response_parser import ResponseParser
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 LENGTH = HEAD + b"Content-Length: 5\r\nX: 1\r\n\r\nhello"
@@ -22,7 +22,7 @@ Seen = tuple[int | None, tuple[tuple[bytes, bytes], ...], bytes, bool, bool, boo
 
 def _read(data: bytes, cuts: list[int], method: bytes = b"POST", *, then_close: bool = False) -> Seen:
     """Status, fields, body, and whether it is complete, faulty, followed by excess, reusable."""
-    reader = ReplyReader()
+    reader = ResponseParser()
     reader.expect(method)
     body = b""
     edges = [0, *sorted(cut % (len(data) + 1) for cut in cuts), len(data)]
@@ -101,8 +101,11 @@ def test_a_connection_is_reused_only_when_every_byte_is_accounted_for(at: int, j
 
 
 def test_a_second_reply_on_the_same_reader_starts_clean() -> None:
-    reader = ReplyReader()
-    for data, method, until in ((LENGTH, b"POST", Until.LENGTH), (CHUNKED, b"GET", Until.LAST_CHUNK)):
+    reader = ResponseParser()
+    for data, method, until in (
+        (LENGTH, b"POST", BodyFraming.LENGTH),
+        (CHUNKED, b"GET", BodyFraming.LAST_CHUNK),
+    ):
         reader.expect(method)
         reader.feed(data)
         assert b"".join(reader.pieces) == b"hello"

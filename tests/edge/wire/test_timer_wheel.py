@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.wire.timer_wheel import NEVER, TICK_S, Timer, Wheel
-from edge.wire.tls_transport import Secure
+from edge.wire.timer_wheel import NEVER, TICK_S, Timer, TimerWheel
+from edge.wire.tls_transport import TlsTransport
 
 ROUNDING = 1e-9
 """Sums and differences of instants: 4.0 + 63 ticks - 4.0 is a little more than 63 ticks."""
@@ -40,7 +40,7 @@ class Noting(asyncio.Transport):
 
 def _timer_of(noting: Noting) -> Timer:
     async def make() -> Timer:
-        secure = Secure(_Nobody(), _tls(), Wheel(0), lambda *_: None, "nobody.test")
+        secure = TlsTransport(_Nobody(), _tls(), TimerWheel(0), lambda *_: None, "nobody.test")
         secure.connection_made(noting)
         return secure
 
@@ -62,12 +62,12 @@ class _Nobody(asyncio.Protocol):
         raise AssertionError(nbytes)
 
 
-def _turn(wheel: Wheel, start: float, seconds: float, noting: Noting) -> float | None:
+def _turn(wheel: TimerWheel, start: float, seconds: float, noting: Noting) -> float | None:
     """Turn tick by tick; the instant its timer fired, or None."""
     ticks = int(seconds / TICK_S)
     for tick in range(ticks + 1):
         now = start + tick * TICK_S
-        wheel.turn(now)
+        wheel.advance(now)
         if noting.fired:
             return now
     return None
@@ -75,8 +75,8 @@ def _turn(wheel: Wheel, start: float, seconds: float, noting: Noting) -> float |
 
 @given(st.floats(0, 50), st.floats(0.0, 20))
 def test_it_fires_after_the_deadline_and_within_three_ticks(start: float, in_s: float) -> None:
-    wheel, noting = Wheel(start), Noting()
-    wheel.turn(start)
+    wheel, noting = TimerWheel(start), Noting()
+    wheel.advance(start)
     wheel.arm(noting.timer, in_s)
     fired = _turn(wheel, start, in_s + 1, noting)
     assert fired is not None
@@ -85,7 +85,7 @@ def test_it_fires_after_the_deadline_and_within_three_ticks(start: float, in_s: 
 
 
 def test_a_later_deadline_puts_it_off_and_an_earlier_one_brings_it_forward() -> None:
-    wheel, noting = Wheel(0.0), Noting()
+    wheel, noting = TimerWheel(0.0), Noting()
     wheel.arm(noting.timer, 1.0)
     wheel.arm(noting.timer, 3.0)
     assert _turn(wheel, 0.0, 2.5, noting) is None
@@ -94,18 +94,18 @@ def test_a_later_deadline_puts_it_off_and_an_earlier_one_brings_it_forward() -> 
 
 
 def test_what_is_due_may_be_put_off_after_time_has_leapt() -> None:
-    wheel, late, lost = Wheel(0.0), Noting(), Noting()
+    wheel, late, lost = TimerWheel(0.0), Noting(), Noting()
     wheel.arm(late.timer, 1.0)
     wheel.arm(lost.timer, 1.0)
-    wheel.wait(100.0)
+    wheel.set_time(100.0)
     wheel.arm(late.timer, 1.0)
-    wheel.turn(100.0 + TICK_S)
+    wheel.advance(100.0 + TICK_S)
     assert (late.fired, lost.fired) == (0, 1)
     assert _turn(wheel, 100.0, 2.0, late) is not None
 
 
 def test_switched_off_it_does_not_fire_and_is_forgotten_when_its_bucket_comes() -> None:
-    wheel, noting = Wheel(0.0), Noting()
+    wheel, noting = TimerWheel(0.0), Noting()
     wheel.arm(noting.timer, 1.0)
     noting.timer.deadline = NEVER
     assert _turn(wheel, 0.0, 2.0, noting) is None
@@ -113,18 +113,18 @@ def test_switched_off_it_does_not_fire_and_is_forgotten_when_its_bucket_comes() 
 
 
 def test_forgotten_it_leaves_no_reference() -> None:
-    wheel, noting = Wheel(0.0), Noting()
+    wheel, noting = TimerWheel(0.0), Noting()
     wheel.arm(noting.timer, 100.0)
-    wheel.forget(noting.timer)
+    wheel.cancel(noting.timer)
     assert len(wheel) == 0
 
 
 def test_it_may_arm_itself_and_forget_others_while_it_expires() -> None:
-    wheel = Wheel(0.0)
+    wheel = TimerWheel(0.0)
     other = Noting()
 
     def again() -> None:
-        wheel.forget(other.timer)
+        wheel.cancel(other.timer)
         if busy.fired < 3:
             wheel.arm(busy.timer, 0.0)
 
@@ -132,7 +132,7 @@ def test_it_may_arm_itself_and_forget_others_while_it_expires() -> None:
     wheel.arm(other.timer, 0.5)
     wheel.arm(busy.timer, 0.5)
     for tick in range(100):
-        wheel.turn(tick * TICK_S)
+        wheel.advance(tick * TICK_S)
     assert busy.fired == 3
     assert other.fired <= 1
     assert len(wheel) == 0
@@ -140,14 +140,14 @@ def test_it_may_arm_itself_and_forget_others_while_it_expires() -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.floats(0, 3)), max_size=60))
 def test_each_timer_lies_in_one_bucket_whatever_happens(moves: list[tuple[int, float]]) -> None:
-    wheel, timers = Wheel(0.0), [Noting().timer for _ in range(4)]
+    wheel, timers = TimerWheel(0.0), [Noting().timer for _ in range(4)]
     now = 0.0
     for which, in_s in moves:
         wheel.arm(timers[which], in_s)
         now += in_s / 4
-        wheel.turn(now)
+        wheel.advance(now)
         assert len(wheel) <= 4
-    wheel.turn(now + 10)
+    wheel.advance(now + 10)
     assert len(wheel) == 0
 
 
@@ -155,9 +155,9 @@ def test_one_that_fails_to_expire_keeps_nobody_else_from_it(caplog: pytest.LogCa
     def fail() -> None:
         raise RuntimeError("a bug")
 
-    wheel, all_of_them = Wheel(0.0), [Noting(), Noting(fail), Noting()]
+    wheel, all_of_them = TimerWheel(0.0), [Noting(), Noting(fail), Noting()]
     for noting in all_of_them:
         wheel.arm(noting.timer, 0.1)
-    wheel.turn(1.0)
+    wheel.advance(1.0)
     assert [noting.fired for noting in all_of_them] == [1, 1, 1]
     assert "the handling of a deadline failed" in caplog.text

@@ -14,8 +14,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from edge.wire.timer_wheel import Wheel
-from edge.wire.tls_transport import HANDSHAKE_S, Secure
+from edge.wire.timer_wheel import TimerWheel
+from edge.wire.tls_transport import HANDSHAKE_S, TlsTransport
 from tests.kit.certs import Authority, client_context, server_context
 
 VERSIONS = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
@@ -110,9 +110,9 @@ class Pair:
     """A client of the standard library, and the layer as its server. shaken: how the handshake ended."""
 
     def __init__(self, client: ssl.SSLContext, server: ssl.SSLContext, inner: Inner) -> None:
-        self.inner, self.raw, self.wheel = inner, Raw(), Wheel(0.0)
+        self.inner, self.raw, self.wheel = inner, Raw(), TimerWheel(0.0)
         self.shaken: list[Exception | None] = []
-        self.secure = Secure(inner, server, self.wheel, lambda _, error: self.shaken.append(error))
+        self.secure = TlsTransport(inner, server, self.wheel, lambda _, error: self.shaken.append(error))
         self._in, self._out = ssl.MemoryBIO(), ssl.MemoryBIO()
         self.client = client.wrap_bio(self._in, self._out, server_hostname="localhost")
         self.secure.connection_made(self.raw)
@@ -290,9 +290,9 @@ async def test_who_goes_on_sending_after_our_close_is_cut(contexts: Contexts) ->
 async def test_who_never_answers_our_close_is_cut(contexts: Contexts) -> None:
     pair = contexts.shaken()
     pair.secure.close()
-    pair.wheel.turn(29.0)
+    pair.wheel.advance(29.0)
     assert pair.raw.ended == ""
-    pair.wheel.turn(31.0)
+    pair.wheel.advance(31.0)
     assert pair.raw.ended == "aborted"
 
 
@@ -361,7 +361,7 @@ async def test_what_the_kernel_does_not_take_at_the_end_is_given_up(contexts: Co
     pair = contexts.shaken()
     pair.deliver(pair.say_goodbye())
     assert pair.raw.ended == "closed"
-    pair.wheel.turn(1.5)
+    pair.wheel.advance(1.5)
     assert pair.raw.ended == "aborted"
 
 
@@ -397,9 +397,9 @@ async def test_bytes_that_are_no_handshake_end_it(contexts: Contexts, data: byte
 async def test_a_handshake_that_stands_still_is_cut(contexts: Contexts) -> None:
     pair = contexts.pair()
     pair.deliver(b"\x16\x03\x01")
-    pair.wheel.turn(HANDSHAKE_S - 1)
+    pair.wheel.advance(HANDSHAKE_S - 1)
     assert pair.raw.ended == ""
-    pair.wheel.turn(HANDSHAKE_S + 1)
+    pair.wheel.advance(HANDSHAKE_S + 1)
     assert pair.raw.ended == "aborted"
     pair.secure.connection_lost(None)
     assert isinstance(pair.shaken[0], ConnectionResetError)

@@ -173,7 +173,7 @@ async def test_not_one_wrong_byte(tmp_path: Path) -> None:
         assert len(seen) == 5
         edge.service.exchanges.clear()
         for upstream in tuple(edge.engine.upstreams):
-            assert upstream.carried is None
+            assert upstream.active_request is None
         await eventually(lambda: not edge.engine.upstreams, "idle upstreams aged out")
         await eventually(lambda: len(edge.engine.wheel) == 0, "timers gone")
         await eventually(lambda: _held()[0] <= tasks, "tasks gone")

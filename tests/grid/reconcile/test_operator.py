@@ -15,7 +15,7 @@ from typing import Any
 import httpx
 import pytest
 
-from edge.simulator.process import Process
+from edge.simulator.process import SimulatorProcess
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, ResourceKind
 from grid.sync.file import read
 from tests.kit import simulators
@@ -127,7 +127,7 @@ def provider_spec(name: str, port: int) -> dict[str, Any]:
 
 
 @contextlib.asynccontextmanager
-async def simulated(grid: Grid, *names: str) -> AsyncIterator[dict[str, Process]]:
+async def simulated(grid: Grid, *names: str) -> AsyncIterator[dict[str, SimulatorProcess]]:
     async with contextlib.AsyncExitStack() as stack:
         yield {
             name: await stack.enter_async_context(simulators.running(port=grid.ports[name], pool=name))
@@ -135,7 +135,7 @@ async def simulated(grid: Grid, *names: str) -> AsyncIterator[dict[str, Process]
         }
 
 
-async def press(simulator: Process, queue: int | None) -> None:
+async def press(simulator: SimulatorProcess, queue: int | None) -> None:
     """Pins a simulator's queue, or lets it go."""
     async with httpx.AsyncClient(trust_env=False) as http:
         url = f"http://127.0.0.1:{simulator.admin_port}/load"

@@ -6,9 +6,9 @@ import json
 from dataclasses import replace
 
 from edge.chain import Attempt
-from edge.filters.grid_route.decision_log import Records
-from edge.filters.grid_route.targets import Onward, onward
-from edge.routing.bindings import Outcome
+from edge.filters.grid_route.decision_log import DecisionFormatter
+from edge.filters.grid_route.targets import RouteTarget, build_target
+from edge.routing.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.faults import Cause
@@ -20,8 +20,8 @@ EAST, WEST = candidate("east-a"), candidate("west-a", 1)
 WORLD = snapshot(EAST, WEST)
 
 
-def to(candidate: Candidate, by: Snapshot = WORLD) -> Onward:
-    return onward(by, candidate, frozenset(), {}, EdgeMetrics())
+def to(candidate: Candidate, by: Snapshot = WORLD) -> RouteTarget:
+    return build_target(by, candidate, frozenset(), {}, EdgeMetrics())
 
 
 def members(text: str) -> dict[str, object]:
@@ -32,9 +32,9 @@ def members(text: str) -> dict[str, object]:
 
 
 def test_a_decision_whole() -> None:
-    records = Records("", "us-east")
+    records = DecisionFormatter("", "us-east")
     attempts = (Attempt("gateway-west-a", WEST.stable_id, Cause.REFUSED),)
-    assert members(records.record(WORLD, to(EAST), Outcome.REBOUND, attempts, 1.26)) == {
+    assert members(records.record(WORLD, to(EAST), BindingOutcome.REBOUND, attempts, 1.26)) == {
         "site": "edge-us-east",
         "region": "us-east",
         "revision": "1",
@@ -52,15 +52,15 @@ def test_a_decision_whole() -> None:
 
 
 def test_what_is_not_known_is_left_out() -> None:
-    found = members(Records("here", "").record(WORLD, None, Outcome.NO_SESSION, (), None))
+    found = members(DecisionFormatter("here", "").record(WORLD, None, BindingOutcome.NO_SESSION, (), None))
     assert set(found) == {"site", "revision", "digest"}
 
 
 def test_a_choice_is_written_once_for_each_outcome_of_its_binding() -> None:
-    records, east = Records("", ""), to(EAST)
+    records, east = DecisionFormatter("", ""), to(EAST)
     said = [
         members(records.record(WORLD, east, outcome, (), age_s))
-        for outcome in (Outcome.CREATED, Outcome.REUSED, Outcome.CREATED)
+        for outcome in (BindingOutcome.CREATED, BindingOutcome.REUSED, BindingOutcome.CREATED)
         for age_s in (0.1, 7.0)
     ]
     assert [(line["binding"], line["age_s"]) for line in said] == [
@@ -70,14 +70,14 @@ def test_a_choice_is_written_once_for_each_outcome_of_its_binding() -> None:
 
 
 def test_a_clock_that_was_set_back_makes_nothing_older() -> None:
-    found = members(Records("", "").record(WORLD, to(EAST), Outcome.NO_SESSION, (), -5.0))
+    found = members(DecisionFormatter("", "").record(WORLD, to(EAST), BindingOutcome.NO_SESSION, (), -5.0))
     assert found["age_s"] == 0.0
 
 
 def test_another_snapshot_s_candidates_are_written_anew() -> None:
-    records = Records("", "")
+    records = DecisionFormatter("", "")
     moved = replace(EAST, rank=7)
-    records.record(WORLD, to(EAST), Outcome.NO_SESSION, (), None)
+    records.record(WORLD, to(EAST), BindingOutcome.NO_SESSION, (), None)
     other = snapshot(moved)
     assert other.overlay != overlay([EAST])
-    assert members(records.record(other, to(moved, other), Outcome.NO_SESSION, (), None))["rank"] == 7
+    assert members(records.record(other, to(moved, other), BindingOutcome.NO_SESSION, (), None))["rank"] == 7

@@ -10,8 +10,8 @@ import pytest
 from pydantic import ValidationError
 
 from edge.chain import Exchange, Response
-from edge.config.expand import Surroundings
-from edge.filters.context import Unusable
+from edge.config.expand import LoadContext
+from edge.filters.context import FilterConfigError
 from edge.filters.grid_route.filter import GridRoute
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.handler import Peer
@@ -177,13 +177,13 @@ def test_an_update_from_a_to_b_moves_new_requests_and_a_bad_one_moves_none(lab: 
     assert lab.ask(route)[0].cluster == "gateway-near-a"
     lab.write([candidate("near-b")], revision=43)
     assert route.file is not None
-    route.file.look(lab.bench.clock.wall())
+    route.file.reload(lab.bench.clock.wall())
     assert lab.ask(route)[0].cluster == "gateway-near-b"
     for bad in (b"", b"{", b'{"version":"invalid","load_balancer":null}'):
         lab.overlay.write_bytes(bad)
-        route.file.look(lab.bench.clock.wall())
+        route.file.reload(lab.bench.clock.wall())
     lab.overlay.unlink()
-    route.file.look(lab.bench.clock.wall())
+    route.file.reload(lab.bench.clock.wall())
     assert lab.ask(route)[0].cluster == "gateway-near-b"
     assert route.file.accepted.rejections.total() == 4
 
@@ -201,8 +201,8 @@ def test_each_model_takes_its_own_turns(lab: Lab) -> None:
 
 def test_a_file_is_followed_unless_that_is_switched_off(lab: Lab) -> None:
     route = lab.filter()
-    assert route.followed is route.file is not None
-    assert lab.filter(reload={"enabled": False}).followed is None
+    assert route.watched_file is route.file is not None
+    assert lab.filter(reload={"enabled": False}).watched_file is None
 
 
 def test_bindings_and_the_last_good_overlay_outlive_a_config_reload(lab: Lab) -> None:
@@ -287,27 +287,27 @@ def test_a_model_is_shown_by_its_name(lab: Lab, target: str, said: str) -> None:
 
 def test_without_a_valid_overlay_it_refuses_to_start_or_starts_unready(lab: Lab) -> None:
     lab.overlay.write_bytes(b"{")
-    with pytest.raises(Unusable, match="malformed_json"):
+    with pytest.raises(FilterConfigError, match="malformed_json"):
         lab.filter()
-    with pytest.raises(Unusable, match="malformed_json"):
+    with pytest.raises(FilterConfigError, match="malformed_json"):
         lab.filter()
     lab.write()
-    with pytest.raises(Unusable, match="scope_mismatch, another gateway's"):
+    with pytest.raises(FilterConfigError, match="scope_mismatch, another gateway's"):
         lab.filter(expected_overlay_scope={"gateway": "edge-eu-west"})
     lab.overlay.write_bytes(b"{")
     route = lab.filter(start_unready=True)
     assert code(lab.ask(route)[1]) == "no_overlay"
     lab.write()
     assert route.file is not None
-    route.file.look(lab.bench.clock.wall())
+    route.file.reload(lab.bench.clock.wall())
     assert lab.ask(route)[1] is None
 
 
 def test_a_short_secret_and_a_hop_nobody_defined_are_refused(lab: Lab) -> None:
     lab.secret.write_bytes(b"short")
-    with pytest.raises(Unusable, match="16 bytes"):
+    with pytest.raises(FilterConfigError, match="16 bytes"):
         lab.filter()
-    with pytest.raises(Unusable, match="no cluster 'x'"):
+    with pytest.raises(FilterConfigError, match="no cluster 'x'"):
         lab.filter(affinity=None, provider_hop_clusters=["x"])
 
 
@@ -336,7 +336,7 @@ def test_one_configuration_names_several_gateways() -> None:
     scope = {"network": "${NETWORK}", "gateway": "${GATEWAY}", "local_site": "${SITE:-here}"}
     given = {"overlay_file": "/o", "expected_overlay_scope": scope}
     found = GridRoute.config.model_validate(
-        given, context=Surroundings({"GATEWAY": "edge-1"})
+        given, context=LoadContext({"GATEWAY": "edge-1"})
     ).expected_overlay_scope
     assert found is not None
     assert (found.network, found.gateway, found.local_site) == ("${NETWORK}", "edge-1", "here")
@@ -346,7 +346,7 @@ def test_one_configuration_names_several_gateways() -> None:
 def test_a_gateway_without_a_name_expects_no_overlay_rather_than_any(gateway: str) -> None:
     given = {"overlay_file": "/o", "expected_overlay_scope": {"gateway": gateway}}
     with pytest.raises(ValidationError, match=r"not set|nobody's name"):
-        GridRoute.config.model_validate(given, context=Surroundings())
+        GridRoute.config.model_validate(given, context=LoadContext())
 
 
 def test_static_candidates_are_tried_in_the_order_they_are_written() -> None:

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from edge.chain import Reply
 from edge.filters.grid_route.filter import GridRoute
-from edge.filters.grid_route.targets import Known
-from edge.overlay_reload import heard
+from edge.filters.grid_route.targets import TargetCache
+from edge.overlay_reload import count_reload
 from tests.edge.filters.grid_route.test_filter import REFUSED, Lab
 from tests.kit.overlays import candidate
 
@@ -42,7 +42,7 @@ class Side:
 
     def live(self, event: tuple[object, ...]) -> object:
         if self.forgets:
-            self.route.routing._known = Known()
+            self.route.routing._known = TargetCache()
         match event:
             case "wait", float(seconds):
                 self.lab.bench.clock.at += seconds
@@ -60,7 +60,7 @@ class Side:
                 self.lab.write(world, revision=self.revision)
                 file = self.route.file
                 assert file is not None
-                heard(self.lab.bench.metrics, file, file.look(self.lab.bench.clock.wall()))
+                count_reload(self.lab.bench.metrics, file, file.reload(self.lab.bench.clock.wall()))
             case "ask", session, str(model), int(failures):
                 return self._ask(session if isinstance(session, str) else None, model, failures)
             case _:
