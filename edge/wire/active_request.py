@@ -7,71 +7,22 @@ Either phase can end the request with a local response.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from edge.wire.chunks import LAST_CHUNK, chunk_payloads
-from edge.wire.encoder import CONTINUE, chunk, reply_head
-from edge.wire.faults import End, LocalFault, RemoteFault
+from edge.wire.encoder import CONTINUE
+from edge.wire.faults import LocalFault
 from edge.wire.forwarder import Forwarder
-from edge.wire.framing import BodyFraming
-from edge.wire.messages import Reply, Response
-from edge.wire.request_parser import IncomingRequest
-from edge.wire.sse import error_event, is_event_stream
+from edge.wire.messages import Response
+from edge.wire.response_writer import ResponseWriter
 from edge.wire.timer_wheel import NEVER
-
-if TYPE_CHECKING:
-    from edge.wire.downstream import DownstreamConnection
-
-# On Python 3.11 an Enum member lookup costs as much as a call.
-_COMPLETE: Final = End.COMPLETE
-_LENGTH: Final = BodyFraming.LENGTH
-_HEAD: Final = BodyFraming.HEAD
-
-_TAIL_BYTES: Final = 1024
-"""Kept from each of the last two response pieces; a usage event takes about 300 bytes."""
 
 TOO_LARGE: Final = LocalFault(413, "request_too_large", "The request body is larger than allowed.")
 
 
-class ActiveRequest:
-    """The response side of one request. `wants_body` is set while the request body is awaited."""
+class ActiveRequest(ResponseWriter):
+    """The request that a client connection is serving."""
 
-    __slots__ = (
-        "_chunked",
-        "_downstream",
-        "_ended",
-        "_ends_by_close",
-        "_forwarder",
-        "_keep_alive",
-        "_last",
-        "_last_framed",
-        "_limit",
-        "_out",
-        "_previous",
-        "_previous_framed",
-        "_sent",
-        "_streams_events",
-        "handler",
-        "request",
-        "wants_body",
-    )
-
-    def __init__(self, downstream: DownstreamConnection, request: IncomingRequest) -> None:
-        self._downstream = downstream
-        self.request = request
-        self.handler = downstream.listener.service.open(request, downstream.peer)
-        self._out: list[bytes] = []
-        self._forwarder: Forwarder | None = None
-        self.wants_body = self._chunked = self._ends_by_close = False
-        self._keep_alive = self._streams_events = self._ended = False
-        self._previous = self._last = b""
-        self._previous_framed = self._last_framed = False
-        self._sent = self._limit = 0
-
-    @property
-    def paused(self) -> bool:
-        """Whether the client is reading too slowly."""
-        return self._downstream.paused
+    __slots__ = ()
 
     def begin(self) -> None:
         """Run the head phase, and the body phase too if the body is complete."""
@@ -104,153 +55,6 @@ class ActiveRequest:
         """Reject the request while its body is being read."""
         self.respond(self.handler.refuse(fault))
 
-    def respond(self, response: Response) -> None:
-        """Write a complete local response."""
-        self.wants_body = False
-        self._forwarder = None
-        engine = self._downstream.listener.engine
-        fields = [(b"date", engine.date()), *response.fields]
-        reply = Reply(response.status, fields, local=True)
-        self.handler.on_reply(reply)
-        self._keep_alive = not response.close and self._downstream.can_keep_alive(self.request)
-        bodiless = reply.status in (204, 304)
-        framing = b"" if bodiless else b"content-length: %d\r\n" % len(response.body)
-        self._out = reply_head(reply, framing + self._connection_line())
-        if response.body and self.request.method != b"HEAD" and not bodiless:
-            self._out.append(response.body)
-            self._sent = len(response.body)
-        self._flush()
-        self._finish(_COMPLETE)
-
-    def cancel(self, end: End) -> None:
-        """Cancel the request because the client left or is being disconnected."""
-        if self._forwarder is not None:
-            self._forwarder.cancel()
-        self._keep_alive = False
-        self._finish(end)
-
-    def on_internal_error(self) -> None:
-        """Abort the client connection after a bug in the gateway."""
-        self._downstream.abort()
-
-    def pause(self) -> None:
-        """Stop reading from the upstream while the client is slow."""
-        if self._forwarder is not None:
-            self._forwarder.pause()
-
-    def resume(self) -> None:
-        """Resume reading from the upstream."""
-        if self._forwarder is not None:
-            self._forwarder.resume()
-
-    # Called by the forwarder.
-
-    def begin_reply(self, reply: Reply, until: BodyFraming | None, length: bytes | None) -> None:
-        """Run the reply filters and queue the response head for the next write."""
-        self.handler.on_reply(reply)
-        request = self.request
-        self._keep_alive = self._downstream.can_keep_alive(request)
-        if until is _LENGTH or (until is _HEAD and length is not None and reply.status != 204):
-            framing = b"content-length: %b\r\n" % (length or b"0")
-        elif until is _HEAD:
-            framing = b""
-        else:
-            framing = self._begin_open_ended(reply)
-        if not self._keep_alive or not request.minor:
-            framing += self._connection_line()
-        self._out = reply_head(reply, framing)
-
-    def stream(self, pieces: list[bytes]) -> None:
-        """Write body data immediately, with the head if it is still queued."""
-        out = self._out
-        if pieces:
-            piece = pieces[0] if len(pieces) == 1 else b"".join(pieces)
-            self._track(piece)
-            if self._chunked:
-                piece = b"%x\r\n%b\r\n" % (len(piece), piece)
-            if not out:
-                self._downstream.write(piece)
-                return
-            out.append(piece)
-        self._flush()
-
-    def forward_chunks(self, chunks: bytes, data_bytes: int) -> None:
-        """Forward complete upstream chunks that carry *data_bytes* of payload."""
-        if not self._chunked:
-            self.stream(chunk_payloads(chunks))
-            return
-        self._track_chunks(chunks, data_bytes)
-        if self._out:
-            self._out.append(chunks)
-            self._flush()
-        else:
-            self._downstream.write(chunks)
-
-    def end_chunks(self, chunks: bytes, data_bytes: int) -> None:
-        """Forward chunks that include the final one, and finish the request."""
-        if not self._chunked:
-            self.end_reply(chunk_payloads(chunks))
-            return
-        if data_bytes:
-            self._track_chunks(chunks, data_bytes)
-        self._out.append(chunks)
-        self._flush()
-        self._finish(_COMPLETE)
-
-    def end_reply(self, pieces: list[bytes]) -> None:
-        """Write the last body data and finish the request."""
-        out = self._out
-        for piece in pieces:
-            self._track(piece)
-        if self._chunked:
-            if pieces:
-                out.append(chunk(b"".join(pieces)))
-            out.append(LAST_CHUNK)
-        else:
-            out += pieces
-        if out:
-            self._downstream.write(out[0] if len(out) == 1 else b"".join(out))
-        self._finish(_COMPLETE)
-
-    def _track(self, piece: bytes) -> None:
-        """Count a piece of the body and keep its tail."""
-        if not self._sent and self._streams_events:
-            self.handler.on_first_event()
-        self._sent += len(piece)
-        self._previous, self._previous_framed = self._last, self._last_framed
-        self._last, self._last_framed = piece if len(piece) <= _TAIL_BYTES else piece[-_TAIL_BYTES:], False
-
-    def _track_chunks(self, chunks: bytes, data_bytes: int) -> None:
-        """Count framed chunks and keep their tail, decoding it only when needed."""
-        if len(chunks) > _TAIL_BYTES:
-            self._track(b"".join(chunk_payloads(chunks)))
-            return
-        if not self._sent and self._streams_events:
-            self.handler.on_first_event()
-        self._sent += data_bytes
-        self._previous, self._previous_framed = self._last, self._last_framed
-        self._last, self._last_framed = chunks, True
-
-    def break_reply(self, fault: RemoteFault) -> None:
-        """End a response whose upstream failed midway, so that the client sees it as incomplete."""
-        response = self.handler.on_failed(fault)
-        event = (
-            error_event(response.body, _payload(self._last, self._last_framed))
-            if self._streams_events
-            else b""
-        )
-        if event and self.request.method != b"HEAD":
-            self._out.append(chunk(event) if self._chunked else event)
-        self._flush()
-        self._keep_alive = False
-        self._finish(End.UPSTREAM_BROKE, reset=self._ends_by_close and not event)
-
-    def _flush(self) -> None:
-        """Write the queued output with one system call."""
-        out, self._out = self._out, []
-        if out:
-            self._downstream.write(b"".join(out))
-
     def _proceed(self) -> None:
         outcome = self.handler.on_body()
         if isinstance(outcome, Response):
@@ -258,33 +62,6 @@ class ActiveRequest:
             return
         downstream = self._downstream
         downstream.deadline = NEVER  # upstream timeouts apply from here
-        forwarder = self._forwarder = Forwarder(self, downstream.listener.engine, outcome)
+        listener = downstream.listener
+        forwarder = self._forwarder = Forwarder(self, listener.dispatcher.wheel, listener.connector, outcome)
         forwarder.attempt()
-
-    def _begin_open_ended(self, reply: Reply) -> bytes:
-        """Frame a body of unknown length: chunked, or close-delimited for HTTP/1.0."""
-        self._chunked = self.request.minor > 0
-        self._ends_by_close = not self._chunked
-        self._keep_alive = self._keep_alive and self._chunked
-        self._streams_events = is_event_stream(reply.get(b"content-type"))
-        return b"transfer-encoding: chunked\r\n" if self._chunked else b""
-
-    def _connection_line(self) -> bytes:
-        if not self._keep_alive:
-            return b"connection: close\r\n"
-        return b"" if self.request.minor else b"connection: keep-alive\r\n"
-
-    def _finish(self, end: End, *, reset: bool = False) -> None:
-        if self._ended:
-            return
-        self._ended = True
-        self._forwarder = None
-        tail = _payload(self._last, self._last_framed)
-        if self._previous:
-            tail = _payload(self._previous, self._previous_framed) + tail
-        self.handler.on_end(end, self._sent, tail)
-        self._downstream.on_request_done(keep=self._keep_alive, reset=reset)
-
-
-def _payload(piece: bytes, is_framed: bool) -> bytes:
-    return b"".join(chunk_payloads(piece)) if is_framed else piece

@@ -11,19 +11,17 @@ Pipelined requests are served in order. Reading pauses while one is waiting.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, cast
+import ssl
+from typing import Final, Protocol, cast
 
 from edge.wire.active_request import ActiveRequest
+from edge.wire.client_connection import ClientConnection, ListenerContext
 from edge.wire.encoder import reply_head
 from edge.wire.faults import End, LocalFault
-from edge.wire.handler import Peer
 from edge.wire.messages import Reply
 from edge.wire.request_parser import SCRATCH, IncomingRequest, RequestParser
-from edge.wire.timer_wheel import NEVER, Timer
+from edge.wire.timer_wheel import NEVER
 from edge.wire.transports import DirectReadProtocol, peer_of, reset_on_close
-
-if TYPE_CHECKING:
-    from edge.wire.listener import Listener
 
 HEAD_TIMEOUT: Final = LocalFault(408, "request_timeout", "The request headers did not arrive in time.")
 BODY_TIMEOUT: Final = LocalFault(408, "request_timeout", "The request body did not arrive in time.")
@@ -35,7 +33,14 @@ _MAX_LINGER_BYTES: Final = 1024 * 1024
 """Input discarded while closing. A peer that sends more is not waiting for the response."""
 
 
-class DownstreamConnection(asyncio.Protocol, Timer):
+class ConnectionTracker(Protocol):
+    """Counts open connections, and rejects a new one by returning False."""
+
+    def add_connection(self, connection: DownstreamConnection, tls: ssl.SSLObject | None) -> bool: ...
+    def remove_connection(self, connection: DownstreamConnection) -> None: ...
+
+
+class DownstreamConnection(asyncio.Protocol, ClientConnection):
     """The asyncio protocol of a client connection. With `is_over_limit`, its requests get 503."""
 
     __slots__ = (
@@ -49,19 +54,15 @@ class DownstreamConnection(asyncio.Protocol, Timer):
         "_reading_paused",
         "_served",
         "_timing_head",
+        "_tracker",
         "_transport",
         "is_over_limit",
-        "listener",
-        "paused",
-        "peer",
     )
 
-    def __init__(self, listener: Listener) -> None:
-        Timer.__init__(self)
-        self.listener = listener
-        self.paused = False
+    def __init__(self, listener: ListenerContext, tracker: ConnectionTracker) -> None:
+        ClientConnection.__init__(self, listener)
+        self._tracker = tracker
         self.is_over_limit = False
-        self.peer = Peer("")
         self._parser = RequestParser(listener.limits)
         self._active: ActiveRequest | None = None
         self._transport: asyncio.Transport | None = None
@@ -79,13 +80,13 @@ class DownstreamConnection(asyncio.Protocol, Timer):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # always true for a stream connection
         self.peer = peer_of(self._transport)
-        if self.listener.add_connection(self, transport.get_extra_info("ssl_object")):
+        if self._tracker.add_connection(self, transport.get_extra_info("ssl_object")):
             self._arm(self.listener.limits.keepalive_s)
         else:
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
-        self.listener.engine.reads += 1
+        self.listener.dispatcher.reads += 1
         if self._closing:
             self._discard(len(data))
             return
@@ -121,8 +122,8 @@ class DownstreamConnection(asyncio.Protocol, Timer):
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
         self._client_gone()
         self._parser.close()
-        self.listener.engine.wheel.cancel(self)
-        self.listener.remove_connection(self)
+        self.listener.dispatcher.wheel.cancel(self)
+        self._tracker.remove_connection(self)
         self._transport = None
 
     def pause_writing(self) -> None:
@@ -211,7 +212,7 @@ class DownstreamConnection(asyncio.Protocol, Timer):
             self._await_head()
         else:
             self._timing_head = False
-            self.listener.engine.wheel.arm(self, self._idle_s)
+            self.listener.dispatcher.wheel.arm(self, self._idle_s)
 
     # Called by the listener.
 
@@ -220,7 +221,7 @@ class DownstreamConnection(asyncio.Protocol, Timer):
         if self._closing and not self.buffered:
             self._arm(_TLS_CLOSE_S)
         elif self.is_idle:
-            left_s = self.deadline - self.listener.engine.wheel.now
+            left_s = self.deadline - self.listener.dispatcher.wheel.now
             self._arm(max(0.0, left_s - keepalive_s + self.listener.limits.keepalive_s))
 
     def abort(self) -> None:
@@ -268,7 +269,7 @@ class DownstreamConnection(asyncio.Protocol, Timer):
             active.begin()
             if active.wants_body:
                 self._pause_reading(pause=False)
-                self._body_deadline = listener.engine.wheel.now + listener.limits.body_s
+                self._body_deadline = listener.dispatcher.wheel.now + listener.limits.body_s
                 self._await_body()
 
     def _await_head(self) -> None:
@@ -289,7 +290,7 @@ class DownstreamConnection(asyncio.Protocol, Timer):
     def _await_body(self) -> None:
         active = self._active
         if active is not None and active.wants_body:
-            wheel = self.listener.engine.wheel
+            wheel = self.listener.dispatcher.wheel
             wheel.arm(self, min(self.listener.limits.body_idle_s, self._body_deadline - wheel.now))
 
     def _on_idle_timeout(self) -> None:
@@ -302,7 +303,9 @@ class DownstreamConnection(asyncio.Protocol, Timer):
     def _refuse(self, fault: LocalFault) -> None:
         """Send an error without running the request filters, and close the connection."""
         response = self.listener.service.refuse(fault, self.peer)
-        reply = Reply(response.status, [(b"date", self.listener.engine.date()), *response.fields], local=True)
+        reply = Reply(
+            response.status, [(b"date", self.listener.dispatcher.date()), *response.fields], local=True
+        )
         framing = b"content-length: %d\r\nconnection: close\r\n" % len(response.body)
         self.write(b"".join([*reply_head(reply, framing), response.body]))
         self._close(linger=True)
@@ -347,4 +350,4 @@ class DownstreamConnection(asyncio.Protocol, Timer):
             self._transport.resume_reading()
 
     def _arm(self, in_s: float) -> None:
-        self.listener.engine.wheel.arm(self, in_s)
+        self.listener.dispatcher.wheel.arm(self, in_s)

@@ -8,17 +8,16 @@ within `caps.attempts` and `timeouts.attempts_s`. Afterwards there is one retry 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from edge.wire.connector import Connector
 from edge.wire.encoder import request_head
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.messages import Response
 from edge.wire.pool import Cluster, Endpoint
+from edge.wire.response_writer import ResponseWriter
+from edge.wire.timer_wheel import TimerWheel
 from edge.wire.upstream import UpstreamConnection, UpstreamRequest
-
-if TYPE_CHECKING:
-    from edge.wire.active_request import ActiveRequest
-    from edge.wire.engine import Engine
 
 _SAFE: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 
@@ -32,23 +31,27 @@ class Forwarder(UpstreamRequest):
     __slots__ = (
         "_attempts",
         "_cluster",
+        "_connector",
         "_dial",
         "_endpoint",
-        "_engine",
         "_max_attempts",
         "_replying",
         "_started_at",
         "_tried",
         "_upstream",
+        "_wheel",
         "_writer",
         "may_have_sent",
     )
 
-    def __init__(self, writer: ActiveRequest, engine: Engine, cluster: Cluster) -> None:
+    def __init__(
+        self, writer: ResponseWriter, wheel: TimerWheel, connector: Connector, cluster: Cluster
+    ) -> None:
         self._writer = writer
-        self._engine = engine
+        self._wheel = wheel
+        self._connector = connector
         self._cluster = cluster
-        self._started_at = engine.wheel.now
+        self._started_at = wheel.now
         self._endpoint: Endpoint | None = None
         self._upstream: UpstreamConnection | None = None
         self._dial: asyncio.Task[None] | None = None
@@ -71,7 +74,7 @@ class Forwarder(UpstreamRequest):
             self._send(choice)
         elif type(choice) is Endpoint:
             self._endpoint = choice
-            self._dial = self._engine.dial(cluster, choice, self)
+            self._dial = self._connector.dial(cluster, choice, self)
         elif isinstance(choice, Cause):
             self._give_up(last or choice)
 
@@ -171,7 +174,7 @@ class Forwarder(UpstreamRequest):
     def on_timeout(self) -> None:
         """Fail with the total, idle or first-byte timeout."""
         total_s = self._cluster.timeouts.total_s
-        if total_s is not None and self._engine.wheel.now >= self._started_at + total_s:
+        if total_s is not None and self._wheel.now >= self._started_at + total_s:
             self._fail(Cause.TOTAL_TIMEOUT)
         else:
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
@@ -184,7 +187,7 @@ class Forwarder(UpstreamRequest):
         self._arm(upstream, cluster.timeouts.first_byte_s)
 
     def _arm(self, upstream: UpstreamConnection, in_s: float) -> None:
-        wheel, total_s = self._engine.wheel, self._cluster.timeouts.total_s
+        wheel, total_s = self._wheel, self._cluster.timeouts.total_s
         if total_s is not None:
             in_s = min(in_s, self._started_at + total_s - wheel.now)
         wheel.arm(upstream, in_s)
@@ -249,7 +252,7 @@ class Forwarder(UpstreamRequest):
                 self._cluster.tell(endpoint, ok=ok)
 
     def _is_exhausted(self) -> bool:
-        late = self._engine.wheel.now - self._started_at > self._cluster.timeouts.attempts_s
+        late = self._wheel.now - self._started_at > self._cluster.timeouts.attempts_s
         return late or self._attempts >= _MAX_ATTEMPTS
 
     def _name(self) -> str | None:

@@ -7,41 +7,41 @@ import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from edge.wire.client_connection import ListenerContext
+from edge.wire.connector import Connector
+from edge.wire.dispatcher import Dispatcher
 from edge.wire.downstream import DownstreamConnection
 from edge.wire.handler import Service
 from edge.wire.limits import Limits
 from edge.wire.tls_transport import TlsTransport, as_protocol
 from edge.wire.transports import close_and_accept_backlog
 
-if TYPE_CHECKING:
-    from edge.wire.engine import Engine
-
 _MAX_EXCESS_CONNECTIONS: Final = 64
 """Connections over max_connections that still get a 503. Further ones are closed, to save memory."""
 
 
-class Listener:
-    """Accept and track the client connections of one address."""
+class Listener(ListenerContext):
+    """Accept and track the client connections of one address. `close` removes it from *registry*."""
 
     def __init__(
         self,
-        engine: Engine,
+        dispatcher: Dispatcher,
+        connector: Connector,
+        registry: set[Listener],
         service: Service,
         limits: Limits,
         max_connections: int | None = None,
         verify_session: Callable[[ssl.SSLObject], bool] | None = None,
     ) -> None:
-        self.engine = engine
-        self.service = service
-        self.limits = limits
+        super().__init__(dispatcher, connector, service, limits)
+        self._registry = registry
         self.max_connections = max_connections
         self._verify_session = verify_session
         self.protocol_factory: Callable[[], asyncio.BaseProtocol] = self.accept
         self.server: asyncio.Server | None = None
         self.connections: set[DownstreamConnection] = set()
-        self.draining = False
         self._handshaking: set[TlsTransport] = set()
         self._drained: asyncio.Event = asyncio.Event()
 
@@ -54,11 +54,13 @@ class Listener:
 
     def accept(self) -> DownstreamConnection:
         """Create the protocol for a new plaintext connection."""
-        return DownstreamConnection(self)
+        return DownstreamConnection(listener=self, tracker=self)
 
     def accept_secure(self, tls: ssl.SSLContext) -> asyncio.BaseProtocol:
         """Create the protocol for a new TLS connection, which is counted after its handshake."""
-        secure = TlsTransport(DownstreamConnection(self), tls, self.engine.wheel, self._on_handshake)
+        secure = TlsTransport(
+            DownstreamConnection(listener=self, tracker=self), tls, self.dispatcher.wheel, self._on_handshake
+        )
         self._handshaking.add(secure)
         return as_protocol(secure)
 
@@ -90,7 +92,7 @@ class Listener:
         for sock in close_and_accept_backlog(self.server):
             sock.settimeout(0)
             with suppress(OSError):  # the client has already left
-                await self.engine.loop.connect_accepted_socket(self.protocol_factory, sock)
+                await self.dispatcher.loop.connect_accepted_socket(self.protocol_factory, sock)
 
     async def drain(self, within_s: float) -> int:
         """Drain gracefully for up to *within_s*, and return the number of requests aborted after that.
@@ -128,7 +130,7 @@ class Listener:
 
     def close(self) -> None:
         """Close the socket and abort every connection."""
-        self.engine.listeners.discard(self)
+        self._registry.discard(self)
         self.draining = True
         if self.server is not None:
             self.server.close()

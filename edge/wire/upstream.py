@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
+from edge.wire.dispatcher import Dispatcher
 from edge.wire.faults import Cause
 from edge.wire.pool import Cluster, Endpoint
 from edge.wire.request_parser import SCRATCH, SCRATCH_BYTES
@@ -14,14 +15,23 @@ from edge.wire.response_parser import ResponseParser
 from edge.wire.timer_wheel import NEVER, Timer
 from edge.wire.transports import readable_poll
 
-if TYPE_CHECKING:
-    from edge.wire.engine import Engine
-
 
 class UpstreamRequest:
     """A request in flight upstream. A base class, not a Protocol, so that mypyc calls it directly."""
 
     __slots__ = ()
+
+    def cancel(self) -> None:
+        """Abort the request."""
+        raise NotImplementedError
+
+    def pause(self) -> None:
+        """Stop reading the response."""
+        raise NotImplementedError
+
+    def resume(self) -> None:
+        """Resume reading the response."""
+        raise NotImplementedError
 
     def on_data(self) -> None:
         """Handle newly parsed response data."""
@@ -37,12 +47,16 @@ class UpstreamRequest:
 
 
 class UpstreamConnection(asyncio.Protocol, Timer):
-    """The asyncio protocol of an upstream connection. `used` means that it has been pooled before."""
+    """The asyncio protocol of an upstream connection. `used` means that it has been pooled before.
+
+    It is a member of *registry* while it is open.
+    """
 
     __slots__ = (
-        "_engine",
+        "_dispatcher",
         "_has_more",
         "_is_large",
+        "_registry",
         "_unread",
         "active_request",
         "cluster",
@@ -52,9 +66,12 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         "used",
     )
 
-    def __init__(self, engine: Engine, cluster: Cluster, endpoint: Endpoint) -> None:
+    def __init__(
+        self, dispatcher: Dispatcher, registry: set[UpstreamConnection], cluster: Cluster, endpoint: Endpoint
+    ) -> None:
         Timer.__init__(self)
-        self._engine = engine
+        self._dispatcher = dispatcher
+        self._registry = registry
         self.endpoint = endpoint
         self._is_large = self._has_more = False
         self._unread: Callable[[int], object] | None = None
@@ -96,7 +113,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         self.active_request = None
         if not cluster.give_back(self.endpoint, self):
             return False
-        wheel = self._engine.wheel
+        wheel = self._dispatcher.wheel
         self.used = True
         wheel.arm(self, cluster.caps.idle_s)
         return True
@@ -132,14 +149,14 @@ class UpstreamConnection(asyncio.Protocol, Timer):
     def close(self) -> None:
         """Abort the connection without notifying its request."""
         self.active_request = None
-        self._engine.wheel.cancel(self)
+        self._dispatcher.wheel.cancel(self)
         self.reader.close()
         if self.transport is not None:
             self.transport.abort()
 
     def abandon(self) -> None:
         """Clean up after a cancelled dial. If it had just succeeded, uvloop closes without a callback."""
-        self._engine.upstreams.discard(self)
+        self._registry.discard(self)
         self.close()
 
     def pause(self) -> None:
@@ -155,10 +172,10 @@ class UpstreamConnection(asyncio.Protocol, Timer):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)  # always true for a stream connection
-        self._engine.upstreams.add(self)
+        self._registry.add(self)
 
     def data_received(self, data: bytes) -> None:
-        self._engine.reads += 1
+        self._dispatcher.reads += 1
         while len(data) > SCRATCH_BYTES:  # the parser's limits assume reads of at most this size
             self._has_more = True
             self._feed(data[:SCRATCH_BYTES])
@@ -192,7 +209,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._engine.upstreams.discard(self)
+        self._registry.discard(self)
         active_request = self.active_request
         if active_request is None:
             self._evict()

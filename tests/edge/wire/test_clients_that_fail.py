@@ -54,7 +54,7 @@ async def test_the_upstream_is_aborted_in_the_same_turn_of_the_loop() -> None:
         await eventually(lambda: len(upstream.received) == 1, "the request upstream")
         (connection,) = edge.listener.connections
         connection.eof_received()
-        (leading,) = edge.engine.upstreams
+        (leading,) = edge.engine.connector.upstreams
         assert leading.transport is not None
         assert leading.transport.is_closing()
 
@@ -327,7 +327,7 @@ async def test_a_storm_of_leaving_clients_leaves_nothing_behind() -> None:
         for _ in range(4):
             await asyncio.gather(*(visit(edge, n) for n in range(60)))
         await eventually(lambda: not edge.listener.connections, "clients gone")
-        await eventually(lambda: not edge.engine.upstreams, "upstreams gone")
+        await eventually(lambda: not edge.engine.connector.upstreams, "upstreams gone")
         await eventually(lambda: len(asyncio.all_tasks()) <= tasks, "tasks gone")
         assert await _left(edge) == (0, 0, 0)
         assert len(edge.engine.wheel) == 0

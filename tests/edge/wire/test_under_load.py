@@ -172,9 +172,9 @@ async def test_not_one_wrong_byte(tmp_path: Path) -> None:
         assert set(seen) <= {"e 200", "s 200", "b 200", "r 502", "left"}
         assert len(seen) == 5
         edge.service.exchanges.clear()
-        for upstream in tuple(edge.engine.upstreams):
+        for upstream in tuple(edge.engine.connector.upstreams):
             assert upstream.active_request is None
-        await eventually(lambda: not edge.engine.upstreams, "idle upstreams aged out")
+        await eventually(lambda: not edge.engine.connector.upstreams, "idle upstreams aged out")
         await eventually(lambda: len(edge.engine.wheel) == 0, "timers gone")
         await eventually(lambda: _held()[0] <= tasks, "tasks gone")
         await eventually(lambda: _held()[1] <= files, "files closed")

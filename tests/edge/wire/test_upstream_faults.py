@@ -110,7 +110,7 @@ async def test_bytes_on_an_idle_connection_end_it() -> None:
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.exchange(get())
         await wires[0].send(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nevil")
-        await eventually(lambda: not edge.engine.upstreams, "the connection ended")
+        await eventually(lambda: not edge.engine.connector.upstreams, "the connection ended")
         assert (await raw.exchange(get())).body == b"ok"
     assert upstream.opened == 2
 
@@ -139,7 +139,7 @@ async def test_an_early_answer_while_the_body_is_sent_is_passed_on_and_the_conne
     async with server, gateway(cluster(server.sockets[0].getsockname()[1])) as edge, client(edge.port) as raw:
         reply = await raw.exchange(post(b"x" * 8_000_000))
         assert (reply.status, reply.body) == (413, b"big")
-        await eventually(lambda: not edge.engine.upstreams, "the connection ended")
+        await eventually(lambda: not edge.engine.connector.upstreams, "the connection ended")
         started.set()
 
 
@@ -187,7 +187,7 @@ async def test_a_closed_idle_connection_is_noticed_and_a_post_goes_out_on_a_new_
 
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         for n in range(1, 4):
-            await eventually(lambda: not edge.engine.upstreams, "the idle connection ended")
+            await eventually(lambda: not edge.engine.connector.upstreams, "the idle connection ended")
             assert (await raw.exchange(post(b"x"))).status == 200
             assert upstream.opened == n
 
@@ -299,7 +299,7 @@ async def test_what_follows_a_reply_in_a_long_read_answers_nobody() -> None:
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.send(post(b"1") + post(b"2"))
         await eventually(lambda: len(upstream.received) == 1, "the first request is there")
-        (connection,) = edge.engine.upstreams
+        (connection,) = edge.engine.connector.upstreams
         connection.data_received(whole + forged)
         assert (await raw.reply()).body == b"a" * size
         assert (await raw.reply()).body == b"true"

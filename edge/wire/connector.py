@@ -1,0 +1,157 @@
+"""Open upstream connections: DNS, TCP and TLS, under the connect timeout."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import ssl
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final, Protocol
+
+from edge.wire.dispatcher import Dispatcher
+from edge.wire.dns import DnsResolver
+from edge.wire.faults import Cause
+from edge.wire.pool import Cluster, Endpoint, UpstreamTls
+from edge.wire.tls_transport import TlsTransport, as_protocol
+from edge.wire.transports import describe_error
+from edge.wire.upstream import UpstreamConnection
+
+log = logging.getLogger("edge.wire.engine")
+
+_LOG_INTERVAL_S: Final = 10.0
+"""Minimum interval between log lines about one unreachable endpoint."""
+
+_LOCAL_ERRNOS: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
+"""Local shortages of descriptors or memory, which do not count as upstream failures."""
+
+
+class ConnectCallbacks(Protocol):
+    """Receives the outcome of a connection attempt."""
+
+    def on_connected(self, upstream: UpstreamConnection) -> None:
+        """Use the new connection, whose TLS handshake is complete."""
+
+    def on_connect_failed(self, cause: Cause) -> None:
+        """Handle a failed connection attempt; nothing was sent."""
+
+    def on_internal_error(self) -> None:
+        """Abort the request after a connection callback raised."""
+
+
+class Connector:
+    """Run connection attempts in *group*. `upstreams` holds all open connections, including idle ones."""
+
+    def __init__(self, dispatcher: Dispatcher, group: asyncio.TaskGroup) -> None:
+        self.upstreams: set[UpstreamConnection] = set()
+        self._dispatcher = dispatcher
+        self._group = group
+        self._dials: set[asyncio.Task[None]] = set()
+        self._resolver = DnsResolver()
+
+    def close(self) -> None:
+        """Close all connections and cancel the attempts in progress."""
+        for upstream in tuple(self.upstreams):
+            upstream.close()
+        for dial in self._dials:
+            dial.cancel()
+
+    def dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> asyncio.Task[None]:
+        """Start connecting. *callbacks* receives the outcome unless the task is cancelled."""
+        task = self._group.create_task(self._dial(cluster, endpoint, callbacks))
+        self._dials.add(task)
+        task.add_done_callback(self._dials.discard)
+        return task
+
+    async def _dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> None:
+        outcome = await self._try_connect(cluster, endpoint)
+        try:
+            if isinstance(outcome, UpstreamConnection):
+                callbacks.on_connected(outcome)
+            else:
+                callbacks.on_connect_failed(outcome)
+        except Exception:  # a bug in one request must not cancel the whole task group
+            log.exception("a request's handling failed after a dial")
+            callbacks.on_internal_error()
+
+    async def _try_connect(self, cluster: Cluster, endpoint: Endpoint) -> UpstreamConnection | Cause:
+        try:
+            upstream = await self._connect(cluster, endpoint)
+        except (OSError, ValueError) as error:
+            endpoint.last_error = describe_error(error)
+            if self._dispatcher.now() - endpoint.logged_at >= _LOG_INTERVAL_S:
+                endpoint.logged_at = self._dispatcher.now()
+                facts = {"cluster": cluster.name, "upstream": str(endpoint), "reason": endpoint.last_error}
+                log.warning("cannot connect", extra=facts)
+            return _cause(error)
+        except Exception:  # a bug in one request must not cancel the whole task group
+            log.exception("a connection could not be tried")
+            return Cause.REFUSED
+        endpoint.last_error = ""
+        return upstream
+
+    async def _connect(self, cluster: Cluster, endpoint: Endpoint) -> UpstreamConnection:
+        tls, upstream = cluster.tls, UpstreamConnection(self._dispatcher, self.upstreams, cluster, endpoint)
+        began_at = time.monotonic()  # the loop's clock is cached within an iteration
+        try:
+            async with asyncio.timeout(cluster.timeouts.connect_s):
+                if tls is None:
+                    await self._connect_tcp(endpoint, lambda: upstream)
+                else:
+                    await self._connect_secure(upstream, tls)
+        except BaseException:
+            upstream.abandon()
+            raise
+        if cluster.connected is not None:
+            cluster.connected(time.monotonic() - began_at)
+        return upstream
+
+    async def _connect_tcp(self, endpoint: Endpoint, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
+        """Connect to the first address that accepts. Raises OSError."""
+        *others, last = await self._resolver.addresses(endpoint.host)
+        for address in others:
+            with suppress(OSError):
+                await self._dispatcher.loop.create_connection(protocol, address, endpoint.port)
+                return
+        await self._dispatcher.loop.create_connection(protocol, last, endpoint.port)
+
+    async def _connect_secure(self, upstream: UpstreamConnection, tls: UpstreamTls) -> None:
+        handshake: asyncio.Future[None] = self._dispatcher.loop.create_future()
+        secure = TlsTransport(
+            upstream,
+            tls.context(),
+            self._dispatcher.wheel,
+            partial(_resolve_handshake, handshake),
+            tls.server_name,
+        )
+        try:
+            await self._connect_tcp(upstream.endpoint, lambda: as_protocol(secure))
+            await handshake
+        except BaseException:
+            if handshake.cancel() or handshake.cancelled():  # otherwise it closes itself with an alert
+                secure.abort()
+            raise
+
+
+def _cause(error: Exception) -> Cause:
+    match error:
+        case TimeoutError():
+            return Cause.CONNECT_TIMEOUT
+        case ssl.SSLError():
+            return Cause.TLS
+        case OSError() if error.errno in _LOCAL_ERRNOS:
+            return Cause.FULL
+        case _:
+            return Cause.REFUSED
+
+
+def _resolve_handshake(handshake: asyncio.Future[None], _: TlsTransport, error: Exception | None) -> None:
+    if handshake.done():
+        return
+    if error is None:
+        handshake.set_result(None)
+    else:
+        handshake.set_exception(error)

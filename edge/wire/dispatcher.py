@@ -1,0 +1,72 @@
+"""Event loop services shared by all connections: timers, the Date header and busy polling."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import Final
+
+from edge.wire.encoder import date
+from edge.wire.timer_wheel import TICK_S, TimerWheel
+
+_PAUSE_S: Final = 0.5
+
+
+class Dispatcher:
+    """The running event loop with its timer wheel.
+
+    reads: counts socket reads, to detect traffic.
+    busy_polling: poll instead of sleeping while there is traffic; may be changed at any time.
+    is_polling: the loop is polling now.
+    """
+
+    def __init__(self) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.now = self.loop.time
+        self.wheel = TimerWheel(self.now())
+        self.reads = 0
+        self.busy_polling = False
+        self.is_polling = False
+        self._reads_before = 0
+        self._ticking: asyncio.TimerHandle | None = None
+        self._date = (0, b"")
+        self._has_waited = False
+
+    def start_timers(self) -> None:
+        self._tick()
+
+    def stop_timers(self) -> None:
+        if self._ticking is not None:
+            self._ticking.cancel()
+
+    def date(self) -> bytes:
+        """Return the Date header value, cached per second."""
+        wall_s = int(time.time())
+        if self._date[0] != wall_s:
+            self._date = (wall_s, date(wall_s))
+        return self._date[1]
+
+    def _tick(self) -> None:
+        """Advance the timers and update busy polling.
+
+        The loop runs timers before I/O. After a process pause, skip one tick so that pending input is read
+        before any timeout fires.
+        """
+        now = self.now()
+        was_paused = now - self.wheel.now > _PAUSE_S and not self._has_waited
+        self._has_waited = was_paused
+        if was_paused:
+            self.wheel.set_time(now)
+        else:
+            self.wheel.advance(now)
+        self._ticking = self.loop.call_later(TICK_S, self._tick)
+        was_polling = self.is_polling
+        self.is_polling = self.busy_polling and self.reads != self._reads_before
+        self._reads_before = self.reads
+        if self.is_polling and not was_polling:
+            self._poll()
+
+    def _poll(self) -> None:
+        """Keep the loop from sleeping, since a wake-up costs more than a request."""
+        if self.is_polling:
+            self.loop.call_soon(self._poll)
