@@ -1,4 +1,4 @@
-"""The documentation's configuration is one that loads, and its table of filters is the catalog's."""
+"""The documented configuration loads, and every option is documented."""
 
 from __future__ import annotations
 
@@ -29,8 +29,9 @@ def test_every_filter_and_every_option_is_named() -> None:
     assert set(FILTERS) <= set(rows)
     for name, kind in FILTERS.items():
         for option in kind.config.model_fields:
+            row = rows["grid_route" if name == "intelligent_route" else name]
             stem = option.partition("_")[0] if name == "headers" else option
-            assert stem in rows[name], f"{name}: {option}"
+            assert stem in row, f"{name}: {option}"
     for common in set(FilterEntry.model_fields) - {"filter"}:
         assert f"`{common}`" in text
 

@@ -1,4 +1,4 @@
-"""The program: checks, shows, serves, reloads on a signal and drains on another."""
+"""The `praxis-edge` command: validate, dump, serve, reload and drain."""
 
 from __future__ import annotations
 

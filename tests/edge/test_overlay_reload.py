@@ -1,4 +1,4 @@
-"""Every way a file may be replaced is noticed, and whatever it holds, the last good overlay stays."""
+"""Overlay hot reload detects file replacement and keeps the last good overlay."""
 
 from __future__ import annotations
 

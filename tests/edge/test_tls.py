@@ -1,5 +1,4 @@
-"""TLS contexts serve the right name, refuse what they must, are renewed while in use, and say who a peer
-is."""
+"""SNI selection, certificate verification, reload and peer identity."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Exchanges and setups for filters, by small functions with defaults; time stands still unless it is
-moved."""
+"""Run single filters in tests, with a manual clock."""
 
 from __future__ import annotations
 
@@ -30,7 +29,7 @@ class Clock:
 
 
 @dataclass(slots=True)
-class Bench:
+class FilterHarness:
     """A setup whose parts a test can look at. lines: of the access log."""
 
     clock: Clock = field(default_factory=Clock)
@@ -81,14 +80,14 @@ class Bench:
         return Exchange(chain, request, peer or Peer("192.0.2.7", 4711), self.clock.now)
 
 
-def answered(exchange: Exchange, status: int = 200, fields: Mapping[str, str] | None = None) -> Reply:
+def run_reply(exchange: Exchange, status: int = 200, fields: Mapping[str, str] | None = None) -> Reply:
     """Runs the reply phase over an upstream's head."""
     reply = Reply(status, [(n.lower().encode(), v.encode()) for n, v in (fields or {}).items()])
     exchange.on_reply(reply)
     return reply
 
 
-def ended(exchange: Exchange, end: End = End.COMPLETE, sent_bytes: int = 0) -> None:
+def run_end(exchange: Exchange, end: End = End.COMPLETE, sent_bytes: int = 0) -> None:
     exchange.on_end(end, sent_bytes)
 
 

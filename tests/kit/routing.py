@@ -1,4 +1,4 @@
-"""Candidates, overlays and snapshots for routing, as values, by small functions with defaults."""
+"""Builders for candidates, overlays and snapshots."""
 
 from __future__ import annotations
 

@@ -216,7 +216,8 @@ class _AccessRecord:
         stream = f'"stream_ms":{stream_ms},' if stream_ms >= 0 else ""
         usage = "" if tokens is None else f',"tokens_in":{tokens[0]},"tokens_out":{tokens[1]}'
         return (
-            f'{at}{millis}{shared_fields}{id_field}"outcome":"{"complete" if self.end is _COMPLETE else self.end}",'
+            f"{at}{millis}{shared_fields}{id_field}"
+            f'"outcome":"{"complete" if self.end is _COMPLETE else self.end}",'
             f'"duration_ms":{duration_ms},{stream}'
             f'"bytes_in":{self.bytes_in},"bytes_out":{self.bytes_out}{usage}{self.rest}}}\n'
         )

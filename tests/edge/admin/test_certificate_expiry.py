@@ -1,4 +1,4 @@
-"""What is used to prove who we are has an end, and one valid certificate for each purpose is enough."""
+"""Readiness needs one unexpired certificate per listener and for upstream mTLS."""
 
 from __future__ import annotations
 

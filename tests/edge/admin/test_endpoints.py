@@ -1,4 +1,4 @@
-"""What an operator sees and may do."""
+"""The admin HTTP endpoints."""
 
 from __future__ import annotations
 

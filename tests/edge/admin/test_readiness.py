@@ -1,4 +1,4 @@
-"""A gateway is ready when it can serve: an overlay of sound age, routes, certificates, and nobody drains it."""
+"""Readiness by overlay age, route coverage, certificates and draining."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A gateway whose keys are gone serves on with those in memory, and asks for no more clients."""
+"""A missing key file fails readiness while the loaded keys keep working."""
 
 from __future__ import annotations
 

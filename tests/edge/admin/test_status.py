@@ -1,4 +1,4 @@
-"""What the gateway says of itself is the contract's schema, and the grid's operator reads it over TLS."""
+"""The `/status` document and its TLS endpoint."""
 
 from __future__ import annotations
 

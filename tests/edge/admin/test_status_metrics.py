@@ -1,4 +1,4 @@
-"""Gauges show the overlay in use, and leave no series of those before it."""
+"""Overlay and readiness gauges, and the removal of stale series."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Configured clusters become live ones with their bounds, and stay the same over a reload that leaves them
-alone."""
+"""Building clusters from the configuration and reusing them across reloads."""
 
 from __future__ import annotations
 

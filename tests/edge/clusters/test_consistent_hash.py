@@ -1,5 +1,4 @@
-"""A whole gateway over real backends: whatever is hashed, a key keeps its endpoint, and only those move that
-must; shares of keys and of draws are the weights, within what chance allows."""
+"""Key stickiness and weighted shares, through a gateway with real backends."""
 
 from __future__ import annotations
 

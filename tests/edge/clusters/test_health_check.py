@@ -1,4 +1,4 @@
-"""Probes and real outcomes make endpoints unhealthy and healthy again, as the thresholds say."""
+"""Active and passive health checks."""
 
 from __future__ import annotations
 

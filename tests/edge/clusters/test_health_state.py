@@ -1,4 +1,4 @@
-"""An endpoint changes its state after so many observations in a row, and after nothing less."""
+"""Health transitions after consecutive results."""
 
 from __future__ import annotations
 

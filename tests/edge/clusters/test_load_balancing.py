@@ -1,4 +1,4 @@
-"""A whole gateway spreads requests over real backends as each strategy, weight and threshold says."""
+"""Strategies, weights and panic mode, through a gateway with real backends."""
 
 from __future__ import annotations
 

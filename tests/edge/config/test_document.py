@@ -1,4 +1,4 @@
-"""YAML is read as people mean it, and everything in it has a place."""
+"""YAML parsing and source positions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One run names every problem of a file, however deep and whatever else is wrong; and none twice."""
+"""One validation run reports every problem exactly once."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every problem of a file is reported at once, with its place and what was probably meant."""
+"""Configuration errors with their positions and spelling suggestions."""
 
 from __future__ import annotations
 

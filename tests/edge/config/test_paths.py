@@ -1,4 +1,4 @@
-"""No spelling of a path is a way round a rule for it."""
+"""Path normalisation prevents rule bypasses."""
 
 from __future__ import annotations
 

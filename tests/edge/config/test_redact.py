@@ -1,4 +1,4 @@
-"""What could be a secret is covered, and what could not stays readable."""
+"""Secret redaction in configuration dumps."""
 
 from __future__ import annotations
 

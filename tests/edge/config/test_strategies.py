@@ -1,4 +1,4 @@
-"""How a cluster picks endpoints, as the file says it: every form that is understood, and what contradicts."""
+"""Valid and invalid forms of `load_balancer_strategy`."""
 
 from __future__ import annotations
 

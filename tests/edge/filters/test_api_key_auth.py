@@ -1,4 +1,4 @@
-"""A key becomes its tenant and goes no further."""
+"""API key authentication and key stripping."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from edge.filters.api_key_auth.filter import ApiKeyAuth
 from edge.filters.context import FilterConfigError
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import Bench, field_of, status_of
+from tests.kit.filter_bench import FilterHarness, field_of, status_of
 
 
 def digest(key: str) -> str:
@@ -37,7 +37,7 @@ KEYS = [{"sha256": digest("key-a"), "tenant": "acme"}, {"sha256": digest("key-a2
     ],
 )
 def test_keys(sent: str | None, tenant: str | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     fields = {} if sent is None else {"Authorization": sent}
     exchange = bench.exchange(bench.build(ApiKeyAuth, keys=KEYS), fields=fields)
     response = exchange.on_head()
@@ -48,7 +48,7 @@ def test_keys(sent: str | None, tenant: str | None) -> None:
 
 
 def test_another_header_takes_the_key_alone() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(
         bench.build(ApiKeyAuth, keys=KEYS, header="X-Api-Key"),
         fields={"X-Api-Key": "key-a", "Authorization": "Bearer not for the next hop"},
@@ -68,7 +68,7 @@ def test_another_header_takes_the_key_alone() -> None:
     ],
 )
 def test_the_demo_tenant_is_for_loopback(address: str, sent: str | None, tenant: str | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     fields = {} if sent is None else {"Authorization": sent}
     exchange = bench.exchange(
         bench.build(ApiKeyAuth, keys=KEYS, demo_tenant="demo"), fields=fields, peer=Peer(address)
@@ -80,7 +80,7 @@ def test_the_demo_tenant_is_for_loopback(address: str, sent: str | None, tenant:
 def test_keys_come_from_a_file_too(tmp_path: Path) -> None:
     file = tmp_path / "keys.json"
     file.write_text(json.dumps({"keys": KEYS}))
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(
         bench.build(ApiKeyAuth, file=str(file)), fields={"Authorization": "Bearer key-a"}
     )
@@ -106,12 +106,12 @@ def test_what_is_no_key_file(tmp_path: Path, content: str | None, said: str) -> 
     if content is not None:
         file.write_text(content)
     with pytest.raises(FilterConfigError, match=said) as unusable:
-        Bench().build(ApiKeyAuth, file=str(file))
+        FilterHarness().build(ApiKeyAuth, file=str(file))
     assert "canary" not in str(unusable.value)
 
 
 def test_a_header_that_was_good_is_good_again_and_only_that() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     auth = bench.build(ApiKeyAuth, keys=KEYS)
     assert isinstance(auth, ApiKeyAuth)
     for sent, tenant in (("key-a", "acme"), ("key-b", None), ("key-a", "acme"), ("key-b", None)):

@@ -1,11 +1,11 @@
-"""What declares too much is refused at once; what declares nothing is bounded as it arrives."""
+"""Body limits for declared and chunked lengths."""
 
 from __future__ import annotations
 
 import pytest
 
 from edge.filters.body_limit.filter import BodyLimit
-from tests.kit.filter_bench import Bench, status_of
+from tests.kit.filter_bench import FilterHarness, status_of
 
 
 @pytest.mark.parametrize(
@@ -18,7 +18,7 @@ from tests.kit.filter_bench import Bench, status_of
     ],
 )
 def test_declared_lengths(length: int, status: int | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(BodyLimit, max_bytes=100), length=length)
     assert status_of(exchange.on_head()) == status
     if status is None:

@@ -1,4 +1,4 @@
-"""A failing cluster is left alone, then asked by one request at a time until it answers."""
+"""Opening, probing and closing a cluster's circuit."""
 
 from __future__ import annotations
 
@@ -9,42 +9,42 @@ from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.filters.context import FilterConfigError
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.pool import Cluster, Endpoint
-from tests.kit.filter_bench import Bench, answered, ended, on_body, status_of
+from tests.kit.filter_bench import FilterHarness, on_body, run_end, run_reply, status_of
 
 MOVED = Attempt("east", None, Cause.REFUSED)
 RULE = {"name": "east", "consecutive_failures": 2, "recovery_window_secs": 10, "half_open_timeout_secs": 5}
 
 
-def breaker(bench: Bench) -> CircuitBreaker:
+def breaker(bench: FilterHarness) -> CircuitBreaker:
     made = bench.build(CircuitBreaker, clusters=[RULE])
     assert isinstance(made, CircuitBreaker)
     return made
 
 
-def begin(bench: Bench, made: CircuitBreaker, cluster: str = "east") -> tuple[Exchange, int | None]:
+def begin(bench: FilterHarness, made: CircuitBreaker, cluster: str = "east") -> tuple[Exchange, int | None]:
     exchange = bench.exchange(made)
     exchange.cluster = cluster
     return exchange, status_of(on_body(exchange))
 
 
 def ask(
-    bench: Bench, made: CircuitBreaker, outcome: int | Cause | End | Attempt, cluster: str = "east"
+    bench: FilterHarness, made: CircuitBreaker, outcome: int | Cause | End | Attempt, cluster: str = "east"
 ) -> int | None:
     """Status of the breaker's refusal; otherwise the request ends with *outcome*."""
     exchange, status = begin(bench, made, cluster)
     match outcome:
         case Cause():
             exchange.fault = RemoteFault(outcome, unsent=False)
-            ended(exchange)
+            run_end(exchange)
         case End():
-            ended(exchange, outcome)
+            run_end(exchange, outcome)
         case Attempt():
             exchange.attempts, exchange.cluster = (outcome,), "west"
-            answered(exchange, 200)
-            ended(exchange)
+            run_reply(exchange, 200)
+            run_end(exchange)
         case int():
-            answered(exchange, outcome)
-            ended(exchange)
+            run_reply(exchange, outcome)
+            run_end(exchange)
     return status
 
 
@@ -61,7 +61,7 @@ def ask(
     ],
 )
 def test_what_opens_it(outcomes: list[int | Cause | End | Attempt], opens: bool) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = breaker(bench)
     for outcome in outcomes:
         assert ask(bench, made, outcome) is None
@@ -69,7 +69,7 @@ def test_what_opens_it(outcomes: list[int | Cause | End | Attempt], opens: bool)
 
 
 def test_an_open_circuit_says_when_to_come_back() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)
     ask(bench, made, 500)
@@ -83,7 +83,7 @@ def test_an_open_circuit_says_when_to_come_back() -> None:
 
 
 def test_one_probe_at_a_time_closes_it_or_opens_it_again() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)
     ask(bench, made, 500)
@@ -91,15 +91,15 @@ def test_one_probe_at_a_time_closes_it_or_opens_it_again() -> None:
     probe, status = begin(bench, made)
     assert status is None
     assert ask(bench, made, 200) == 503
-    answered(probe, 500)
-    ended(probe)
+    run_reply(probe, 500)
+    run_end(probe)
     assert ask(bench, made, 200) == 503
     bench.clock.at += 10
     assert [ask(bench, made, 200) for _ in range(3)] == [None, None, None]
 
 
 def test_a_probe_that_hangs_stands_in_the_way_for_a_while_only() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)
     ask(bench, made, 500)
@@ -111,7 +111,7 @@ def test_a_probe_that_hangs_stands_in_the_way_for_a_while_only() -> None:
 
 
 def test_a_probe_whose_client_left_makes_room_for_another() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)
     ask(bench, made, 500)
@@ -121,7 +121,7 @@ def test_a_probe_whose_client_left_makes_room_for_another() -> None:
 
 
 def test_clusters_do_not_share_a_circuit() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)
     ask(bench, made, 500)
@@ -129,7 +129,7 @@ def test_clusters_do_not_share_a_circuit() -> None:
 
 
 def test_a_reload_keeps_it_open() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)
     ask(bench, made, 500)
@@ -138,11 +138,11 @@ def test_a_reload_keeps_it_open() -> None:
 
 def test_an_unknown_cluster_is_refused() -> None:
     with pytest.raises(FilterConfigError, match="no cluster 'north'"):
-        Bench().build(CircuitBreaker, clusters=[{**RULE, "name": "north"}])
+        FilterHarness().build(CircuitBreaker, clusters=[{**RULE, "name": "north"}])
 
 
 def test_an_open_circuit_gives_way_to_the_route_s_next_cluster() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = breaker(bench)
     for _ in range(2):
         ask(bench, made, 500)

@@ -1,4 +1,4 @@
-"""The breaker opens after failures in a row, stays open for its window, and lets one probe decide."""
+"""The circuit breaker state machine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""State outlives a reload while somebody asks for it, and no longer."""
+"""Filter state survives reloads only while it is in use."""
 
 from __future__ import annotations
 

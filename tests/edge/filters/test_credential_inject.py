@@ -8,7 +8,7 @@ import pytest
 
 from edge.filters.context import FilterConfigError
 from edge.filters.credential_inject.filter import CredentialInject
-from tests.kit.filter_bench import Bench, field_of, on_body, status_of
+from tests.kit.filter_bench import FilterHarness, field_of, on_body, status_of
 
 
 @pytest.fixture
@@ -31,7 +31,7 @@ def options(token: Path, **more: object) -> dict[str, object]:
     ],
 )
 def test_injection(token: Path, credential: str | None, status: int | None, sent: str | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(
         bench.build(CredentialInject, **options(token)), fields={"Authorization": "Bearer the client's"}
     )
@@ -41,14 +41,14 @@ def test_injection(token: Path, credential: str | None, status: int | None, sent
 
 
 def test_a_default_is_for_routes_that_name_none(token: Path) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(CredentialInject, default="grid/sim/token", **options(token)))
     assert on_body(exchange) is None
     assert field_of(exchange, "authorization") == "Bearer canary-token"
 
 
 def test_an_api_key_has_its_own_header(token: Path) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(CredentialInject, default="grid/sim/token", **options(token, strategy="api_key"))
     exchange = bench.exchange(made)
     on_body(exchange)
@@ -56,7 +56,7 @@ def test_an_api_key_has_its_own_header(token: Path) -> None:
 
 
 def test_it_does_not_show_in_its_own_description(token: Path) -> None:
-    assert "canary" not in repr(Bench().build(CredentialInject, **options(token)))
+    assert "canary" not in repr(FilterHarness().build(CredentialInject, **options(token)))
 
 
 @pytest.mark.parametrize(
@@ -74,6 +74,6 @@ def test_what_is_no_credential(tmp_path: Path, content: bytes | None, said: str)
     if content is not None:
         file.write_bytes(content)
     with pytest.raises(FilterConfigError, match=said) as unusable:
-        Bench().build(CredentialInject, **options(file))
+        FilterHarness().build(CredentialInject, **options(file))
     assert "canary" not in str(unusable.value)
     assert unusable.value.path == ("credentials", 0, "file")

@@ -1,4 +1,4 @@
-"""A client's word about itself counts only when a trusted proxy passed it on."""
+"""Forwarding headers are trusted only from trusted proxies."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 
 from edge.filters.forwarded_headers.filter import ForwardedHeaders
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import Bench, field_of
+from tests.kit.filter_bench import FilterHarness, field_of
 
 TRUSTED = ["10.0.0.0/8", "2001:db8::/32"]
 
@@ -33,7 +33,7 @@ TRUSTED = ["10.0.0.0/8", "2001:db8::/32"]
     ],
 )
 def test_whose_address_it_is(peer: str, said: str | None, client: str, sent: str) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     fields = {} if said is None else {"X-Forwarded-For": said}
     exchange = bench.exchange(
         bench.build(ForwardedHeaders, trusted_proxies=TRUSTED), fields=fields, peer=Peer(peer)
@@ -43,7 +43,7 @@ def test_whose_address_it_is(peer: str, said: str | None, client: str, sent: str
 
 
 def test_proto_and_host_are_ours_unless_a_proxy_is_trusted() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     forged = {"X-Forwarded-Proto": "https", "X-Forwarded-Host": "evil", "Forwarded": "for=1.1.1.1"}
     stranger = bench.exchange(bench.build(ForwardedHeaders), fields=forged)
     stranger.on_head()
@@ -60,7 +60,7 @@ def test_proto_and_host_are_ours_unless_a_proxy_is_trusted() -> None:
 
 
 def test_the_standard_field_is_written_when_asked_for() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(
         bench.build(ForwardedHeaders, use_standard_header=True), peer=Peer("2001:db8::9", secure=True)
     )

@@ -1,11 +1,11 @@
-"""Nobody outside speaks for the grid, and the grid's inside does not leave."""
+"""Internal headers are stripped from requests and responses."""
 
 from __future__ import annotations
 
 import pytest
 
 from edge.filters.header_sanitizer import HeaderSanitizer
-from tests.kit.filter_bench import Bench, answered
+from tests.kit.filter_bench import FilterHarness, run_reply
 
 CLAIMS = [
     "x-ai-routing-candidate",
@@ -43,15 +43,15 @@ CLAIMS = [
     ],
 )
 def test_requests(for_peers: bool, left: list[str]) -> None:
-    exchange = Bench().exchange(HeaderSanitizer(for_peers), fields=dict.fromkeys(CLAIMS, "1"))
+    exchange = FilterHarness().exchange(HeaderSanitizer(for_peers), fields=dict.fromkeys(CLAIMS, "1"))
     exchange.on_head()
     assert [name.decode() for name in exchange.request.fields] == left
 
 
 @pytest.mark.parametrize(("for_peers", "count"), [(False, 1), (True, 3)])
 def test_answers(for_peers: bool, count: int) -> None:
-    exchange = Bench().exchange(HeaderSanitizer(for_peers))
+    exchange = FilterHarness().exchange(HeaderSanitizer(for_peers))
     assert (
-        len(answered(exchange, fields={"x-sim-provider": "a", "x-ai-provider-unsent": "1", "x": "y"}).fields)
+        len(run_reply(exchange, fields={"x-sim-provider": "a", "x-ai-provider-unsent": "1", "x": "y"}).fields)
         == count
     )

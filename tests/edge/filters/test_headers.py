@@ -1,4 +1,4 @@
-"""Fields are removed, set and added in that order, and framing is nobody's to write."""
+"""Header changes apply in order and cannot touch framing headers."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import pytest
 from pydantic import ValidationError
 
 from edge.filters.headers.filter import Headers
-from tests.kit.filter_bench import Bench, answered, field_of
+from tests.kit.filter_bench import FilterHarness, field_of, run_reply
 
 
 def test_requests() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(
         Headers,
         request_add=[{"name": "X-A", "value": "2"}, {"name": "X-New", "value": "n"}],
@@ -23,7 +23,7 @@ def test_requests() -> None:
 
 
 def test_answers() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(
         Headers,
         response_add=[{"name": "X-A", "value": "2"}],
@@ -31,7 +31,7 @@ def test_answers() -> None:
         response_remove=["Server"],
     )
     exchange = bench.exchange(made)
-    reply = answered(exchange, fields={"X-A": "1", "Server": "backend", "X-Frame-Options": "ALLOW"})
+    reply = run_reply(exchange, fields={"X-A": "1", "Server": "backend", "X-Frame-Options": "ALLOW"})
     assert reply.fields == [(b"x-a", b"1"), (b"x-frame-options", b"DENY"), (b"x-a", b"2")]
 
 
@@ -47,4 +47,4 @@ def test_answers() -> None:
 )
 def test_what_cannot_be_written(options: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
-        Bench().build(Headers, **options)
+        FilterHarness().build(Headers, **options)

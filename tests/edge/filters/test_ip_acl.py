@@ -1,4 +1,4 @@
-"""Addresses are let in by networks, and what is not an address is not let in."""
+"""CIDR allow and deny lists."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from edge.filters.ip_acl.filter import IpAcl
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import Bench, status_of
+from tests.kit.filter_bench import FilterHarness, status_of
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ from tests.kit.filter_bench import Bench, status_of
     ],
 )
 def test_who_gets_in(options: dict[str, list[str]], address: str, status: int | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(IpAcl, **options), peer=Peer(address))
     assert status_of(exchange.on_head()) == status
 
@@ -36,4 +36,4 @@ def test_who_gets_in(options: dict[str, list[str]], address: str, status: int | 
 @pytest.mark.parametrize("options", [{}, {"allow": ["10.0.0.1/8"]}, {"allow": ["everybody"]}])
 def test_what_is_no_list(options: dict[str, list[str]]) -> None:
     with pytest.raises(ValidationError):
-        Bench().build(IpAcl, **options)
+        FilterHarness().build(IpAcl, **options)

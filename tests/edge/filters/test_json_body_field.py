@@ -1,4 +1,4 @@
-"""The model is what the backend will read too, or the request is refused."""
+"""Model extraction rejects bodies that a backend could read differently."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from edge.filters.json_body_field.filter import JsonBodyField, without_long_strings
-from tests.kit.filter_bench import Bench, field_of, on_body, status_of
+from tests.kit.filter_bench import FilterHarness, field_of, on_body, status_of
 
 
 def run(body: bytes, method: str = "POST", **options: object) -> tuple[int | None, str | None, str | None]:
     """(status of a refusal, model, header as sent on) for a client that also claims a model of its own."""
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(JsonBodyField, **(options or {"field": "model", "header": "X-Model"}))
     exchange = bench.exchange(made, body=body, method=method, fields={"X-Model": "spoofed"})
     status = status_of(on_body(exchange))
@@ -134,7 +134,7 @@ def test_a_second_model_is_found_whatever_the_spacing(
 
 
 def test_a_refusal_never_quotes_the_body() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(JsonBodyField, field="model", header="X-Model")
     for body in (
         b'{"canary-secret": x',
@@ -164,7 +164,7 @@ def test_other_fields_are_promoted_but_are_not_the_model() -> None:
 )
 def test_what_it_cannot_be_told(options: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
-        Bench().build(JsonBodyField, **options)
+        FilterHarness().build(JsonBodyField, **options)
 
 
 @given(st.dictionaries(st.text(max_size=8), st.recursive(st.none() | st.text(), st.lists, max_leaves=8)))
@@ -241,7 +241,7 @@ def test_what_is_left_to_the_parser(body: bytes) -> None:
 )
 def test_another_spelling_of_the_key_is_refused(field: str, key: str) -> None:
     exact, alias = f'"{field}":"a"', f'"{key}":"b"'
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(JsonBodyField, field=field, header="X-Model", required=False)
     statuses = {
         f"{exact},{alias}": 400,

@@ -1,4 +1,4 @@
-"""The named cluster takes the request, with the request's own patience."""
+"""Cluster lookup and per-request timeouts."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import pytest
 from edge.filters.load_balancer.filter import LoadBalancer
 from edge.filters.timeout.filter import Timeout
 from edge.wire.pool import Cluster
-from tests.kit.filter_bench import Bench, on_body, status_of
+from tests.kit.filter_bench import FilterHarness, on_body, status_of
 
 
 def test_the_cluster_is_the_one_the_routing_named() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(LoadBalancer))
     exchange.cluster = "west"
     assert on_body(exchange) is None
@@ -27,14 +27,14 @@ def test_the_cluster_is_the_one_the_routing_named() -> None:
     ],
 )
 def test_without_a_cluster_nothing_is_sent(cluster: str | None, refusal: tuple[int, str]) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(LoadBalancer))
     exchange.cluster = cluster
     assert (status_of(exchange.on_body()), exchange.refusal) == refusal
 
 
 def test_a_timeout_is_the_requests_own_on_the_same_connections() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     balancer = bench.build(LoadBalancer)
 
     def upstream(*timeouts: int) -> Cluster:

@@ -1,11 +1,11 @@
-"""A tenant reaches the models it was given, and whoever was given nothing reaches none."""
+"""Model grants per tenant."""
 
 from __future__ import annotations
 
 import pytest
 
 from edge.filters.model_authorization.filter import ModelAuthorization
-from tests.kit.filter_bench import Bench, on_body, status_of
+from tests.kit.filter_bench import FilterHarness, on_body, status_of
 
 TENANTS = {"acme": ["shared-model", "llama-*"], "all": ["*"], "none": []}
 
@@ -26,7 +26,7 @@ TENANTS = {"acme": ["shared-model", "llama-*"], "all": ["*"], "none": []}
     ],
 )
 def test_who_may_use_what(tenant: str | None, model: str | None, status: int | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(ModelAuthorization, tenants=TENANTS))
     exchange.tenant, exchange.model = tenant, model
     assert status_of(on_body(exchange)) == status
@@ -40,14 +40,14 @@ def test_who_may_use_what(tenant: str | None, model: str | None, status: int | N
     ],
 )
 def test_a_body_whose_model_nobody_read_may_name_any(tenant: str, status: int | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(ModelAuthorization, tenants=TENANTS), body=b'{"model": "other"}')
     exchange.tenant = tenant
     assert status_of(on_body(exchange)) == status
 
 
 def test_the_default_is_for_those_not_listed() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(ModelAuthorization, tenants=TENANTS, default=["small-*"]))
     exchange.tenant, exchange.model = "newcomer", "small-1"
     assert on_body(exchange) is None

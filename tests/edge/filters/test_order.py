@@ -1,4 +1,4 @@
-"""A chain whose order cannot work is refused with a sentence that names the filters."""
+"""Filter order validation and its messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A verified certificate is let in when one peer's every field agrees with it."""
+"""Matching client certificates against trusted peers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pydantic import ValidationError
 
 from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import Bench, status_of
+from tests.kit.filter_bench import FilterHarness, status_of
 
 SERIAL = 0x1234
 NAME = "edge-us-east.grid.internal"
@@ -61,7 +61,7 @@ OTHER = "0" * 64
     ],
 )
 def test_who_is_trusted(peers: list[dict[str, str]], identity: str | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(PeerIdentityTrust, trusted_peers=peers)
     for _ in range(2):  # the second answer is remembered
         exchange = bench.exchange(made, peer=Peer("192.0.2.1", secure=True, certificate=LEAF))
@@ -80,7 +80,7 @@ def test_who_is_trusted(peers: list[dict[str, str]], identity: str | None) -> No
     ],
 )
 def test_other_certificates(certificate: bytes | None) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(PeerIdentityTrust, trusted_peers=[{"organization": "praxis-grid"}])
     exchange = bench.exchange(made, peer=Peer("192.0.2.1", certificate=certificate))
     assert status_of(exchange.on_head()) == 403
@@ -98,4 +98,4 @@ def test_other_certificates(certificate: bytes | None) -> None:
 )
 def test_what_is_no_peer(peers: list[dict[str, str]]) -> None:
     with pytest.raises(ValidationError):
-        Bench().build(PeerIdentityTrust, trusted_peers=peers)
+        FilterHarness().build(PeerIdentityTrust, trusted_peers=peers)

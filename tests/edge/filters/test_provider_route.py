@@ -1,4 +1,4 @@
-"""Only what stands in the provider's own map is served, exactly, and only its own word goes to the backend."""
+"""Exact provider routes and the headers sent to the backend."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from edge.filters.context import FilterConfigError
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.wire.faults import Cause, RemoteFault
 from grid.contract.digest import stable_id
-from tests.kit.filter_bench import Bench, answered, field_of, status_of
+from tests.kit.filter_bench import FilterHarness, field_of, run_reply, status_of
 
 CHAT = "/v1/chat/completions"
 EAST = {"candidate_id": "sha256:east", "model": "m", "paths": [CHAT, "/v1/responses"], "cluster": "east"}
@@ -33,7 +33,7 @@ CONTEXT = {
 def ask(
     fields: dict[str, str] | None = None, model: str | None = "m", target: str = CHAT, **options: Any
 ) -> tuple[Exchange, Response | None]:
-    bench = Bench()
+    bench = FilterHarness()
     route = bench.build(ProviderRoute, provider_id="east-provider", routes=ROUTES, **options)
     assert isinstance(route, ProviderRoute)
     exchange = bench.exchange(route, fields=CONTEXT if fields is None else fields, target=target)
@@ -114,24 +114,24 @@ class TestUnsent:
 
     def test_a_backend_cannot_say_it(self) -> None:
         exchange, _ = ask()
-        assert answered(exchange, 503, {"x-ai-provider-unsent": "1"}).get(b"x-ai-provider-unsent") is None
+        assert run_reply(exchange, 503, {"x-ai-provider-unsent": "1"}).get(b"x-ai-provider-unsent") is None
 
     def test_no_byte_reached_the_backend(self) -> None:
         exchange, _ = ask()
         response = exchange.on_failed(RemoteFault(Cause.REFUSED, unsent=True))
         assert response.status == 502
-        reply = answered(exchange, response.status)
+        reply = run_reply(exchange, response.status)
         assert (reply.status, exchange.status, reply.get(b"x-ai-provider-unsent")) == (503, 503, b"1")
 
     def test_a_byte_may_have_left(self) -> None:
         exchange, _ = ask()
         exchange.on_failed(RemoteFault(Cause.RESET, unsent=False))
-        reply = answered(exchange, 502)
+        reply = run_reply(exchange, 502)
         assert (reply.status, reply.get(b"x-ai-provider-unsent")) == (502, None)
 
     def test_refused_here_before_any_attempt(self) -> None:
         exchange, _ = ask()
-        reply = answered(exchange, 503)
+        reply = run_reply(exchange, 503)
         assert reply.get(b"x-ai-provider-unsent") is None
         reply.local = True
         exchange.on_reply(reply)
@@ -142,7 +142,7 @@ class TestUnsent:
 def test_attribution_is_for_demonstrations_only(emits: bool) -> None:
     exchange, _ = ask(emit_demo_attribution=emits)
     expected = b"east-provider" if emits else None
-    assert answered(exchange).get(b"x-ai-demo-provider-gateway") == expected
+    assert run_reply(exchange).get(b"x-ai-demo-provider-gateway") == expected
 
 
 @pytest.mark.parametrize(
@@ -164,4 +164,4 @@ def test_maps_that_cannot_be_right(routes: list[Any]) -> None:
 
 def test_a_cluster_nobody_defined_is_refused() -> None:
     with pytest.raises(FilterConfigError, match="no cluster 'x'"):
-        Bench().build(ProviderRoute, provider_id="p", routes=[{**EAST, "cluster": "x"}])
+        FilterHarness().build(ProviderRoute, provider_id="p", routes=[{**EAST, "cluster": "x"}])

@@ -1,4 +1,4 @@
-"""Tokens come back with time, tables stay bounded, and a reload gives nobody a fresh start."""
+"""Token bucket refill, table limits and state across reloads."""
 
 from __future__ import annotations
 
@@ -9,18 +9,20 @@ from hypothesis import strategies as st
 from edge.chain import Reply
 from edge.filters.rate_limit.filter import RateLimit, TokenBuckets
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import Bench, answered, ended, status_of
+from tests.kit.filter_bench import FilterHarness, run_end, run_reply, status_of
 
 
-def ask(bench: Bench, limit: RateLimit, address: str = "192.0.2.1", tenant: str | None = None) -> int | None:
+def ask(
+    bench: FilterHarness, limit: RateLimit, address: str = "192.0.2.1", tenant: str | None = None
+) -> int | None:
     exchange = bench.exchange(limit, peer=Peer(address))
     exchange.tenant = tenant
     status = status_of(exchange.on_head())
-    ended(exchange)
+    run_end(exchange)
     return status
 
 
-def limit(bench: Bench, mode: str, **more: object) -> RateLimit:
+def limit(bench: FilterHarness, mode: str, **more: object) -> RateLimit:
     made = bench.build(RateLimit, **{"mode": mode, "rate": 1, "burst": 2, **more})
     assert isinstance(made, RateLimit)
     return made
@@ -56,13 +58,13 @@ def limit(bench: Bench, mode: str, **more: object) -> RateLimit:
     ],
 )
 def test_who_shares_a_bucket(mode: str, who: list[tuple[str, str]], statuses: list[int | None]) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = limit(bench, mode)
     assert [ask(bench, made, address, tenant) for address, tenant in who] == statuses
 
 
 def test_tokens_come_back_with_time() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = limit(bench, "global")
     assert [ask(bench, made) for _ in range(3)] == [None, None, 429]
     bench.clock.at += 1
@@ -72,7 +74,7 @@ def test_tokens_come_back_with_time() -> None:
 
 
 def test_a_refusal_says_when_to_come_back() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = limit(bench, "global", rate=0.25, burst=1)
     ask(bench, made)
     exchange = bench.exchange(made)
@@ -85,10 +87,10 @@ def test_a_refusal_says_when_to_come_back() -> None:
 
 
 def test_an_answer_says_what_is_left() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(limit(bench, "global"))
     exchange.on_head()
-    reply = answered(exchange, fields={"x-ratelimit-limit": "the backend's"})
+    reply = run_reply(exchange, fields={"x-ratelimit-limit": "the backend's"})
     assert reply.fields == [
         (b"x-ratelimit-limit", b"2"),
         (b"x-ratelimit-remaining", b"1"),
@@ -98,30 +100,30 @@ def test_an_answer_says_what_is_left() -> None:
 
 @pytest.mark.parametrize("order", [1, -1], ids=["the small one last", "the small one first"])
 def test_of_several_limits_the_one_that_is_nearest_speaks(order: int) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     both = (limit(bench, "global", burst=100), limit(bench, "per_ip", burst=1))[::order]
     for status in (200, 429):
         response = (exchange := bench.exchange(*both)).on_head()
-        reply = answered(exchange, 200 if response is None else response.status)
+        reply = run_reply(exchange, 200 if response is None else response.status)
         assert reply.status == status
         assert (reply.get(b"x-ratelimit-limit"), reply.get(b"x-ratelimit-remaining")) == (b"1", b"0")
         assert len(reply.fields) == 3
 
 
 def test_a_limit_that_was_not_asked_says_nothing() -> None:
-    bench = Bench()
-    assert answered(bench.exchange(limit(bench, "per_tenant")), 401).fields == []
+    bench = FilterHarness()
+    assert run_reply(bench.exchange(limit(bench, "per_tenant")), 401).fields == []
 
 
 def test_a_reload_keeps_the_buckets() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     first = limit(bench, "global")
     assert [ask(bench, first) for _ in range(2)] == [None, None]
     assert ask(bench, limit(bench, "global")) == 429
 
 
 def test_a_full_table_refuses_newcomers_until_others_have_recovered() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = limit(bench, "per_ip", max_entries=2)
     assert [ask(bench, made, f"192.0.2.{n}") for n in range(3)] == [None, None, 429]
     assert len(made.buckets.rows) == 2

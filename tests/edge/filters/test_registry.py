@@ -1,5 +1,4 @@
-"""Chains are built whole or refused with every reason and its place; the reference's files load as far as we
-go."""
+"""Building filter chains, including the reference implementation's configurations."""
 
 from __future__ import annotations
 

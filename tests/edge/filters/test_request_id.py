@@ -1,11 +1,11 @@
-"""Every request has an id that cannot do harm, and its answer carries it."""
+"""Request ID validation, generation and echo."""
 
 from __future__ import annotations
 
 import pytest
 
 from edge.filters.request_id.filter import RequestId
-from tests.kit.filter_bench import Bench, answered, field_of
+from tests.kit.filter_bench import FilterHarness, field_of, run_reply
 
 
 @pytest.mark.parametrize(
@@ -19,17 +19,17 @@ from tests.kit.filter_bench import Bench, answered, field_of
     ],
 )
 def test_the_id(given: str | None, kept: str) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(RequestId), fields={} if given is None else {"X-Request-ID": given})
     assert exchange.on_head() is None
     assert (exchange.request_id, field_of(exchange, "x-request-id")) == (kept, kept)
-    assert answered(exchange, fields={"X-Request-ID": "the backend's"}).fields == [
+    assert run_reply(exchange, fields={"X-Request-ID": "the backend's"}).fields == [
         (b"x-request-id", kept.encode())
     ]
 
 
 def test_a_client_need_not_be_believed() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(RequestId, trust_client=False), fields={"X-Request-ID": "abc"})
     exchange.on_head()
     assert exchange.request_id == "id-1"

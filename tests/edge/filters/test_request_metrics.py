@@ -1,4 +1,4 @@
-"""Every request is counted once, by what it came to."""
+"""Every request is counted once, by its outcome."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from edge.chain import Exchange, refuse
 from edge.filters.request_metrics import RequestMetrics
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.pool import Cluster, Endpoint
-from tests.kit.filter_bench import Bench, answered, ended
+from tests.kit.filter_bench import FilterHarness, run_end, run_reply
 
 
-def observed(bench: Bench) -> Exchange:
+def observed(bench: FilterHarness) -> Exchange:
     bench.metrics.listener.admit(["main"])
     bench.metrics.cluster.admit(["east"])
     exchange = bench.exchange(RequestMetrics("main", bench.metrics))
@@ -20,22 +20,22 @@ def observed(bench: Bench) -> Exchange:
 
 
 def test_an_answer() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = observed(bench)
     exchange.cluster, exchange.upstream = "east", Cluster("east", [Endpoint("h", 1)])
     assert bench.metrics.active["main",].value == 1
-    answered(exchange, 200)
-    ended(exchange)
+    run_reply(exchange, 200)
+    run_end(exchange)
     assert bench.metrics.active["main",].value == 0
     assert bench.metrics.requests.value("POST", "2xx", "main", "east") == 1
     assert bench.metrics.upstream.value("east", "2xx") == 1
 
 
 def test_a_refusal() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = observed(bench)
-    answered(exchange, refuse(exchange, 429, "rate_limit_exceeded").status)
-    ended(exchange)
+    run_reply(exchange, refuse(exchange, 429, "rate_limit_exceeded").status)
+    run_end(exchange)
     assert bench.metrics.refusals.value("rate_limit_exceeded") == 1
     assert bench.metrics.errors.value("filter_reject") == 1
     assert bench.metrics.requests.value("POST", "4xx", "main", "none") == 1
@@ -51,26 +51,26 @@ def test_a_refusal() -> None:
     ],
 )
 def test_faults(fault: RemoteFault, family: str) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = observed(bench)
     exchange.cluster, exchange.upstream = "east", Cluster("east", [Endpoint("h", 1)])
     exchange.on_failed(fault)
-    answered(exchange, fault.status)
-    ended(exchange)
+    run_reply(exchange, fault.status)
+    run_end(exchange)
     assert bench.metrics.errors.value(family) == 1
     assert bench.metrics.connect_failures.value("east", str(fault.cause)) == fault.unsent
 
 
 def test_a_client_that_left_before_its_answer() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = observed(bench)
-    ended(exchange, End.CLIENT_GONE)
+    run_end(exchange, End.CLIENT_GONE)
     assert bench.metrics.errors.value("downstream") == 1
     assert bench.metrics.requests.value("POST", "none", "main", "none") == 1
 
 
 def test_a_cluster_that_gave_way_is_not_the_answering_ones_failure() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = observed(bench)
     bench.metrics.cluster.admit(["west"])
     east, west = (Cluster(name, [Endpoint("h", 1)]) for name in ("east", "west"))
@@ -82,8 +82,8 @@ def test_a_cluster_that_gave_way_is_not_the_answering_ones_failure() -> None:
 
     exchange.next_upstream = other
     assert exchange.on_unsent(RemoteFault(Cause.TLS, unsent=True)) is west
-    answered(exchange, 200)
-    ended(exchange)
+    run_reply(exchange, 200)
+    run_end(exchange)
     assert bench.metrics.connect_failures.value("east", "tls_failed") == 1
     assert bench.metrics.trust_failures.value("upstream") == 1
     assert bench.metrics.upstream.value("west", "2xx") == 1
@@ -91,8 +91,8 @@ def test_a_cluster_that_gave_way_is_not_the_answering_ones_failure() -> None:
 
 
 def test_a_peer_that_is_not_trusted() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = observed(bench)
-    answered(exchange, refuse(exchange, 403, "peer_not_trusted").status)
-    ended(exchange)
+    run_reply(exchange, refuse(exchange, 403, "peer_not_trusted").status)
+    run_end(exchange)
     assert bench.metrics.trust_failures.value("peer") == 1

@@ -6,7 +6,7 @@ import pytest
 from pydantic import ValidationError
 
 from edge.filters.router.filter import Router
-from tests.kit.filter_bench import Bench, on_body
+from tests.kit.filter_bench import FilterHarness, on_body
 
 ROUTES = [
     {"path_prefix": "/", "cluster": "any"},
@@ -39,14 +39,14 @@ ROUTES = [
     ],
 )
 def test_routes(target: str, host: str, fields: dict[str, str], cluster: str) -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(Router, routes=ROUTES), target=target, host=host, fields=fields)
     on_body(exchange)
     assert exchange.cluster == cluster
 
 
 def test_nothing_matches() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     exchange = bench.exchange(bench.build(Router, routes=[{"path": "/a", "cluster": "a"}]), target="/b")
     exchange.on_body()
     assert (exchange.cluster, exchange.refusal) == (None, "no_route")
@@ -65,4 +65,4 @@ def test_nothing_matches() -> None:
 )
 def test_what_is_no_route(route: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
-        Bench().build(Router, routes=[route])
+        FilterHarness().build(Router, routes=[route])

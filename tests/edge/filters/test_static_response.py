@@ -1,14 +1,14 @@
-"""The configured answer, whole."""
+"""The static_response filter."""
 
 from __future__ import annotations
 
 from edge.chain import Response
 from edge.filters.static_response.filter import StaticResponse
-from tests.kit.filter_bench import Bench
+from tests.kit.filter_bench import FilterHarness
 
 
 def test_it_answers() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = bench.build(
         StaticResponse, status=404, headers=[{"name": "Content-Type", "value": "text/plain"}], body="not here"
     )

@@ -1,4 +1,4 @@
-"""Documents that are no overlay a gateway may use, one of each kind."""
+"""One invalid overlay document per kind of error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The gateway runs on uvloop, so its proofs do."""
+"""Run these tests on uvloop, as the gateway does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients that ask without a pause, and remember how each request went and when it began."""
+"""Continuous client traffic that records each request's start time and outcome."""
 
 from __future__ import annotations
 

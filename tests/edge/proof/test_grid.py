@@ -1,5 +1,4 @@
-"""The promises of the overlay's data path, each by real processes: nothing restarts, nothing is replayed, and
-nobody is sent where Grid does not say."""
+"""Overlay routing with real processes: no restarts, replays or ineligible providers."""
 
 from __future__ import annotations
 

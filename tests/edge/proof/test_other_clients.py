@@ -1,5 +1,4 @@
-"""Programs people have at hand work through the gateway: curl in its versions, ab with and without
-keep-alive."""
+"""curl and ab work through the gateway, with and without keep-alive."""
 
 from __future__ import annotations
 

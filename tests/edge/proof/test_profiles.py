@@ -1,4 +1,4 @@
-"""The grid-edge environment's configurations: sound, safe, in the production order, and they serve."""
+"""The grid-edge configurations are valid, secure and serve requests."""
 
 from __future__ import annotations
 

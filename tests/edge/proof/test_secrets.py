@@ -1,4 +1,4 @@
-"""A canary in every place a secret or a prompt can be is found in none where it must not be."""
+"""Canary secrets and prompts never leak into the gateway's output."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""A public gateway in front of a provider's: three credentials, none of which crosses into another's
-domain."""
+"""Customer, peer and provider credentials stay separate across two gateways."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Affinity is HMAC as published, its header is one sound id or nothing, and its secret shows nowhere."""
+"""Affinity test vectors, session ID validation and secret handling."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bindings hold sessions where they are, for a bounded time, in bounded numbers, at a bounded rate."""
+"""Session binding TTL, table size and creation rate."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is listed and counted is what a new request could be routed to, now, by its tenant."""
+"""Model listings and coverage counts include only routable models."""
 
 from __future__ import annotations
 

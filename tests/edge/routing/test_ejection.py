@@ -1,4 +1,4 @@
-"""A cluster that could not be reached is left aside for a while, then asked by one request at a time."""
+"""Ejecting and probing unreachable clusters."""
 
 from __future__ import annotations
 

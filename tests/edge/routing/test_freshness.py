@@ -1,4 +1,4 @@
-"""An overlay's age is judged by policy: warned of, taken out of traffic, and only by choice refused."""
+"""Overlay age states and hard expiry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sessions stick, move only when they must, and come back to nobody; tenants and secrets stay apart."""
+"""Session stickiness, rebinding, tenant isolation and secret rotation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Selection narrows in the documents' order, by Grid's order, and says why."""
+"""Candidate selection order and decision reasons."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A snapshot is an overlay indexed once: in Grid's order, without what this gateway cannot reach."""
+"""Indexing an overlay by rank and configured clusters."""
 
 from __future__ import annotations
 

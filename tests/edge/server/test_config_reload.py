@@ -1,4 +1,4 @@
-"""Every way a file is replaced in life is noticed."""
+"""Configuration hot reload detects every way of replacing a file."""
 
 from __future__ import annotations
 

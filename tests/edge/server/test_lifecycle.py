@@ -1,4 +1,4 @@
-"""A whole gateway serves, swaps its configuration under load of requests, sheds and drains."""
+"""Serving, reloading under load, load shedding and draining."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The first ceiling that is reached closes the gate, in the metric's words."""
+"""Overload thresholds and their metric labels."""
 
 from __future__ import annotations
 

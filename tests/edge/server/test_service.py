@@ -1,4 +1,4 @@
-"""A request that is refused for want of room is answered, counted and logged, and no filter works for it."""
+"""Shed requests skip the filters but are counted and logged."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from edge.filters.request_metrics import RequestMetrics
 from edge.server.service import ChainService, OverloadState
 from edge.wire.faults import End, LocalFault
 from edge.wire.handler import Peer
-from tests.kit.filter_bench import Bench
+from tests.kit.filter_bench import FilterHarness
 
 
-def service(bench: Bench, gate: OverloadState) -> ChainService:
+def service(bench: FilterHarness, gate: OverloadState) -> ChainService:
     limit = bench.build(RateLimit, mode="global", rate=1, burst=1)
     log = bench.build(AccessLog)
     bench.metrics.listener.admit(["main"])
@@ -33,7 +33,7 @@ def request() -> Request:
 
 
 def test_a_closed_gate() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = service(bench, OverloadState("memory"))
     handler = made.open(request(), Peer("192.0.2.1"))
     assert bench.metrics.active["main",].value == 1
@@ -49,7 +49,7 @@ def test_a_closed_gate() -> None:
 
 
 def test_an_open_gate_takes_nothing_from_the_limits_of_those_refused() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     gate = OverloadState("memory")
     made = service(bench, gate)
     for _ in range(3):
@@ -59,7 +59,7 @@ def test_an_open_gate_takes_nothing_from_the_limits_of_those_refused() -> None:
 
 
 def test_what_never_became_a_request_is_counted_and_logged() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     made = service(bench, OverloadState())
     response = made.refuse(LocalFault(400, "bad_request", "No."), Peer("192.0.2.1"))
     assert response.status == 400

@@ -1,4 +1,4 @@
-"""A fault is met by those it is meant for, as often and as long as it was told."""
+"""Fault shares, request counts and durations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Places are given in order, never beyond the capacity, and the cache forgets the oldest first."""
+"""Queue order, capacity and prefix cache eviction."""
 
 from __future__ import annotations
 

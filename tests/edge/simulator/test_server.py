@@ -1,5 +1,4 @@
-"""The official client talks to the simulator as to any OpenAI server, and each fault shows as it would in
-life."""
+"""The simulator's API and faults, through the official OpenAI client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tokens give their text back, and what is made from a seed is the same every time."""
+"""Tokenizer round trips and seeded output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lines are written in order, in batches, and dropped by count rather than piled up."""
+"""Log batching, ordering and counted drops."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Labels are closed sets that know every word the code can say."""
+"""Metric label sets cover every code in the source."""
 
 from __future__ import annotations
 

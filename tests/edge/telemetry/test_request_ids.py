@@ -1,4 +1,4 @@
-"""Ids are distinct, of one length, and begin as they were told to."""
+"""Request IDs are unique, of fixed length and prefixed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tokens are counted as the end of an answer says, and not guessed."""
+"""Reading token usage from responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The engine runs on uvloop, so its tests do."""
+"""Run these tests on uvloop, as the gateway does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A reply in whole chunks is what the parser makes of it, wherever reads end and whatever is damaged."""
+"""The chunk fast path agrees with the parser on split and corrupted input."""
 
 from __future__ import annotations
 

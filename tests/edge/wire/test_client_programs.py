@@ -1,4 +1,4 @@
-"""Clients people use get what they ask for: curl, ab, httpx."""
+"""The engine with curl, ab and httpx."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A name is looked up once at a time, whoever asks, gives up or fails."""
+"""Concurrent DNS lookups are shared and survive cancellation."""
 
 from __future__ import annotations
 

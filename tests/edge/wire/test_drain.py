@@ -1,5 +1,4 @@
-"""Drain: nobody new, what was under way is answered, idle connections end when nobody can be using them, and
-the rest at the hard end."""
+"""Graceful drain of listeners, idle connections and requests in flight."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A head that comes again is written as it would be if nothing were remembered, whatever filters do to it."""
+"""Cached header encoding equals uncached encoding after any filter changes."""
 
 from __future__ import annotations
 

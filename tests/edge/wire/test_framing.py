@@ -1,4 +1,4 @@
-"""The shortcut for ordinary heads never lets through, nor reads differently, what the table would refuse."""
+"""The fast path for common heads agrees with the framing rules."""
 
 from __future__ import annotations
 

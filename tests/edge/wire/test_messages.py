@@ -1,4 +1,4 @@
-"""What filters write can never break the head it is written into."""
+"""Header setters prevent header injection."""
 
 from __future__ import annotations
 

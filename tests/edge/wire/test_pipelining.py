@@ -1,4 +1,4 @@
-"""Requests sent ahead are answered in order, each with its own answer, however they arrive."""
+"""Pipelined requests get their responses in order."""
 
 from __future__ import annotations
 

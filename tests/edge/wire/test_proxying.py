@@ -1,4 +1,4 @@
-"""What goes through: requests and replies of every framing, with what belongs to one hop left behind."""
+"""Proxying of every body framing, without hop-by-hop headers."""
 
 from __future__ import annotations
 

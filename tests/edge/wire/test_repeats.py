@@ -1,4 +1,4 @@
-"""A head that is recognised means what it meant when it was parsed, whatever comes between and after."""
+"""The repeated-head fast path agrees with the parser."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""However bytes are cut into reads, the same requests come out; and what a client can make us hold is
-bounded."""
+"""Request parsing is independent of read boundaries and uses bounded memory."""
 
 from __future__ import annotations
 

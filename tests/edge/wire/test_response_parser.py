@@ -1,4 +1,4 @@
-"""However a reply is cut into reads, the same head, body and end come out; doubt is always seen."""
+"""Response parsing is independent of read boundaries and detects ambiguous framing."""
 
 from __future__ import annotations
 

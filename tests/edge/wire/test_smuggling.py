@@ -1,5 +1,4 @@
-"""Every request of the corpus gets the one answer allowed, whole or byte by byte, and nothing else gets
-through."""
+"""The request smuggling corpus, sent whole and byte by byte."""
 
 from __future__ import annotations
 

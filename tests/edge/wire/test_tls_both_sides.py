@@ -1,5 +1,4 @@
-"""TLS in and mutual TLS out: names and authorities are checked on both sides, and material is renewed in
-use."""
+"""Downstream TLS and upstream mTLS: verification and certificate reload."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""The TLS layer without a socket, against OpenSSL itself: whatever the pieces, the same plaintext; every way a
-connection can end; and nothing held back or kept that should not be."""
+"""The TLS transport against in-memory OpenSSL: fragmentation, shutdown and buffering."""
 
 from __future__ import annotations
 

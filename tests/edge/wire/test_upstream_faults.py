@@ -1,4 +1,4 @@
-"""What upstreams do wrong: the client is told the truth, and a connection in doubt is never used again."""
+"""Upstream failures reach the client as errors, and suspect connections are not reused."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A decision's members of a log line are bounded facts of the overlay, and nothing of whoever asked."""
+"""Routing log fields are bounded and contain no client data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A request goes on to the next candidate while no byte has left, bounded, and is counted and told of."""
+"""Failover between candidates: limits, metrics and log fields."""
 
 from __future__ import annotations
 

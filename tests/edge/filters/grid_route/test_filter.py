@@ -1,4 +1,4 @@
-"""Requests go where the overlay says, sessions stick, claims of clients change nothing, and failures go on."""
+"""Overlay routing, session affinity and spoofed routing headers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from edge.filters.grid_route.filter import GridRoute
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.handler import Peer
 from grid.contract.digest import stable_id
-from tests.kit.filter_bench import Bench, field_of, status_of
+from tests.kit.filter_bench import FilterHarness, field_of, status_of
 from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
 
 REFUSED = RemoteFault(Cause.REFUSED, unsent=True)
@@ -33,7 +33,7 @@ class Lab:
     """An edge with an overlay file, over reloads of both."""
 
     def __init__(self, folder: Path) -> None:
-        self.bench = Bench()
+        self.bench = FilterHarness()
         self.bench.clock.at = GENERATED_AT_S - 1_000_000
         self.overlay, self.secret = folder / "grid-config.json", folder / "key"
         self.secret.write_bytes(bytes(range(32)))
@@ -350,7 +350,7 @@ def test_a_gateway_without_a_name_expects_no_overlay_rather_than_any(gateway: st
 
 
 def test_static_candidates_are_tried_in_the_order_they_are_written() -> None:
-    bench = Bench()
+    bench = FilterHarness()
     given = [STATIC, STATIC | {"site": "t", "cluster": "west"}]
     route = bench.build(GridRoute, candidates=given, local_site="s")
     assert isinstance(route, GridRoute)

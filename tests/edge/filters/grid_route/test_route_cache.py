@@ -1,4 +1,4 @@
-"""What is remembered of a snapshot is what would be decided anew, through overlays, failures and time."""
+"""Cached routing decisions equal uncached ones across reloads and failures."""
 
 from __future__ import annotations
 
