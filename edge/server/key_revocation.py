@@ -32,15 +32,15 @@ def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:
     except ConfigRejected:
         edited = active
     filters = {
-        step.filter.place: step.filter
+        step.filter.filter_id: step.filter
         for chain in config.chains.values()
         for step in chain.steps
         if isinstance(step.filter, ApiKeyAuth)
     }
     removed = []
-    for place, auth in filters.items():
-        old = _options(active, place)
-        new = _options(edited, place)
+    for filter_id, auth in filters.items():
+        old = _options(active, filter_id)
+        new = _options(edited, filter_id)
         inline = _digests(new.get("keys", old.get("keys")))
         in_file = _file_digests(new.get("file", old.get("file")), active.load_context)
         if digests := auth.tenants.keys() - inline - (auth.file_digests if in_file is None else in_file):
@@ -48,11 +48,11 @@ def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:
     return removed
 
 
-def _options(loaded: LoadedConfig, place: str) -> Mapping[str, object]:
-    """Return the unvalidated `keys` and `file` options of the filter with ID *place*, if readable."""
+def _options(loaded: LoadedConfig, filter_id: str) -> Mapping[str, object]:
+    """Return the unvalidated `keys` and `file` options of the filter with ID *filter_id*, if readable."""
     for chain in loaded.gateway.filter_chains:
         for entry in chain.filters:
-            if entry.filter == "api_key_auth" and place.startswith(f"{chain.name}/"):
+            if entry.filter == "api_key_auth" and filter_id.startswith(f"{chain.name}/"):
                 given = entry.options
                 # Beside an unknown option, a missing one may only be misspelt.
                 if given and given.keys() <= ApiKeyAuth.config.model_fields.keys():

@@ -100,7 +100,7 @@ def test_without_a_file_it_says_how_to_name_one(tmp_path: Path) -> None:
     argv = [sys.executable, "-P", "-m", "edge"]
     done = subprocess.run(argv, capture_output=True, text=True, cwd=tmp_path, env=environ, check=False)
     assert done.returncode == 2
-    assert done.stderr.endswith("error: there is no praxis.yaml here: name the configuration with -c FILE\n")
+    assert done.stderr.endswith("error: praxis.yaml not found: specify the configuration with -c FILE\n")
 
 
 def test_every_problem_is_said_with_its_place(tmp_path: Path) -> None:

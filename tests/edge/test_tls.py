@@ -184,10 +184,10 @@ async def test_a_renewed_client_ca_counts_at_once_even_for_resumed_sessions(
     [
         pytest.param("gone.crt", "good.key", "No such file", id="a missing certificate"),
         pytest.param("good.crt", "gone.key", "No such file", id="a missing key"),
-        pytest.param("good.crt", "other.key", "the key is not that of", id="the key of another certificate"),
-        pytest.param("junk.crt", "good.key", "holds no certificate in PEM form", id="no PEM at all"),
-        pytest.param("good.key", "good.crt", "holds no certificate in PEM form", id="the two exchanged"),
-        pytest.param("good.crt", "locked.key", "wants a password", id="a key behind a password"),
+        pytest.param("good.crt", "other.key", "the key does not match", id="the key of another certificate"),
+        pytest.param("junk.crt", "good.key", "contains no certificate in PEM format", id="no PEM at all"),
+        pytest.param("good.key", "good.crt", "contains no certificate in PEM format", id="the two exchanged"),
+        pytest.param("good.crt", "locked.key", "is encrypted", id="a key behind a password"),
     ],
 )
 def test_unusable_material_is_refused_by_name(tmp_path: Path, certificate: str, key: str, why: str) -> None:

@@ -32,7 +32,7 @@ class Edge:
     file: Path
     server: Server
     reloader: ConfigReloader
-    outside: ProcessContext
+    process: ProcessContext
     lines: list[bytes] = field(default_factory=list)
     ports: endpoints.AdminPorts = field(default_factory=endpoints.AdminPorts)
     readiness: Readiness | None = None

@@ -33,7 +33,7 @@ class FilterHarness:
     """A setup whose parts a test can look at. lines: of the access log."""
 
     clock: Clock = field(default_factory=Clock)
-    kept: FilterStateStore = field(default_factory=FilterStateStore)
+    state: FilterStateStore = field(default_factory=FilterStateStore)
     metrics: EdgeMetrics = field(default_factory=EdgeMetrics)
     lines: list[bytes] = field(default_factory=list)
 

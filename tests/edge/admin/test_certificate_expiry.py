@@ -52,7 +52,7 @@ def test_listeners_and_the_way_to_providers_are_read(tmp_path: Path, expired: bo
     )
     made = built(write(tmp_path, text))
     found = read_expiry(made)
-    assert len(found.ends) == 2
+    assert len(found.not_after) == 2
     assert found.is_valid(1_800_000_000.0) is not expired
     leaf.certificate.unlink()
     assert read_expiry(made).is_valid(1_800_000_000.0) is not expired

@@ -54,21 +54,27 @@ def aged(state: OverlayAge, coverage: Coverage = OPEN) -> RouteHealth:
         pytest.param([aged(OverlayAge.ABSENT, SHUT)], {}, ("no_overlay",), id="Has it loaded a valid, sufficiently fresh overlay"),
         pytest.param([aged(OverlayAge.OK, SHUT)], {}, ("no_coverage",), id="Is at least one eligible route available"),
         pytest.param([aged(OverlayAge.OK), aged(OverlayAge.OK, SHUT)], {}, ("no_coverage",), id="one of two routes is of no use"),
-        pytest.param([aged(OverlayAge.OK)], {"certified": False}, ("tls_missing",), id="a failed security dependency"),
-        pytest.param([aged(OverlayAge.OK)], {"authenticates": False}, ("auth_missing",), id="required TLS/auth material"),
+        pytest.param([aged(OverlayAge.OK)], {"certificates_valid": False}, ("tls_missing",), id="a failed security dependency"),
+        pytest.param([aged(OverlayAge.OK)], {"secrets_present": False}, ("auth_missing",), id="required TLS/auth material"),
         pytest.param([aged(OverlayAge.OK)], {"draining": True}, ("draining",), id="drained by hand"),
         pytest.param([aged(OverlayAge.OK)], {"listening": False}, ("no_listener",), id="nobody listens"),
         pytest.param([aged(OverlayAge.NOT_READY, SHUT)], {"draining": True}, ("overlay_aged", "no_coverage", "draining"), id="every reason at once"),
     ],
 )  # fmt: skip
 def test_why_not(standings: list[RouteHealth], changes: dict[str, bool], reasons: tuple[str, ...]) -> None:
-    facts = {"listening": True, "draining": False, "certified": True, "authenticates": True, **changes}
+    facts = {
+        "listening": True,
+        "draining": False,
+        "certificates_valid": True,
+        "secrets_present": True,
+        **changes,
+    }
     assert not_ready_reasons(standings, **facts) == reasons
 
 
 @dataclass
 class Server:
-    built: RuntimeConfig | None
+    config: RuntimeConfig | None
     draining: bool = False
     listeners: Mapping[str, int] = field(default_factory=lambda: {"main": 0})
 

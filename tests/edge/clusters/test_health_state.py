@@ -45,6 +45,6 @@ def test_a_single_odd_observation_never_flips_it(observations: list[bool]) -> No
     health = EndpointHealth()
     for ok in observations:
         once = observe(health, not health.healthy, THREE_TWO)
-        if health.against == 0:
+        if health.streak == 0:
             assert once.healthy == health.healthy
         health = observe(health, ok, THREE_TWO)

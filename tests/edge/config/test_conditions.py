@@ -65,9 +65,9 @@ def test_no_conditions_are_no_test() -> None:
         ),
         pytest.param({"when": {"path": "a"}}, "must begin with '/'", id="not a path"),
         pytest.param({"when": {"host": "a"}}, "host", id="unknown key"),
-        pytest.param({"when": {"path_prefix": "/v1/*"}}, "'\\*' is taken as it stands", id="a wildcard"),
-        pytest.param({"when": {"headers": {"Host": "a"}}}, "'Host' can match nothing", id="taken off before"),
-        pytest.param({"unless": {"headers": {"X_Team": "a"}}}, "'X_Team' can match", id="never let in"),
+        pytest.param({"when": {"path_prefix": "/v1/*"}}, "'\\*' is not a wildcard", id="a wildcard"),
+        pytest.param({"when": {"headers": {"Host": "a"}}}, "'Host' can never match", id="taken off before"),
+        pytest.param({"unless": {"headers": {"X_Team": "a"}}}, "'X_Team' can never match", id="never let in"),
         pytest.param({"when": {"headers": {"X Team": "a"}}}, "is not a header name", id="no header"),
     ],
 )

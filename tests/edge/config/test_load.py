@@ -99,8 +99,8 @@ shutdown_timeout_secs: soon
         ),
         pytest.param(("127.0.0.1:8080", "localhost:8080"), "'localhost' is not an IP address", id="a name"),
         pytest.param(("127.0.0.1:8080", "127.0.0.1"), "is not host:port", id="no port"),
-        pytest.param(("127.0.0.1:8080", '":8080"'), "':8080' has no host: 127.0.0.1 is", id="no host"),
-        pytest.param(("127.0.0.1:8080", "http://127.0.0.1:8080"), "is a URL; what is wanted", id="a URL"),
+        pytest.param(("127.0.0.1:8080", '":8080"'), "':8080' has no host: use 127.0.0.1", id="no host"),
+        pytest.param(("127.0.0.1:8080", "http://127.0.0.1:8080"), "is a URL; use host:port", id="a URL"),
         pytest.param(
             ("filter_chains: [main]", "filter_chains: []"), "needs at least one", id="an empty list"
         ),

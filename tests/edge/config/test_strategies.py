@@ -63,12 +63,12 @@ def test_forms(tmp_path: Path, strategy: str, expected: tuple[str, str, str | No
         ),
         pytest.param(
             "{consistent_hash: X-User}",
-            "clusters[0].load_balancer_strategy: consistent_hash takes {header: NAME} or {key: ...}",
+            "clusters[0].load_balancer_strategy: consistent_hash takes only {header: NAME} or {key: ...}",
             id="consistent_hash with a bare word",
         ),
         pytest.param(
             "{consistent_hash: {}, header: X-User}",
-            "and nothing beside it",
+            "takes only",
             id="consistent_hash and something beside it",
         ),
         pytest.param(
@@ -86,7 +86,7 @@ def test_forms(tmp_path: Path, strategy: str, expected: tuple[str, str, str | No
         ),
         pytest.param(
             "{consistent_hash: {header: Connection}}",
-            "the field Connection cannot be hashed",
+            "the header Connection cannot be hashed",
             id="a field of one hop",
         ),
     ],

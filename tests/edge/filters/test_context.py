@@ -18,26 +18,26 @@ class Count:
 def test_state_is_the_same_for_the_same_place_and_type() -> None:
     kept = FilterStateStore()
     kept.begin()
-    first = kept.keep("main/a", Count, Count)
+    first = kept.get_or_create("main/a", Count, Count)
     kept.end()
     kept.begin()
-    assert kept.keep("main/a", Count, Count) is first
-    assert kept.keep("main/b", Count, Count) is not first
-    assert kept.keep("main/a", list, list) == []
+    assert kept.get_or_create("main/a", Count, Count) is first
+    assert kept.get_or_create("main/b", Count, Count) is not first
+    assert kept.get_or_create("main/a", list, list) == []
 
 
 def test_what_nobody_asked_for_is_forgotten_when_the_new_one_serves() -> None:
     kept = FilterStateStore()
     kept.begin()
-    first = kept.keep("main/a", Count, Count)
+    first = kept.get_or_create("main/a", Count, Count)
     kept.end()
     kept.begin()  # a configuration that is refused in the end
     kept.begin()
-    assert kept.keep("main/a", Count, Count) is first
+    assert kept.get_or_create("main/a", Count, Count) is first
     kept.begin()
     kept.end()
     kept.begin()
-    assert kept.keep("main/a", Count, Count) is not first
+    assert kept.get_or_create("main/a", Count, Count) is not first
 
 
 def test_files_are_remembered_also_when_they_are_missing(tmp_path: Path) -> None:

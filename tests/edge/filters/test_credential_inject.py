@@ -64,7 +64,7 @@ def test_it_does_not_show_in_its_own_description(token: Path) -> None:
     [
         pytest.param(None, "cannot be read", id="no file"),
         pytest.param(b" \n", "must contain 1 byte", id="an empty one"),
-        pytest.param(b"canary\r\nX-Admin: 1", "cannot stand in a header", id="a header in it"),
+        pytest.param(b"canary\r\nX-Admin: 1", "invalid in a header", id="a header in it"),
         pytest.param(b"canary" * 5000, "16 KiB", id="a huge one"),
         pytest.param(b"canary" * 50000, "larger than", id="a file that is none"),
     ],

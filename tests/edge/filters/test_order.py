@@ -88,7 +88,7 @@ PROVIDER = Step(
             [
                 OrderProblem(
                     0,
-                    "ip_acl goes by the client_address, and forwarded_headers, which tells it, sets it later in the chain",
+                    "ip_acl uses the client_address, so it must come after forwarded_headers",
                 )
             ],
             id="a list of addresses that never sees the client's",

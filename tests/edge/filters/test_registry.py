@@ -56,8 +56,8 @@ def test_a_production_chain_is_sound(tmp_path: Path) -> None:
         "load_balancer",
     )
     assert [step.name for step in built(write(tmp_path, text)).chains["main"].steps][:3] == [
-        "observe",
-        "door",
+        "request_metrics",
+        "header_sanitizer",
         "request_id",
     ]
 

@@ -90,7 +90,7 @@ async def test_nothing_leaks(tmp_path: Path, log: io.StringIO) -> None:
     assert backend.received[0].fields[b"authorization"] == b"Bearer " + TOKEN.encode()
     assert KEY.encode() not in backend.received[0].fields[b"authorization"]
     whole = "\n".join([*seen, log.getvalue()])
-    assert "cannot stand in a header" in whole  # the reload did fail, and said why
+    assert "invalid in a header" in whole  # the reload did fail, and said why
     # The tenant's name is in the configuration itself, which an operator may read.
     for canary in (KEY, TOKEN, PROMPT, "canary-header", digest):
         assert canary not in whole

@@ -13,7 +13,9 @@ from edge.routing.attempts import AttemptBudget
         pytest.param(AttemptBudget(), 0, True, id="the first"),
         pytest.param(AttemptBudget().failed("a").failed("b"), 0, True, id="the third"),
         pytest.param(AttemptBudget().failed("a").failed("b").failed("c"), 0, False, id="a fourth"),
-        pytest.param(AttemptBudget(most=1).failed("a"), 0, False, id="no second one where one is all"),
+        pytest.param(
+            AttemptBudget(max_attempts=1).failed("a"), 0, False, id="no second one where one is all"
+        ),
         pytest.param(AttemptBudget(until=10), 9.9, True, id="within its time"),
         pytest.param(AttemptBudget(until=10), 10, False, id="past its time"),
     ],
@@ -23,6 +25,6 @@ def test_whether_another_candidate_may_be_asked(attempts: AttemptBudget, now: fl
 
 
 def test_who_failed_is_kept_in_order_and_the_rest_stays() -> None:
-    first = AttemptBudget(most=5, until=9)
+    first = AttemptBudget(max_attempts=5, until=9)
     assert first.failed("a").failed("b") == AttemptBudget(("a", "b"), 5, 9)
     assert first.tried == ()

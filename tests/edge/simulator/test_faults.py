@@ -44,7 +44,7 @@ def test_switching_off_one_leaves_the_others() -> None:
 @pytest.mark.parametrize(
     ("kind", "parameters", "said"),
     [
-        pytest.param("explode", b"{}", "no fault named 'explode'; there are down, slow", id="unknown kind"),
+        pytest.param("explode", b"{}", "no fault named 'explode'; choose from down, slow", id="unknown kind"),
         pytest.param("slow", b'{"facto": 2}', "unknown field `facto`", id="unknown parameter"),
         pytest.param("slow", b"{", "truncated", id="not JSON"),
         pytest.param("error", b'{"status": 200}', "status must be 400..599", id="an error that is none"),

@@ -34,7 +34,7 @@ def test_models_are_a_list() -> None:
 def test_a_variable_is_held_to_the_same_choices(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         parse([], {"PRAXIS_SIM_MODE": "sing"})
-    assert "'sing' is none of echo, random" in capsys.readouterr().err
+    assert "'sing' is not one of echo, random" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -75,4 +75,4 @@ def test_help_knows_defaults_variables_and_every_fault(capsys: pytest.CaptureFix
         parse(["--help"], {"PRAXIS_SIM_TTFT_MS": "7.5"})
     told = capsys.readouterr().out
     assert "time to first token on an idle server (7.5)" in " ".join(told.split())
-    assert [kind for kind in KINDS if kind not in told.partition("Faults are")[2]] == []
+    assert [kind for kind in KINDS if kind not in told.partition("Inject faults")[2]] == []

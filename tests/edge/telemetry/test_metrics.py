@@ -12,7 +12,7 @@ EDGE = Path(__file__).parents[3] / "edge"
 
 def test_every_code_of_a_refusal_has_its_own_series() -> None:
     said = set[str]()
-    for file in (*EDGE.glob("*.py"), *EDGE.glob("filters/*.py"), *EDGE.glob("wire/*.py")):
+    for file in EDGE.rglob("*.py"):
         said |= set(
             re.findall(r'(?:LocalFault|refuse)\(\s*(?:exchange,\s*)?\d+,\s*"(\w+)"', file.read_text())
         )

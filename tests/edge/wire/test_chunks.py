@@ -108,7 +108,7 @@ def _known() -> ResponseHeadCache:
     reader = ResponseParser(memory)
     reader.expect(b"POST")
     _feed(reader, HEAD)
-    assert memory.streams.body_at(HEAD) == len(HEAD)
+    assert memory.chunked.body_at(HEAD) == len(HEAD)
     return memory
 
 
@@ -130,7 +130,7 @@ def test_a_known_head_leaves_the_parser_out_until_it_is_needed() -> None:
     for end in (LAST_CHUNK, b"0\r\nT: 1\r\n\r\n", LAST_CHUNK):
         reader.expect(b"POST")
         _feed(reader, HEAD + b"3\r\nabc\r\n")
-        assert memory.streams.was_used
+        assert memory.chunked.was_used
         assert (_taken(reader), reader.complete, reader.reply is not None) == (b"abc", False, True)
         _feed(reader, b"1\r\nd\r\n" + end)
         assert (_taken(reader), reader.complete, reader.reusable, reader.excess) == (b"d", True, True, False)
@@ -158,4 +158,4 @@ def test_streams_whose_head_is_not_remembered(read: bytes) -> None:
     reader = ResponseParser(memory)
     reader.expect(b"POST")
     _feed(reader, read)
-    assert memory.streams.pattern is None
+    assert memory.chunked.pattern is None

@@ -36,7 +36,7 @@ def _requests(reads: Sequence[bytes], *, learns: bool) -> list[tuple[object, ...
     seen = []
     for data in reads:
         if not learns:
-            intake._lessons, intake._pattern = 0, None  # the parser reads every byte
+            intake._cache_attempts, intake._pattern = 0, None  # the parser reads every byte
         intake.feed(data)
         while intake.requests and (intake.requests[0].complete or intake.requests[0].fault is not None):
             seen.append(_seen(intake.requests.popleft()))
@@ -187,4 +187,4 @@ def test_an_endpoint_whose_heads_never_repeat_is_soon_left_alone() -> None:
     memory = ResponseHeadCache()
     for n in range(200):
         _reply(memory, REPLY.replace(b"now", b"%d" % n) + b"hello", b"POST")
-    assert memory.whole.let_pass > 50
+    assert memory.fixed_length.skip > 50

@@ -66,7 +66,7 @@ def test_a_choice_is_written_once_for_each_outcome_of_its_binding() -> None:
     assert [(line["binding"], line["age_s"]) for line in said] == [
         ("created", 0.1), ("created", 7.0), ("reused", 0.1), ("reused", 7.0), ("created", 0.1), ("created", 7.0),
     ]  # fmt: skip
-    assert len(east.said) == 2
+    assert len(east.log_fields) == 2
 
 
 def test_a_clock_that_was_set_back_makes_nothing_older() -> None:

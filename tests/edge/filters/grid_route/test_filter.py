@@ -345,7 +345,7 @@ def test_one_configuration_names_several_gateways() -> None:
 @pytest.mark.parametrize("gateway", ["${GATEWAY}", "${GATEWAY:-}"])
 def test_a_gateway_without_a_name_expects_no_overlay_rather_than_any(gateway: str) -> None:
     given = {"overlay_file": "/o", "expected_overlay_scope": {"gateway": gateway}}
-    with pytest.raises(ValidationError, match=r"not set|nobody's name"):
+    with pytest.raises(ValidationError, match=r"not set|empty name"):
         GridRoute.config.model_validate(given, context=LoadContext())
 
 

@@ -42,7 +42,7 @@ class Side:
 
     def live(self, event: tuple[object, ...]) -> object:
         if self.forgets:
-            self.route.routing._known = TargetCache()
+            self.route.routing._cache = TargetCache()
         match event:
             case "wait", float(seconds):
                 self.lab.bench.clock.at += seconds
@@ -110,8 +110,8 @@ def test_what_was_remembered_goes_with_its_snapshot(tmp_path: Path) -> None:
     side = Side(tmp_path, "deterministic", forgets=False)
     side.live(("overlay", ["new_and_existing"] * 6, [0, 1, 2]))
     side.live(("ask", None, "m1", 0))
-    before = side.route.routing._known.snapshot
+    before = side.route.routing._cache.snapshot
     assert before is side.route.view.snapshot
     side.live(("overlay", ["new_and_existing"] * 6, [2, 1, 0]))
     assert side.lab.ask(side.route, None, "m1")[0].cluster == "gateway-far"
-    assert side.route.routing._known.snapshot is side.route.view.snapshot is not before
+    assert side.route.routing._cache.snapshot is side.route.view.snapshot is not before
