@@ -18,16 +18,19 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from forge.embedded.api import bootstrap, certs, controllers, depth, kinds
-from forge.embedded.api.authn import TokenReader
+from forge.embedded.api import kinds
+from forge.embedded.api.auth import certs
+from forge.embedded.api.auth.authn import TokenReader
+from forge.embedded.api.auth.rbac import Authorizer
+from forge.embedded.api.auth.reviews import Judges
+from forge.embedded.api.auth.tokens import Signer
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.journal import Journal
-from forge.embedded.api.rbac import Authorizer
-from forge.embedded.api.reviews import Judges
+from forge.embedded.api.controllers import bootstrap, runner
+from forge.embedded.api.handlers.dispatch import Service
+from forge.embedded.api.machinery import depth
 from forge.embedded.api.server import Server
-from forge.embedded.api.service import Service
-from forge.embedded.api.store import Store
-from forge.embedded.api.tokens import Signer
+from forge.embedded.api.storage.journal import Journal
+from forge.embedded.api.storage.store import Store
 from forge.errors import OperationFailed
 
 log = logging.getLogger(__name__)
@@ -147,9 +150,7 @@ def _prepare(running: Running) -> None:
 async def _run(running: Running, components: Sequence[Component], ready: asyncio.Event | None) -> None:
     log.info("cluster started", extra={"cluster": running.settings.name, "url": running.url})
     async with asyncio.TaskGroup() as group:
-        group.create_task(
-            controllers.run(running.cluster, kinds.controllers(running.cluster, running.judges))
-        )
+        group.create_task(runner.run(running.cluster, kinds.controllers(running.cluster, running.judges)))
         for component in components:
             group.create_task(_component(component, running))
         if ready is not None:

@@ -11,18 +11,19 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from forge.embedded.api import bootstrap, kinds
-from forge.embedded.api.authn import TokenReader
+from forge.embedded.api import kinds
+from forge.embedded.api.auth.authn import TokenReader
+from forge.embedded.api.auth.rbac import Authorizer
+from forge.embedded.api.auth.reviews import Judges
+from forge.embedded.api.auth.tokens import Signer
 from forge.embedded.api.cluster import SYSTEM, Cluster, User
-from forge.embedded.api.exchange import Ask, Reply, Stream
-from forge.embedded.api.journal import Journal
-from forge.embedded.api.paths import parse
-from forge.embedded.api.rbac import Authorizer
-from forge.embedded.api.reviews import Judges
-from forge.embedded.api.service import Service
-from forge.embedded.api.store import Store
-from forge.embedded.api.tokens import Signer
-from forge.embedded.api.values import Json
+from forge.embedded.api.controllers import bootstrap
+from forge.embedded.api.handlers.dispatch import Service
+from forge.embedded.api.handlers.messages import Ask, Reply, Stream
+from forge.embedded.api.handlers.paths import parse
+from forge.embedded.api.machinery.values import Json
+from forge.embedded.api.storage.journal import Journal
+from forge.embedded.api.storage.store import Store
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 MERGE = "application/merge-patch+json"

@@ -15,13 +15,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Protocol
 
+from forge.embedded.api.machinery.values import DELETED, Event, Json, Record
 from forge.embedded.api.registry import Registry
-from forge.embedded.api.store import Store
-from forge.embedded.api.values import DELETED, Event, Json, Record
-from forge.embedded.api.watch import Hub
+from forge.embedded.api.storage.store import Store
+from forge.embedded.api.storage.watch import Hub
 
 if TYPE_CHECKING:
-    from forge.embedded.api.exchange import Ask, Reply, Stream
+    from forge.embedded.api.handlers.messages import Ask, Reply, Stream
     from forge.embedded.api.resources import Resource
 
 # Without vowels and look-alikes, as Kubernetes makes generated names.

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from forge.embedded.api import jsonpath, status
+from forge.embedded.api import status
+from forge.embedded.api.machinery import jsonpath
+from forge.embedded.api.machinery.selectors import Term
+from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.resources import Resource
-from forge.embedded.api.selectors import Term
-from forge.embedded.api.values import Json, dig
 
 Matches = Callable[[Json], bool]
 _ALWAYS = ("metadata.name", "metadata.namespace")

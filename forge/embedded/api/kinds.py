@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from forge.embedded.api import accounts, bootstrap, crds, expiry, gc, namespaces
+from forge.embedded.api.auth.reviews import Judges
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.controllers import Controller
-from forge.embedded.api.reviews import Judges
+from forge.embedded.api.controllers import accounts, bootstrap, crds, event_ttl, gc, namespaces
+from forge.embedded.api.controllers.runner import Controller
 from forge.embedded.api.strategies import access, config, definitions, others, pods, services, workloads
 
 
@@ -24,5 +24,5 @@ def controllers(cluster: Cluster, judges: Judges) -> tuple[Controller, ...]:
         gc.Collector(cluster),
         accounts.TokenFiller(cluster, judges),
         accounts.Aggregator(cluster),
-        expiry.Sweeper(cluster),
+        event_ttl.Sweeper(cluster),
     )

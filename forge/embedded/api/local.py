@@ -9,13 +9,15 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
-from forge.embedded.api import deletes, documents, reads, status, table, views, writes
+from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.deletes import DeleteOptions
-from forge.embedded.api.options import ListOptions, WriteOptions
+from forge.embedded.api.machinery.values import Event, Json, Key
+from forge.embedded.api.operations import deletes, documents, reads, views, writes
+from forge.embedded.api.operations.deletes import DeleteOptions
+from forge.embedded.api.operations.options import ListOptions, WriteOptions
 from forge.embedded.api.resources import Resource
-from forge.embedded.api.values import Event, Json, Key
-from forge.embedded.api.watch import Watcher
+from forge.embedded.api.storage.watch import Watcher
+from forge.embedded.api.tables import table
 
 
 @dataclass(frozen=True, slots=True)

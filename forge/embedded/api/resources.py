@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from forge.embedded.api import status
 
 if TYPE_CHECKING:
-    from forge.embedded.api.customs import CustomVersion
+    from forge.embedded.api.operations.custom_resources import CustomVersion
 
 ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 CREATE_ONLY = ("create",)

@@ -19,11 +19,13 @@ from weakref import WeakKeyDictionary
 from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 
-from forge.embedded.api import authn, bodies, exchange, opening, paths, status
+from forge.embedded.api import status
+from forge.embedded.api.auth import authn
 from forge.embedded.api.cluster import User
-from forge.embedded.api.exchange import Ask, Reply, Stream
-from forge.embedded.api.service import Service
-from forge.embedded.api.watch import Sink
+from forge.embedded.api.handlers import bodies, messages, paths, watch
+from forge.embedded.api.handlers.dispatch import Service
+from forge.embedded.api.handlers.messages import Ask, Reply, Stream
+from forge.embedded.api.storage.watch import Sink
 
 log = logging.getLogger(__name__)
 http_log = logging.getLogger("forge.embedded.http")
@@ -72,13 +74,13 @@ class Server:
         try:
             answer = await self._answer(request)
         except status.ApiError as error:
-            answer = exchange.refusal(error, request.headers.get("Accept", ""))
+            answer = messages.refusal(error, request.headers.get("Accept", ""))
         except (ConnectionResetError, asyncio.CancelledError):
             raise
         except Exception:
             log.exception("request failed")
             fault = status.internal("Internal error occurred: see the server's log")
-            answer = exchange.refusal(fault, request.headers.get("Accept", ""))
+            answer = messages.refusal(fault, request.headers.get("Accept", ""))
         if isinstance(answer, Reply):
             return _response(answer)
         return await self._stream(request, answer)
@@ -158,14 +160,12 @@ class Server:
                     # Nothing was written that would have shown that the client left.
                     return
                 if stream.bookmarks:
-                    await response.write(
-                        opening.bookmark(stream.resource, self._service.cluster.store.version)
-                    )
+                    await response.write(watch.bookmark(stream.resource, self._service.cluster.store.version))
                 continue
             if frames:
                 await response.write(frames)
             elif watcher.dropped:
-                await response.write(opening.dropped())
+                await response.write(watch.dropped())
                 return
             elif watcher.closed:
                 return

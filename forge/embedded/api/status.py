@@ -10,8 +10,8 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
+from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.values import Json
 
 
 class Faulty(Protocol):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.values import Event, Json
+from forge.embedded.api.machinery.values import Event, Json
 from forge.embedded.lb import pools
 from forge.embedded.node.objects import SERVICES, Objects, is_leaving, name_of, namespace_of
 from forge.embedded.node.recorder import Recorder

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from forge.embedded.api.values import Json, dig
+from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.lb import pools
 from forge.embedded.lb.pools import Pool
 

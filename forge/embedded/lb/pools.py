@@ -11,8 +11,8 @@ import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from forge.embedded.api import selectors
-from forge.embedded.api.values import Json, dig
+from forge.embedded.api.machinery import selectors
+from forge.embedded.api.machinery.values import Json, dig
 
 DEFAULT = "default"
 _MOST = 65_536

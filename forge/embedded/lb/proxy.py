@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.values import Event, Json
+from forge.embedded.api.machinery.values import Event, Json
 from forge.embedded.lb import balancer, frontends, pools
 from forge.embedded.lb.frontends import Address, Frontend
 from forge.embedded.lb.interface import Interface

@@ -7,17 +7,17 @@ import hashlib
 import ipaddress
 import socket
 
-from forge.embedded.api import controllers
+from forge.embedded.api.controllers import runner
 from forge.embedded.daemon import Running, Settings
 from forge.embedded.lb.balancer import Balancer
 from forge.embedded.lb.interface import Interface
 from forge.embedded.lb.proxy import Proxy
-from forge.embedded.node.deployments import Deployments
-from forge.embedded.node.endpoints import EndpointSlices
-from forge.embedded.node.kubelet import Kubelet, Site
-from forge.embedded.node.lifecycle import Lifecycle
-from forge.embedded.node.podlogs import PodLogs
-from forge.embedded.node.replicasets import ReplicaSets
+from forge.embedded.node.controllers.deployments import Deployments
+from forge.embedded.node.controllers.endpoints import EndpointSlices
+from forge.embedded.node.controllers.node_lifecycle import Lifecycle
+from forge.embedded.node.controllers.replicasets import ReplicaSets
+from forge.embedded.node.kubelet.manager import Kubelet, Site
+from forge.embedded.node.kubelet.pod_logs import PodLogs
 from forge.embedded.process import descriptors
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
@@ -67,7 +67,7 @@ async def run(running: Running) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(kubelet.run())
             group.create_task(
-                controllers.run(
+                runner.run(
                     cluster,
                     (
                         Deployments(cluster),

@@ -9,12 +9,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from forge.embedded.api import strategy
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.deletes import DeleteOptions
 from forge.embedded.api.local import LocalClient
+from forge.embedded.api.machinery.values import Json, Key
+from forge.embedded.api.operations import strategy
+from forge.embedded.api.operations.deletes import DeleteOptions
 from forge.embedded.api.resources import Resource
-from forge.embedded.api.values import Json, Key
 
 PODS = "pods"
 NODES = "nodes"

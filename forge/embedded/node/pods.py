@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from datetime import UTC, datetime
 
-from forge.embedded.api.values import Json, dig
+from forge.embedded.api.machinery.values import Json, dig
 
 
 def is_finished(pod: Json) -> bool:

@@ -11,8 +11,8 @@ import logging
 from dataclasses import dataclass
 
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.status import ApiError
-from forge.embedded.api.values import Json
 from forge.embedded.node.objects import Objects, name_of, namespace_of, uid_of
 
 log = logging.getLogger(__name__)

@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from forge.embedded.process import beside
+from forge.embedded.process import execute
 from forge.embedded.process.supervised import Command
 from forge.errors import OperationFailed
 
@@ -63,7 +63,7 @@ async def http(
 async def command(name: str, wanted: Command, timeout_s: float) -> Verdict:
     """Passes on exit code 0. The detail ends with the first line it printed."""
     try:
-        ended = await beside.run(name, wanted, timeout_s)
+        ended = await execute.run(name, wanted, timeout_s)
     except OperationFailed as error:
         return Verdict(ok=False, detail=error.why)
     if ended.code is None:

@@ -17,9 +17,9 @@ from typing import Any
 import pytest
 import yaml
 
+from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.json import apply_json
 from forge.embedded.api.patch.merge import apply_merge
-from forge.embedded.api.patch.rejected import PatchRejected
 from forge.embedded.api.schema.default import default
 from forge.embedded.api.schema.model import JSON, Schema
 from forge.embedded.api.schema.prune import prune

@@ -10,7 +10,7 @@ import copy
 from collections.abc import Callable
 from typing import Any, Final
 
-from forge.embedded.api.patch.rejected import PatchRejected, inapplicable, json_kind, too_deep, undecodable
+from forge.embedded.api.patch.errors import PatchRejected, inapplicable, json_kind, too_deep, undecodable
 from forge.embedded.api.schema.model import ABSENT, JSON
 
 MOST_OPERATIONS: Final = 10_000  # the server's own limit

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from forge.embedded.api.patch.rejected import json_kind, too_deep, undecodable
+from forge.embedded.api.patch.errors import json_kind, too_deep, undecodable
 from forge.embedded.api.schema.model import JSON
 
 

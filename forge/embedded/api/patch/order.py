@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from forge.embedded.api.patch.rejected import broken
+from forge.embedded.api.patch.errors import broken
 from forge.embedded.api.schema.causes import in_go_plain
 
 

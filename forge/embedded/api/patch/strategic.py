@@ -14,9 +14,9 @@ from __future__ import annotations
 import copy
 from typing import Any, Final
 
+from forge.embedded.api.patch.errors import broken, json_kind, too_deep, undecodable
 from forge.embedded.api.patch.order import arrange, order_fits
-from forge.embedded.api.patch.rejected import broken, json_kind, too_deep, undecodable
-from forge.embedded.api.patch.restore import check_types
+from forge.embedded.api.patch.typecheck import check_types
 from forge.embedded.api.schema.causes import in_go_plain
 from forge.embedded.api.schema.model import JSON, Schema
 

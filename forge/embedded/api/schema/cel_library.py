@@ -14,7 +14,7 @@ from itertools import pairwise
 from typing import Any, Final
 from urllib.parse import parse_qs, urlsplit
 
-from forge.embedded.api import quantity
+from forge.embedded.api.machinery import quantity
 from forge.embedded.api.schema.patterns import compiled
 
 ADDRESS: Final = "ip"

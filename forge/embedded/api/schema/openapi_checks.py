@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from forge.embedded.api.schema.causes import invalid, required, too_many
+from forge.embedded.api.schema.field_path import NIL, Place
 from forge.embedded.api.schema.model import ABSENT, Cause
-from forge.embedded.api.schema.place import NIL, Place
 from forge.embedded.api.schema.scalar_checks import enum_causes, number_causes, string_causes, type_causes
 from forge.embedded.api.ssa.shapes import same
 

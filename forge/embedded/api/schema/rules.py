@@ -15,8 +15,8 @@ from forge.embedded.api.schema.causes import duplicate, forbidden, invalid, requ
 from forge.embedded.api.schema.cel import CelError
 from forge.embedded.api.schema.cel_names import visible
 from forge.embedded.api.schema.cel_rule import Runnable, runnable
+from forge.embedded.api.schema.field_path import Place
 from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Rule, Schema
-from forge.embedded.api.schema.place import Place
 from forge.embedded.api.ssa.shapes import same
 
 FIELD_PATH: Final = re.compile(r"\.([A-Za-z_][\w-]*)|\['([^']*)'\]|\[(\d+)\]")

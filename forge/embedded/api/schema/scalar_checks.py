@@ -9,9 +9,9 @@ from typing import Any
 
 from forge.embedded.api.schema import formats
 from forge.embedded.api.schema.causes import invalid, number, too_long, unsupported, wrong_type
+from forge.embedded.api.schema.field_path import Place
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.schema.patterns import compiled
-from forge.embedded.api.schema.place import Place
 from forge.embedded.api.ssa.shapes import same
 
 Level = Mapping[str, Any]

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from forge.embedded.api import names
+from forge.embedded.api.machinery import names
 from forge.embedded.api.schema.causes import duplicate, invalid, required
+from forge.embedded.api.schema.field_path import NIL, Place
 from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Schema
 from forge.embedded.api.schema.openapi_checks import check
-from forge.embedded.api.schema.place import NIL, Place
 from forge.embedded.api.schema.rules import run_rules
 from forge.embedded.api.ssa.fieldset import compact
 

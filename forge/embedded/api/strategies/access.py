@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from forge.embedded.api import names, status
+from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.machinery import names
+from forge.embedded.api.machinery.values import Json
+from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.strategy import Strategy, register
-from forge.embedded.api.values import Json
 
 _GROUP = "rbac.authorization.k8s.io"
 _KINDS = ("ServiceAccount", "User", "Group")

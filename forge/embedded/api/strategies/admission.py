@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.values import Json, Key
+from forge.embedded.api.machinery.values import Json, Key
 
 _DEFAULT_MODE = 420
 _TOKEN_S = 3607

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import base64
 
-from forge.embedded.api import gojson, names, status
+from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.encoding import gojson
+from forge.embedded.api.machinery import names
+from forge.embedded.api.machinery.values import Json
+from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.strategy import Strategy, register
-from forge.embedded.api.values import Json
 
 _SIZE_LIMIT = 1024 * 1024
 _IMMUTABLE_SAID = "field is immutable when `immutable` is set"

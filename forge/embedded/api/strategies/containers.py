@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from forge.embedded.api import names, status
+from forge.embedded.api import status
+from forge.embedded.api.machinery import names
+from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.strategies.service_rules import port_name
-from forge.embedded.api.values import Json, dig
 
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _PROBES = ("livenessProbe", "readinessProbe", "startupProbe")

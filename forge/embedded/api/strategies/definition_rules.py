@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from forge.embedded.api import jsonpath, names, status
+from forge.embedded.api import status
+from forge.embedded.api.machinery import jsonpath, names
+from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.values import Json
 
 _COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS = ("byte", "date", "date-time", "double", "float", "int32", "int64", "password")

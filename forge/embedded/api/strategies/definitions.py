@@ -8,12 +8,14 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from forge.embedded.api import documents, names, status
+from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.machinery import names
+from forge.embedded.api.machinery.values import Json, dig
+from forge.embedded.api.operations import documents
+from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.strategies import definition_rules as rules
-from forge.embedded.api.strategy import Strategy, register
-from forge.embedded.api.values import Json, dig
 
 _APPROVAL = "api-approved.kubernetes.io"
 

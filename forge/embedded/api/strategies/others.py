@@ -5,12 +5,13 @@ from __future__ import annotations
 import ipaddress
 from typing import Any
 
-from forge.embedded.api import names, status
+from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.machinery import names
+from forge.embedded.api.machinery.values import Json, dig
+from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.strategies.service_rules import ip_said, is_ip
-from forge.embedded.api.strategy import Strategy, register
-from forge.embedded.api.values import Json, dig
 
 _FAMILIES = ("FQDN", "IPv4", "IPv6")
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")

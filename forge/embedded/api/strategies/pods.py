@@ -8,13 +8,14 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from forge.embedded.api import names, status
+from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.machinery import names
+from forge.embedded.api.machinery.values import Json, dig
+from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.strategies import admission
 from forge.embedded.api.strategies.containers import container_causes, default_container
-from forge.embedded.api.strategy import Strategy, register
-from forge.embedded.api.values import Json, dig
 
 _DEFAULT_MODE = 420
 _GRACE_S = 30

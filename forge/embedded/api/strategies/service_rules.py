@@ -6,9 +6,10 @@ import ipaddress
 import re
 from typing import Any
 
-from forge.embedded.api import names, status
+from forge.embedded.api import status
+from forge.embedded.api.machinery import names
+from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.values import Json
 
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 _PROTOCOLS = ("SCTP", "TCP", "UDP")

@@ -11,10 +11,10 @@ from collections.abc import Iterator
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.machinery.values import Json, dig
+from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.strategies.service_rules import causes, ip_said, is_ip
-from forge.embedded.api.strategy import Strategy, register
-from forge.embedded.api.values import Json, dig
 
 _NODE_PORTS = range(30000, 32768)
 _EXPOSED = ("NodePort", "LoadBalancer")

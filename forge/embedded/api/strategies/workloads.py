@@ -5,12 +5,13 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from forge.embedded.api import selectors, status
+from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.machinery import selectors
+from forge.embedded.api.machinery.values import Json, dig
+from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.strategies.pods import default_spec, restart_causes, spec_causes, spread_warnings
-from forge.embedded.api.strategy import Strategy, register
-from forge.embedded.api.values import Json, dig
 
 _PERCENT_SAID = (
     "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', "

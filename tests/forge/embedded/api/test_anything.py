@@ -12,8 +12,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from forge.embedded.api.cluster import SYSTEM
-from forge.embedded.api.exchange import Ask, Reply
-from forge.embedded.api.paths import parse
+from forge.embedded.api.handlers.messages import Ask, Reply
+from forge.embedded.api.handlers.paths import parse
 from tests.kit.embedded_cluster import config_map, definition
 from tests.kit.embedded_machine import Machine
 

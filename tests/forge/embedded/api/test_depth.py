@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from forge.embedded.api import depth
+from forge.embedded.api.machinery import depth
 from tests.kit.embedded_cluster import APPLY, MERGE, EmbeddedCluster, definition, until
 
 THINGS = "/apis/lab.test/v1/namespaces/default/things"

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.api.exchange import Stream
+from forge.embedded.api.handlers.messages import Stream
 from tests.kit.embedded_cluster import config_map, definition
 from tests.kit.embedded_machine import MAPS, Machine
 

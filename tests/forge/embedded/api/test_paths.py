@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.api.paths import Target, parse
+from forge.embedded.api.handlers.paths import Target, parse
 
 
 def said(target: Target) -> str:

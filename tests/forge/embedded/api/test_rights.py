@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from forge.embedded.api import status
+from forge.embedded.api.auth.rbac import Question, allows
 from forge.embedded.api.cluster import ANONYMOUS, User
-from forge.embedded.api.rbac import Question, allows
 from tests.kit.embedded_cluster import config_map
 from tests.kit.embedded_machine import MAPS, Machine
 

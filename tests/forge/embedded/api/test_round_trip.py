@@ -13,8 +13,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from forge.embedded.api.cluster import SYSTEM
-from forge.embedded.api.exchange import Ask, Reply
-from forge.embedded.api.paths import parse
+from forge.embedded.api.handlers.messages import Ask, Reply
+from forge.embedded.api.handlers.paths import parse
 from tests.forge.embedded.api.test_anything import spoilt
 from tests.forge.embedded.recorded import needs_recordings, pairs
 from tests.kit.embedded_machine import Machine

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from forge.embedded.api.journal import Journal
+from forge.embedded.api.machinery.values import Json, Key
 from forge.embedded.api.status import ApiError
-from forge.embedded.api.store import Store
-from forge.embedded.api.values import Json, Key
+from forge.embedded.api.storage.journal import Journal
+from forge.embedded.api.storage.store import Store
 
 A, B = Key("configmaps", "default", "a"), Key("configmaps", "default", "b")
 

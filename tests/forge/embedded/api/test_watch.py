@@ -13,10 +13,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from forge.embedded.api.cluster import SYSTEM
-from forge.embedded.api.exchange import Ask, Stream
-from forge.embedded.api.paths import parse
-from forge.embedded.api.values import Json
-from forge.embedded.api.watch import QUEUE_BYTES, QUEUE_LIMIT, Sink
+from forge.embedded.api.handlers.messages import Ask, Stream
+from forge.embedded.api.handlers.paths import parse
+from forge.embedded.api.machinery.values import Json
+from forge.embedded.api.storage.watch import QUEUE_BYTES, QUEUE_LIMIT, Sink
 from tests.kit.embedded_machine import MAPS, Machine
 
 NAMES = ["a", "b", "c"]

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.node.addresses import next_address, node_address
+from forge.embedded.node.kubelet.addresses import next_address, node_address
 
 SMALL = "127.9.0.0/29"
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node import containers
-from forge.embedded.node.containers import Memory, Next
+from forge.embedded.node.kubelet import containers
+from forge.embedded.node.kubelet.containers import Memory, Next
 from forge.embedded.process.spec import Phase, Status
 
 NOW = 1_780_000_000.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from forge.embedded.node.endpoints import endpoints, slices
+from forge.embedded.node.controllers.endpoints import endpoints, slices
 
 
 def pod(

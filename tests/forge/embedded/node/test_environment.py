@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.environment import Environment, environment, expand, of_services
+from forge.embedded.node.runtime.environment import Environment, environment, expand, of_services
 
 POD: dict[str, Any] = {
     "metadata": {"name": "p", "namespace": "ns", "uid": "u", "labels": {"app": "web"}},

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.embedded.node.images import Images, argv, short
+from forge.embedded.node.runtime.images import Images, argv, short
 
 
 @pytest.mark.parametrize(

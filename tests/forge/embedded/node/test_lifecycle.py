@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.lifecycle import NOT_READY, UNREACHABLE, Lifecycle
+from forge.embedded.node.controllers.node_lifecycle import NOT_READY, UNREACHABLE, Lifecycle
 from tests.kit.embedded_machine import Machine
 
 NODES = "/api/v1/nodes"

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.status import ApiError
-from forge.embedded.node.podlogs import Wanted, line_bytes, wanted
+from forge.embedded.node.kubelet.pod_logs import Wanted, line_bytes, wanted
 from forge.embedded.process.follow import Line
 
 NOW = 1_780_000_000.0

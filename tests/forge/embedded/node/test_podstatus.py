@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node import podstatus
-from forge.embedded.node.podstatus import Place
+from forge.embedded.node.kubelet import pod_status
+from forge.embedded.node.kubelet.pod_status import Place
 
 NOW, LATER = "2026-06-01T12:00:00Z", "2026-06-01T12:05:00Z"
 PLACE = Place("127.1.0.1", "127.1.0.2")
@@ -54,7 +54,7 @@ PLAIN, SIDECAR = {"name": "i"}, {"name": "i", "restartPolicy": "Always"}
     ],
 )
 def test_the_phase(policy: str, containers: list[dict[str, Any]], expected: str) -> None:
-    assert podstatus.phase(pod(policy), [], containers) == expected
+    assert pod_status.phase(pod(policy), [], containers) == expected
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_the_phase(policy: str, containers: list[dict[str, Any]], expected: str)
 def test_the_phase_of_what_comes_first(
     policy: str, container: dict[str, Any], found: dict[str, Any], expected: str
 ) -> None:
-    assert podstatus.phase(pod(policy, container), [found], [RUNNING]) == expected
+    assert pod_status.phase(pod(policy, container), [found], [RUNNING]) == expected
 
 
 def conditions(status: dict[str, Any]) -> dict[str, str]:
@@ -79,7 +79,7 @@ def conditions(status: dict[str, Any]) -> dict[str, str]:
 
 
 def test_conditions_keep_their_time_until_they_change() -> None:
-    first = podstatus.status(pod(), PLACE, [], [entry("running")], NOW)
+    first = pod_status.status(pod(), PLACE, [], [entry("running")], NOW)
     assert conditions(first) == {
         "PodReadyToStartContainers": "True",
         "Initialized": "True",
@@ -87,17 +87,17 @@ def test_conditions_keep_their_time_until_they_change() -> None:
         "ContainersReady": "False",
         "PodScheduled": "True",
     }
-    ready = podstatus.status(pod(status=first), PLACE, [], [entry("running", ready=True)], LATER)
+    ready = pod_status.status(pod(status=first), PLACE, [], [entry("running", ready=True)], LATER)
     times = {c["type"]: c["lastTransitionTime"] for c in ready["conditions"]}
     assert (times["Ready"], times["PodScheduled"], ready["startTime"]) == (LATER, NOW, NOW)
-    again = podstatus.status(
+    again = pod_status.status(
         pod(status=ready), PLACE, [], [entry("running", ready=True)], "2026-06-01T13:00:00Z"
     )
     assert again == ready
 
 
 def test_unready_containers_are_named() -> None:
-    status = podstatus.status(
+    status = pod_status.status(
         pod(), PLACE, [], [entry("running", ready=True), entry("running", name="d")], NOW
     )
     ready = next(c for c in status["conditions"] if c["type"] == "Ready")
@@ -107,15 +107,15 @@ def test_unready_containers_are_named() -> None:
 def test_readiness_gates_are_somebody_elses_to_open() -> None:
     gated = pod(status={"conditions": [{"type": "lab/open", "status": "False"}]})
     gated["spec"]["readinessGates"] = [{"conditionType": "lab/open"}]
-    held = podstatus.status(gated, PLACE, [], [entry("running", ready=True)], NOW)
+    held = pod_status.status(gated, PLACE, [], [entry("running", ready=True)], NOW)
     assert (conditions(held)["Ready"], conditions(held)["ContainersReady"]) == ("False", "True")
     gated["status"]["conditions"][0]["status"] = "True"
-    opened = podstatus.status(gated, PLACE, [], [entry("running", ready=True)], NOW)
+    opened = pod_status.status(gated, PLACE, [], [entry("running", ready=True)], NOW)
     assert (conditions(opened)["Ready"], conditions(opened)["lab/open"]) == ("True", "True")
 
 
 def test_a_refused_pod_says_why() -> None:
-    status = podstatus.unschedulable(pod(), "no room", NOW)
+    status = pod_status.unschedulable(pod(), "no room", NOW)
     assert status["phase"] == "Pending"
     assert status["conditions"][0] | {"lastProbeTime": None} == {
         "type": "PodScheduled",

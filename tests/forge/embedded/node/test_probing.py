@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.node.probing import Kind, Rule, begin, judge, rule, wait_s
+from forge.embedded.node.probes.thresholds import Kind, Rule, begin, judge, rule, wait_s
 
 RULE = Rule(delay_s=0, period_s=10, timeout_s=1, successes=1, failures=3)
 

@@ -8,8 +8,8 @@ from tempfile import TemporaryDirectory
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from forge.embedded.node.projection import project
-from forge.embedded.node.volumes import File
+from forge.embedded.node.runtime.atomic_writer import project
+from forge.embedded.node.runtime.volumes import File
 
 
 def files(**content: str) -> dict[str, File]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from forge.embedded.api import bootstrap, kinds
+from forge.embedded.api import kinds
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.controllers import bootstrap
 from forge.embedded.api.local import LocalClient
-from forge.embedded.api.store import Store
-from forge.embedded.api.values import Json
+from forge.embedded.api.machinery.values import Json
+from forge.embedded.api.storage.store import Store
 from forge.embedded.node.recorder import Recorder
 
 ABOUT: Json = {

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.replicasets import new_pod, orphans, own, status, surplus
+from forge.embedded.node.controllers.replicasets import new_pod, orphans, own, status, surplus
 
 NOW = datetime(2026, 6, 1, 12, 0, 0, tzinfo=UTC)
 SET: dict[str, Any] = {

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.node import rollout
-from forge.embedded.node.rollout import Bounds
+from forge.embedded.node.controllers import rollout
+from forge.embedded.node.controllers.rollout import Bounds
 
 NOW = datetime(2026, 6, 1, 12, 0, 0, tzinfo=UTC)
 

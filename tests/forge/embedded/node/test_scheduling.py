@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.scheduling import refusal
+from forge.embedded.node.kubelet.scheduling import refusal
 
 TAINT = {"key": "k", "value": "v", "effect": "NoSchedule"}
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.volumes import content
+from forge.embedded.node.runtime.volumes import content
 
 POD: dict[str, Any] = {
     "metadata": {"name": "p", "namespace": "ns", "labels": {"a": 'x"y', "b": "z"}},

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.openapi.builtin import builtin
+from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.json import apply_json
 from forge.embedded.api.patch.merge import apply_merge
-from forge.embedded.api.patch.rejected import PatchRejected
 from forge.embedded.api.patch.strategic import apply_strategic
 
 

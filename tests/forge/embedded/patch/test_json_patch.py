@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.json import apply_json, unknown_fields
-from forge.embedded.api.patch.rejected import PatchRejected
 
 DOC: dict[str, Any] = {"a": {"b": 1, "c/d": 2, "m~n": 3}, "l": [1, 2, 3], "n": None}
 

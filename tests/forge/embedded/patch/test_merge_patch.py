@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.merge import apply_merge
-from forge.embedded.api.patch.rejected import PatchRejected
 
 # RFC 7386, appendix A, as far as both sides are objects.
 RFC = [

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.openapi.builtin import builtin
-from forge.embedded.api.patch.rejected import PatchRejected
+from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.strategic import apply_strategic
 from forge.embedded.api.schema.model import JSON, Schema
 from tests.forge.embedded.recorded import needs_recordings, pairs

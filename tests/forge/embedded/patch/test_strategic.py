@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.embedded.api.openapi.builtin import builtin
-from forge.embedded.api.patch.rejected import PatchRejected
+from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.strategic import apply_strategic
 from forge.embedded.api.schema.model import Schema
 

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-from forge.embedded.process import beside, probes
+from forge.embedded.process import execute, probes
 from forge.embedded.process.supervised import Command
 from forge.errors import OperationFailed
 from tests.kit.processes import is_gone, python, soon
@@ -146,13 +146,13 @@ async def test_a_command_that_does_not_end_is_killed_with_its_family(tmp_path: P
 
 async def test_output_is_kept_up_to_its_bound() -> None:
     script = "import os; os.write(2, b'e'); [os.write(1, b'x' * 9999) for _ in range(100)]"
-    ended = await beside.run("web", command(*python(script)), 20)
-    assert (ended.code, ended.stdout, ended.stderr) == (0, b"x" * beside.MAX_OUTPUT, b"e")
+    ended = await execute.run("web", command(*python(script)), 20)
+    assert (ended.code, ended.stdout, ended.stderr) == (0, b"x" * execute.MAX_OUTPUT, b"e")
 
 
 async def test_a_cancelled_command_leaves_nothing(tmp_path: Path) -> None:
     script = f"echo $$ > {tmp_path}/pid; exec sleep 600"
-    running = asyncio.ensure_future(beside.run("web", command("sh", "-c", script), 600))
+    running = asyncio.ensure_future(execute.run("web", command("sh", "-c", script), 600))
     await soon(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text())
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
@@ -162,4 +162,4 @@ async def test_a_cancelled_command_leaves_nothing(tmp_path: Path) -> None:
 
 async def test_what_cannot_start_is_refused() -> None:
     with pytest.raises(OperationFailed, match="FG0503"):
-        await beside.run("web", command("nothing-there"), 20)
+        await execute.run("web", command("nothing-there"), 20)

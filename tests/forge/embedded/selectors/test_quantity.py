@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.api.quantity import BINARY, DECIMAL, BadQuantity, canonical, parse
+from forge.embedded.api.machinery.quantity import BINARY, DECIMAL, BadQuantity, canonical, parse
 
 CANONICAL = [
     ("0", "0"),

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.api.selectors import (
+from forge.embedded.api.machinery.selectors import (
     BadSelector,
     Term,
     label_selector,

@@ -1,0 +1,1 @@
+"""Authentication, RBAC, service account tokens and the cluster's certificates."""

@@ -1,0 +1,1 @@
+"""Controllers that need no node: namespaces, CRDs, garbage collection and accounts."""

@@ -1,0 +1,1 @@
+"""Content negotiation, and JSON and YAML decoding that matches Go's."""

@@ -1,0 +1,1 @@
+"""HTTP handlers: request parsing, dispatch by verb, discovery and response rendering."""

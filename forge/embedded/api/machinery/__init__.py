@@ -1,0 +1,1 @@
+"""Building blocks after Kubernetes' apimachinery: keys, names, quantities and selectors."""

@@ -1,0 +1,1 @@
+"""Get, list, create, update and delete, shared by the HTTP handlers and the in-process client."""

@@ -1,0 +1,1 @@
+"""The in-memory object store, its SQLite journal and watch fan-out."""

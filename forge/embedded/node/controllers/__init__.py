@@ -1,0 +1,1 @@
+"""Deployment, ReplicaSet, EndpointSlice and node lifecycle controllers."""

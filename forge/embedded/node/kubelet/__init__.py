@@ -1,0 +1,1 @@
+"""The kubelet: pod admission, one worker per pod, status and logs."""

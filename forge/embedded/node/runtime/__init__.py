@@ -1,0 +1,1 @@
+"""Translation of a container into a process: command, environment and volumes."""
