@@ -1,1 +1,1 @@
-"""The runtime for a machine without a container engine. Imports nothing else of Forge but its errors."""
+"""A runtime for machines without a container engine. Imports only `forge.errors` from the rest of Forge."""

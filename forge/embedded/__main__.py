@@ -1,4 +1,4 @@
-"""`python -m forge.embedded`: runs one embedded cluster in the foreground until it is told to stop."""
+"""`python -m forge.embedded`: run one embedded cluster in the foreground."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
 
 def main() -> int:
-    gc.disable()  # what is made while starting stays: looking through it again and again costs a tenth
+    gc.disable()  # start-up objects are long-lived, and scanning them adds 10% to start-up time
     with _no_authorities():
-        from forge.embedded import command  # all that is heavy, under these conditions
+        from forge.embedded import command  # imports aiohttp, so it must be inside this block
     settings = command.parse(sys.argv[1:])
     try:
         linux.require()
@@ -36,15 +36,14 @@ def main() -> int:
             runner.run(_serve(settings))
     except ForgeError as error:
         lines = (error.what, error.why, error.hint)
-        print("\n".join(line for line in lines if line), file=sys.stderr)  # noqa: T201 - a command's own voice
+        print("\n".join(line for line in lines if line), file=sys.stderr)  # noqa: T201 - command-line output
         return error.exit_code
     return 0
 
 
 @contextlib.contextmanager
 def _no_authorities() -> Iterator[None]:
-    """Hides the system's certificate authorities: aiohttp reads them while it is imported, 50 ms, for
-    clients, and this process is none."""
+    """Hide the system CA bundle, which aiohttp spends 50 ms loading at import for clients we never create."""
     name = "SSL_CERT_FILE"
     before = os.environ.get(name)
     os.environ[name] = os.devnull
@@ -71,7 +70,7 @@ def _make(folder: Path) -> None:
 
 @contextlib.contextmanager
 def _only_one(settings: Settings) -> Iterator[None]:
-    """Holds the folder for this process. Raises LockHeld when another one has it."""
+    """Lock the cluster directory. Raises LockHeld if another process has it."""
     path = settings.folder / "pid"
     with path.open("a+") as file:
         try:
@@ -93,7 +92,7 @@ def _only_one(settings: Settings) -> Iterator[None]:
 
 
 async def _serve(settings: Settings) -> None:
-    """Until SIGTERM or SIGINT."""
+    """Run the cluster until SIGTERM or SIGINT."""
     task = asyncio.current_task()
     if task is None:
         return
@@ -113,7 +112,7 @@ async def _serve(settings: Settings) -> None:
 
 
 async def _collect(_running: Running) -> None:
-    """Garbage is looked for from here on, and not in what the start has made."""
+    """Re-enable garbage collection, excluding the objects created during start-up."""
     gc.freeze()
     gc.enable()
 

@@ -1,4 +1,4 @@
-"""The daemon's command line: flags into Settings; what cannot be is refused before anything is touched."""
+"""Parse and validate the cluster daemon's command line."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _NARROWEST = 29
 
 
 def parse(arguments: list[str]) -> daemon.Settings:
-    """The settings that the command line names. Ends the process with code 2 where they cannot be."""
+    """Parse the arguments into settings. Exits with code 2 if they are invalid."""
     parser = argparse.ArgumentParser("python -m forge.embedded", description="Runs one embedded cluster.")
     add = parser.add_argument
     add("--name", required=True, type=_typed(name), help="the cluster's name, also of its kubeconfig context")
@@ -59,7 +59,7 @@ def parse(arguments: list[str]) -> daemon.Settings:
 
 
 def _typed(check: Callable[[str], T]) -> Callable[[str], T]:
-    """For argparse: its own words for a ValueError do not say what is wrong."""
+    """Wrap a validator so that argparse prints its ValueError message instead of a generic one."""
 
     def read(text: str) -> T:
         try:
@@ -71,14 +71,14 @@ def _typed(check: Callable[[str], T]) -> Callable[[str], T]:
 
 
 def name(text: str) -> str:
-    """Raises ValueError for what the Node and the context could not be called."""
+    """Validate the cluster name, which also names the Node and the kubeconfig context."""
     if not _NAME.fullmatch(text) or len(text) > _LONGEST_NAME:
         raise ValueError(f"{text!r} is no name: small letters, digits, - and ., at most {_LONGEST_NAME}")
     return text
 
 
 def listen(text: str) -> tuple[str, int]:
-    """`HOST:PORT` or `:PORT`. Raises ValueError."""
+    """Parse `HOST:PORT` or `:PORT`. Raises ValueError."""
     host, _, port = text.rpartition(":")
     if not port.isdigit() or int(port) > 65535:
         raise ValueError(f"{text!r} does not end with :PORT, 0 to 65535")
@@ -86,7 +86,7 @@ def listen(text: str) -> tuple[str, int]:
 
 
 def cidr(text: str) -> str:
-    """An IPv4 network with room. Raises ValueError."""
+    """Validate an IPv4 CIDR and its minimum size. Raises ValueError."""
     network = ipaddress.IPv4Network(text)
     if network.prefixlen > _NARROWEST:
         raise ValueError(f"{text} has too few addresses: /{_NARROWEST} is the least")
@@ -94,7 +94,7 @@ def cidr(text: str) -> str:
 
 
 def pool(text: str) -> str:
-    """Ranges and networks, separated by commas. Raises ValueError."""
+    """Validate a comma-separated list of address ranges and CIDRs. Raises ValueError."""
     pools.parse_pool(text)
     return text
 

@@ -1,11 +1,10 @@
-"""One embedded cluster as a daemon: its folder, its port, its controllers, from start to stop.
+"""Start and stop one embedded cluster: its store, API server, controllers and optional components.
 
-    <dir>/admin.kubeconfig   how to reach it, as administrator
-    <dir>/pid, <dir>/log     the process, and what it has to say
-    <dir>/store.sqlite, <dir>/pki/   what outlives it
+<dir>/admin.kubeconfig: administrator credentials
+<dir>/pid, <dir>/log: the daemon's PID and log
+<dir>/store.sqlite, <dir>/pki/: state that survives restarts
 
-Optional components (the node, load balancers) are coroutines that run beside the server until it
-stops; each is given the running cluster.
+Components, such as the node, are coroutines that run alongside the server until it stops.
 """
 
 from __future__ import annotations
@@ -40,10 +39,14 @@ SERVICE_CIDR = "127.96.0.0/16"
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """port: 0 for any. pods, services: CIDRs. pool: load-balancer addresses, empty for none.
+    """Configuration of a cluster daemon.
 
-    images: a file that maps image references to argv, or None. node: whether pods are run.
-    interface: the one that load-balancer addresses are put on; empty where they are loopback ones.
+    port: 0 picks a free port.
+    pods, services: CIDRs.
+    pool: load-balancer addresses, if any.
+    images: a file that maps image references to argv.
+    node: whether to run pods.
+    interface: the network interface for load-balancer addresses; empty for loopback.
     """
 
     name: str
@@ -60,7 +63,7 @@ class Settings:
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A started cluster. url: what the kubeconfig points at."""
+    """A started cluster, as passed to components. `url` is the server address in the kubeconfig."""
 
     settings: Settings
     cluster: Cluster
@@ -75,7 +78,7 @@ Component = Callable[[Running], Awaitable[None]]
 async def serve(
     settings: Settings, components: Sequence[Component] = (), ready: asyncio.Event | None = None
 ) -> None:
-    """Runs the cluster until cancelled; *ready* is set once it answers. Raises OperationFailed."""
+    """Run the cluster until cancelled, setting *ready* once it is listening. Raises OperationFailed."""
     settings.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     kinds.load()
     depth.make_room()
@@ -94,7 +97,7 @@ async def serve(
     try:
         host, port = await _listen(server, settings)
         cluster.address = f"{host}:{port}"
-        url = f"https://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}"  # noqa: S104 - only compared
+        url = f"https://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}"  # noqa: S104 - compared, not bound
         running = Running(settings, cluster, judges, certificates, url)
         _prepare(running)
         await _run(running, components, ready)
@@ -137,7 +140,7 @@ def _prepare(running: Running) -> None:
     for controller in kinds.controllers(running.cluster, running.judges):
         controller.step()
     if fresh:
-        # Nobody can have seen what a new cluster is made of happen.
+        # No client can have watched the bootstrap writes, so drop their history.
         running.cluster.store.compact()
     kubeconfig = certs.kubeconfig(running.settings.name, running.url, running.certificates)
     path = running.settings.folder / "admin.kubeconfig"

@@ -1,4 +1,4 @@
-"""The daemon's log: one JSON object a line, a constant message and its facts."""
+"""JSON Lines logging for the cluster daemon."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _PLAIN = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "ta
 
 
 class JsonLines(logging.Formatter):
-    """Facts are what callers pass as `extra`."""
+    """Format a log record, including its `extra` fields, as one JSON object."""
 
     def format(self, record: logging.LogRecord) -> str:
         at = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
@@ -28,7 +28,7 @@ class JsonLines(logging.Formatter):
 
 
 def configure(path: Path) -> None:
-    """Logs of this process go to *path* from now on."""
+    """Send this process's logs to *path*."""
     handler = logging.FileHandler(path)
     handler.setFormatter(JsonLines())
     logging.basicConfig(level=logging.INFO, handlers=[handler], force=True)

@@ -1,7 +1,6 @@
-"""One cluster's state in one place: what every operation of the API is given.
+"""The shared state of one cluster.
 
-Operations are functions of a cluster; they read the clock, names and addresses only through it, so
-that tests pass their own.
+API operations get the clock, random names and addresses only from here, so that tests can replace them.
 """
 
 from __future__ import annotations
@@ -24,14 +23,13 @@ if TYPE_CHECKING:
     from forge.embedded.api.handlers.messages import Ask, Reply, Stream
     from forge.embedded.api.resources import Resource
 
-# Without vowels and look-alikes, as Kubernetes makes generated names.
 _REMEMBERED = 10_000
 _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """Who asks. Built for each connection or token, never from what a body says."""
+    """An authenticated identity, taken from a certificate or token and never from a request body."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -52,19 +50,16 @@ def wall_clock() -> datetime:
 
 
 class Logs(Protocol):
-    """Answers GET of a pod's log: what a node gives the cluster."""
+    """The handler for `GET pods/NAME/log`, provided by the kubelet."""
 
     def __call__(self, ask: Ask, resource: Resource, record: Record, now: float) -> Reply | Stream:
-        """now: Unix seconds. Raises ApiError."""
+        """Serve a pod's log. *now* is in Unix seconds. Raises ApiError."""
         ...
 
 
 @dataclass(slots=True)
 class Cluster:
-    """clock: the current instant, with UTC. address: `host:port` the server is reached at.
-
-    logs: None where no node runs pods.
-    """
+    """The store, registry and watch hub of a cluster. `address` is the server's `host:port`."""
 
     store: Store
     registry: Registry = field(default_factory=Registry)
@@ -76,11 +71,11 @@ class Cluster:
     service_cidr: str = "127.96.0.0/16"
     ca_pem: str = ""
     logs: Logs | None = None
-    # Storage -> the version at which it was first served: a custom resource has no history before.
+    # Storage name -> the version at which it was first served. A custom resource has no earlier history.
     began: dict[str, int] = field(default_factory=dict)
-    # Uids of what was deleted lately, oldest first.
+    # Recently deleted UIDs, oldest first.
     gone: dict[str, None] = field(default_factory=dict)
-    # Definition -> what its registered resources were made from.
+    # CRD name -> the inputs from which its registered resources were built.
     definition_marks: dict[str, object] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -88,11 +83,11 @@ class Cluster:
         self.store.subscribe(self._remember)
 
     def history_start(self, storage: str) -> int:
-        """The oldest version from which *storage* can be watched."""
+        """Return the oldest resource version from which *storage* can be watched."""
         return max(self.store.compacted, self.began.get(storage, 0))
 
     def was_deleted(self, document: Json) -> bool:
-        """Whether an owner of *document* was seen to go, so that nobody needs to wait for it."""
+        """Return whether an owner of *document* was recently deleted."""
         owners = document["metadata"].get("ownerReferences") or []
         return any(owner.get("uid") in self.gone for owner in owners)
 
@@ -103,14 +98,14 @@ class Cluster:
                 self.gone.pop(next(iter(self.gone)))
 
     def now(self) -> str:
-        """The current instant as metadata writes it: RFC 3339, whole seconds."""
+        """Return the current time in RFC 3339 format, to the second."""
         return self.clock().strftime("%Y-%m-%dT%H:%M:%SZ")
 
     def uid(self) -> str:
         return str(uuid.UUID(int=self.seed.getrandbits(128), version=4))
 
     def suffix(self) -> str:
-        """Five letters for a generated name."""
+        """Return a generateName suffix: five characters without vowels or look-alikes."""
         return "".join(self.seed.choice(_SUFFIX_LETTERS) for _ in range(5))
 
 

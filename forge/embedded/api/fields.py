@@ -1,4 +1,8 @@
-"""Field selectors: which fields of which kind can be selected by, and how an object is matched."""
+"""Field selectors: the selectable fields of each kind, and matching against them.
+
+A daemon of the previous release imports this module lazily, possibly after an in-place upgrade, so its path
+and `matcher` must stay.
+"""
 
 from __future__ import annotations
 
@@ -43,12 +47,12 @@ _BY_KIND: dict[str, tuple[str, ...]] = {
     "services": ("spec.clusterIP", "spec.type"),
     "replicasets.apps": ("status.replicas",),
 }
-# Kinds that name the field in a message of their own; the others list what they know.
+# For these resources the error names the unsupported field. The others list the supported ones.
 _PLAIN_REFUSAL = {"pods", "events", "namespaces", "secrets", "nodes", "services", "replicasets.apps"}
 
 
 def matcher(resource: Resource, chosen: Sequence[Term]) -> Matches:
-    """One predicate of all *chosen*. Raises 400 for fields that cannot be selected by."""
+    """Combine field selector terms into one predicate. Raises 400 for an unsupported field."""
     for term in chosen:
         _check(resource, term.field)
     custom = resource.custom is not None
@@ -76,7 +80,7 @@ def _check(resource: Resource, field: str) -> None:
 
 
 def value_of(document: Json, field: str, *, custom: bool = False) -> str:
-    """A field's value as selectors compare it: text, empty when there is none."""
+    """Return a field's value as a string, or "" if it is unset."""
     if custom and field not in _ALWAYS:
         found = jsonpath.find(document, f".{field}")
         value = found[0] if found else ""

@@ -1,4 +1,4 @@
-"""Every built-in strategy and controller in one visible place."""
+"""The list of built-in strategies and controllers."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from forge.embedded.api.strategies import access, config, definitions, others, p
 
 
 def load() -> None:
-    """Makes sure that every strategy is registered: importing them does it."""
+    """Ensure that every strategy is registered, which happens on import."""
     _ = (access, config, definitions, others, pods, services, workloads)
 
 
 def controllers(cluster: Cluster, judges: Judges) -> tuple[Controller, ...]:
-    """The API's own controllers, in the order in which a start runs each once."""
+    """Create the API server's controllers, in the order of their first run."""
     return (
         bootstrap.Keeper(cluster),
         namespaces.Furnisher(cluster),

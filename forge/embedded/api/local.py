@@ -1,6 +1,6 @@
-"""The API for code in the same process: the same operations, without HTTP, tokens or encoding.
+"""An in-process API client for controllers and the kubelet, without HTTP or authentication.
 
-What controllers and the kubelet use. Documents handed out are the caller's own; errors are ApiError.
+Returned objects are copies that the caller may modify. Failures raise ApiError.
 """
 
 from __future__ import annotations
@@ -22,39 +22,38 @@ from forge.embedded.api.tables import table
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """type: ADDED, MODIFIED or DELETED. object: shared, read only."""
+    """An ADDED, MODIFIED or DELETED watch event. `object` is shared and must not be modified."""
 
     type: str
     object: Json
 
 
 class LocalClient:
-    """Acts on *cluster* as the field manager *name*, with all rights."""
+    """A client with full access to *cluster* that writes as the field manager *name*."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self._cluster = cluster
         self._asked = WriteOptions(manager=name, validation="Ignore", manager_given=True)
 
     def resource(self, plural: str, group: str = "", version: str = "v1") -> Resource:
-        """Raises 404 for what is not served."""
+        """Look up a served resource. Raises 404."""
         found = self._cluster.registry.find(group, version, plural)
         if found is None:
             raise status.no_such_resource()
         return found
 
     def get(self, resource: Resource, name: str, namespace: str = "") -> Json | None:
-        """The object, or None."""
         record = self._cluster.store.get(Key(resource.storage, namespace, name))
         return views.view(record, resource).copy() if record else None
 
     def list(self, resource: Resource, namespace: str = "", labels: str = "") -> tuple[tuple[Json, ...], int]:
-        """(objects in order of name, the version to watch from)."""
+        """Return the objects sorted by name, and the resource version to watch from."""
         page = reads.list_page(self._cluster, resource, namespace, ListOptions(labels=labels))
         return tuple(record.copy() for record in page.records), page.version
 
     @asynccontextmanager
     async def watch(self, resource: Resource, version: int, namespace: str = "") -> AsyncIterator[LocalWatch]:
-        """Changes after *version*, while the context is open. Raises 410 for a trimmed version."""
+        """Watch for changes after *version*. Raises 410 if that version has been compacted."""
         if version < self._cluster.history_start(resource.storage):
             raise status.expired(f"too old resource version: {version}")
         watch = LocalWatch(resource)
@@ -71,7 +70,7 @@ class LocalClient:
         return writes.create(self._cluster, resource, namespace, document, self._asked).copy()
 
     def update(self, resource: Resource, document: Json, *, subresource: str = "") -> Json:
-        """Replaces; a resourceVersion in *document* must be the current one."""
+        """Replace an object. If *document* has a resourceVersion, it must be current."""
         key = _key(resource, document)
         return writes.update(
             self._cluster, resource, key, lambda _: document, self._asked, subresource=subresource
@@ -83,7 +82,7 @@ class LocalClient:
     def patch(
         self, resource: Resource, name: str, patch: Json, namespace: str = "", *, subresource: str = ""
     ) -> Json:
-        """A merge patch."""
+        """Apply a JSON merge patch."""
         key = Key(resource.storage, namespace, name)
 
         def change(document: Json) -> Json:
@@ -94,7 +93,7 @@ class LocalClient:
         ).copy()
 
     def apply(self, resource: Resource, document: Json, namespace: str = "") -> Json:
-        """A forced server-side apply to an object that is there. Raises 404."""
+        """Force a server-side apply on an existing object. Raises 404."""
         key = Key(resource.storage, namespace, document["metadata"]["name"])
         asked = replace(self._asked, force=True)
 
@@ -106,7 +105,6 @@ class LocalClient:
     def delete(
         self, resource: Resource, name: str, namespace: str = "", asked: DeleteOptions | None = None
     ) -> None:
-        """Raises 404."""
         key = Key(resource.storage, namespace, name)
         deletes.delete(self._cluster, resource, key, asked or DeleteOptions())
 
@@ -117,7 +115,7 @@ def _key(resource: Resource, document: Json) -> Key:
 
 
 class LocalWatch(Watcher):
-    """Changes as values, in order; iterate it."""
+    """An async iterator over watch events."""
 
     def __init__(self, resource: Resource) -> None:
         super().__init__(table.PlainShape("local"), None)
@@ -129,7 +127,7 @@ class LocalWatch(Watcher):
         self._bell.set()
 
     async def next(self) -> Change:
-        """The next change, as soon as there is one."""
+        """Wait for the next event."""
         while not self._changes:
             self._bell.clear()
             await self._bell.wait()

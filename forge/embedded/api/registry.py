@@ -1,4 +1,4 @@
-"""Which resources are served right now: the built-in table and what CRDs have added."""
+"""The registry of served resources, both built-in and defined by CRDs."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from forge.embedded.api.resources import BUILTIN, GROUP_ORDER, Resource
 
 
 class Registry:
-    """Resources by (group, version, plural). `generation` counts changes, for whoever keeps answers."""
+    """Resources by (group, version, plural). `generation` increases on every change, to invalidate caches."""
 
     def __init__(self, builtin: Iterable[Resource] = BUILTIN) -> None:
         self._builtin = {(r.group, r.version, r.plural): r for r in builtin}
@@ -21,11 +21,14 @@ class Registry:
         return self._lookup.get((group, version, plural))
 
     def is_builtin_version(self, group: str, version: str) -> bool:
-        """Unknown resources in such a version get a Status, elsewhere a plain page."""
+        """Return whether the group version is built in.
+
+        If so, its 404s are a Status instead of plain text.
+        """
         return (group, version) in self._versions
 
     def by_kind(self, api_version: str, kind: str) -> Resource | None:
-        """For owner references: any resource of that kind in that group, in the version named."""
+        """Find the resource for an owner reference's apiVersion and kind."""
         group, _, version = api_version.rpartition("/")
         for resource in self._lookup.values():
             if (resource.group, resource.version, resource.kind) == (group, version, kind):
@@ -33,7 +36,7 @@ class Registry:
         return None
 
     def stored(self, storage: str) -> Resource | None:
-        """A resource that serves what is stored under *storage*: the storage version of a custom one."""
+        """Find a resource by storage name, preferring a CRD's storage version."""
         found = [r for r in self._lookup.values() if r.storage == storage]
         for resource in found:
             if resource.custom is None or resource.custom.storage_version == resource.version:
@@ -41,7 +44,7 @@ class Registry:
         return found[0] if found else None
 
     def put_custom(self, name: str, versions: Iterable[Resource]) -> None:
-        """Serves exactly *versions* for the CRD *name* from now on; none takes it away."""
+        """Replace the served versions of the CRD *name*. An empty list unregisters it."""
         self._custom.pop(name, None)
         served = tuple(versions)
         if served:
@@ -57,24 +60,24 @@ class Registry:
         return iter(self._lookup.values())
 
     def groups(self) -> list[str]:
-        """Named groups in the order of discovery: built-in ones first, then custom ones by name."""
+        """List named API groups in discovery order: built-in first, then custom groups by name."""
         present = {r.group for r in self._lookup.values()}
         known = [g for g in GROUP_ORDER if g in present and g]
         return known + sorted(present - set(GROUP_ORDER))
 
     def versions(self, group: str) -> list[str]:
-        """Versions of *group*, the preferred one first."""
+        """List the versions of *group*, preferred version first."""
         found = {r.version for r in self._lookup.values() if r.group == group}
         return sorted(found, key=version_rank, reverse=True)
 
     def resources(self, group: str, version: str) -> list[Resource]:
-        """In the order of discovery: by name for built-in ones, as the CRDs came for custom ones."""
+        """List resources in discovery order: built-in by name, custom by registration."""
         found = [r for r in self._lookup.values() if (r.group, r.version) == (group, version)]
         return found if found and found[0].custom else sorted(found, key=lambda r: r.plural)
 
 
 def version_rank(version: str) -> tuple[int, int, int, str]:
-    """Kubernetes' order of versions: v2 > v1 > v1beta2 > v1beta1 > v1alpha1 > anything else."""
+    """Return a sort key for Kubernetes version priority: v2 > v1 > v1beta2 > v1beta1 > v1alpha1 > others."""
     stage, rest = 3, version[1:]
     for name, rank in (("beta", 2), ("alpha", 1)):
         if name in rest:

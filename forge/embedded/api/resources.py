@@ -1,8 +1,7 @@
-"""A served resource as a value: its names, verbs and subresources, and where its objects are kept.
+"""API resource descriptors (names, verbs, subresources) and the table of built-in resources.
 
-What a kind means (defaults, rules, status) is its strategy's; how a custom one is described is in
-`customs`. The same objects may be served under two resources (core and events.k8s.io Events, the
-versions of a CRD): `storage` names what is shared.
+Resources with the same `storage` name share their objects: core and events.k8s.io Events, or the versions of
+a CRD.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ CREATE_ONLY = ("create",)
 
 @dataclass(frozen=True, slots=True)
 class Subresource:
-    """group and version are those of kind where it is not the parent's own (Scale, TokenRequest)."""
+    """A subresource. `group` and `version` are set when they differ from the parent's, as for Scale."""
 
     name: str
     kind: str
@@ -34,7 +33,7 @@ class Subresource:
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """One resource in one version. custom: set for those that a CRD defines."""
+    """One version of an API resource. `custom` is set if a CRD defines it."""
 
     group: str
     version: str
@@ -52,7 +51,7 @@ class Resource:
 
     @property
     def storage(self) -> str:
-        """The name under which objects are kept: `plural.group`."""
+        """The storage name, `plural.group`."""
         group = self.group if self.storage_group is None else self.storage_group
         return status.qualified(self.plural, group)
 
@@ -62,7 +61,7 @@ class Resource:
 
     @property
     def lists(self) -> str:
-        """The kind of a list."""
+        """The kind of this resource's lists, such as `PodList`."""
         return self.list_kind or f"{self.kind}List"
 
     def subresource(self, name: str) -> Subresource | None:
@@ -70,9 +69,9 @@ class Resource:
 
 
 def storage_hash(group: str, version: str, kind: str) -> str:
-    """storageVersionHash, as the real server computes it."""
+    """Compute storageVersionHash as kube-apiserver does."""
     if kind == "CustomResourceDefinition":
-        # Stored in this version still, in 1.32.
+        # Kubernetes 1.32 still stores CRDs in this version.
         version = "v1beta1"
     digest = hashlib.sha256(f"{group}/{version}/{kind}".encode()).digest()
     return base64.b64encode(digest[:8]).decode()
@@ -154,7 +153,7 @@ BUILTIN: tuple[Resource, ...] = (
     *_reviews(),
 )  # fmt: skip
 
-# The order in which the real server lists its groups; later ones (custom) follow by name.
+# kube-apiserver's discovery order. Custom groups follow, sorted by name.
 GROUP_ORDER = (
     "", "apps", "events.k8s.io", "authentication.k8s.io", "authorization.k8s.io", "networking.k8s.io",
     _RBAC, "storage.k8s.io", "apiextensions.k8s.io", "coordination.k8s.io", "discovery.k8s.io",

@@ -1,7 +1,7 @@
-"""The network side: aiohttp over TLS on one port, each request handed to the service as a value.
+"""The HTTPS listener, which converts aiohttp requests and passes them to the dispatcher.
 
-The low-level aiohttp server is used, without its router: every path is parsed once by `paths` and the
-parse is kept, which is half of what a GET costs otherwise.
+It uses aiohttp's low-level server and caches parsed paths, because aiohttp's router would double the cost of
+a GET.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ from forge.embedded.api.storage.watch import Sink
 log = logging.getLogger(__name__)
 http_log = logging.getLogger("forge.embedded.http")
 _BOOKMARK_S = 60.0
-# A version that has not been reached yet is waited for this long, as the real cache does.
+# How long to wait for a future resource version, as kube-apiserver's watch cache does.
 _FUTURE_WAIT_S = 3.0
 
 
 @lru_cache(maxsize=4096)
 def _query(text: str) -> Mapping[str, str]:
-    """Names and values, kept even when empty; the last one of a name wins."""
+    """Parse a query string, keeping blank values. The last value of a repeated name wins."""
     return dict(parse_qsl(text, keep_blank_values=True))
 
 
 class Server:
-    """Serves one Service until it is closed."""
+    """The HTTPS server of one cluster."""
 
     def __init__(self, service: Service, host: str, port: int, context: ssl.SSLContext | None) -> None:
         self._service = service
@@ -52,7 +52,7 @@ class Server:
         self._users: WeakKeyDictionary[Any, User | None] = WeakKeyDictionary()
 
     async def start(self) -> tuple[str, int]:
-        """Listens; answers the address, with the port that was chosen for 0."""
+        """Start listening and return the bound host and port."""
         http_log.addFilter(_is_ours)
         server = web.Server(
             self._handle, access_log=None, logger=http_log, max_line_size=65536, max_field_size=65536
@@ -65,7 +65,7 @@ class Server:
         return str(chosen_host), int(chosen_port)
 
     async def close(self) -> None:
-        """Ends open watches, then the listener."""
+        """Close open watches, then the listener."""
         self._service.cluster.hub.close()
         if self._runner is not None:
             await self._runner.cleanup()
@@ -97,7 +97,7 @@ class Server:
         return self._service.answer(ask)
 
     def _certificate_user(self, request: web.BaseRequest) -> User | None:
-        """The user of the connection's client certificate, read once a connection."""
+        """Return the client certificate's user, cached per connection."""
         tls = request.get_extra_info("ssl_object")
         if tls is None:
             return None
@@ -111,7 +111,7 @@ class Server:
         return user
 
     async def _await_version(self, ask: Ask) -> None:
-        """Waits a little for a version that is still to come. Raises 504."""
+        """Wait briefly if the request names a future resource version. Raises 504."""
         value = ask.query.get("resourceVersion", "")
         store = self._service.cluster.store
         if not value.isdigit() or int(value) <= store.version or ask.target.verb not in ("get", "list"):
@@ -119,7 +119,7 @@ class Server:
         if ask.query.get("watch") or ask.query.get("resourceVersionMatch") == "Exact":
             return
         end = time.monotonic() + _FUTURE_WAIT_S
-        while time.monotonic() < end and int(value) > store.version:  # noqa: ASYNC110 - rare; a bell would cost every write
+        while time.monotonic() < end and int(value) > store.version:  # noqa: ASYNC110 - rare, and signalling would slow every write
             await asyncio.sleep(0.05)
         if int(value) > store.version:
             raise status.version_too_large(int(value), store.version)
@@ -157,7 +157,7 @@ class Server:
                     frames = await watcher.take()
             except TimeoutError:
                 if request.transport is None or request.transport.is_closing():
-                    # Nothing was written that would have shown that the client left.
+                    # On an idle watch, no failed write reveals the disconnect.
                     return
                 if stream.bookmarks:
                     await response.write(watch.bookmark(stream.resource, self._service.cluster.store.version))
@@ -172,13 +172,13 @@ class Server:
 
 
 def _is_ours(record: logging.LogRecord) -> bool:
-    """A request that is no HTTP has its answer; it is no fault of this process, to be told with a trace."""
+    """Filter out tracebacks for malformed HTTP requests, which are client errors."""
     error = record.exc_info[1] if record.exc_info else None
     return not isinstance(error, HttpProcessingError)
 
 
 async def _body(request: web.BaseRequest) -> bytes:
-    """The body, whole. Raises 413 beyond the limit, before it is read where it is declared."""
+    """Read the request body. Raises 413 over the size limit, before reading if the length is declared."""
     if not request.body_exists:
         return b""
     if request.content_length is not None and request.content_length > bodies.MAX_BYTES:
@@ -193,7 +193,7 @@ async def _body(request: web.BaseRequest) -> bytes:
 
 
 def _sink(request: web.BaseRequest) -> Sink:
-    """Writes chunks past the response, whose own way to the wire is a task's; False under backpressure."""
+    """Return a function that writes chunks straight to the transport and returns False under backpressure."""
     protocol = request.protocol
 
     def write(frame: bytes) -> bool:

@@ -1,7 +1,6 @@
-"""What the API answers when it refuses: Status objects in the words of the real server.
+"""API errors and Status objects, worded exactly as kube-apiserver words them.
 
-An ApiError is raised where a request is found wanting and becomes a Status at the border. Raising
-one always means that nothing was changed.
+Raising ApiError always means that nothing was changed.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from forge.embedded.api.schema.model import Cause
 
 
 class Faulty(Protocol):
-    """What any list of causes holds: field, reason and message."""
+    """The fields of a Status cause."""
 
     @property
     def field(self) -> str: ...
@@ -26,9 +25,11 @@ class Faulty(Protocol):
 
 
 class ApiError(Exception):
-    """A refused request. details: None leaves the field out of the Status.
+    """A failed request, sent to the client as a Status.
 
-    retry_after: seconds for the header of that name. text: a plain text answer in place of a Status.
+    details: omitted from the Status if None.
+    retry_after: seconds for the Retry-After header.
+    text: respond with plain text instead of a Status.
     """
 
     def __init__(
@@ -52,7 +53,7 @@ class ApiError(Exception):
         self.proceed = proceed
 
     def status(self) -> Json:
-        """The Status object, as it goes over the wire."""
+        """Build the Status object."""
         metadata = {"continue": self.proceed} if self.proceed else {}
         body: Json = {"kind": "Status", "apiVersion": "v1", "metadata": metadata}
         body |= {"status": "Failure", "message": self.message}
@@ -65,7 +66,7 @@ class ApiError(Exception):
 
 
 def qualified(kind: str, group: str) -> str:
-    """`gadgets.demo.test`; the core group has no suffix."""
+    """Join a name and its API group, as in `gadgets.demo.test`. The core group adds no suffix."""
     return f"{kind}.{group}" if group else kind
 
 
@@ -121,7 +122,7 @@ def no_such_page() -> ApiError:
 
 
 def no_such_resource(missing: str = "") -> ApiError:
-    """missing: what a real server would have, named so that its absence is understood."""
+    """Build a 404. *missing* names a feature that real Kubernetes has and this server lacks."""
     message = "the server could not find the requested resource"
     if missing:
         message += f": the embedded Kubernetes has no {missing}"
@@ -129,7 +130,7 @@ def no_such_resource(missing: str = "") -> ApiError:
 
 
 def method_not_allowed(group: str = "", plural: str = "", verb: str | None = None) -> ApiError:
-    """The router's own words without a verb, the resource handler's with one."""
+    """Build a 405, worded like kube-apiserver's router or, given *verb*, its resource handler."""
     if verb is None:
         message = "the server does not allow this method on the requested resource"
         return ApiError(405, "MethodNotAllowed", message, {})
@@ -167,7 +168,7 @@ def version_too_large(asked: int, current: int) -> ApiError:
 
 
 def invalid(group: str, kind: str, name: str, causes: Iterable[Faulty]) -> ApiError:
-    """422 with every cause, in the order given; the same line twice is said once."""
+    """Build a 422 from *causes*, keeping their order and omitting duplicates from the message."""
     found = list(causes)
     lines = list(dict.fromkeys(f"{c.field}: {c.message}" if c.field else c.message for c in found))
     said = lines[0] if len(lines) == 1 else f"[{', '.join(lines)}]"
@@ -181,12 +182,12 @@ def invalid(group: str, kind: str, name: str, causes: Iterable[Faulty]) -> ApiEr
 
 
 def quote(value: str) -> str:
-    """As Go prints a quoted string."""
+    """Quote a string like Go's `%q`."""
     return json.dumps(value, ensure_ascii=False)
 
 
 def wrong(field: str, value: object, why: str) -> Cause:
-    """FieldValueInvalid; value is printed as Go prints strings, numbers and the rest."""
+    """Build a FieldValueInvalid cause."""
     return Cause(field, "FieldValueInvalid", f"Invalid value: {shown(value)}: {why}")
 
 
@@ -213,7 +214,7 @@ def too_long(field: str, limit: int) -> Cause:
 
 
 def shown(value: object) -> str:
-    """A value as error messages print it: strings quoted, lists of strings as Go syntax."""
+    """Format a value for an error message: strings quoted, string lists in Go syntax."""
     if isinstance(value, str):
         return quote(value)
     if isinstance(value, list) and all(isinstance(v, str) for v in value):

@@ -1,14 +1,9 @@
-"""Services reached: cluster addresses, node ports and load-balancer addresses.
+"""Service networking: cluster IPs, node ports and MetalLB-style load-balancer addresses.
 
-    pools.py      which address a Service gets, as MetalLB has it: values
-    balancer.py   gives it, and takes it back
-    frontends.py  where to listen, and where each listener leads: values
-    proxy.py      a relay for each;  udp.py: for datagrams (TCP is process/relay.py)
-    interface.py  load-balancer addresses on a network interface, for a node in a container
+Addresses are on loopback, which needs no setup on Linux. With `--lb-interface`, load-balancer addresses go on
+that interface, where a killed daemon leaves them until they are assigned again.
 
-Addresses are loopback ones, which Linux takes without asking; only those of load balancers may be put on
-an interface (`--lb-interface`). One that a killed daemon left there stays until it is given again.
-Ports below 1024 need the right to them; without it their Service says so, that of the API (443) too.
-Session affinity and traffic policies are stored and not kept: every client of a loopback relay has the
-same address.
+Ports below 1024, including the `kubernetes` Service's 443, need privileges; a failure becomes a Service
+event. Session affinity and traffic policies are stored but ignored, because all loopback clients share one
+address.
 """

@@ -1,4 +1,4 @@
-"""Gives Services of type LoadBalancer their addresses, and takes them back."""
+"""Assign and release the addresses of LoadBalancer Services."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ADVERTISEMENTS = "l2advertisements.metallb.io"
 
 
 def known(cluster: Cluster, start: pools.Pool | None) -> tuple[pools.Pool, ...]:
-    """All pools of this moment."""
+    """List the IPAddressPool pools, followed by the `--lb-pool` pool."""
     objects = Objects(cluster, "metallb-controller")
     made = pools.of_objects(objects.all(POOLS), objects.all(ADVERTISEMENTS))
     return (*made, start) if start is not None else made
@@ -23,7 +23,7 @@ def known(cluster: Cluster, start: pools.Pool | None) -> tuple[pools.Pool, ...]:
 
 @dataclass(slots=True)
 class Balancer:
-    """The controller. pool: of the cluster's start, as text; empty for none."""
+    """Reconcile LoadBalancer addresses. `pool` is the value of `--lb-pool`, if any."""
 
     cluster: Cluster
     pool: str
@@ -47,7 +47,7 @@ class Balancer:
         services = [s for s in self._objects.all(SERVICES) if not is_leaving(s)]
         mine = [s for s in services if pools.wants_address(s)]
         taken = {address: _place(s) for s in reversed(mine) for address in pools.current(s)}
-        # Who has an address comes before who wants one.
+        # Services that already have an address go first, so that they keep it.
         for service in sorted(mine, key=lambda s: not pools.current(s)):
             given = pools.choose(service, present, taken)
             for address in pools.current(service):

@@ -1,4 +1,4 @@
-"""Where this node is to listen for Services, and where each listener leads. Pure."""
+"""Compute the listeners and backends of Services. No I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Address = tuple[str, int]
 
 
 class Frontend(NamedTuple):
-    """protocol: TCP or UDP."""
+    """A TCP or UDP listening address."""
 
     protocol: str
     address: str
@@ -24,7 +24,7 @@ class Frontend(NamedTuple):
 def frontends(
     services: Sequence[Json], slices: Sequence[Json], known: Sequence[Pool], node: str
 ) -> Mapping[Frontend, tuple[tuple[Address, ...], Json]]:
-    """Each listener with its ready endpoints and its Service. node: the address of node ports."""
+    """Map each listener to its ready endpoints and Service. *node* is the address for node ports."""
     ends = _endpoints(slices)
     wanted: dict[Frontend, tuple[tuple[Address, ...], Json]] = {}
     for service in services:
@@ -49,12 +49,12 @@ def _listeners(service: Json, port: Json, known: Sequence[Pool], node: str) -> l
 
 
 def balanced(service: Json, known: Sequence[Pool]) -> list[str]:
-    """The Service's load-balancer addresses that somebody advertises."""
+    """List the Service's load-balancer addresses that belong to an advertised pool."""
     return [a for a in pools.current(service) if any(p.advertised and p.holds(a) for p in known)]
 
 
 def _endpoints(slices: Sequence[Json]) -> dict[tuple[str, str, str, str], tuple[Address, ...]]:
-    """(namespace, Service, protocol, name of the port) to the ready endpoints."""
+    """Index ready endpoints by (namespace, Service, protocol, port name)."""
     found: dict[tuple[str, str, str, str], list[Address]] = {}
     for one in slices:
         service = (one["metadata"].get("labels") or {}).get(SERVICE)

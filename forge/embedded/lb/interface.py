@@ -1,8 +1,7 @@
-"""Puts load-balancer addresses on a network interface, where they are to be reached from outside.
+"""Add load-balancer addresses to a network interface so that other hosts can reach them.
 
-On a machine of its own (a node in a container) an address is taken as MetalLB's speaker takes it: the
-kernel answers for it on the wire once the interface has it. It is told so by rtnetlink, since such an
-image need not have `ip`. RFC 3549; linux/rtnetlink.h, linux/if_addr.h.
+The kernel then answers ARP for them, in place of MetalLB's speaker. This uses rtnetlink (RFC 3549,
+linux/rtnetlink.h, linux/if_addr.h) because a node image may lack `ip`.
 """
 
 from __future__ import annotations
@@ -19,22 +18,22 @@ _ERROR = 2
 _ADDRESS, _LOCAL = 1, 2
 _HEADER = struct.Struct("=IHHII")
 _ALONE = 32
-"""The prefix: the address itself, so that no route comes with it."""
+"""A /32 adds no subnet route."""
 
 
 @dataclass(slots=True)
 class Interface:
-    """name: of the interface. held: addresses that were put there."""
+    """A network interface and the addresses that we added to it."""
 
     name: str
     held: set[str] = field(default_factory=set)
 
     def hold(self, wanted: Iterable[str]) -> dict[str, str]:
-        """Makes the interface have exactly these of all that were put there; why not, by address."""
+        """Add and remove our addresses to match *wanted*. Returns errors by address."""
         kept, failed = set(wanted), {}
         for address in sorted(self.held - kept):
             self.held.discard(address)
-            _ask(_DELETE, 0, self.name, address)  # one that somebody else took away is gone as well
+            _ask(_DELETE, 0, self.name, address)  # fails harmlessly if it is already gone
         for address in sorted(kept - self.held):
             problem = _ask(_NEW, _CREATE | _REPLACE, self.name, address)
             if problem:
@@ -45,7 +44,7 @@ class Interface:
 
 
 def _ask(kind: int, flags: int, interface: str, address: str) -> str:
-    """What the kernel has against it; empty when it is done."""
+    """Send one netlink request and return its error message, or ""."""
     try:
         index = socket.if_nametoindex(interface)
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
@@ -57,7 +56,7 @@ def _ask(kind: int, flags: int, interface: str, address: str) -> str:
 
 
 def request(kind: int, flags: int, index: int, address: str) -> bytes:
-    """The message that adds or deletes an IPv4 address."""
+    """Encode the netlink message that adds or deletes an IPv4 address."""
     raw = socket.inet_aton(address)
     body = struct.pack("=BBBBI", socket.AF_INET, _ALONE, 0, 0, index)
     for attribute in (_LOCAL, _ADDRESS):
@@ -66,7 +65,7 @@ def request(kind: int, flags: int, index: int, address: str) -> bytes:
 
 
 def answer(message: bytes) -> str:
-    """The error in an acknowledgement; empty for success."""
+    """Return the error in a netlink acknowledgement, or "" on success."""
     _, kind, _, _, _ = _HEADER.unpack_from(message)
     if kind != _ERROR:
         return f"unexpected answer of type {kind}"

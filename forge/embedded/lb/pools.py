@@ -1,8 +1,7 @@
-"""Which address a Service of type LoadBalancer gets: MetalLB's rules, on values. Pure.
+"""Choose LoadBalancer addresses by MetalLB's rules. No I/O.
 
-Pools come from the cluster's start (`default`) and from IPAddressPool objects. A Service may name a pool
-or the address itself; an address once given stays with its Service for as long as it is allowed, and is
-never on two Services at once.
+Pools come from `--lb-pool` (named `default`) and IPAddressPool objects. A Service may request a pool or an
+address. It keeps its address while that remains valid, and addresses are never shared.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from forge.embedded.api.machinery.values import Json, dig
 
 DEFAULT = "default"
 _MOST = 65_536
-"""Addresses looked at in one pool: a lab's pool has tens."""
+"""The most addresses scanned per range. A lab's pool has dozens."""
 
 _POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _ADDRESSES = ("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs")
@@ -24,9 +23,14 @@ _ADDRESSES = ("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    """ranges: first and last address, inclusive, as numbers. automatic: used without being named.
-    advertised: reachable; an address of a pool nobody advertises is given but leads nowhere.
-    namespaces: whose Services it serves; None for all. priority: lower ones first."""
+    """A load-balancer address pool.
+
+    ranges: inclusive integer ranges.
+    automatic: usable without being requested by name.
+    advertised: if False, addresses are assigned but unreachable.
+    namespaces: the namespaces served, or None for all.
+    priority: lower values are tried first.
+    """
 
     name: str
     ranges: tuple[tuple[int, int], ...]
@@ -47,7 +51,7 @@ class Pool:
 
 @dataclass(frozen=True, slots=True)
 class Given:
-    """address: empty when there is none to give, and *why* says so. pool: where it is from."""
+    """An assigned address and its pool or, if `address` is empty, the reason in `why`."""
 
     address: str = ""
     pool: str = ""
@@ -55,7 +59,7 @@ class Given:
 
 
 def parse_range(text: str) -> tuple[int, int]:
-    """`A-B` or CIDR as numbers. Raises ValueError."""
+    """Parse `A-B` or a CIDR into an integer range. Raises ValueError."""
     first, dash, last = text.strip().partition("-")
     if dash:
         pair = int(ipaddress.IPv4Address(first.strip())), int(ipaddress.IPv4Address(last.strip()))
@@ -67,15 +71,13 @@ def parse_range(text: str) -> tuple[int, int]:
 
 
 def parse_pool(text: str) -> Pool | None:
-    """The pool of the cluster's start: ranges, comma separated; None for an empty text. Raises
-    ValueError."""
+    """Parse the comma-separated `--lb-pool` value, or return None if it is empty. Raises ValueError."""
     parts = [part for part in text.split(",") if part.strip()]
     return Pool(DEFAULT, tuple(parse_range(part) for part in parts), priority=_MOST) if parts else None
 
 
 def of_objects(objects: Sequence[Json], advertisements: Sequence[Json]) -> tuple[Pool, ...]:
-    """Pools of IPAddressPool objects. Ranges that cannot be read are left out, since their webhook
-    would have refused them."""
+    """Convert IPAddressPool objects, skipping invalid ranges that MetalLB's webhook would reject."""
     return tuple(
         _pool(one, advertisements) for one in objects if not dig(one, "metadata", "deletionTimestamp")
     )
@@ -102,7 +104,7 @@ def _pool(one: Json, advertisements: Sequence[Json]) -> Pool:
 
 
 def _advertises(advertisement: Json, pool: Json) -> bool:
-    """One that names no pool at all is for every pool."""
+    """Return whether an L2Advertisement covers *pool*. One that selects no pools covers all."""
     spec = advertisement.get("spec") or {}
     if advertisement["metadata"].get("namespace") != pool["metadata"].get("namespace"):
         return False
@@ -116,7 +118,7 @@ def _advertises(advertisement: Json, pool: Json) -> bool:
 
 
 def choose(service: Json, pools: Sequence[Pool], taken: Mapping[str, str]) -> Given:
-    """The address of *service*. taken: addresses to the `namespace/name` that has each."""
+    """Choose a Service's address. *taken* maps addresses to their owners' `namespace/name`."""
     namespace, me = service["metadata"].get("namespace", ""), _me(service)
     fit = sorted(
         (p for p in pools if p.namespaces is None or namespace in p.namespaces),
@@ -157,12 +159,12 @@ def _me(service: Json) -> str:
 
 
 def current(service: Json) -> list[str]:
-    """The addresses that its status says it has."""
+    """List the ingress IPs in a Service's status."""
     return [str(i["ip"]) for i in dig(service, "status", "loadBalancer", "ingress") or [] if i.get("ip")]
 
 
 def wants_address(service: Json) -> bool:
-    """Whether it is ours to serve."""
+    """Return whether the Service is a LoadBalancer of the default or MetalLB class."""
     spec = service["spec"]
     return spec.get("type") == "LoadBalancer" and spec.get("loadBalancerClass") in (
         None,

@@ -1,7 +1,7 @@
-"""Keeps a relay for each address and port on which a Service is reached: the shell of `frontends.py`.
+"""The kube-proxy equivalent: one relay per Service address and port.
 
-A relay without ready endpoints has no listener, so that its clients are refused at once. An address that
-cannot be listened on is said once on its Service, and tried again.
+A relay without ready endpoints does not listen, so connections are refused immediately. A bind failure is
+reported once as a Service event and retried.
 """
 
 from __future__ import annotations
@@ -27,8 +27,7 @@ _RETRY_S = 2.0
 
 @dataclass(slots=True)
 class Proxy:
-    """The controller. node: the address on which node ports are listened for. interface: where
-    load-balancer addresses are put; None where they are loopback ones."""
+    """Reconcile Service relays. `node` is the node port address; `interface` is None for loopback."""
 
     cluster: Cluster
     loop: asyncio.AbstractEventLoop
@@ -66,7 +65,7 @@ class Proxy:
             self.interface.hold(())
 
     def _hold(self, services: Sequence[Json], present: Sequence[pools.Pool]) -> None:
-        """Puts the addresses where they are to be; what cannot be put there cannot be listened on."""
+        """Add load-balancer addresses to the interface, which must happen before binding them."""
         if self.interface is None:
             return
         wanted = [address for service in services for address in frontends.balanced(service, present)]
@@ -74,7 +73,7 @@ class Proxy:
             log.warning("address not put on the interface", extra={"address": address, "reason": why})
 
     def _lead(self, frontend: Frontend, leads: tuple[Address, ...], service: Json) -> bool:
-        """Whether it leads there now."""
+        """Point a frontend's relay at its backends. Returns False if it cannot listen."""
         if self._leads.get(frontend) == leads:
             return True
         relay = self._relays.get(frontend)

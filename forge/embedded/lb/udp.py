@@ -1,8 +1,7 @@
-"""A UDP listener that passes datagrams on: each client keeps its endpoint while it goes on talking.
+"""A UDP relay that pins each client to one endpoint.
 
-Each client has a socket of its own towards its endpoint, so that answers find their way; it is closed
-after a quiet half minute, as a kernel's connection tracking does. Datagrams that do not fit are lost, as
-datagrams are.
+Each client gets its own upstream socket so that replies can be routed back. As in conntrack, it expires after
+30 idle seconds. Datagrams are dropped when a buffer is full.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _IN_A_ROW = 64
 
 
 class UdpRelay:
-    """listen: one address. Without endpoints nothing listens."""
+    """A UDP relay on one address. It listens only while it has endpoints."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, listen: Address) -> None:
         self._loop = loop
@@ -31,7 +30,7 @@ class UdpRelay:
         self._turn = 0
 
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
-        """Clients whose endpoint is gone are given another. Raises OSError when it cannot listen."""
+        """Replace the endpoints and reassign clients of removed ones. Raises OSError if binding fails."""
         self._endpoints = tuple(endpoints)
         for client in list(self._clients.values()):
             if client.endpoint not in self._endpoints:
@@ -67,7 +66,7 @@ class UdpRelay:
                 return
             try:
                 data, address = self._socket.recvfrom(_DATAGRAM)
-            except OSError:  # nothing more, or an old answer that could not be delivered
+            except OSError:  # drained, or an ICMP error for an earlier reply
                 return
             client = self._clients.get(address) or self._meet(address)
             if client is not None:
@@ -86,7 +85,7 @@ class UdpRelay:
         return client
 
     def answer(self, data: bytes, client: Address) -> None:
-        """Sends what an endpoint said to its client."""
+        """Forward an endpoint's reply to its client."""
         if self._socket is not None:
             with contextlib.suppress(OSError):
                 self._socket.sendto(data, client)
@@ -96,7 +95,7 @@ class UdpRelay:
 
 
 class _Client:
-    """One client's socket towards its endpoint."""
+    """One client's upstream socket and idle timer."""
 
     def __init__(
         self, relay: UdpRelay, loop: asyncio.AbstractEventLoop, address: Address, endpoint: Address

@@ -1,4 +1,4 @@
-"""The node half of an embedded cluster as one component of its daemon: kubelet, controllers, Services."""
+"""Run the kubelet, workload controllers and Service proxy as one component of the cluster daemon."""
 
 from __future__ import annotations
 
@@ -24,8 +24,7 @@ from forge.errors import OperationFailed
 
 
 def check(settings: Settings) -> None:
-    """Raises OperationFailed where this machine cannot give pods, Services and load balancers addresses
-    of their own."""
+    """Raise OperationFailed if addresses in the pod or service CIDR cannot be bound."""
     for cidr in (settings.pods, settings.services):
         address = str(ipaddress.ip_network(cidr)[1])
         try:
@@ -43,12 +42,12 @@ def check(settings: Settings) -> None:
 
 
 async def run(running: Running) -> None:
-    """Until cancelled. Raises OSError when the node's folder cannot be used."""
+    """Run the node until cancelled. Raises OSError if its directory is unusable."""
     settings, cluster = running.settings, running.cluster
     descriptors.make_room()
     folder = settings.folder.resolve() / "node"
     folder.mkdir(mode=0o700, exist_ok=True)
-    folder.chmod(0o700)  # Secrets are projected below it
+    folder.chmod(0o700)  # it holds Secret volumes
     supervisor = Supervisor(folder / "processes", _scope(running))
     site = Site(
         cluster=cluster,
@@ -84,6 +83,6 @@ async def run(running: Running) -> None:
 
 
 def _scope(running: Running) -> str:
-    """Marks this cluster's processes among all of the machine: two may share a name, not a folder."""
+    """Return this cluster's process scope. It includes the directory because names need not be unique."""
     place = str(running.settings.folder.resolve())
     return f"{running.settings.name}.{hashlib.sha256(place.encode()).hexdigest()[:12]}"

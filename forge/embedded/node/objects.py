@@ -1,7 +1,7 @@
-"""The cluster's objects as the node reads and writes them: by storage name, in this process.
+"""In-process object access by storage name, for the kubelet and controllers.
 
-Reads give the shared documents, read only; writes go the way of every write (`api/local.py`). Nothing
-awaits in between, so what was read is what is written over.
+Reads return shared documents that must not be modified. Writes go through `api.local`. Nothing awaits, so a
+read followed by a write is atomic.
 """
 
 from __future__ import annotations
@@ -46,18 +46,18 @@ def uid_of(document: Json) -> str:
 
 
 def is_leaving(document: Json) -> bool:
-    """Whether it is marked as deleted."""
+    """Return whether the object has a deletionTimestamp."""
     return bool(document["metadata"].get("deletionTimestamp"))
 
 
 def owner_of(document: Json) -> Json | None:
-    """The reference of its controller; None when it has none."""
+    """Return the controller owner reference, if any."""
     references = document["metadata"].get("ownerReferences") or []
     return next((r for r in references if r.get("controller")), None)
 
 
 def owner_reference(owner: Json) -> Json:
-    """The reference that makes *owner* the controller of a dependent."""
+    """Build a controller owner reference to *owner*."""
     return {
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
@@ -70,7 +70,7 @@ def owner_reference(owner: Json) -> Json:
 
 @dataclass(frozen=True, slots=True)
 class Objects:
-    """manager: the name that its writes carry in managedFields."""
+    """A client that writes as the field manager `manager`."""
 
     cluster: Cluster
     manager: str
@@ -80,18 +80,20 @@ class Objects:
         return found.object if found else None
 
     def all(self, storage: str, namespace: str = "") -> list[Json]:
-        """In the order of their names."""
+        """List objects sorted by namespace and name."""
         return [record.object for record in self.cluster.store.records(storage, namespace)]
 
     def create(self, storage: str, document: Json, namespace: str = "") -> Json:
-        """Stores *document*, the caller's own, with its defaults. Raises ApiError."""
+        """Default and create an object, taking ownership of *document*. Raises ApiError."""
         resource = self._resource(storage)
         strategy.of(resource).default(document)
         return self._client.create(resource, document, namespace)
 
     def put_status(self, storage: str, document: Json, status: Json, annotations: Json | None = None) -> bool:
-        """Makes *status* the object's own, and *annotations* some of its own with the same write; False
-        when it was so before. Raises ApiError."""
+        """Write *status* and merge *annotations* in one update.
+
+        Returns False if nothing was written. Raises ApiError.
+        """
         held = meta(document).get("annotations") or {}
         added = {k: v for k, v in (annotations or {}).items() if held.get(k) != v}
         if document.get("status") == status and not added:
@@ -107,11 +109,11 @@ class Objects:
         return True
 
     def patch(self, storage: str, document: Json, patch: Json) -> Json:
-        """Merges *patch* into the object. Raises ApiError."""
+        """Apply a merge patch. Raises ApiError."""
         return self._client.patch(self._resource(storage), name_of(document), patch, namespace_of(document))
 
     def delete(self, storage: str, document: Json, grace_s: int | None = None) -> None:
-        """That very object, by its uid. Raises ApiError."""
+        """Delete an object, with its UID as a precondition. Raises ApiError."""
         asked = DeleteOptions(grace_s=grace_s, uid=uid_of(document))
         self._client.delete(self._resource(storage), name_of(document), namespace_of(document), asked)
 

@@ -1,4 +1,4 @@
-"""What controllers ask of pods: ready, available, finished. Pure."""
+"""Pod readiness, availability and condition helpers. No I/O."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ def is_ready(pod: Json) -> bool:
 
 
 def condition(document: Json, kind: str) -> Json:
-    """The condition of that type; empty when there is none."""
+    """Return the condition of type *kind*, or {}."""
     found: Json = next((c for c in dig(document, "status", "conditions") or [] if c.get("type") == kind), {})
     return found
 
 
 def available_in_s(pod: Json, minimum_s: int, now: datetime) -> float | None:
-    """Seconds until it has been ready long enough: 0 when it has, None while it is not ready."""
+    """Return the seconds until the pod meets minReadySeconds, or None if it is not ready."""
     if not is_ready(pod):
         return None
     if not minimum_s:
@@ -33,10 +33,9 @@ def available_in_s(pod: Json, minimum_s: int, now: datetime) -> float | None:
 
 
 def instant(text: str | None) -> datetime | None:
-    """A time of an object's; None when it has none."""
+    """Parse an optional Kubernetes timestamp."""
     return datetime.strptime(text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC) if text else None
 
 
 def deep(document: Json) -> Json:
-    """A copy of the caller's own."""
     return copy.deepcopy(document)

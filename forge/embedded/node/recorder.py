@@ -1,7 +1,6 @@
-"""Events: what the node and its controllers did, beside the objects they did it to.
+"""Record Kubernetes Events.
 
-The same thing said again about the same object is counted in the event there is, as the real recorder
-does, so that a crash loop is one line in `kubectl describe`.
+A repeated event increments the existing count, so a crash loop is one line in `kubectl describe`.
 """
 
 from __future__ import annotations
@@ -21,14 +20,14 @@ _STORAGE = "events"
 
 @dataclass(frozen=True, slots=True)
 class Recorder:
-    """component: who says so (`kubelet`, `deployment-controller`). host: the node's name, or empty."""
+    """Record events from one component, such as `kubelet`. `host` is the optional node name."""
 
     cluster: Cluster
     component: str
     host: str = ""
 
     def note(self, about: Json, reason: str, message: str, *, path: str = "") -> None:
-        """A Normal event. path: the part of the object it is about."""
+        """Record a Normal event. *path* is the involved object's fieldPath."""
         self._say(about, "Normal", reason, message, path)
 
     def warn(self, about: Json, reason: str, message: str, *, path: str = "") -> None:
@@ -51,7 +50,7 @@ class Recorder:
                     _STORAGE, event | {"type": kind, "reason": reason, "message": message}, namespace
                 )
         except ApiError as error:
-            # A namespace that is going takes no more events; what they are about goes with it.
+            # A terminating namespace rejects events, but the involved object is being deleted anyway.
             log.debug("event refused", extra={"reason": error.message})
 
     def _event(self, about: Json, namespace: str, path: str) -> Json:

@@ -1,7 +1,7 @@
-"""`python -m forge.embedded.process --dir DIR --scope SCOPE`: starts the daemon and returns when it answers.
+"""Start the supervisor daemon and return once it is listening.
 
-The daemon is in a session of its own, so it outlives the terminal and the command. Exit code 0 means one
-answers on DIR's socket, this one or one that was there; 1 says on stderr why none does.
+The daemon runs in its own session, so it outlives the terminal. Exit code 0 means that a new or existing
+daemon is listening in DIR. Exit code 1 comes with the reason on stderr.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from forge.embedded.process.daemon import Daemon
 from forge.errors import ToolMissing
 
 _LOCK_S = 30.0
-"""Another daemon that is ending holds the lock until its processes are gone: their grace, and more."""
+"""A daemon that is shutting down holds the lock until its processes' grace periods end."""
 
 _MAX_LOG = 1024 * 1024
 
@@ -54,7 +54,7 @@ def main() -> int:
 
 
 def _lock(files: wire.Files) -> int | None:
-    """The lock's descriptor; None when another daemon answers."""
+    """Take the directory lock and return its descriptor, or None if another daemon is listening."""
     fd = os.open(files.lock, os.O_RDWR | os.O_CREAT, 0o600)
     until = time.monotonic() + _LOCK_S
     while True:
@@ -72,7 +72,7 @@ def _lock(files: wire.Files) -> int | None:
 
 
 def _detach(files: wire.Files, scope: str) -> int:
-    """Forks; the parent waits for the child's word. The child keeps the lock."""
+    """Fork, and wait in the parent until the child is ready. The child keeps the lock."""
     ready, say = os.pipe()
     if os.fork():
         os.close(say)
@@ -103,7 +103,7 @@ def _ready(parent: io.FileIO) -> None:
 
 
 def _redirect(file: Path) -> None:
-    """stdin from nowhere, stdout and stderr into the log, which begins anew when it has grown large."""
+    """Redirect stdin to /dev/null and output to the log, truncating the log if it is too large."""
     fresh = os.O_TRUNC if file.exists() and file.stat().st_size > _MAX_LOG else 0
     out = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND | fresh, 0o600)
     null = os.open(os.devnull, os.O_RDONLY)
@@ -125,8 +125,10 @@ def _serve(files: wire.Files, scope: str, ready: Callable[[], None]) -> None:
 
 
 def _scope(files: wire.Files, given: str) -> str:
-    """The scope this folder has had from its first daemon on: the id given then, and the folder's own
-    place on disk. A copy of the folder is another scope, so its daemon ends nothing of the original's."""
+    """Combine the first scope saved in the directory with its device and inode.
+
+    A copied directory thus gets a new scope, and its daemon cannot kill the original's processes.
+    """
     if not files.scope.exists():
         fresh = files.scope.with_suffix(".new")
         fresh.write_text(given, encoding="utf-8")

@@ -1,7 +1,7 @@
-"""The blocking end of the supervisor's socket: one call, one connection, no event loop.
+"""A blocking client for the supervisor daemon, using one connection per call.
 
-It starts the daemon when a change needs one; looking starts nothing. Every operation may be asked twice
-with the same result, so a call whose daemon died under it is simply made again, to a new daemon.
+Mutating calls start the daemon if needed; reads never do. Operations are idempotent, so a call is retried on
+a new daemon if the old one dies.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ from forge.errors import OperationFailed
 
 _ATTEMPTS = 3
 _ANSWER_S = 30.0
-"""Seconds beyond a process's grace until an answer counts as missing."""
+"""The response timeout in seconds, added to the process's grace period."""
 
 _START_S = 60.0
 
 
 class Client:
-    """folder: the daemon's own. scope, in calls that change something: for a daemon they may start."""
+    """A client for the daemon in *folder*. Mutating calls take a *scope* in case they must start it."""
 
     def __init__(self, folder: Path) -> None:
         self._files = wire.Files(folder)
 
     def statuses(self) -> list[Status]:
-        """All processes. Without a daemon: what a dead one left, as it stands now."""
+        """List all processes, reading the on-disk records if no daemon is running."""
         raw = self._ask({"op": "list"})
         if raw is None:
             return self._left()
@@ -51,11 +51,13 @@ class Client:
         return next((s for s in self.statuses() if s.name == name), None)
 
     def log_folder(self, identity: str) -> Path:
-        """Where follow.py finds the logs of a process by id."""
         return self._files.services / identity
 
     def create(self, spec: ProcessSpec, scope: str, grace_s: float) -> Status:
-        """Makes and starts it in place of a leftover of the same owner. Raises OperationFailed, NotOurs."""
+        """Create and start a process, replacing one with the same owner.
+
+        Raises OperationFailed or NotOurs.
+        """
         request = {"op": "create", "name": spec.name, "spec": plain(spec), "grace_s": grace_s}
         return Status.parse(self._change(request, scope, grace_s))
 
@@ -66,18 +68,18 @@ class Client:
         self._change({"op": "stop", "name": name, "grace_s": grace_s}, scope, grace_s)
 
     def remove(self, name: str, identity: str, scope: str, grace_s: float) -> None:
-        """Removes this instance; one that is gone is a success."""
+        """Remove a process instance. Succeeds if it is already gone."""
         if self.status(name) is not None:
             request = {"op": "remove", "name": name, "id": identity, "grace_s": grace_s}
             self._change(request, scope, grace_s)
 
     def command(self, name: str, argv: list[str]) -> dict[str, Any] | None:
-        """argv, env and cwd of something to run beside a process; None without a daemon."""
+        """Resolve argv, env and cwd for an exec in a process's environment, or None without a daemon."""
         raw = self._ask({"op": "command", "name": name, "argv": argv})
         return None if raw is None else dict(raw["ok"])
 
     def end(self) -> bool:
-        """Ends a daemon with nothing to keep, and removes its folder; False when there is something."""
+        """Shut the daemon down and remove its directory. Returns False if it still has processes."""
         if not self._files.folder.is_dir():
             return True
         raw = self._ask({"op": "end"})
@@ -116,7 +118,7 @@ class Client:
         raise _unreachable("it ends again and again; its log is " + str(self._files.log))
 
     def _ask(self, request: dict[str, Any], wait_s: float = 0.0) -> dict[str, Any] | None:
-        """The answer; None when no daemon gave one. Raises the error it answered with."""
+        """Send a request. Returns None if no daemon responds, and raises the daemon's error if it fails."""
         try:
             raw = self._exchange({"protocol": wire.PROTOCOL, **request}, wait_s)
         except TimeoutError as error:
@@ -162,8 +164,11 @@ class Client:
 
 
 def _daemon_environment() -> dict[str, str]:
-    """The caller's, so that the daemon finds this very Forge, and is not taken for a part of a lab that
-    the caller itself runs in."""
+    """Return the daemon's environment.
+
+    PYTHONPATH selects this copy of Forge. The process marker is removed so that a lab in which the caller
+    runs does not claim the daemon.
+    """
     from forge.embedded.process.procfs import MARKER
 
     packages = str(Path(forge.__file__).parent.parent)

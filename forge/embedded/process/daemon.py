@@ -1,7 +1,7 @@
-"""The supervisor as a daemon: one environment's standalone services behind a unix socket.
+"""The supervisor daemon, which serves one environment's processes over a Unix socket.
 
-It lives until it is told to end, is idle with nothing to keep for a while, or its folder is gone, so that
-nobody could ever reach it again. Calls for one service wait for each other; others do not.
+It exits on request, after idling with no processes, or when its directory is deleted. Requests are serialized
+per process name.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ log = logging.getLogger(__name__)
 
 _WATCH_S = 2.0
 _IDLE_S = 60.0
-"""Longer than any pause between two steps of one command that needs the daemon."""
+"""Must exceed the longest pause between two supervisor calls of one Forge command."""
 
 
 class Daemon:
-    """files: its own, the lock held by the caller. owner labels decide whose a service is."""
+    """The socket server around a Supervisor. The caller must hold the directory lock."""
 
     def __init__(self, files: wire.Files, scope: str) -> None:
         self._files = files
@@ -42,7 +42,7 @@ class Daemon:
         self._folder = os.open(files.folder, os.O_RDONLY | os.O_DIRECTORY)
 
     async def serve(self, listener: socket.socket) -> None:
-        """Answers until it is over, then ends all processes."""
+        """Serve until shutdown, then stop all processes."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._over.set)
@@ -53,22 +53,21 @@ class Daemon:
             await self._over.wait()
         finally:
             server.close()
-            with contextlib.suppress(FileNotFoundError):  # by the descriptor: a later daemon's is not ours
+            with contextlib.suppress(FileNotFoundError):  # dir_fd spares a newer daemon's socket
                 os.unlink(self._files.socket.name, dir_fd=self._folder)
             await self._supervisor.close()
             os.close(self._folder)
             log.info("supervisor ended", extra={"pid": os.getpid()})
 
     def _has_folder(self) -> bool:
-        """Whether its folder is there, and not another one made in its place. Held open, its number is not
-        given to that one."""
+        """Return whether the path still names our directory. Holding it open prevents inode reuse."""
         try:
             return os.path.samestat(self._files.folder.stat(), os.fstat(self._folder))
         except OSError:
             return False
 
     def _watch(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Ends an orphan: its folder was deleted, or there has been nothing to keep for a while."""
+        """Shut down if the directory was deleted or the daemon has been idle too long."""
         self._idle_s = 0.0 if self._supervisor.statuses() else self._idle_s + _WATCH_S
         if not self._has_folder() or self._idle_s > _IDLE_S:
             self._over.set()
@@ -82,7 +81,7 @@ class Daemon:
                     self._idle_s = 0.0
                     writer.write(json.dumps(await self._answer(line)).encode() + b"\n")
                     await writer.drain()
-        except (OSError, ValueError):  # the client went away, or its line has no end
+        except (OSError, ValueError):  # the client disconnected, or its line is too long
             pass
         finally:
             writer.close()
@@ -124,7 +123,7 @@ class Daemon:
 
     async def _change(self, request: Mapping[str, Any]) -> Any:
         if self._over.is_set():
-            raise ConnectionError("ending")  # unanswered: the client asks the next daemon
+            raise ConnectionError("ending")  # no response, so the client retries on a new daemon
         supervisor = self._supervisor
         match request["op"]:
             case "create":
@@ -141,7 +140,7 @@ class Daemon:
                 raise ValueError(f"no such operation: {op}")
 
     async def _create(self, spec: ProcessSpec, grace_s: float) -> Status:
-        """In place of a leftover with the same owner."""
+        """Create a process, replacing an existing one only if its owner label matches."""
         found = self._supervisor.status(spec.name)
         if found is not None:
             if found.labels.get("owner") != spec.labels.get("owner"):
@@ -156,7 +155,7 @@ class Daemon:
         return self._supervisor.create(spec)
 
     def _end(self) -> bool:
-        """Whether it ends: only with nothing to keep."""
+        """Begin shutting down and return True, unless processes remain."""
         if self._supervisor.statuses():
             return False
         self._over.set()

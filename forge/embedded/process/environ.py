@@ -1,8 +1,7 @@
-"""The environment a process starts from, before its own: what the machine needs, nothing more.
+"""The minimal base environment of a supervised process.
 
-A container does not see the caller's environment, and neither does a process here: tokens and proxies
-of a shell stay in that shell. What is kept is where to find programs, how to write text and time, and
-what an interpreter built elsewhere needs to load. Python writes its lines at once, as in most images.
+As with a container, the caller's tokens and proxy settings are not inherited. Only user, path, locale, time
+zone and loader variables are kept. Python output is unbuffered, as in most images.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def base(outer: Mapping[str, str], programs: str) -> dict[str, str]:
-    """A new environment out of the caller's. programs: the folder that comes first on PATH."""
+    """Filter the caller's environment and put the directory *programs* first on PATH."""
     kept = {key: value for key, value in outer.items() if key in _KEPT or key.startswith("LC_")}
     path = outer.get("PATH") or _DEFAULT_PATH
     return {**kept, "PATH": f"{programs}{os.pathsep}{path}", "PYTHONUNBUFFERED": "1"}

@@ -1,6 +1,6 @@
-"""A command beside a process, to its end: an exec probe, a hook, `kubectl exec` without a terminal.
+"""Run a one-off command, such as an exec probe or hook, on the event loop.
 
-It runs in the event loop, in a session of its own, and is over when its deadline is: nothing of it stays.
+Its whole process group is killed when it exits or times out.
 """
 
 from __future__ import annotations
@@ -13,13 +13,12 @@ from forge.embedded.process import spawn
 from forge.embedded.process.supervised import Command
 
 MAX_OUTPUT = 64 * 1024
-"""Bytes kept of each stream; a probe's output is shown in one line, and kubelet keeps 10 KiB."""
+"""Bytes kept per stream. The kubelet keeps 10 KiB."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """code: 128 and the number for a signal; None when its time was over and it was killed.
-    stdout, stderr: the first MAX_OUTPUT bytes."""
+    """A command's truncated output and exit code: 128 + N for signal N, or None after a timeout."""
 
     code: int | None
     stdout: bytes = b""
@@ -27,7 +26,7 @@ class Ended:
 
 
 async def run(name: str, command: Command, timeout_s: float) -> Ended:
-    """The end of the command. Raises OperationFailed when it cannot start."""
+    """Run a command to completion. Raises OperationFailed if it cannot start."""
     child = spawn.start(name, command.argv, command.env, command.cwd)
     loop = asyncio.get_running_loop()
     exited = asyncio.Event()
@@ -55,7 +54,7 @@ async def run(name: str, command: Command, timeout_s: float) -> Ended:
 
 
 def _keep(loop: asyncio.AbstractEventLoop, fd: int, kept: bytearray) -> bool:
-    """Takes one buffer; False when there is no more for now, or for ever."""
+    """Read one buffer. Returns False at EOF or if no data is ready."""
     try:
         data = os.read(fd, MAX_OUTPUT)
     except BlockingIOError:

@@ -1,8 +1,7 @@
-"""Logs on disk, the reading half: blocking, from any process, beside a writer that goes on.
+"""Read and follow log files from any process while they are being written. Calls block.
 
-A reader's place is a file's number and an offset. It takes whole lines only, and moves to the next file
-when there is one and its own has ended; so nothing is lost or given twice over rotation and restarts.
-A reader slower than two rotations misses what was dropped meanwhile: logs are bounded.
+A reader returns only complete lines and finishes each file before the next, so rotation neither drops nor
+repeats lines. A reader more than two rotations behind misses the deleted files.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _STREAMS = {logs.STDOUT: "stdout", logs.STDERR: "stderr"}
 
 
 class Cancel(Protocol):
-    """Set once when the reader is to stop. threading.Event has this shape."""
+    """A cancellation flag, such as threading.Event."""
 
     def is_set(self) -> bool: ...
 
@@ -32,7 +31,7 @@ class Cancel(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """at: Unix seconds. stream: `stdout` or `stderr`. run: the number of the start it belongs to."""
+    """A log line. `at` is in Unix seconds, `stream` is stdout or stderr, and `run` counts starts."""
 
     at: float
     run: int
@@ -43,8 +42,10 @@ class Line:
 def read(
     folder: Path, *, tail: int | None = None, since: float | None = None, run: int | None = None
 ) -> Iterator[Line]:
-    """The lines kept at this moment, oldest first. tail: the last n at most. run: of that start alone,
-    as `logs --previous` wants it. None without such a folder."""
+    """Yield existing lines, oldest first, optionally only the last *tail* or those of one *run*.
+
+    A missing directory yields nothing.
+    """
     with Reader(folder, tail if run is None else None, _end(folder)) as reader:
         lines = _wanted(reader.available(), since, run)
         yield from lines if tail is None else deque(lines, tail)
@@ -53,10 +54,10 @@ def read(
 def follow(
     folder: Path, cancel: Cancel | None, *, tail: int | None = None, since: float | None = None
 ) -> Iterator[Line]:
-    """The lines kept and all that come, until cancel is set or the folder is gone."""
+    """Yield existing and new lines until cancelled or the directory is removed."""
     with Reader(folder, tail) as reader:
         while True:
-            # looked at first, so that what was written before it came true is still read
+            # Check before reading, so that the final lines are not lost.
             over = not folder.is_dir() or (cancel is not None and cancel.is_set())
             yield from _wanted(reader.available(), since, None)
             if over:
@@ -68,7 +69,7 @@ def follow(
 
 
 def _end(folder: Path) -> tuple[int, int]:
-    """The place after the last byte written so far, so that reading catches up with the fastest writer."""
+    """Return the current end as (file number, offset), so that a fast writer cannot prolong a read."""
     for number in reversed(_numbers(folder)):
         try:
             return number, logs.path(folder, number).stat().st_size
@@ -84,7 +85,7 @@ def _wanted(lines: Iterator[Line], since: float | None, run: int | None) -> Iter
 
 
 def parse(raw: bytes) -> Line | None:
-    """One line of the file; None for anything that was not written by a LogWriter."""
+    """Parse a log line, or return None if it is malformed."""
     words = raw.split(b" ", 3)
     if len(words) != 4 or words[2] not in _STREAMS:
         return None
@@ -96,8 +97,10 @@ def parse(raw: bytes) -> Line | None:
 
 
 class Reader:
-    """Where one reader stands. The open file keeps its lines readable after it was dropped. end: the
-    place (number, offset) beyond which it does not read; None: as far as it goes."""
+    """A cursor over log files, which stops at the optional (file number, offset) *end*.
+
+    Its open file stays readable after rotation deletes it.
+    """
 
     def __init__(self, folder: Path, tail: int | None, end: tuple[int, int] | None = None) -> None:
         self._folder = folder
@@ -116,7 +119,7 @@ class Reader:
             self._file.close()
 
     def available(self) -> Iterator[Line]:
-        """Whole lines from here to the end of the last file."""
+        """Yield complete lines up to the end of the last file."""
         while True:
             later = self._later()
             yield from self._lines()
@@ -134,7 +137,7 @@ class Reader:
         return max(0, min(_CHUNK, self._end[1] - self._file.tell()))
 
     def _later(self) -> list[int]:
-        """Files after this one. Asked before reading: if there is one now, this one is complete."""
+        """List newer files. If one exists before reading, the current file is complete."""
         last = self._end[0] if self._end is not None else math.inf
         return [n for n in _numbers(self._folder) if self._number < n <= last]
 
@@ -142,7 +145,7 @@ class Reader:
         for number in later:
             try:
                 opened = logs.path(self._folder, number).open("rb", buffering=0)
-            except FileNotFoundError:  # dropped in between
+            except FileNotFoundError:  # deleted by rotation
                 continue
             if self._file is not None:
                 self._file.close()
@@ -151,7 +154,7 @@ class Reader:
         return False
 
     def _seek_tail(self, tail: int) -> None:
-        """Stands before the last *tail* lines that it may read, which may begin in an earlier file."""
+        """Seek to the last *tail* lines, which may start in an earlier file."""
         left = tail
         number_at_end, size_at_end = self._end or (math.inf, 0)
         for number in reversed([n for n in _numbers(self._folder) if n <= number_at_end]):
@@ -160,7 +163,7 @@ class Reader:
             except FileNotFoundError:
                 return
             if number == number_at_end:
-                data = data[:size_at_end]  # a busy service has written on since
+                data = data[:size_at_end]  # ignore lines written since the read began
             ends = data.count(b"\n")
             self._number = number - 1
             if self._move([number]) and self._file is not None and ends >= left:
@@ -170,7 +173,7 @@ class Reader:
 
 
 def _nth_last(data: bytes, lines: int) -> int:
-    """The offset at which the last *lines* whole lines of data begin."""
+    """Return the offset of the last *lines* complete lines."""
     end = data.rfind(b"\n") + 1
     for _ in range(lines):
         end = data.rfind(b"\n", 0, end - 1) + 1

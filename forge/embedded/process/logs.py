@@ -1,11 +1,10 @@
-"""Logs on disk, the writing half: a line a line, stamped, by stream and run, in files of bounded size.
+"""Write process output to rotating log files.
 
-    1790000000.123456 3 o listening on 127.40.1.1:8080
-    when, Unix seconds  run  stdout or stderr  text
+Each line has a Unix time, run number, stream (`o` or `e`) and text:
+`1790000000.123456 3 o listening on 127.40.1.1:8080`
 
-Files are numbered, and a number is never used again: 00000007.log is followed by 00000008.log, and the
-last two are kept. So a reader (follow.py) that stands anywhere in one knows what comes next, whatever
-rotates meanwhile. A file that has a successor is never written again.
+Files have increasing numbers, such as 00000007.log, and the last two are kept. A file with a successor is
+never written again, which lets readers follow rotation.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ KEPT_FILES = 2
 
 
 def numbers(folder: Path) -> list[int]:
-    """The numbers of the log files there, ascending. Raises FileNotFoundError without the folder."""
+    """List the log file numbers in ascending order. Raises FileNotFoundError."""
     return sorted(
         int(file.stem) for file in folder.iterdir() if file.suffix == ".log" and file.stem.isdigit()
     )
@@ -35,7 +34,7 @@ def path(folder: Path, number: int) -> Path:
 
 
 class LogWriter:
-    """Appends what processes say; always begins a new file, since an older one may end in mid-line."""
+    """Append a process's output. Starts a new file, because the previous one may end mid-line."""
 
     def __init__(self, folder: Path, bounds: LogBounds) -> None:
         self._folder = folder
@@ -48,8 +47,10 @@ class LogWriter:
         self._drop_old()
 
     def write(self, run: int, stream: bytes, data: bytes, now: float) -> None:
-        """Takes bytes as they come; what follows the last line end waits for its own. Never raises
-        for a full disk: lines are counted, and the count is written when there is room again."""
+        """Write complete lines and buffer the remainder.
+
+        On a full disk, lines are dropped and their count is logged once writes succeed.
+        """
         lines = (self._rest[stream] + data).split(b"\n")
         rest = lines.pop()
         while len(rest) > self._bounds.max_line:
@@ -60,7 +61,7 @@ class LogWriter:
         self._append(run, stream, lines, now)
 
     def end_run(self, run: int, now: float) -> None:
-        """Writes what the run left without a line end."""
+        """Flush the run's unterminated lines."""
         for stream, rest in self._rest.items():
             self._rest[stream] = b""
             self._append(run, stream, [rest] if rest else [], now)
@@ -86,7 +87,7 @@ class LogWriter:
             self._rotate()
 
     def _put(self, text: bytes) -> bool:
-        """All of it or nothing: half a line would join the next one."""
+        """Write all of *text* or none, because a partial line would merge with the next."""
         left = memoryview(text)
         try:
             while left:
@@ -103,7 +104,7 @@ class LogWriter:
             self._number += 1
             fd = self._open()
         except OSError:
-            self._number -= 1  # no room for another file: this one goes on, over its bound
+            self._number -= 1  # cannot rotate, so let the current file exceed its limit
             return
         os.close(self._fd)
         self._fd, self._size = fd, 0
@@ -128,7 +129,7 @@ def _pieces(line: bytes, bound: int) -> Iterator[bytes]:
 
 
 def _head(line: bytes, bound: int) -> bytes:
-    """At most bound bytes, not ending inside a UTF-8 character (whose further bytes are 10xxxxxx)."""
+    """Return at most *bound* bytes without splitting a UTF-8 character."""
     end = bound
     while end > max(bound - 4, 1) and line[end] & 0xC0 == 0x80:
         end -= 1

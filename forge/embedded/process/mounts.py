@@ -1,16 +1,14 @@
-"""Mounts without a container: symlinks below the process's own root, and words that follow them.
+"""Emulate mounts with symlinks under a process's root directory and path rewriting in argv and env.
 
-    mount  /srv/lab/conf -> /etc/app        root/etc/app -> /srv/lab/conf
-    argv   --config=/etc/app/app.yaml       --config=<root>/etc/app/app.yaml
+Mounting /srv/conf at /etc/app links <root>/etc/app to /srv/conf, and rewrites `--config=/etc/app/app.yaml` to
+`--config=<root>/etc/app/app.yaml`.
 
-A target inside another mount's target (/etc/app and /etc/app/certs) makes the outer one a real
-folder with a symlink for each entry of its source: what is added to that source later is seen at the
-next start. Everywhere else the symlink is the folder, so changes are seen at once.
+With nested targets, the outer mount becomes a directory of per-entry symlinks, so new files in its source
+appear only after a restart. Otherwise changes are visible immediately.
 
-A word is rewritten where a target stands as a whole path or at the head of one: at the beginning of
-the word or after one of `= : , ; @ | & < > ( ) [ ] { }`, a quote or white space, and followed by `/`,
-one of these, or the end. So `--f=/etc/app/x`, `KEY=/etc/app`, `/a:/etc/app/bin` and `sh -c 'cat
-/etc/app/x'` follow; `/etc/apples`, `/opt/etc/app` and `http://host/etc/app` do not.
+A target is rewritten only as a whole path or path prefix, delimited by whitespace, quotes or shell
+punctuation. So `KEY=/etc/app` and `/a:/etc/app/bin` are rewritten, but `/etc/apples`, `/opt/etc/app` and
+`http://host/etc/app` are not.
 """
 
 from __future__ import annotations
@@ -28,11 +26,11 @@ from forge.errors import OperationFailed
 _EDGE = r"""\s=:,;@|&<>()\[\]{}"'"""
 
 MADE_MODE = 0o770
-"""A source Forge makes is open to its owner and group, never to the world."""
+"""The mode of mount sources that Forge creates: owner and group only."""
 
 
 def rewriter(root: str, targets: Iterable[str]) -> Callable[[str], str]:
-    """The function that makes a word follow the mounts. The longest target that fits wins."""
+    """Return a function that prefixes mount targets in a string with *root*. The longest match wins."""
     paths = sorted({_normal(t) for t in targets}, key=len, reverse=True)
     if not paths:
         return lambda word: word
@@ -42,9 +40,9 @@ def rewriter(root: str, targets: Iterable[str]) -> Callable[[str], str]:
 
 
 def materialise(root: str, mounts: Sequence[Bind]) -> None:
-    """Makes root hold these mounts in place of an earlier start's; what else is in root stays.
+    """Create the mounts under *root*, replacing earlier ones and keeping other files.
 
-    Raises OperationFailed when a source is missing, two mounts share a target, or the disk refuses.
+    Raises OperationFailed for a missing source, a duplicate target or a filesystem error.
     """
     wanted = {_normal(m.target): m for m in mounts}
     if len(wanted) != len(mounts) or "/" in wanted:
@@ -69,13 +67,12 @@ def _clear_place(place: Path) -> None:
 
 
 def clear(root: str) -> None:
-    """Removes the symlinks and folders of an earlier start, and whatever the process left there.
-    Sources stay: symlinks are not followed. A root that is not there is fine."""
+    """Remove *root* if it exists. Symlinks are not followed, so mount sources are kept."""
     shutil.rmtree(root, ignore_errors=True)
 
 
 def _normal(target: str) -> str:
-    """As an absolute path without `..`, so that it cannot leave root."""
+    """Normalize a target to an absolute path without `..`, so that it cannot escape the root."""
     return posixpath.normpath("/" + target.lstrip("/"))
 
 
@@ -87,13 +84,13 @@ def _ensure_source(mount: Bind) -> None:
         raise FileNotFoundError(f"the source {mount.source} of {mount.target} does not exist")
     source.mkdir(parents=True, exist_ok=True)
     parent = source.parent.stat()
-    source.chmod(MADE_MODE | (parent.st_mode & 0o2000))  # a set-group-id parent hands its group down
+    source.chmod(MADE_MODE | (parent.st_mode & 0o2000))  # inherit the setgid bit
 
 
 def _place(root: str, target: str, source: str, inner: Sequence[str]) -> None:
     place = Path(root + target)
     place.parent.mkdir(parents=True, exist_ok=True)
-    place.unlink(missing_ok=True)  # an entry of the mount around it, which this one covers
+    place.unlink(missing_ok=True)  # shadows an entry of the enclosing mount
     if not inner:
         place.symlink_to(source)
         return

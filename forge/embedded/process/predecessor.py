@@ -1,7 +1,7 @@
-"""Ends the daemon of a folder that was deleted and made anew (`rm -rf .forge`, then `up`).
+"""Stop a stale daemon whose directory was deleted and recreated (`rm -rf .forge`, then `up`).
 
-It would notice by itself within seconds. Until then its processes hold the ports that the new ones need.
-Every daemon holds its folder's lock: one that runs for this path while we hold it has lost its folder.
+It would exit within seconds, but until then its processes hold ports that the new ones need. While we hold
+the directory lock, any other daemon for this path must be stale.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ _PROC = Path("/proc")
 
 
 def end(folder: Path, timeout_s: float) -> None:
-    """Returns when it is gone with its processes, or after timeout_s. The caller holds the folder's lock."""
+    """Stop stale daemons, waiting up to *timeout_s* for each. The caller must hold the directory lock."""
     for entry in _PROC.iterdir():
         if entry.name.isdigit() and _serves(entry, folder):
-            with suppress(OSError):  # it has just ended
+            with suppress(OSError):  # already exited
                 _end(entry, folder, timeout_s)
 
 
 def _end(entry: Path, folder: Path, timeout_s: float) -> None:
     handle = linux.pidfd_open(int(entry.name))
     try:
-        if _serves(entry, folder):  # looked at again: the handle may be of a later process with its id
+        if _serves(entry, folder):  # check again, in case the PID was reused before pidfd_open
             linux.pidfd_send_signal(handle, signal.SIGTERM)
             select.select([handle], [], [], timeout_s)
     finally:
@@ -36,8 +36,10 @@ def _end(entry: Path, folder: Path, timeout_s: float) -> None:
 
 
 def _serves(entry: Path, folder: Path) -> bool:
-    """Whether it is a daemon (which leads a session; what only starts one does not) of this very path, not
-    of the same words in a container."""
+    """Return whether the process is a daemon for *folder* in our mount namespace.
+
+    A daemon leads its session, unlike its launcher.
+    """
     try:
         words = (entry / "cmdline").read_bytes().split(b"\0")
         return (

@@ -1,7 +1,4 @@
-"""Checks of a process for those who live in the event loop, as a kubelet makes them: TCP, HTTP, a command.
-
-Forge's own checks of standalone services are in forge/host/probe.py, and block.
-"""
+"""Async TCP, HTTP and exec probes with kubelet semantics."""
 
 from __future__ import annotations
 
@@ -21,18 +18,18 @@ _MAX_LINE = 8 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """ok: the check passed. detail: one line (`HTTP 503`, `connection refused`, `exit code 1: no file`)."""
+    """A probe's outcome with a one-line detail, such as `HTTP 503`."""
 
     ok: bool
     detail: str
 
 
 async def tcp(address: str, port: int, timeout_s: float) -> Verdict:
-    """Passes when a connection is taken."""
+    """Pass if a TCP connection is accepted."""
     try:
         async with asyncio.timeout(timeout_s):
             _, writer = await asyncio.open_connection(address, port)
-    except OSError as error:  # a TimeoutError is one
+    except OSError as error:  # includes TimeoutError
         return _failed(error, timeout_s)
     writer.transport.abort()
     return Verdict(ok=True, detail="connected")
@@ -47,7 +44,7 @@ async def http(
     headers: Mapping[str, str] | None = None,
     tls: bool = False,
 ) -> Verdict:
-    """Passes on a status of 200 to 399. tls: without looking at the certificate, as a kubelet does."""
+    """Pass on a status from 200 to 399. Like the kubelet, skip TLS certificate verification."""
     try:
         async with asyncio.timeout(timeout_s):
             line = await _status_line(address, port, _request(address, port, path, headers or {}), tls=tls)
@@ -61,7 +58,7 @@ async def http(
 
 
 async def command(name: str, wanted: Command, timeout_s: float) -> Verdict:
-    """Passes on exit code 0. The detail ends with the first line it printed."""
+    """Pass on exit code 0. The detail includes the first line of output."""
     try:
         ended = await execute.run(name, wanted, timeout_s)
     except OperationFailed as error:
@@ -87,7 +84,7 @@ async def _status_line(address: str, port: int, request: bytes, *, tls: bool) ->
         writer.write(request)
         line = await reader.readline()
         with contextlib.suppress(OSError, TimeoutError):
-            async with asyncio.timeout(0.05):  # a short answer is read, so that its server sees no reset
+            async with asyncio.timeout(0.05):  # drain a short response to spare the server a reset
                 await reader.read(_MAX_LINE)
         return line
     finally:
@@ -95,7 +92,7 @@ async def _status_line(address: str, port: int, request: bytes, *, tls: bool) ->
 
 
 def _unverified() -> ssl.SSLContext:
-    # Not create_default_context: reading the system's authorities, to ask none, takes 40 ms.
+    # create_default_context would spend 40 ms loading CAs that are never used.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -1,9 +1,8 @@
-"""Who a process is, and the end of those that a dead supervisor left behind.
+"""Identify our processes through /proc, and kill those that a dead supervisor left behind.
 
-Every process carries PRAXIS_FORGE_ID=<scope>/<name>/<instance> in its environment, and so do its
-children. A process id alone proves nothing, since the kernel gives it again: a process is ours when its
-environment says so, or when it is the recorded one by id, start time and boot (a program may
-overwrite its environment to change its title).
+PIDs are reused, so a process counts as ours only if it has inherited
+PRAXIS_FORGE_ID=<scope>/<name>/<instance>, or matches a recorded PID, start time and boot ID. The second test
+covers programs that overwrite their environment to set a title.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ MARKER = "PRAXIS_FORGE_ID"
 
 _PROC = Path("/proc")
 _GONE_S = 5.0
-"""How long SIGKILL may take: only a process stuck in the kernel (a dead network disk) takes longer."""
+"""How long to wait after SIGKILL. Only a process in uninterruptible sleep takes longer."""
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """pid: of a process. ticks: its start, in clock ticks since boot. boot: the boot's id."""
+    """A PID made unique by its start time (clock ticks since boot) and the boot ID."""
 
     pid: int
     ticks: int
@@ -35,28 +34,28 @@ class Identity:
 
 
 def boot_id() -> str:
-    """Of this boot of the machine; empty where the kernel does not say."""
+    """Return the kernel's boot ID, or "" if it is unavailable."""
     return _text(_PROC / "sys/kernel/random/boot_id").strip()
 
 
 def start_ticks(pid: int) -> int | None:
-    """When pid started, in clock ticks since boot; None when there is no such process."""
+    """Return a process's start time in clock ticks since boot, or None if it does not exist."""
     fields = _text(_PROC / str(pid) / "stat").rpartition(")")[2].split()
     return int(fields[19]) if len(fields) > 19 else None
 
 
 def is_zombie(pid: int) -> bool:
-    """Whether pid has ended and waits for its parent to ask."""
+    """Return whether the process has exited but has not been reaped."""
     return _text(_PROC / str(pid) / "stat").rpartition(")")[2].split()[:1] == ["Z"]
 
 
 def is_alive(who: Identity) -> bool:
-    """Whether that very process still runs."""
+    """Return whether this exact process is still running."""
     return who.boot == boot_id() and start_ticks(who.pid) == who.ticks and not is_zombie(who.pid)
 
 
 def marked(prefix: str) -> Iterator[int]:
-    """Processes whose marker begins with prefix, this one excepted. Unreadable ones are not ours."""
+    """Yield other processes whose marker starts with *prefix*, skipping unreadable ones."""
     wanted = f"{MARKER}={prefix}".encode()
     for entry in _PROC.iterdir():
         if entry.name.isdigit() and int(entry.name) != os.getpid() and _carries(entry / "environ", wanted):
@@ -64,14 +63,16 @@ def marked(prefix: str) -> Iterator[int]:
 
 
 def kill_once(prefix: str, known: Collection[Identity] = ()) -> set[int]:
-    """Sends SIGKILL to all processes of a prefix (`scope/`, or `scope/name/instance`) and to known ones
-    that are still the same; gives their ids. They may need some milliseconds to go."""
+    """Send SIGKILL to processes with the marker *prefix* and to *known* ones.
+
+    Returns their PIDs without waiting for them to exit.
+    """
     found = {pid for pid in marked(prefix) if _kill(pid, prefix)}
     return found | {who.pid for who in known if is_alive(who) and _kill_known(who)}
 
 
 def kill_all(prefix: str, known: Collection[Identity] = ()) -> int:
-    """The same until none is left, or some seconds have passed; blocks. Gives how many there were."""
+    """Repeat `kill_once` until no process remains or it times out. Returns the number killed."""
     deadline = time.monotonic() + _GONE_S
     killed: set[int] = set()
     while True:
@@ -83,8 +84,7 @@ def kill_all(prefix: str, known: Collection[Identity] = ()) -> int:
 
 
 def _kill(pid: int, prefix: str) -> bool:
-    """Whether pid was there to be killed. The handle is taken before the last look, so that a process
-    that got the id in between is not hit."""
+    """Kill a process if it has the marker. Opening the pidfd before the check guards against PID reuse."""
     with _handle(pid) as fd:
         if fd is None or not _carries(_PROC / str(pid) / "environ", f"{MARKER}={prefix}".encode()):
             return False

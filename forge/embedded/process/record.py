@@ -1,10 +1,7 @@
-"""What is on disk of each process, so that a new supervisor knows what a dead one had.
+"""On-disk process records, from which a new supervisor recovers after a crash.
 
-    <folder>/<id>/record.json     how it stood; no argv, no environment
-    <folder>/<id>/00000001.log    its logs, see logs.py
-
-A record is written before anything else is made for the process and after each change, whole or not at
-all. A folder without one belongs to a creation that never began, and is cleared away.
+<folder>/<id>/record.json holds the status, but never argv or the environment. It is written atomically, first
+on creation and then after every change. A directory without a record is an aborted creation and is removed.
 """
 
 from __future__ import annotations
@@ -23,8 +20,7 @@ _FILE = "record.json"
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """status: as it last was. root: where its mounts are. scope: of the supervisor that wrote it; a
-    copied folder has another. boot: of the machine when it was written."""
+    """A process's last status and mount root, with the writer's scope and boot ID."""
 
     status: Status
     root: str
@@ -33,7 +29,7 @@ class Record:
 
 
 def write(folder: Path, record: Record) -> None:
-    """Replaces the record of its id. Raises OSError."""
+    """Atomically replace a process's record. Raises OSError."""
     place = folder / record.status.id
     kept = {"root": record.root, "scope": record.scope, "boot": record.boot}
     text = json.dumps({"status": plain(record.status), **kept})
@@ -44,7 +40,7 @@ def write(folder: Path, record: Record) -> None:
 
 
 def load(folder: Path) -> Iterator[Record]:
-    """All records that can be read, by id. A missing folder has none. Changes nothing."""
+    """Yield all readable records in ID order. A missing directory yields none."""
     try:
         places = sorted(folder.iterdir())
     except FileNotFoundError:
@@ -56,7 +52,7 @@ def load(folder: Path) -> Iterator[Record]:
 
 
 def after_death(status: Status) -> Status:
-    """How a process stands whose supervisor is gone: what ran then is broken, what had ended has."""
+    """Adjust a status for a dead supervisor: running and starting processes become BROKEN."""
     if status.phase not in (Phase.RUNNING, Phase.STARTING):
         return replace(status, pid=None, ticks=None, ports=())
     return replace(
@@ -65,8 +61,10 @@ def after_death(status: Status) -> Status:
 
 
 def recover(folder: Path, scope: str) -> list[Record]:
-    """The records a dead supervisor left, after ending every process it left. For a supervisor that
-    has just begun, and is the only one on this folder."""
+    """Kill a dead supervisor's processes and return its records.
+
+    Call this only at start-up, with exclusive use of the directory.
+    """
     records = list(load(folder))
     own = [record for record in records if record.scope == scope]
     known = [procfs.Identity(s.pid, s.ticks, r.boot) for r in own if (s := r.status).pid and s.ticks]

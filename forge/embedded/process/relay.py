@@ -1,11 +1,8 @@
-"""A TCP listener that passes each connection on to an endpoint: a published port, a load balancer.
+"""A TCP relay for published ports and Services, built on plain sockets and readiness callbacks.
 
-The listener follows its endpoints: none, and it is closed, so that a client is refused rather than
-accepted and dropped; one again, and it is opened. A dial that fails resets the client, which tells it
-that nothing was delivered. Each direction ends by itself (half-close), a reset on one side is a reset on
-the other, and at most one buffer a direction is held: a slow reader slows its writer.
-
-Plain sockets and readiness callbacks: one relay costs nothing while nobody talks.
+It listens only while it has endpoints, so clients are refused instead of accepted and dropped. A failed dial
+resets the client. Half-closes and resets are propagated, and each direction holds at most one buffer, which
+provides backpressure.
 """
 
 from __future__ import annotations
@@ -21,11 +18,11 @@ from collections.abc import Callable, Sequence
 _BUFFER = 64 * 1024
 _BACKLOG = 512
 _ACCEPTS = 64
-"""Connections taken in one turn of the loop, so that a storm does not starve everything else."""
+"""Connections accepted per loop iteration, so that a burst cannot starve other work."""
 
 _DIAL_S = 5.0
 _NO_ROOM_S = 0.1
-"""The pause after the machine had no descriptor left: without it, accept would spin."""
+"""The pause after running out of descriptors, which keeps accept from spinning."""
 
 _RESET = struct.pack("ii", 1, 0)
 
@@ -33,8 +30,7 @@ Address = tuple[str, int]
 
 
 class Relay:
-    """listen: one listener each, opened together or not at all. optional: those addresses that this
-    machine need not have."""
+    """Relay TCP from the *listen* addresses. All must bind, except *optional* ones that the host lacks."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, listen: Sequence[Address], optional: Sequence[str] = ()
@@ -49,13 +45,15 @@ class Relay:
 
     @property
     def listening(self) -> tuple[Address, ...]:
-        """Where it listens now."""
+        """The addresses that are currently bound."""
         return tuple(s.getsockname()[:2] for s in self._listeners)
 
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
-        """Passes new connections on to these in turn; running ones stay. Raises OSError, its filename
-        the `address:port` that could not be listened on: then nothing listens, and the endpoints are
-        kept for the next call."""
+        """Set the round-robin endpoints for new connections, keeping existing ones.
+
+        Raises OSError with `address:port` as its filename if binding fails. Nothing listens until the next
+        call.
+        """
         self._endpoints = tuple(endpoints)
         if not endpoints:
             self._close_listeners()
@@ -65,7 +63,7 @@ class Relay:
                 self._loop.add_reader(listener, self._accept, listener)
 
     def close(self) -> None:
-        """Closes the listeners and resets every connection."""
+        """Close the listeners and reset all connections."""
         self.set_endpoints(())
         for link in tuple(self._links):
             link.reset()
@@ -86,13 +84,13 @@ class Relay:
                 if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
                     self._pause(listener)
                     return
-                continue  # that client has gone again
+                continue  # the client has already disconnected
             if not self._pass_on(client):
                 self._pause(listener)
                 return
 
     def _pass_on(self, client: socket.socket) -> bool:
-        """False when the machine had no descriptor for the other side; the client is reset then."""
+        """Connect a client to the next endpoint. Without a free descriptor, reset it and return False."""
         self._turn += 1
         endpoint = self._endpoints[self._turn % len(self._endpoints)]
         try:
@@ -114,7 +112,7 @@ class Relay:
 
 
 def open_listener(address: str, port: int) -> socket.socket:
-    """A listening, non-blocking socket on one address. Raises OSError, its filename `address:port`."""
+    """Open a non-blocking listener. Raises OSError with `address:port` as its filename."""
     listener = socket.socket(_family(address), socket.SOCK_STREAM)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -147,7 +145,7 @@ def _open_all(listen: Sequence[Address], optional: frozenset[str]) -> list[socke
 
 
 class _Link:
-    """One client, its endpoint, and what flows between them."""
+    """A client socket paired with its upstream socket."""
 
     def __init__(
         self,
@@ -174,7 +172,7 @@ class _Link:
             loop.call_soon(self.reset)
 
     def reset(self) -> None:
-        """Ends both sides with a reset: what was under way is lost, and both are told so."""
+        """Reset both sides, discarding data in flight."""
         for end in (self._client, self._server):
             _reset(end)
         self._close()
@@ -206,7 +204,7 @@ class _Link:
 
 
 class _Flow:
-    """One direction. Reads only while everything read before was taken by the other side."""
+    """One direction of a connection. Reading pauses until the previous buffer is sent."""
 
     __slots__ = ("_broken", "_finished", "_loop", "_pending", "_sink", "_source")
 
@@ -265,7 +263,7 @@ class _Flow:
 
 
 def _reset(end: socket.socket) -> None:
-    """Makes its close a reset."""
+    """Make the socket's next close send RST."""
     with contextlib.suppress(OSError):
         end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
 

@@ -21,8 +21,11 @@ from forge.errors import OperationFailed
 
 
 class Child:
-    """A started process. stdout, stderr: non-blocking read ends, the caller's to close.
-    exited: a descriptor that turns readable when it ends."""
+    """A started process.
+
+    The caller must close the non-blocking `stdout` and `stderr` pipes. The descriptor `exited` becomes
+    readable when the process exits.
+    """
 
     def __init__(self, popen: subprocess.Popen[bytes], exited: int, stdout: int, stderr: int) -> None:
         self._popen = popen
@@ -32,18 +35,18 @@ class Child:
         self.stderr = stderr
 
     def signal(self, number: int) -> None:
-        """To the process itself, as an engine does; nothing when it has ended."""
+        """Signal only the main process, as a container engine does. Does nothing after it has exited."""
         if self._popen.returncode is None:  # the PID cannot be reused before the child is reaped
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, number)
 
     def kill_group(self) -> None:
-        """SIGKILL to whatever is left in its group, itself included."""
+        """Send SIGKILL to the whole process group."""
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
 
     def collect(self) -> int:
-        """Its exit code, 128 and the number for a signal; call it when `exited` is readable."""
+        """Reap the process and return its exit code, 128 + N for signal N. Call once `exited` is readable."""
         code = self._popen.wait()
         os.close(self.exited)
         return code if code >= 0 else 128 - code
@@ -52,8 +55,7 @@ class Child:
 def start(
     name: str, argv: Sequence[str], env: Mapping[str, str], cwd: str, groups: Sequence[int] = ()
 ) -> Child:
-    """Starts argv, its program looked for on env's PATH. Raises OperationFailed when there is no such
-    program or the machine refuses; nothing was started then."""
+    """Start *argv*, searching the PATH in *env*. Raises OperationFailed, leaving nothing running."""
     program = find_program(argv[0], env, cwd) if argv else None
     if program is None:
         raise _refused(name, f"there is no program {argv[0]!r} on its PATH" if argv else "its argv is empty")
@@ -63,7 +65,7 @@ def start(
         ends += os.pipe()
         popen = _fork(program, argv, env, cwd, groups, (ends[1], ends[3]))
         exited = _watch(popen)
-    except (OSError, ValueError) as error:  # ValueError: a NUL byte in a word
+    except (OSError, ValueError) as error:  # ValueError: a NUL byte in argv or env
         for fd in ends:
             os.close(fd)
         raise _refused(name, str(error)) from error
@@ -76,7 +78,7 @@ def start(
 
 
 def find_program(program: str, env: Mapping[str, str], cwd: str) -> str | None:
-    """The file that runs: a word with a slash is a path, from cwd; another is looked for on PATH."""
+    """Resolve a program relative to *cwd* if it contains a slash, otherwise on PATH."""
     if "/" in program:
         return str(Path(cwd) / program)
     return shutil.which(program, path=env.get("PATH", os.defpath))
@@ -90,7 +92,7 @@ def _fork(
     groups: Sequence[int],
     output: tuple[int, int],
 ) -> subprocess.Popen[bytes]:
-    with warnings.catch_warnings():  # 3.12 warns of any fork beside threads; see parent_death_hook
+    with warnings.catch_warnings():  # 3.12 warns about forking with threads; see parent_death_hook
         warnings.simplefilter("ignore", DeprecationWarning)
         return subprocess.Popen(
             list(argv),
@@ -107,7 +109,7 @@ def _fork(
 
 
 def _watch(popen: subprocess.Popen[bytes]) -> int:
-    """A descriptor of the process. Raises OSError when there is none left: then it does not run either."""
+    """Open the child's exit descriptor. On failure, kill the child and raise OSError."""
     try:
         return _exit_descriptor(popen)
     except OSError:

@@ -1,7 +1,6 @@
-"""What the supervisor is to run, and how it stands: frozen values, and their form as JSON.
+"""Process specifications and statuses. Their field names are the wire and record format.
 
-Values of an environment are in memory and on the socket alone: no repr shows them and no record
-keeps them.
+Environment values may be secret, so they never appear in a repr or on disk.
 """
 
 from __future__ import annotations
@@ -13,8 +12,7 @@ from typing import Any
 
 
 class Restart(StrEnum):
-    """When a process that ended is started again. UNLESS_STOPPED is ALWAYS here: what a user stopped
-    stays stopped under both, since a supervisor that comes back starts nothing by itself."""
+    """A restart policy. UNLESS_STOPPED equals ALWAYS, since a new supervisor starts nothing by itself."""
 
     NO = "no"
     ON_FAILURE = "on-failure"
@@ -23,20 +21,22 @@ class Restart(StrEnum):
 
 
 class Phase(StrEnum):
-    """What a process is doing."""
+    """The lifecycle phase of a process."""
 
     RUNNING = "running"
-    STARTING = "starting"  # ended; its policy starts it again after the back-off
-    COMPLETED = "completed"  # exited with 0 and is not to be restarted
-    FAILED = "failed"  # exited otherwise and is not to be restarted
+    STARTING = "starting"  # waiting in restart back-off
+    COMPLETED = "completed"  # exited with 0; no restart
+    FAILED = "failed"  # exited with an error; no restart
     STOPPED = "stopped"  # stopped on request
     BROKEN = "broken"  # never started, or its supervisor died
 
 
 @dataclass(frozen=True, slots=True)
 class Backoff:
-    """The wait before the n-th restart in a row is first_s * 2**n, at most cap_s. A run of stable_s
-    starts the row anew. (Docker: 100 ms doubling, reset after 10 s; kubelet: 10 s to 5 min.)"""
+    """A restart delay that doubles from `first_s` to `cap_s` and resets after a run of `stable_s`.
+
+    The initial delay and reset time default to Docker's.
+    """
 
     first_s: float = 0.1
     cap_s: float = 10.0
@@ -45,9 +45,9 @@ class Backoff:
 
 @dataclass(frozen=True, slots=True)
 class LogBounds:
-    """Two files of max_bytes each are kept; a line over max_line is written as several.
+    """Log limits: two files of `max_bytes` are kept, and lines over `max_line` are split.
 
-    5 MB is a day of a chatty lab service; 64 KiB takes any sane JSON line whole (Docker cuts at 16).
+    5 MB holds a day of a busy lab service, and 64 KiB keeps JSON lines whole (Docker splits at 16 KiB).
     """
 
     max_bytes: int = 5 * 1024 * 1024
@@ -56,8 +56,7 @@ class LogBounds:
 
 @dataclass(frozen=True, slots=True)
 class Bind:
-    """source: absolute path on this machine; made, as a directory, when create is True and it is
-    missing. target: absolute path the program is told."""
+    """A mount of the absolute host path `source` at `target`. `create` makes a missing source directory."""
 
     source: str
     target: str
@@ -66,8 +65,7 @@ class Bind:
 
 @dataclass(frozen=True, slots=True)
 class Publish:
-    """A port of this machine passed on to the process's own. listen: IP addresses, one listener
-    each, opened together. optional: those of them that may be missing from this machine."""
+    """A host port relayed to the process from each `listen` address. The host may lack `optional` ones."""
 
     port: int
     container: int
@@ -77,14 +75,16 @@ class Publish:
 
 @dataclass(frozen=True, slots=True)
 class ProcessSpec:
-    """One process to keep.
+    """A process to supervise.
 
-    name: unique within one supervisor. argv, env: as a container would get them; mount targets in
-    them are rewritten. base: this machine's own part of the environment, below env and left as it is.
-    root: the folder where mounts are materialised, the process's own. cwd: None
-    for root. address: its own, where relays of its ports dial. grace_s: between SIGTERM and SIGKILL
-    when the supervisor itself goes. groups: ids of groups to add. labels: the caller's, kept and
-    given back, never read here.
+    name: unique within the supervisor.
+    argv, env: mount targets in these are rewritten.
+    base: host variables, overridden by `env` and not rewritten.
+    root: the directory for mounts, and the default `cwd`.
+    address: where published ports are relayed to.
+    grace_s: the time from SIGTERM to SIGKILL when the supervisor shuts down.
+    groups: supplementary group IDs.
+    labels: caller data, returned in the status.
     """
 
     name: str
@@ -105,7 +105,7 @@ class ProcessSpec:
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ProcessSpec:
-        """The spec that plain() gave. Raises KeyError, TypeError or ValueError on another shape."""
+        """Parse the output of `to_json`. Raises KeyError, TypeError or ValueError."""
         own = dict(raw)
         own["argv"] = tuple(raw["argv"])
         own["mounts"] = tuple(Bind(**m) for m in raw["mounts"])
@@ -122,13 +122,15 @@ class ProcessSpec:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """How a process stands.
+    """The state of a supervised process.
 
-    id: of this instance of the name, never used again; its logs lie under it. run: number of
-    starts. started_at, ended_at: Unix seconds of the last start and end. restarts: by its policy.
-    exit_code: of the last run, 128 and the signal's number when a signal ended it. ticks: the
-    kernel's start time of pid, in clock ticks since boot. detail: one line for people. ports: Forge's
-    own listeners for it, (address, port).
+    id: a unique instance ID, which also names its log directory.
+    ticks: the PID's start time in clock ticks since boot.
+    run, restarts: the number of starts, and of restarts by policy.
+    started_at, ended_at: the last start and exit, in Unix seconds.
+    exit_code: that of the last run, 128 + N for signal N.
+    detail: a one-line explanation.
+    ports: the (address, port) pairs that its relays listen on.
     """
 
     id: str
@@ -148,7 +150,7 @@ class Status:
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> Status:
-        """The status that plain() gave. Raises KeyError, TypeError or ValueError on another shape."""
+        """Parse the output of `to_json`. Raises KeyError, TypeError or ValueError."""
         own = dict(raw)
         own["phase"] = Phase(raw["phase"])
         own["ports"] = tuple((str(a), int(p)) for a, p in raw["ports"])
@@ -156,5 +158,5 @@ class Status:
 
 
 def plain(value: ProcessSpec | Status) -> dict[str, Any]:
-    """The value as JSON can hold it. A spec's environment is in it: for the socket alone."""
+    """Convert to JSON-compatible data. A spec includes its environment, so never log or store it."""
     return asdict(value)

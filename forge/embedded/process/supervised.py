@@ -1,11 +1,10 @@
-"""One process through its starts and ends: the shell round the law in restart.py.
+"""The lifecycle of one supervised process.
 
-        start ──► RUNNING ──exit──► STARTING ──back-off──► RUNNING
-                     │    └─policy─► COMPLETED | FAILED
-                  stop ──────────────────────────────────► STOPPED
+A RUNNING process that exits becomes STARTING during back-off, or COMPLETED or FAILED if its policy does not
+restart it. `stop` makes it STOPPED.
 
-An exit takes everything of that run with it: the rest of its group, and whatever left the group but still
-carries its marker, as the end of a container would. Only then may the next run begin.
+As with a container, an exit kills the process group and every process with the run's marker before the next
+run starts.
 """
 
 from __future__ import annotations
@@ -27,19 +26,19 @@ from forge.errors import OperationFailed
 
 _READ = 64 * 1024
 _LAST_READS = 32
-"""Reads from a pipe after its process ended: 2 MiB, twice the largest pipe a user may make."""
+"""The most reads from a pipe after exit: 2 MiB, twice the largest unprivileged pipe buffer."""
 
 _REOPEN_S = 1.0
 _GONE_S = 10.0
-"""How long a process may need to vanish after SIGKILL before stopping it counts as failed."""
+"""How long to wait after SIGKILL before reporting that the stop failed."""
 
 NOT_STARTED = 127
-"""The exit code of a start that failed after the first, as a shell gives it."""
+"""The exit code recorded for a failed restart, as in a shell."""
 
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """Something to run beside a process: its argv, environment and folder after the mounts."""
+    """A command's argv, environment and working directory after mount rewriting."""
 
     argv: tuple[str, ...]
     env: dict[str, str]
@@ -47,7 +46,10 @@ class Command:
 
 
 class Supervised:
-    """spec: replaced only while nothing runs. folder: of all records. changed: told of each status."""
+    """A process with its relays, log and restart timer.
+
+    `spec` may be replaced only while it is not running. *changed* receives every new status.
+    """
 
     def __init__(
         self, spec: ProcessSpec, status: Status, folder: Path, scope: str, changed: Callable[[Status], None]
@@ -72,14 +74,14 @@ class Supervised:
         self._running_since = 0.0
 
     def command(self, argv: Sequence[str]) -> Command:
-        """What to run for argv beside this process, as the mounts have it."""
+        """Resolve *argv* with this process's environment and mounts."""
         follow = mounts.rewriter(self.spec.root, [m.target for m in self.spec.mounts])
         env = {**self.spec.base, **{key: follow(value) for key, value in self.spec.env.items()}}
         cwd = follow(self.spec.cwd) if self.spec.cwd else self.spec.root
         return Command(tuple(follow(word) for word in argv), env, cwd)
 
     def start(self) -> None:
-        """Starts it; nothing when it runs. Raises OperationFailed: then nothing of the start is left."""
+        """Start the process unless it is running. Raises OperationFailed, leaving nothing running."""
         if self._child is not None:
             return
         self._cancel_timer()
@@ -95,8 +97,11 @@ class Supervised:
             raise
 
     async def stop(self, grace_s: float) -> None:
-        """SIGTERM, SIGKILL after grace_s; without a grace SIGKILL alone. Returns when all of it is gone.
-        What had ended stays as it was. Raises OperationFailed when the kernel does not let it go."""
+        """Send SIGTERM, then SIGKILL after *grace_s*, and wait for the process and its descendants.
+
+        A zero grace period skips SIGTERM. A finished process keeps its phase. Raises OperationFailed if the
+        process survives SIGKILL.
+        """
         self._stopping = True
         self._cancel_timer()
         if self._child is None:
@@ -109,7 +114,7 @@ class Supervised:
         try:
             async with asyncio.timeout(grace_s + _GONE_S):
                 await self._ended.wait()
-                while procfs.kill_once(self._marker):  # noqa: ASYNC110 - the kernel sends no event for it
+                while procfs.kill_once(self._marker):  # noqa: ASYNC110 - non-child processes must be polled
                     await asyncio.sleep(0.005)
         except TimeoutError as error:
             why = f"process {self.status.pid} is still there {_GONE_S:g} s after SIGKILL"
@@ -118,7 +123,7 @@ class Supervised:
             ) from error
 
     def close(self) -> None:
-        """Lets go of files and ports. Only when nothing runs."""
+        """Release files and ports. The process must not be running."""
         self._cancel_timer()
         for relay in self._relays:
             relay.close()
@@ -145,7 +150,7 @@ class Supervised:
         )
 
     def _said(self, stream: bytes, fd: int) -> bool:
-        """Logs one buffer; False when there is no more for now, or for ever."""
+        """Log one buffer of output. Returns False at EOF or if no data is ready."""
         try:
             data = os.read(fd, _READ)
         except BlockingIOError:
@@ -163,7 +168,7 @@ class Supervised:
         if child is None:
             return
         self._loop.remove_reader(child.exited)
-        child.kill_group()  # before its id is given back, so that it hits nobody else
+        child.kill_group()  # before reaping, while the PID cannot be reused
         code = child.collect()
         procfs.kill_once(self._marker)
         self._child = None
@@ -183,7 +188,7 @@ class Supervised:
         os.close(fd)
 
     def _after(self, code: int, ran_s: float, detail: str) -> None:
-        """What the policy makes of an end."""
+        """Record an exit and apply the restart policy."""
         over = {"pid": None, "ticks": None, "exit_code": code, "ended_at": time.time(), "detail": detail}
         if self._stopping:
             self._set(phase=Phase.STOPPED, **over)
@@ -201,7 +206,7 @@ class Supervised:
         self.status = replace(self.status, restarts=self.status.restarts + 1)
         try:
             self._reopen_ports()
-            if not Path(self.spec.root).is_dir():  # somebody tidied up
+            if not Path(self.spec.root).is_dir():  # deleted since the last start
                 mounts.materialise(self.spec.root, self.spec.mounts)
             self._spawn()
         except OperationFailed as failure:
@@ -229,7 +234,7 @@ class Supervised:
                 ) from error
 
     def _reopen_ports(self) -> None:
-        """At a restart a lost port is no reason not to run: it is said, and tried again."""
+        """Reopen ports for a restart. A failure is reported and retried without blocking the restart."""
         self._reopen = None
         self._trouble = ""
         try:
@@ -257,7 +262,7 @@ class Supervised:
 
     def _set(self, **changes: Any) -> None:
         self.status = replace(self.status, **changes)
-        with contextlib.suppress(OSError):  # a full disk must not end what runs; memory is what is asked
+        with contextlib.suppress(OSError):  # a full disk must not stop the process; reads use memory
             record.write(
                 self._folder, record.Record(self.status, self.spec.root, self._scope, procfs.boot_id())
             )

@@ -1,8 +1,7 @@
-"""The supervisor as a library: processes by name, in the event loop that it was made in.
+"""Supervise named processes on the current event loop.
 
-What an earlier supervisor left on the same folder is ended when this one begins, and reported as it then
-stands: such a process has no spec any more, and is removed or started with a new one. One supervisor a
-folder: the caller holds a lock. Calls for one name are made one after another.
+At start-up, processes left by an earlier supervisor are killed. Their specs are lost, so they can only be
+removed or started with a new spec. The caller must lock the directory and serialize calls per name.
 """
 
 from __future__ import annotations
@@ -22,8 +21,7 @@ from forge.errors import OperationFailed
 
 
 class Supervisor:
-    """folder: where records and logs lie, made when missing. scope: what marks all its processes; no
-    other supervisor of this machine may have it."""
+    """Processes by name. *folder* holds records and logs; *scope* must be unique on this host."""
 
     def __init__(self, folder: Path, scope: str) -> None:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -34,7 +32,7 @@ class Supervisor:
         self._watchers: list[Callable[[Status], None]] = []
 
     def subscribe(self, watcher: Callable[[Status], None]) -> Callable[[], None]:
-        """Calls watcher with each new status from now on, in order; gives the function that ends it."""
+        """Call *watcher* with every status change, in order. Returns a function that unsubscribes."""
         self._watchers.append(watcher)
         return lambda: self._watchers.remove(watcher)
 
@@ -44,17 +42,20 @@ class Supervisor:
         return self._left[name].status if name in self._left else None
 
     def statuses(self) -> list[Status]:
-        """All, by name."""
+        """List all statuses, sorted by name."""
         return [s for name in sorted({*self._live, *self._left}) if (s := self.status(name))]
 
     def log_folder(self, name: str) -> Path | None:
-        """Where the logs of the present instance lie, for follow.py."""
+        """Return the log directory of the current instance."""
         status = self.status(name)
         return None if status is None else self._folder / status.id
 
     def create(self, spec: ProcessSpec) -> Status:
-        """Makes and starts it. Raises OperationFailed when it cannot start, OSError when the disk or
-        the machine has no room for its files, leaving nothing behind; ValueError when the name is in use."""
+        """Create and start a process, cleaning up on failure.
+
+        Raises OperationFailed if it cannot start, OSError if its files cannot be created, or ValueError if
+        the name is in use.
+        """
         if self.status(spec.name) is not None:
             raise ValueError(f"{spec.name} exists")
         status = Status(
@@ -74,9 +75,11 @@ class Supervisor:
             raise
 
     def start(self, name: str, spec: ProcessSpec | None = None) -> Status:
-        """Starts what had ended. spec: for one whose own was lost with an earlier supervisor, or in
-        place of its own where both publish the same. Raises OperationFailed when it cannot start, and as
-        it stands for one that is not known."""
+        """Start an existing process again.
+
+        *spec* is required for a recovered process, and otherwise replaces the current spec if it publishes
+        the same ports. Raises OperationFailed if the process is unknown or cannot start.
+        """
         if name in self._live:
             one = self._live[name]
             if (
@@ -95,7 +98,7 @@ class Supervisor:
         return status
 
     async def stop(self, name: str, grace_s: float) -> None:
-        """SIGTERM, SIGKILL after grace_s; it stays stopped, its logs stay."""
+        """Stop a process with SIGTERM, then SIGKILL after *grace_s*, keeping its record and logs."""
         if name in self._live:
             await self._live[name].stop(grace_s)
         elif name not in self._left:
@@ -107,7 +110,7 @@ class Supervisor:
             record.write(self._folder, self._left[name])
 
     async def remove(self, name: str, grace_s: float) -> None:
-        """Stops it and removes all of it, logs too. One that is not known is a success."""
+        """Stop a process and delete its files and logs. Succeeds if the name is unknown."""
         if name in self._live:
             one = self._live[name]
             await one.stop(grace_s)
@@ -119,13 +122,13 @@ class Supervisor:
             self._clear(left.status.id, left.root)
 
     def command(self, name: str, argv: Sequence[str]) -> Command:
-        """What to run for argv beside a process. Raises OperationFailed for one that is not known."""
+        """Resolve *argv* with a process's environment and mounts. Raises OperationFailed if it is unknown."""
         if name not in self._live:
             raise unknown(name)
         return self._live[name].command(argv)
 
     async def close(self) -> None:
-        """Ends all processes, each with its own grace; records stay."""
+        """Stop all processes with their own grace periods, keeping their records."""
         async with asyncio.TaskGroup() as group:
             for one in self._live.values():
                 group.create_task(_end(one))
@@ -141,7 +144,7 @@ class Supervisor:
         return one.status
 
     def _tell(self, status: Status) -> None:
-        """In the next turn of the loop, so that a watcher that fails harms nobody else."""
+        """Notify watchers on the next loop iteration, so that a failing one affects nothing else."""
         loop = asyncio.get_running_loop()
         for watcher in tuple(self._watchers):
             loop.call_soon(self._tell_one, watcher, status)
@@ -153,7 +156,7 @@ class Supervisor:
     def _clear(self, identity: str, root: str) -> None:
         mounts.clear(root)
         with contextlib.suppress(OSError):
-            Path(root).parent.rmdir()  # only when nothing else lies in it
+            Path(root).parent.rmdir()  # only if empty
         shutil.rmtree(self._folder / identity, ignore_errors=True)
 
 

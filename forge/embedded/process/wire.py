@@ -1,10 +1,9 @@
-"""What the supervisor's daemon and its client share: files, the socket, one JSON line each way.
+"""The supervisor's socket protocol, one JSON line each way, and its directory layout.
 
-    request   {"protocol": 1, "op": "stop", "name": "edge", "grace_s": 10}
-    answer    {"ok": ...}   or   {"error": {"code", "what", "why", "hint", "changed"}}
+Request: {"protocol": 1, "op": "stop", "name": "edge", "grace_s": 10}
+Response: {"ok": ...} or {"error": {"code", "what", "why", "hint", "changed"}}
 
-The socket lies in the environment's own folder, however long its path is: both ends reach it through a
-descriptor of the folder, since a socket's path holds 107 bytes.
+Socket paths are limited to 107 bytes, so both sides reach the socket through a descriptor of its directory.
 """
 
 from __future__ import annotations
@@ -21,21 +20,21 @@ from typing import Any
 from forge.errors import ForgeError, NotOurs, OperationFailed
 
 PROTOCOL = 1
-"""Raised by one with every change that an older end would misread."""
+"""Increment for any change that an older peer would misread."""
 
 MAX_LINE = 8 * 1024 * 1024
-"""Bytes of one message. A service's environment is the largest part, and the kernel takes 2 MiB of it."""
+"""The message size limit in bytes. The largest part is the environment, which Linux limits to 2 MiB."""
 
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """The daemon's folder, 0700: its lock, socket, log and scope, and the folder of records."""
+    """Paths in the daemon's directory, which has mode 0700."""
 
     folder: Path
 
     @property
     def lock(self) -> Path:
-        """Held by the daemon as long as it lives, whatever ends it."""
+        """The lock that the daemon holds until it exits."""
         return self.folder / "lock"
 
     @property
@@ -48,7 +47,7 @@ class Files:
 
     @property
     def scope(self) -> Path:
-        """What marks this folder's processes; kept so that a later daemon finds an earlier one's."""
+        """The saved process scope, with which a new daemon finds its predecessor's processes."""
         return self.folder / "scope"
 
     @property
@@ -57,7 +56,7 @@ class Files:
 
 
 def listen(files: Files) -> socket.socket:
-    """The daemon's end. Takes the place of a dead one's. Raises OSError."""
+    """Open the daemon's socket, replacing a stale one. Raises OSError."""
     files.socket.unlink(missing_ok=True)
     server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     with _short(files.socket) as path:
@@ -68,7 +67,7 @@ def listen(files: Files) -> socket.socket:
 
 
 def connect(files: Files, timeout_s: float) -> socket.socket | None:
-    """The client's end; None when no daemon listens."""
+    """Connect to the daemon, or return None if none is listening."""
     peer = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     peer.settimeout(timeout_s)
     try:
@@ -84,7 +83,7 @@ def connect(files: Files, timeout_s: float) -> socket.socket | None:
 
 
 def listener_pid(files: Files) -> int | None:
-    """The process that listens on the socket, also when it is stuck; None when nobody does."""
+    """Return the listening daemon's PID, even if it is hung, or None."""
     peer = connect(files, 1.0)
     if peer is None:
         return None
@@ -93,19 +92,19 @@ def listener_pid(files: Files) -> int | None:
 
 
 def peer_of(peer: socket.socket) -> tuple[int, int]:
-    """(pid, uid) of the process at the other end; for a client, of the one that made the listener."""
+    """Return the peer's PID and UID. For a client, the peer is the listener's creator."""
     pid, uid, _gid = struct.unpack("3i", peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     return int(pid), int(uid)
 
 
 def failure(error: ForgeError) -> dict[str, Any]:
-    """An error as an answer holds it."""
+    """Encode an error for a response."""
     kept = ("code", "what", "why", "hint", "changed", "detail")
     return {"kind": type(error).__name__, **{name: getattr(error, name) for name in kept}}
 
 
 def raised(raw: dict[str, Any]) -> ForgeError:
-    """The error that failure() wrote."""
+    """Decode the output of `encode_error`."""
     kind = NotOurs if raw["kind"] == "NotOurs" else OperationFailed
     return kind(
         raw["code"],

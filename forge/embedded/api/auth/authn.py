@@ -1,7 +1,6 @@
-"""Who asks: a client certificate, a bearer token, or nobody; and whom they may speak for.
+"""Authentication by client certificate or bearer token, and impersonation.
 
-A bad token is refused even where nobody at all would be let in, since whoever sends one means to be
-somebody.
+An invalid token is rejected even on paths that allow anonymous access.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ _PLURALS = {"Pod": "pods", "Secret": "secrets"}
 
 
 def by_certificate(subject: Any, der: bytes) -> User:
-    """The user a verified client certificate names: CN, and O as groups. subject: as ssl gives it."""
+    """Map a verified client certificate to a user: CN is the name and each O is a group."""
     parts = [pair for group in subject for pair in group]
     name = next((value for field, value in parts if field == "commonName"), "")
     groups = tuple(value for field, value in parts if field == "organizationName")
@@ -31,7 +30,7 @@ def by_certificate(subject: Any, der: bytes) -> User:
 
 
 class TokenReader:
-    """Users by their tokens, as long as what the token names is still there."""
+    """Authenticate service account tokens whose account and bound object still exist."""
 
     def __init__(self, cluster: Cluster, signer: Signer) -> None:
         self._cluster = cluster
@@ -39,7 +38,7 @@ class TokenReader:
         self._claims: dict[str, Claims] = {}
 
     def user(self, token: str, audiences: tuple[str, ...] = (ISSUER,)) -> User | None:
-        """The user of *token* for any of *audiences*; None when it is not (any longer) good."""
+        """Return the token's user, or None unless the token is valid for one of *audiences*."""
         claims = self.claims(token)
         if claims is None or not set(claims.audiences) & set(audiences):
             return None
@@ -56,7 +55,7 @@ class TokenReader:
         return User(account, groups, claims.uid, tuple(extra))
 
     def claims(self, token: str) -> Claims | None:
-        """The claims of a good token. A signature is checked once, the rest each time."""
+        """Return a valid token's claims. Only the signature check is cached."""
         claims = self._claims.get(token)
         if claims is None:
             claims = self._signer.read(token)
@@ -83,7 +82,7 @@ class TokenReader:
 
 
 def authenticate(reader: TokenReader, certificate_user: User | None, authorization: str) -> User:
-    """The user of a request. Raises 401 for a bad token."""
+    """Authenticate a request. Raises 401 for an invalid token."""
     if certificate_user is not None:
         return certificate_user
     scheme, _, token = authorization.partition(" ")
@@ -99,7 +98,7 @@ def authenticate(reader: TokenReader, certificate_user: User | None, authorizati
 def impersonate(
     authorizer: Authorizer, user: User, headers: Mapping[str, str], groups: list[str], path: str
 ) -> User:
-    """The user that *user* asks to be taken for, if they may. Raises 403."""
+    """Apply the Impersonate-* headers. Raises 403 if *user* may not impersonate."""
     name = headers.get("Impersonate-User", "")
     if not name:
         if groups:

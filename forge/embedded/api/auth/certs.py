@@ -1,8 +1,7 @@
-"""The cluster's own certificates and the kubeconfig of its administrator.
+"""The cluster's CA, server and admin certificates, token signing key and admin kubeconfig.
 
-An authority, a server leaf, an admin leaf (O=system:masters) and the signing key of ServiceAccount
-tokens, made once and kept in the daemon's folder. All keys are on P-256: an RSA key takes a tenth of a
-second to make, a good part of the time that a cluster has to start in.
+Keys are created once and kept in the daemon's directory. They use P-256 because generating an RSA key would
+add 0.1 s to start-up.
 """
 
 from __future__ import annotations
@@ -20,13 +19,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-# A lab's certificates outlive the lab; kubeadm's authority has ten years too.
+# Ten years, like kubeadm's CA, so that certificates outlast the lab.
 _LIFETIME = timedelta(days=3650)
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """PEM files of one certificate and its key."""
+    """Paths of a PEM certificate and its key."""
 
     certificate: Path
     key: Path
@@ -34,7 +33,7 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class Certificates:
-    """ca: the authority's certificate (PEM file)."""
+    """The cluster's PKI. `ca` is the path of the CA certificate."""
 
     ca: Path
     server: Identity
@@ -43,7 +42,7 @@ class Certificates:
 
 
 def ensure(folder: Path, hosts: tuple[str, ...], now: datetime) -> Certificates:
-    """The certificates kept in *folder*; made, with *hosts* as the server's names, where absent."""
+    """Load the certificates in *folder*, creating missing ones. *hosts* are the server's SANs."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     ca, ca_key = _authority(folder, now)
     server = _leaf(folder, "server", ca, ca_key, now, common_name="kube-apiserver", hosts=hosts)
@@ -148,7 +147,7 @@ def _host(host: str) -> x509.GeneralName:
 def _token_key(folder: Path) -> ec.EllipticCurvePrivateKey:
     path = folder / "sa.key"
     if path.exists():
-        with contextlib.suppress(TypeError):  # one of another kind, by an earlier version of this program
+        with contextlib.suppress(TypeError):  # replace a non-EC key written by an earlier version
             return _loaded(path)
     key = ec.generate_private_key(ec.SECP256R1())
     _write(path, _pem(key))
@@ -175,7 +174,7 @@ def _write(path: Path, content: bytes) -> None:
 
 
 def server_context(certificates: Certificates) -> ssl.SSLContext:
-    """TLS for the one port: a client may show a certificate of this authority, or none."""
+    """Build the server's TLS context. Client certificates are optional and must come from the cluster CA."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(certificates.ca))
     context.verify_mode = ssl.CERT_OPTIONAL
     context.load_cert_chain(certificates.server.certificate, certificates.server.key)
@@ -184,7 +183,7 @@ def server_context(certificates: Certificates) -> ssl.SSLContext:
 
 
 def kubeconfig(name: str, server: str, certificates: Certificates) -> str:
-    """A kubeconfig with exactly one cluster, user and context, as kind's tools expect it."""
+    """Render a kubeconfig with exactly one cluster, user and context, as kind's tools expect."""
 
     def inline(path: Path) -> str:
         return base64.b64encode(path.read_bytes()).decode()

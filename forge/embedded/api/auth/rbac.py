@@ -1,7 +1,6 @@
-"""May they? Roles and bindings evaluated for one request, with the reason a review repeats.
+"""RBAC authorization and privilege escalation checks.
 
-Bindings are indexed by the subjects they name, so that a decision looks only at those that concern
-the user; the index is rebuilt after any RBAC object changes.
+Bindings are indexed by subject. The index is rebuilt after any RBAC object changes.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _WATCHED = {ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS}
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """path set: a plain path. resource includes the subresource: `pods/log`."""
+    """The action to authorize: a non-resource `path`, or a `resource` such as `pods/log`."""
 
     verb: str
     group: str = ""
@@ -36,7 +35,7 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """reason: why it is allowed; empty when it is not."""
+    """An authorization result. `reason` names the binding that allowed the request."""
 
     allowed: bool
     reason: str = ""
@@ -44,7 +43,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class _Grant:
-    """One subject of one binding. namespace: empty for a ClusterRoleBinding."""
+    """One subject of one binding. `namespace` is empty for a ClusterRoleBinding."""
 
     binding: str
     namespace: str
@@ -55,7 +54,7 @@ class _Grant:
 
 
 class Authorizer:
-    """Decides from the roles and bindings that *store* holds at that moment."""
+    """Authorize requests against the current roles and bindings in the store."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -75,7 +74,7 @@ class Authorizer:
         return Decision(allowed=False)
 
     def rules(self, user: User, namespace: str) -> list[Json]:
-        """All rules that hold for *user* in *namespace*, cluster-wide ones first."""
+        """List the rules that apply to *user* in *namespace*, cluster-wide rules first."""
         if user.is_admin:
             return [
                 {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]},
@@ -95,7 +94,7 @@ class Authorizer:
     def _index(self) -> dict[str, list[_Grant]]:
         index: dict[str, list[_Grant]] = {}
         for resource in (CLUSTER_BINDINGS, BINDINGS):
-            # Newest names first: the order in which the real server's cache happens to hold its own.
+            # Reverse name order matches the order recorded from kube-apiserver's cache.
             for record in reversed(self._store.records(resource)):
                 self._add(index, record.object, record.key)
         return index
@@ -109,7 +108,7 @@ class Authorizer:
             index.setdefault(name, []).append(grant)
 
     def role_rules(self, ref: Json, namespace: str) -> list[Json]:
-        """The rules of the role that *ref* names; none when there is no such role."""
+        """Return the rules of the referenced role, or [] if it does not exist."""
         name = ref.get("name", "")
         key = Key(ROLES, namespace, name) if ref.get("kind") == "Role" else Key(CLUSTER_ROLES, "", name)
         found = self._store.get(key)
@@ -117,7 +116,7 @@ class Authorizer:
 
 
 def _subject(subject: Json, namespace: str) -> tuple[str, str]:
-    """(as users are matched, as reasons print it)."""
+    """Return a subject's index key and its display form."""
     kind, name = subject.get("kind", ""), subject.get("name", "")
     if kind == "ServiceAccount":
         place = subject.get("namespace") or namespace
@@ -132,7 +131,7 @@ def _reason(grant: _Grant) -> str:
 
 
 def allows(rule: Json, asked: Question) -> bool:
-    """Whether one rule covers the question."""
+    """Return whether a policy rule allows the action."""
     verbs = rule.get("verbs") or []
     if asked.verb not in verbs and "*" not in verbs:
         return False
@@ -161,7 +160,7 @@ def _resource_matches(resources: list[str], asked: str) -> bool:
 
 
 def refuse(user: User, asked: Question) -> status.ApiError:
-    """The 403 for a question that was decided against the user."""
+    """Build the 403 for a denied request."""
     if asked.path:
         return status.forbidden_path(user.name, asked.verb, asked.path)
     place = f'in the namespace "{asked.namespace}"' if asked.namespace else "at the cluster scope"
@@ -173,7 +172,7 @@ def refuse(user: User, asked: Question) -> status.ApiError:
 
 
 def covered(rules: list[Json], wanted: Json) -> bool:
-    """Whether *rules* together hold everything the rule *wanted* would give."""
+    """Return whether *rules* together grant everything that the rule *wanted* grants."""
     for verb in wanted.get("verbs") or []:
         for path in wanted.get("nonResourceURLs") or []:
             if not any(allows(r, Question(verb, path=path)) for r in rules):
@@ -190,9 +189,9 @@ def covered(rules: list[Json], wanted: Json) -> bool:
 def check_escalation(
     _cluster: Cluster, authorizer: Authorizer, user: User, target: str, document: Json
 ) -> None:
-    """Nobody grants by a role or binding what they do not hold themselves. Raises 403.
+    """Raise 403 if a role or binding would grant permissions that *user* lacks.
 
-    target: the resource written: one of the four of this group.
+    *target* is the storage name of the resource being written. Non-RBAC resources always pass.
     """
     if user.is_admin or target not in _WATCHED:
         return

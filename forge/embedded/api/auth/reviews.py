@@ -1,4 +1,4 @@
-"""Reviews: questions about users and their rights, answered and never stored."""
+"""Access reviews, token reviews and token requests. None of them is stored."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SHORTEST_S = 600
 
 @dataclass(frozen=True, slots=True)
 class Judges:
-    """What reviews ask."""
+    """The cluster's authorizer, token authenticator and token signer."""
 
     authorizer: Authorizer
     reader: TokenReader
@@ -28,7 +28,7 @@ class Judges:
 
 
 def answer(cluster: Cluster, judges: Judges, user: User, kind: str, document: Json) -> Json:
-    """The review *document* of *kind* with its status filled in. Raises 422."""
+    """Evaluate a review and return it with its status. Raises 422."""
     document.setdefault("metadata", {}).setdefault("creationTimestamp", None)
     if kind == "SelfSubjectReview":
         document["metadata"]["creationTimestamp"] = cluster.now()
@@ -118,7 +118,7 @@ def _token_review(reader: TokenReader, document: Json) -> Json:
 
 
 def request_token(cluster: Cluster, signer: Signer, namespace: str, name: str, document: Json) -> Json:
-    """Answers a TokenRequest for a ServiceAccount. Raises 404 and 422."""
+    """Issue a token for a ServiceAccount. Raises 404 or 422."""
     account = cluster.store.get(Key("serviceaccounts", namespace, name))
     if account is None:
         raise status.not_found("", "serviceaccounts", name)

@@ -1,7 +1,6 @@
-"""ServiceAccount tokens: signed claims (ES256) about who a process is, for whom, and until when.
+"""Sign and verify service account tokens (ES256 JWTs).
 
-A token is only as good as the ServiceAccount it names: a deleted or re-made account, or a deleted
-object it is bound to, ends it before its time.
+Expiry and the existence of the account are checked in `authn`.
 """
 
 from __future__ import annotations
@@ -20,12 +19,12 @@ from forge.embedded.api.machinery.values import Json
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 ALGORITHM = "ES256"
-_SIZE = 32  # bytes of each number of P-256
+_SIZE = 32  # bytes in a P-256 integer
 
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """expires_at: seconds since the epoch. bound: kind, name and uid of an object, or None."""
+    """JWT claims. `expires_at` is in Unix seconds; `bound` is the bound object's kind, name and UID."""
 
     namespace: str
     account: str
@@ -37,7 +36,7 @@ class Claims:
 
 
 class Signer:
-    """Makes and reads tokens with one key."""
+    """Sign and verify tokens with one key."""
 
     def __init__(self, key: ec.EllipticCurvePrivateKey) -> None:
         self._key = key
@@ -50,11 +49,11 @@ class Signer:
         header = {"alg": ALGORITHM, "kid": self.key_id}
         text = f"{_encode_json(header)}.{_encode_json(_payload(claims, issued_at))}"
         numbers = utils.decode_dss_signature(self._key.sign(text.encode(), ec.ECDSA(hashes.SHA256())))
-        # RFC 7518, 3.4: the two numbers one after the other, not their ASN.1 form.
+        # RFC 7518, section 3.4: R and S concatenated, not ASN.1.
         return f"{text}.{_encode(b''.join(n.to_bytes(_SIZE) for n in numbers))}"
 
     def read(self, token: str) -> Claims | None:
-        """The claims of a token of this signer; None for anything else, whatever its age."""
+        """Return the claims if the signature is valid, otherwise None. Does not check expiry."""
         text, _, signature = token.rpartition(".")
         try:
             raw = _decode(signature)
@@ -70,7 +69,7 @@ class Signer:
         return _claims(payload)
 
     def key_set(self) -> Json:
-        """The public key as a JSON Web Key Set."""
+        """Return the public key as a JSON Web Key Set."""
         numbers = self._key.public_key().public_numbers()
         key = {"use": "sig", "kty": "EC", "kid": self.key_id, "crv": "P-256", "alg": ALGORITHM}
         return {"keys": [key | {"x": _number(numbers.x), "y": _number(numbers.y)}]}

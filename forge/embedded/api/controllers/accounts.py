@@ -1,4 +1,4 @@
-"""Two small controllers of identities: Secrets that hold a token, and roles made of other roles."""
+"""Controllers for service account token Secrets and aggregated ClusterRoles."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from forge.embedded.api.local import LocalClient
 from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Event, Json, Key, Record, dig
 
-_TOKEN_TYPE = "kubernetes.io/service-account-token"  # noqa: S105 - the name of a kind of Secret
+_TOKEN_TYPE = "kubernetes.io/service-account-token"  # noqa: S105 - a Secret type, not a password
 _NAME = "kubernetes.io/service-account.name"
 _UID = "kubernetes.io/service-account.uid"
 _FOREVER = 2**53
@@ -26,7 +26,7 @@ def _encoded(text: str) -> str:
 
 @dataclass(slots=True)
 class TokenFiller:
-    """Fills Secrets of ServiceAccounts with a token that lasts as long as both do."""
+    """Populate service account token Secrets. A token is valid while its Secret and account exist."""
 
     cluster: Cluster
     judges: Judges
@@ -65,7 +65,7 @@ class TokenFiller:
 
 @dataclass(slots=True)
 class Aggregator:
-    """Keeps the rules of ClusterRoles that are made of others."""
+    """Keep the rules of aggregated ClusterRoles up to date."""
 
     cluster: Cluster
     name: str = "clusterrole-aggregator"

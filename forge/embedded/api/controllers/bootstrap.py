@@ -1,7 +1,6 @@
-"""What a new cluster holds: namespaces, the roles everybody builds on, and the API's own Service.
+"""Create the system namespaces, default RBAC roles and the `kubernetes` Service.
 
-Made once, when the store is empty, and repaired on every start: what is missing comes back, what was
-changed stays.
+Every start recreates missing objects and leaves modified ones alone.
 """
 
 from __future__ import annotations
@@ -126,13 +125,13 @@ _BINDINGS = {
 
 
 def ensure(cluster: Cluster) -> None:
-    """Makes what is missing."""
+    """Create all missing bootstrap objects."""
     _ensure_roles(LocalClient(cluster, _MANAGER))
     keep(cluster)
 
 
 def keep(cluster: Cluster) -> None:
-    """Makes what is missing of that which comes back by itself; roles come back with the next start."""
+    """Recreate missing system namespaces and the `kubernetes` Service. Roles return only on restart."""
     client = LocalClient(cluster, _MANAGER)
     namespaces = client.resource("namespaces")
     for name in NAMESPACES:
@@ -144,7 +143,7 @@ def keep(cluster: Cluster) -> None:
 
 @dataclass(slots=True)
 class Keeper:
-    """Puts back what a cluster is not itself without, after somebody deleted it."""
+    """Recreate system namespaces and the `kubernetes` Service when they are deleted."""
 
     cluster: Cluster
     name: str = "bootstrap-keeper"
@@ -185,7 +184,7 @@ def _labelled(kind: str, name: str) -> Json:
 
 
 def _ensure_service(cluster: Cluster, client: LocalClient) -> None:
-    """The `kubernetes` Service: the first address of the range, where pods find the API."""
+    """Create the `kubernetes` Service on the first address of the service CIDR."""
     services = client.resource("services")
     if client.get(services, "kubernetes", "default") is not None:
         return
@@ -203,7 +202,7 @@ def _ensure_service(cluster: Cluster, client: LocalClient) -> None:
 
 
 def _ensure_endpoints(cluster: Cluster, client: LocalClient) -> None:
-    """Where the `kubernetes` Service leads: this server, at the address of this start."""
+    """Point the `kubernetes` EndpointSlice at this server's current address."""
     slices = client.resource("endpointslices", "discovery.k8s.io")
     host, port = cluster.address.rsplit(":", 1)
     wanted: Json = {

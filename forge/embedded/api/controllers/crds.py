@@ -1,8 +1,6 @@
-"""CustomResourceDefinitions: their rules, and how an accepted one becomes a served resource.
+"""The CRD controller: accept names, set conditions and register the served versions.
 
-A new definition is stored unaccepted. The controller then settles its names (the first definition
-that claims a name has it), says so in its conditions, and registers its versions; deleting a
-definition deletes its objects first.
+The first CRD to claim a name keeps it. Deleting a CRD deletes its custom resources first.
 """
 
 from __future__ import annotations
@@ -24,12 +22,12 @@ _MANAGER = WriteOptions(manager="kube-apiserver", manager_given=True)
 
 @dataclass(slots=True)
 class Establisher:
-    """Keeps conditions, accepted names and the registry in line with the definitions."""
+    """Reconcile CRD conditions, accepted names and the resource registry."""
 
     cluster: Cluster
     name: str = "crd-establisher"
     settle_s: float = 0.0
-    # Definitions found by the first look were served before: their history goes on.
+    # CRDs found on the first pass were served before a restart, so they keep their watch history.
     _resuming: bool = True
 
     def wants(self, event: Event) -> bool:
@@ -60,7 +58,7 @@ class Establisher:
         self.cluster.hub.close(name)
 
     def _settle(self, key: Key) -> None:
-        """Accepts or refuses the names of one definition, or lets a deleted one go."""
+        """Accept or reject a CRD's names, or finalize it if it is being deleted."""
         for _ in ("names", "established"):
             found = self.cluster.store.get(key)
             if found is None:
@@ -103,7 +101,7 @@ class Establisher:
         }
 
     def _serve(self, document: Json) -> None:
-        """Registers the versions of an established definition, anew only when it changed."""
+        """Register the versions of an established CRD if it has changed."""
         name = document["metadata"]["name"]
         if _condition(document.get("status") or {}, "Established") != "True":
             return
@@ -126,7 +124,7 @@ class Establisher:
             self.cluster.hub.close(name)
 
     def _delete_objects(self, document: Json) -> None:
-        """Deletes the objects of a definition that is going; the definition goes after the last one."""
+        """Delete a terminating CRD's custom resources, then the CRD itself."""
         name = document["metadata"]["name"]
         self._serve(document)
         resource = self.cluster.registry.stored(name)
@@ -150,7 +148,7 @@ class Establisher:
         self._write_status(key, wanted)
 
     def _let_go(self, name: str) -> None:
-        """Drops the cleanup finalizer; without others the definition is gone."""
+        """Remove the cleanup finalizer, and the CRD too if no other finalizer remains."""
         key = Key(STORAGE, "", name)
         found = self.cluster.store.get(key)
         if found is None:
@@ -166,7 +164,7 @@ class Establisher:
 
 
 def _established(before: Json, *, refused: bool) -> tuple[str, str, str]:
-    """(status, reason, message). A definition stays established; a new one first gets its names."""
+    """Return the Established condition's status, reason and message. Once true, it stays true."""
     said = "the initial names have been accepted"
     if _condition(before, "Established") == "True":
         return "True", "InitialNamesAccepted", said
@@ -182,7 +180,7 @@ def _condition(status_: Json, kind: str) -> str:
 
 
 def name_conflicts(document: Json, others: list[Json]) -> dict[str, tuple[str, str]]:
-    """Name -> (reason, message), for each name that another definition of the group has already."""
+    """Map each name field that conflicts with another CRD in the group to a reason and message."""
     names, group = document["spec"]["names"], document["spec"]["group"]
     taken, kinds = _taken(group, others)
     checks = [
@@ -201,7 +199,7 @@ def name_conflicts(document: Json, others: list[Json]) -> dict[str, tuple[str, s
 
 
 def _free_names(wanted: Json, refused: Container[str], before: Json) -> Json:
-    """The names to accept: those wanted that are free, and what was accepted before in place of others."""
+    """Compute acceptedNames, keeping the previous value of each conflicting name."""
     old = before.get("acceptedNames") or {}
     accepted = {name: value for name, value in wanted.items() if value and name not in refused}
     kept = {name: value for name, value in old.items() if value and name in refused}
@@ -209,7 +207,7 @@ def _free_names(wanted: Json, refused: Container[str], before: Json) -> Json:
 
 
 def _taken(group: str, others: list[Json]) -> tuple[set[str], set[str]]:
-    """(resource names, kinds) that accepted definitions of *group* use."""
+    """Return the resource names and kinds already in use in *group*."""
     names, kinds = set(), set()
     for other in others:
         accepted = dig(other, "status", "acceptedNames") or {}

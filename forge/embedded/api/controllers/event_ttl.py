@@ -1,4 +1,4 @@
-"""Events are forgotten after an hour, as the real server's store does it."""
+"""Expire Events after an hour, like kube-apiserver's default TTL."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ _AGAIN_S = 300.0
 
 @dataclass(slots=True)
 class Sweeper:
-    """Looks by itself every few minutes; no event wakes it."""
+    """Delete expired Events every five minutes."""
 
     cluster: Cluster
     name: str = "event-sweeper"
     settle_s: float = 0.0
 
-    def wants(self, event: Event) -> bool:  # noqa: ARG002 - a controller is asked for each event
+    def wants(self, event: Event) -> bool:  # noqa: ARG002 - required by the Controller protocol
         return False
 
     def step(self) -> float | None:

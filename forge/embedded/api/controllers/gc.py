@@ -1,10 +1,10 @@
-"""Garbage collection: dependents follow their owners, in the way the deletion asked for.
+"""Garbage collection by owner reference, with Kubernetes' three propagation policies.
 
-    background   the owner goes at once; dependents whose owners are all gone go after it
-    foreground   the owner waits, marked, until the dependents that block it are gone
-    orphan       dependents lose their reference, then the owner goes
+Background: delete the owner, then dependents that have no owner left.
+Foreground: keep the owner until its blocking dependents are deleted.
+Orphan: remove the references from the dependents, then delete the owner.
 
-Owner references name uids, so an owner that was made anew does not hold what belonged to the old one.
+References match by UID, so a recreated owner does not inherit the old one's dependents.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from forge.embedded.api.operations.deletes import FOREGROUND, ORPHAN, DeleteOpti
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.status import ApiError
 
-# Events come in bursts (a namespace, a roll-out); one look afterwards does for all of them.
+# Debounce bursts of events, such as a namespace deletion or a rollout.
 _SETTLE_S = 0.3
-# An owner that is not (yet) there may be about to be made: its absence must last this long.
+# A missing owner may be about to be created, so wait this long before collecting its dependents.
 _ABSENCE_S = 2.0
 
 
 @dataclass(slots=True)
 class Collector:
-    """Looks at every object that has owners or waits for dependents."""
+    """Delete objects whose owners are gone, and finalize owners that wait for dependents."""
 
     cluster: Cluster
     name: str = "garbage-collector"
@@ -53,7 +53,7 @@ class Collector:
         return min(waits) if waits else None
 
     def _finish(self, world: _World, record: Record) -> None:
-        """Lets an owner go whose dependents are gone, or no longer its own."""
+        """Process an owner's orphan or foreground finalizer."""
         finalizers = record.object["metadata"].get("finalizers") or []
         dependents = world.dependents(record)
         if ORPHAN in finalizers:
@@ -68,7 +68,7 @@ class Collector:
                 self._release(world, record, FOREGROUND)
 
     def _collect(self, world: _World, record: Record) -> float | None:
-        """Deletes a dependent without any owner left; seconds to wait before that is sure."""
+        """Delete a dependent that has no owner left, or return the seconds to wait before deciding."""
         if dig(record.object, "metadata", "deletionTimestamp"):
             return None
         references = record.object["metadata"].get("ownerReferences") or []
@@ -86,14 +86,14 @@ class Collector:
         return None
 
     def _absence(self, record: Record) -> float:
-        """Seconds until the absence of all owners counts; none when one was seen to be deleted."""
+        """Return the remaining grace period for missing owners, or 0 if an owner's deletion was observed."""
         now = self.cluster.clock().timestamp()
         uid = _uid(record.object)
         since = self._missing.setdefault((record.key, uid), now)
         return 0.0 if self.cluster.was_deleted(record.object) else since + _ABSENCE_S - now
 
     def _drop_gone(self, world: _World, record: Record, references: list[Json], states: list[str]) -> None:
-        """A dependent with owners left loses the references to those that are gone."""
+        """Remove dangling owner references from an object that still has an owner."""
         if "absent" not in states or "present" not in states:
             return
         kept = [r for r, state in zip(references, states, strict=True) if state != "absent"]
@@ -125,12 +125,12 @@ class Collector:
             uid = _uid(record.object)
             deletes.delete(self.cluster, resource, record.key, DeleteOptions(uid=uid, policy=policy))
         except ApiError:
-            # Changed in between: the event of that change brings the collector back.
+            # The object changed meanwhile, and that event triggers another pass.
             return
 
 
 class _World:
-    """All objects by uid, and who depends on whom, at one moment."""
+    """A snapshot of all objects by UID and their owner relationships."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -159,7 +159,7 @@ class _World:
         return self._cluster.registry.stored(key.resource)
 
     def state(self, record: Record, reference: Json) -> str:
-        """present, waiting (for its dependents), absent, or unknown where the kind is not served."""
+        """Classify an owner as present, waiting (for dependents), absent or unknown (kind not served)."""
         owner = self._by_uid.get(reference.get("uid", ""))
         if owner is not None and owner.key.namespace in ("", record.key.namespace):
             meta = owner.object["metadata"]

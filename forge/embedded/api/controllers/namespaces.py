@@ -1,4 +1,4 @@
-"""Namespaces from both ends: what a new one gets, and what must go before an old one does."""
+"""Controllers that initialize new namespaces and empty terminating ones."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _DESCRIPTION = (
     "such as the internal service IP or kubernetes.default.svc. No other usage is guaranteed across "
     "distributions of Kubernetes clusters."
 )
-# (type, status, reason, message) of what goes well in every deletion.
+# (type, status, reason, message) of the conditions that never fail here.
 _GOOD = (
     (
         "NamespaceDeletionDiscoveryFailure",
@@ -42,7 +42,7 @@ _GOOD = (
 
 @dataclass(slots=True)
 class Furnisher:
-    """Gives each living namespace its default ServiceAccount and the authority's certificate."""
+    """Create the default ServiceAccount and root CA ConfigMap in every active namespace."""
 
     cluster: Cluster
     name: str = "namespace-furnisher"
@@ -80,7 +80,7 @@ class Furnisher:
 
 @dataclass(slots=True)
 class Terminator:
-    """Empties namespaces that are being deleted, says what still holds them, and lets them go."""
+    """Empty terminating namespaces, report what remains, and finalize them."""
 
     cluster: Cluster
     name: str = "namespace-terminator"
@@ -114,7 +114,7 @@ class Terminator:
             finalize(self.cluster, namespace, [])
 
     def _empty(self, namespace: str) -> list[Json]:
-        """Deletes everything in *namespace*; what finalizers or grace still hold."""
+        """Delete everything in *namespace* and return the objects held by finalizers or grace periods."""
         left: list[Json] = []
         for storage in self.cluster.store.resources():
             resource = self.cluster.registry.stored(storage)
@@ -168,7 +168,7 @@ def _finalizers(left: list[Json]) -> str:
 
 
 def finalize(cluster: Cluster, name: str, finalizers: list[str]) -> None:
-    """Sets a namespace's finalizers; one that is being deleted and has none left goes."""
+    """Set a namespace's finalizers, and remove it if it is terminating and none remain."""
     key = Key("namespaces", "", name)
     found = cluster.store.get(key)
     if found is None:

@@ -1,8 +1,7 @@
-"""Runs the API's own controllers: woken by events, level-based, one task each.
+"""Run level-triggered controllers, one task each.
 
-A controller says which resources wake it and has one synchronous `step`, which looks at the whole
-state and does what is missing. A failing step is logged and tried again after a pause; it never takes
-the server down.
+A controller's synchronous `step` reconciles its whole state. A failed step is logged and retried after a
+delay, and never stops the server.
 """
 
 from __future__ import annotations
@@ -21,22 +20,22 @@ _PAUSE_S = 1.0
 
 
 class Controller(Protocol):
-    """name: for logs. settle_s: how long it lets events come in before it acts."""
+    """A reconciler. `name` appears in logs; `debounce_s` delays a step so that events are batched."""
 
     name: str
     settle_s: float
 
     def wants(self, event: Event) -> bool:
-        """Whether *event* is a reason to look."""
+        """Return whether *event* should trigger a reconcile."""
         ...
 
     def step(self) -> float | None:
-        """Does what is to do; seconds after which to look again by itself, None for never."""
+        """Reconcile once. Return the seconds until a requeue, or None to wait for an event."""
         ...
 
 
 class Loop:
-    """One controller and its bell."""
+    """Run one controller whenever a relevant event arrives or its requeue delay ends."""
 
     def __init__(self, cluster: Cluster, controller: Controller) -> None:
         self._controller = controller
@@ -49,7 +48,6 @@ class Loop:
             self._bell.set()
 
     async def run(self) -> None:
-        """Steps until cancelled."""
         again: float | None = None
         while True:
             try:
@@ -75,7 +73,6 @@ class Loop:
 
 
 async def run(cluster: Cluster, controllers: Sequence[Controller]) -> None:
-    """Runs all of *controllers* until cancelled."""
     loops = [Loop(cluster, controller) for controller in controllers]
     async with asyncio.TaskGroup() as group:
         for loop in loops:

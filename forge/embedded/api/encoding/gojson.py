@@ -1,4 +1,4 @@
-"""What Go's JSON decoder says about a text it cannot read, for answers that quote it."""
+"""Parse JSON and report syntax errors with the messages of Go's decoder."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _AFTER = {
 
 
 class Doubled(dict[str, Any]):
-    """A JSON object in whose text some keys stood more than once. keys_twice: those, in order."""
+    """A JSON object whose source repeated the keys in `duplicates`."""
 
     keys_twice: tuple[str, ...] = ()
 
@@ -44,7 +44,7 @@ _decoder = json.JSONDecoder(object_pairs_hook=_pairs, parse_constant=_refuse_con
 
 
 def parse(text: str) -> Any:
-    """The value of *text*; raises GoError in Go's words. Objects with repeated keys are Doubled."""
+    """Parse JSON, marking objects with repeated keys as DuplicateKeyDict. Raises JsonSyntaxError."""
     try:
         value = _decoder.decode(text)
     except RecursionError:
@@ -59,7 +59,7 @@ def parse(text: str) -> Any:
 
 
 class GoError(ValueError):
-    """A text that is no JSON; the message is Go's."""
+    """Invalid JSON, with Go's error message."""
 
 
 def _say(error: json.JSONDecodeError, text: str) -> str:
@@ -79,7 +79,7 @@ def _say(error: json.JSONDecodeError, text: str) -> str:
 
 
 def _literal(text: str, place: int, where: str) -> tuple[int, str]:
-    """Go reads `nope` as a literal null that goes wrong at its second letter."""
+    """Locate the error in a broken literal: Go reads `nope` as `null` with a bad second letter."""
     for word in ("null", "true", "false"):
         if text[place] == word[0]:
             for offset, letter in enumerate(word):
@@ -110,7 +110,7 @@ def _in_object(text: str, end: int) -> bool:
 
 
 def doubled_paths(value: Any, path: str = "") -> list[str]:
-    """Dotted paths of keys that stood twice anywhere in *value*, outermost first."""
+    """List the dotted paths of all duplicate keys, outermost first."""
     found: list[str] = []
     if isinstance(value, dict):
         if isinstance(value, Doubled):

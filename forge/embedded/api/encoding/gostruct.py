@@ -1,9 +1,7 @@
-"""Reads a JSON document as the Go type it stands for, and writes it as Go would.
+"""Round-trip a JSON document through its Go struct type, as kube-apiserver does for built-in kinds.
 
-The real server decodes built-in objects into structs: members it does not know are dropped (and
-named), empty ones are left out where the struct says omitempty, others appear with their zero value,
-and a value of the wrong type is refused in the words of Go's decoder. Which members there are comes
-from the packaged definitions.
+Unknown fields are dropped and reported, empty `omitempty` fields are omitted, and other missing fields get
+their zero value. Type errors use the messages of Go's decoder. Struct definitions come from `openapi.data`.
 """
 
 from __future__ import annotations
@@ -28,11 +26,11 @@ _MICRO_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}(Z|[+-]\d\d:\d\d
 
 
 class GoTypeError(ValueError):
-    """A value of another type than the struct has; the message is Go's."""
+    """A value does not match its struct field's type. The message is Go's."""
 
 
 class _Reading:
-    """One document being read: the unknown members found, and where the reader stands."""
+    """The decoder's current position and the unknown fields found so far."""
 
     __slots__ = ("fields", "struct", "unknown")
 
@@ -55,9 +53,9 @@ Read = Callable[[Any, _Reading, str], Any]
 
 
 def read(name: str, document: Json) -> tuple[Json, list[str]]:
-    """(*document* as Go would write it, paths of unknown members). name: of a packaged type.
+    """Decode *document* as the packaged type *name*.
 
-    Raises GoTypeError.
+    Returns the normalized document and the paths of unknown fields. Raises GoTypeError.
     """
     reading = _Reading(name.rsplit(".", 1)[-1])
     found: Json = _struct(name)(document, reading, "")
@@ -65,7 +63,7 @@ def read(name: str, document: Json) -> tuple[Json, list[str]]:
 
 
 def empty(name: str) -> Json:
-    """A zero value of the struct *name* as Go writes it."""
+    """Return the JSON for the zero value of the struct *name*."""
     return _written(_members(name), {})
 
 
@@ -81,7 +79,7 @@ def json_type(value: Any) -> str:
 
 
 def go_name(written: str) -> str:
-    """A type expression as Go prints it: `[]v1.Container`."""
+    """Format a type expression as Go prints it, such as `[]v1.Container`."""
     for prefix in ("*", "[]", "map[string]"):
         if written.startswith(prefix):
             return ("" if prefix == "*" else prefix) + go_name(written[len(prefix) :])
@@ -164,7 +162,7 @@ def _map(written: str) -> Read:
 
 @cache
 def _members(name: str) -> dict[str, tuple[str, bool]]:
-    """Member -> (type expression, left out when empty)."""
+    """Map each field of a struct to its type expression and omitempty flag."""
     return {e["n"]: (e["t"], bool(e.get("o")) and _may_omit(e["t"])) for e in data.fields_of(name)}
 
 
@@ -198,7 +196,7 @@ def _struct(name: str) -> Read:
 
 
 def _written(members: dict[str, tuple[str, bool]], given: dict[str, Any]) -> Json:
-    """The members as Go writes them: struct order, empty ones by their omitempty."""
+    """Serialize fields in struct order, honouring omitempty."""
     found = {}
     for key, (written, omit) in members.items():
         if key in given:
@@ -268,7 +266,7 @@ def _anything(value: Any, _reading: _Reading, _path: str) -> Any:
 
 
 def _props_or_list(value: Any, reading: _Reading, path: str) -> Any:
-    """JSONSchemaProps, or a list; Go's own reader takes anything else for nothing at all."""
+    """Decode a JSONSchemaProps or a list of them. Like Go, treat anything else as null."""
     if isinstance(value, list):
         return _list(f"[]{_PROPS}")(value, reading, path)
     return _struct(_PROPS)(value, reading, path) if isinstance(value, dict) else None

@@ -1,4 +1,4 @@
-"""YAML as the real server reads it: version 1.1, times as strings, `y` a boolean, keys strings."""
+"""YAML compatible with go-yaml: version 1.1, `y` is a boolean, timestamps and keys are strings."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from forge.embedded.api.machinery import depth
 
 
 class _Loader(yaml.SafeLoader):
-    """Resolvers and constructors are replaced below; nothing else differs from SafeLoader."""
+    """A SafeLoader with go-yaml's resolvers and constructors, registered below."""
 
     yaml_implicit_resolvers = {}  # noqa: RUF012 - declared by PyYAML
 
@@ -59,11 +59,11 @@ _Loader.add_constructor("tag:yaml.org,2002:map", _mapping)
 
 
 class YamlError(ValueError):
-    """A text that is no YAML; the message is as close to go-yaml's as its position allows."""
+    """Invalid YAML, with a message close to go-yaml's."""
 
 
 def parse(text: str) -> Any:
-    """The first document of *text*; raises YamlError."""
+    """Parse the first YAML document. Raises YamlError."""
     try:
         value = next(iter(yaml.load_all(text, _Loader)), None)
     except yaml.MarkedYAMLError as error:
@@ -91,7 +91,7 @@ def _say(problem: str) -> str:
 
 
 def doubled_keys(text: str) -> list[str]:
-    """Complaints about keys set twice, as go-yaml's strict mode makes them."""
+    """Report duplicate keys as go-yaml's strict mode does."""
     try:
         root = yaml.compose(text, _Loader)
     except yaml.YAMLError:
@@ -116,7 +116,7 @@ def _walk(node: Any, found: list[tuple[int, str]]) -> None:
 
 
 def write(value: Any) -> bytes:
-    """*value* as the server writes YAML: keys sorted, block style."""
+    """Serialize YAML in block style with sorted keys, like kube-apiserver."""
     return yaml.dump(
         value, Dumper=_Dumper, sort_keys=True, default_flow_style=False, allow_unicode=True, width=10**9
     ).encode()
@@ -130,7 +130,7 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _string(dumper: yaml.SafeDumper, value: str) -> yaml.ScalarNode:
-    """Quotes what would be read back as another type; long texts as literal blocks."""
+    """Represent multi-line strings as literal blocks, and quote strings that would parse as another type."""
     if "\n" in value:
         return dumper.represent_scalar("tag:yaml.org,2002:str", value, style="|")
     other = _BOOL.match(value) or _INT.match(value) or _FLOAT.match(value)

@@ -1,7 +1,7 @@
-"""Content negotiation: what an answer may look like, and what a body is said to be.
+"""Content negotiation for the Accept and Content-Type headers.
 
-JSON and YAML are written; protobuf is only read. Where a client lists protobuf first and JSON second,
-as kubectl does, it gets JSON.
+Responses are JSON or YAML; protobuf is only read. A client that prefers protobuf and also accepts JSON, as
+kubectl does, gets JSON.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ TRANSFORMS = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """media: JSON or YAML. kind: one of TRANSFORMS, empty for the object itself. version: of meta.k8s.io."""
+    """A negotiated media type. `kind` and `version` name an optional meta.k8s.io transform, such as Table."""
 
     media: str = JSON
     kind: str = ""
@@ -30,14 +30,14 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Clause:
-    """One alternative of an Accept header."""
+    """One media range of an Accept header."""
 
     media: str
     parameters: dict[str, str]
 
 
 def clauses(accept: str) -> list[Clause]:
-    """The alternatives of *accept*, best first."""
+    """Parse an Accept header, highest quality first."""
     found: list[tuple[float, int, Clause]] = []
     for order, part in enumerate(accept.split(",")):
         media, *raw = (p.strip() for p in part.split(";"))
@@ -55,7 +55,7 @@ def _quality(text: str) -> float:
 
 @lru_cache(maxsize=512)
 def answer(accept: str) -> Answer:
-    """The first acceptable alternative of *accept*; raises 406 when there is none."""
+    """Choose the best supported response format. Raises 406 if there is none."""
     if not accept.strip():
         return Answer()
     for clause in clauses(accept):
@@ -82,7 +82,7 @@ def _choose(clause: Clause) -> Answer | None:
 
 @lru_cache(maxsize=512)
 def error_media(accept: str) -> str:
-    """How a refusal is written for *accept*: never fails."""
+    """Choose the media type of an error response, falling back to JSON."""
     try:
         return answer(accept).media
     except status.ApiError:
@@ -91,7 +91,7 @@ def error_media(accept: str) -> str:
 
 @lru_cache(maxsize=512)
 def body_media(content_type: str) -> str:
-    """What a body is read as; absent means JSON. Raises 415."""
+    """Return the request body's media type, JSON by default. Raises 415."""
     media = content_type.split(";", maxsplit=1)[0].strip().lower()
     if media in ("", "*/*"):
         return JSON

@@ -1,8 +1,7 @@
-"""A request's body as a document: decoded, of the right kind, with what is odd about it named.
+"""Decode request bodies and check their kind and field types.
 
-Faults are told apart as the real server does: what cannot be read at all, what is of another kind,
-what does not fit the type (400), and members nobody knows, which strict validation refuses, a plain
-request is warned of, and `Ignore` passes over.
+Unknown and duplicate fields follow `fieldValidation`: Strict rejects them, Warn returns warnings and Ignore
+drops them.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ _SCHEME = "pkg/api/legacyscheme/scheme.go:30"
 
 @dataclass(slots=True)
 class Body:
-    """odd: complaints about unknown and repeated members, in order."""
+    """A decoded body. `strict_errors` describes its unknown and duplicate fields, in order."""
 
     document: Json
     odd: list[str] = field(default_factory=list)
@@ -37,7 +36,7 @@ class Body:
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """The kind a body must be of: the resource's own, or its subresource's."""
+    """The group, version and kind that a request body must have."""
 
     group: str
     version: str
@@ -57,7 +56,7 @@ def expected(resource: Resource, subresource: str = "") -> Expected:
 
 
 def raw_value(body: bytes, media: str, wanted: Expected) -> tuple[Any, list[str]]:
-    """(the decoded value, complaints about repeated members). Raises 400 when it cannot be read."""
+    """Decode a body and return it with its duplicate-field errors. Raises 400."""
     if media == negotiate.PROTOBUF:
         return _from_protobuf(body, wanted), []
     if media == negotiate.YAML:
@@ -71,8 +70,11 @@ def raw_value(body: bytes, media: str, wanted: Expected) -> tuple[Any, list[str]
 
 
 def _from_yaml(body: bytes, wanted: Expected) -> tuple[Any, list[str]]:
-    """JSON is YAML too, and what most clients send by that name: read as JSON, it takes a tenth of the
-    time. Whatever is odd about it is left to the reader of YAML to say."""
+    """Decode a YAML body.
+
+    Most clients send JSON under this media type, and the JSON parser is ten times faster, so try it first.
+    Errors always come from the YAML parser.
+    """
     text = body.decode("utf-8", "replace")
     if text.lstrip().startswith("{"):
         with suppress(gojson.GoError):
@@ -113,7 +115,7 @@ def _summary(body: bytes) -> str:
 
 
 def read(body: bytes, media: str, wanted: Expected) -> Body:
-    """The body as a document of the *wanted* kind, as it will be worked with. Raises 400 and 422."""
+    """Decode and type-check a body of the *wanted* kind. Raises 400 or 422."""
     value, odd = raw_value(body, media, wanted)
     if value is not None and not isinstance(value, dict):
         kind = "array" if isinstance(value, list) else gostruct.json_type(value)
@@ -133,7 +135,7 @@ def read(body: bytes, media: str, wanted: Expected) -> Body:
 
 
 def check_kind(document: Json, wanted: Expected) -> None:
-    """Raises 400 or 422 unless *document* says it is of the *wanted* kind, or says nothing."""
+    """Raise 400 or 422 if *document* declares a different kind or apiVersion."""
     kind, api_version = document.get("kind"), document.get("apiVersion")
     if wanted.custom:
         if api_version != wanted.api_version:
@@ -165,7 +167,7 @@ def cannot(kind: str, version: str, wanted: str, said: str) -> status.ApiError:
 
 
 def typed(document: Json, wanted: Expected, odd: list[str]) -> Body:
-    """*document* read as its type. Raises 400 for values of wrong types."""
+    """Normalize *document* to its Go type. Raises 400 for a type mismatch."""
     try:
         if wanted.custom:
             return _custom(document, odd)
@@ -177,7 +179,7 @@ def typed(document: Json, wanted: Expected, odd: list[str]) -> Body:
 
 
 def _custom(document: Json, odd: list[str]) -> Body:
-    """Custom objects are typed in their metadata only; the schema's turn comes later."""
+    """Type-check a custom resource's metadata. Its schema validates the rest later."""
     given = document.get("metadata")
     meta, unknown = gostruct.read(f"{data.META}.ObjectMeta", given if given is not None else {})
     if meta.get("creationTimestamp") is None:
@@ -191,7 +193,7 @@ def _unknown(paths: list[str]) -> list[str]:
 
 
 def settle_odd(odd: list[str], validation: str, wanted: Expected) -> list[str]:
-    """The warnings to send for *odd*; raises 400 where *validation* is Strict."""
+    """Apply the fieldValidation mode: return warnings, or raise 400 if it is Strict."""
     if validation == "Ignore" or not odd:
         return []
     if validation == "Strict":
@@ -201,7 +203,7 @@ def settle_odd(odd: list[str], validation: str, wanted: Expected) -> list[str]:
 
 
 def causes_of_kind(document: Json, wanted: Expected) -> list[Cause]:
-    """What a patch did to apiVersion and kind that it may not."""
+    """Report a patch's illegal changes to apiVersion or kind."""
     found = []
     if document.get("apiVersion") != wanted.api_version:
         why = f"must be {wanted.api_version}"

@@ -1,4 +1,4 @@
-"""POST: new objects, reviews, and tokens of ServiceAccounts."""
+"""POST handlers for objects, reviews and service account tokens."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def _refuse_terminating(served: Served) -> None:
 def _review(served: Served, document: Json) -> Reply:
     kind = served.resource.kind
     if kind not in ("SelfSubjectReview", "SelfSubjectRulesReview"):
-        # Ownership of what is never stored: the real server notes it all the same.
+        # kube-apiserver sets managedFields on reviews although it never stores them.
         asked = options.write_options(served.ask.query, served.ask.agent, "CreateOptions")
         document["metadata"].setdefault("creationTimestamp", None)
         documents.track(served.cluster, served.resource, None, document, asked)
@@ -69,7 +69,7 @@ def _review(served: Served, document: Json) -> Reply:
 
 
 def token(served: Served) -> Reply:
-    """POST serviceaccounts/NAME/token."""
+    """Handle POST serviceaccounts/NAME/token."""
     ask = served.ask
     form = responses.wanted(ask, served.resource)
     wanted = bodies.expected(served.resource, "token")

@@ -1,4 +1,4 @@
-"""What this server serves, told in three ways: legacy lists, one aggregated document, root paths."""
+"""API discovery: legacy lists, the aggregated document and the root path list."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ AGGREGATED_VERSIONS = ("v2", "v2beta1")
 
 
 def aggregated_type(version: str) -> str:
-    """The content type of the aggregated document."""
+    """Return the content type of aggregated discovery."""
     return f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
 
 
 def api_versions(address: str) -> Json:
-    """GET /api."""
+    """Build the response to GET /api."""
     return {
         "kind": "APIVersions",
         "versions": ["v1"],
@@ -25,7 +25,7 @@ def api_versions(address: str) -> Json:
 
 
 def group_list(registry: Registry) -> Json:
-    """GET /apis."""
+    """Build the response to GET /apis."""
     return {
         "kind": "APIGroupList",
         "apiVersion": "v1",
@@ -34,7 +34,7 @@ def group_list(registry: Registry) -> Json:
 
 
 def group(registry: Registry, name: str) -> Json | None:
-    """GET /apis/GROUP; None for an unknown one."""
+    """Build the response to GET /apis/GROUP, or None for an unknown group."""
     if name not in registry.groups():
         return None
     return {"kind": "APIGroup", "apiVersion": "v1", **_group(registry, name)}
@@ -46,7 +46,7 @@ def _group(registry: Registry, name: str) -> Json:
 
 
 def resource_list(registry: Registry, group_: str, version: str) -> Json | None:
-    """GET /api/v1 and /apis/GROUP/VERSION; None for an unknown one."""
+    """Build the response to GET /api/v1 or /apis/GROUP/VERSION, or None for an unknown version."""
     found = registry.resources(group_, version)
     if not found:
         return None
@@ -75,7 +75,7 @@ def _entries(resource: Resource) -> list[Json]:
 
 
 def _ordered(resource: Resource) -> list[Subresource]:
-    """Built-in subresources come by name, a CRD's as status, scale."""
+    """Sort built-in subresources by name. A CRD's stay in the order status, scale."""
     found = list(resource.subresources)
     return found if resource.custom else sorted(found, key=lambda s: s.name)
 
@@ -102,7 +102,7 @@ def _singular(resource: Resource) -> str:
 
 
 def aggregated(registry: Registry, version: str, *, core: bool) -> Json:
-    """One document for all groups: the core one (GET /api) or the named ones (GET /apis)."""
+    """Build aggregated discovery for the core group (GET /api) or all named groups (GET /apis)."""
     groups = [""] if core else registry.groups()
     return {
         "kind": "APIGroupDiscoveryList",
@@ -127,7 +127,7 @@ def _aggregated_group(registry: Registry, name: str) -> Json:
 
 
 def _response_kind(resource: Resource, kind: str, group_: str, version: str) -> Json:
-    """Built-in kinds leave group and version to the reader, as the real server does."""
+    """Build a responseKind. Like kube-apiserver, leave group and version empty for built-in kinds."""
     if resource.custom is not None and not group_:
         return {"group": resource.group, "version": resource.version, "kind": kind}
     return {"group": group_, "version": version, "kind": kind}
@@ -157,7 +157,7 @@ def _aggregated_resource(resource: Resource) -> Json:
 
 
 def root_paths(registry: Registry) -> Json:
-    """GET /: every path that is not about an object."""
+    """Build the response to GET /, which lists the non-resource paths."""
     paths = {
         "/.well-known/openid-configuration",
         "/api",

@@ -1,7 +1,7 @@
-"""One request from its target to its answer: who asks, may they, what is asked for, what comes back.
+"""Authenticate, authorize and route a request.
 
-The order is the real server's: a bad token is 401 before anything else, a lack of rights is 403
-before an unknown resource is 404, and only then are verb, options and body looked at.
+Checks run in kube-apiserver's order: 401 for a bad token, 403 for missing permissions, 404 for an unknown
+resource, and only then the verb, options and body.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from forge.embedded.api.resources import Resource
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """The API of one cluster, without a network."""
+    """The request pipeline of one cluster, independent of the HTTP server."""
 
     cluster: Cluster
     judges: Judges
@@ -32,14 +32,14 @@ class Service:
     def user(
         self, certificate_user: User | None, headers: Mapping[str, str], groups: list[str], path: str
     ) -> User:
-        """Who asks; groups: all values of Impersonate-Group. Raises 401 and 403."""
+        """Authenticate and impersonate. *groups* holds the Impersonate-Group values. Raises 401 or 403."""
         user = authn.authenticate(self.judges.reader, certificate_user, headers.get("Authorization", ""))
         if "Impersonate-User" in headers or groups:
             return authn.impersonate(self.judges.authorizer, user, headers, groups, path)
         return user
 
     def answer(self, ask: Ask) -> Reply | Stream:
-        """The answer to *ask*, refusals included."""
+        """Handle a request, converting ApiError into an error response."""
         try:
             return self._answer(ask)
         except status.ApiError as error:
@@ -87,7 +87,7 @@ class Service:
         return found
 
 
-# What a real server has below a pod, and this one has not.
+# Pod subresources that real Kubernetes serves and this server does not.
 _POD_SUBRESOURCES = (
     "attach", "binding", "ephemeralcontainers", "eviction", "exec", "portforward", "proxy", "resize",
 )  # fmt: skip
@@ -103,14 +103,14 @@ def _watches(value: str | None) -> bool:
 
 
 def _verb(ask: Ask) -> str:
-    """The verb; a list that watches is a watch."""
+    """Return the request's verb, treating a list with `?watch` as a watch."""
     if ask.target.verb == "list" and _watches(ask.query.get("watch")):
         return "watch"
     return ask.target.verb
 
 
 def _check_verb(ask: Ask, resource: Resource, verb: str) -> None:
-    """Raises 404 and 405 for what the resource cannot do."""
+    """Raise 404 or 405 if the resource does not support the subresource or verb."""
     target = ask.target
     custom = resource.custom is not None
     if target.subresource:

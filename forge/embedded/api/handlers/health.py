@@ -1,8 +1,4 @@
-"""Health endpoints: whether the parts of this server run, one line a part when asked to be verbose.
-
-The names are those of the parts that this server really has; clients read the verdict, people the
-lines.
-"""
+"""The /healthz, /livez and /readyz endpoints. Verbose output has one line per check."""
 
 from __future__ import annotations
 
@@ -17,7 +13,7 @@ CHECKS: dict[str, tuple[str, ...]] = {
 
 
 def answer(endpoint: str, part: str, query: Mapping[str, str]) -> str | None:
-    """The text of a health endpoint, or of one part of it; None where there is no such part."""
+    """Render a health endpoint or one of its checks. Returns None for an unknown check."""
     checks = CHECKS[endpoint]
     if part:
         return "ok" if part in checks else None

@@ -1,4 +1,4 @@
-"""One request and its answer as values, free of the web framework."""
+"""Request and response types that do not depend on aiohttp."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TEXT = "text/plain; charset=utf-8"
 
 @dataclass(slots=True)
 class Ask:
-    """query: the last value of each name. body: read whole, within its limit."""
+    """An authenticated request with its complete body. `query` holds the last value of each parameter."""
 
     method: str
     target: Target
@@ -40,7 +40,7 @@ class Ask:
 
 @dataclass(slots=True)
 class Reply:
-    """A whole answer. warnings: each becomes a Warning header."""
+    """A buffered response. Each entry of `warnings` becomes a Warning header."""
 
     body: bytes
     code: int = 200
@@ -51,7 +51,7 @@ class Reply:
 
 @dataclass(slots=True)
 class Stream:
-    """An open watch: written frame by frame until *timeout_s*, the client or the hub ends it."""
+    """A streaming response that ends on timeout, client disconnect or hub shutdown."""
 
     watcher: Watcher
     resource: Resource
@@ -63,7 +63,7 @@ class Stream:
 
 
 def written(document: Any, media: str) -> bytes:
-    """*document* in the form of *media*."""
+    """Serialize *document* as JSON or YAML."""
     if media != YAML:
         return encode(document)
     from forge.embedded.api.encoding import goyaml
@@ -72,13 +72,12 @@ def written(document: Any, media: str) -> bytes:
 
 
 def reply(document: Json, accept: str, code: int = 200) -> Reply:
-    """*document* in a form that *accept* takes; raises 406."""
+    """Build a response in the negotiated format. Raises 406."""
     media = negotiate.answer(accept).media
     return Reply(written(document, media), code, media)
 
 
 def refusal(error: status.ApiError, accept: str) -> Reply:
-    """The answer of a refused request."""
     headers = {"Retry-After": str(error.retry_after)} if error.retry_after else {}
     if error.text:
         headers["X-Content-Type-Options"] = "nosniff"

@@ -1,4 +1,4 @@
-"""Paths that are about no object: version, health, discovery, OpenAPI, the token issuer's keys."""
+"""Handlers for non-resource paths: version, health, discovery, OpenAPI, metrics and OIDC keys."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from forge.embedded.api.handlers import discovery, health, messages, openapi
 from forge.embedded.api.handlers.messages import Ask, Reply
 from forge.embedded.api.machinery.values import Json, encode
 
-# The API level that is kept; `+forge` says that this is not Kubernetes.
+# The emulated Kubernetes version. The `+forge` suffix marks it as an emulation.
 GIT_VERSION = "v1.32.13+forge"
 Handler = Callable[[Cluster, Judges, Ask, list[str]], Reply | None]
 
 
 @cache
 def version() -> Json:
-    """GET /version."""
+    """Build the response to GET /version."""
     major, minor, *_ = GIT_VERSION.removeprefix("v").split(".")
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     return {
@@ -39,7 +39,7 @@ def version() -> Json:
 
 
 def answer(cluster: Cluster, judges: Judges, ask: Ask) -> Reply:
-    """Raises 404 as the page that it is."""
+    """Route a non-resource request. Raises a plain-text 404."""
     path = ask.target.path
     parts = path.strip("/").split("/")
     handler = _HANDLERS.get(parts[0])
@@ -93,12 +93,11 @@ def _listed(found: Json | None, ask: Ask) -> Reply | None:
 
 
 def _plain_accept(accept: str) -> str:
-    """Discovery ignores parameters it does not know where a plain alternative is offered too."""
     return accept
 
 
 def _aggregated(cluster: Cluster, ask: Ask, *, core: bool) -> Reply | None:
-    """The aggregated document, if that is the first thing *ask* accepts."""
+    """Return aggregated discovery if the Accept header prefers it."""
     for clause in negotiate.clauses(ask.accept) if ask.accept else []:
         if clause.media not in (negotiate.JSON, "*/*", "application/*"):
             continue

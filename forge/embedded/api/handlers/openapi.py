@@ -1,7 +1,7 @@
-"""/openapi/v3: the index of documents, and each with the hash clients keep it by; /openapi/v2: all in one.
+"""Handlers for /openapi/v2 and /openapi/v3.
 
-The index is served as text/plain, as the real server does. A document is made when it is first asked
-for and kept until the registry changes.
+Documents are built on first use and cached until the registry changes. Like kube-apiserver, the v3 index is
+served as text/plain.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from forge.embedded.api.resources import Resource
 
 
 class _Kept:
-    """Documents by path for one generation of a registry."""
+    """Cached documents and hashes for one registry generation."""
 
     def __init__(self) -> None:
         self.generation = -1
@@ -41,7 +41,7 @@ def _of(cluster: Cluster) -> _Kept:
 
 
 def paths(registry: Registry) -> list[str]:
-    """`api/v1` and `apis/GROUP/VERSION` of everything served."""
+    """List `api/v1` and every served `apis/GROUP/VERSION`."""
     found = ["api/v1"]
     for group in registry.groups():
         found += [f"apis/{group}/{version}" for version in registry.versions(group)]
@@ -49,7 +49,7 @@ def paths(registry: Registry) -> list[str]:
 
 
 def answer(cluster: Cluster, ask: Ask, rest: list[str]) -> Reply | None:
-    """None for what there is no document of. Raises 406."""
+    """Serve an OpenAPI document, or return None for an unknown path. Raises 406."""
     if rest == ["v2"]:
         return _swagger(cluster, ask)
     if not rest or rest[0] != "v3":
@@ -105,7 +105,7 @@ def _groups(registry: Registry) -> list[tuple[str, str, list[Resource]]]:
 
 
 def _hash(cluster: Cluster, path: str) -> str:
-    """Known without making the document: built-in ones never change, custom ones with their schemas."""
+    """Hash a document's inputs without building it. Only CRD schemas can change."""
     kept = _of(cluster)
     if path not in kept.hashes:
         group, version = _group_version(path)

@@ -1,4 +1,4 @@
-"""PATCH: JSON, merge, strategic merge and apply patches, each on the object as its resource serves it."""
+"""PATCH handlers: JSON Patch, merge patch, strategic merge patch and server-side apply."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _CUSTOM = (JSON_PATCH, MERGE_PATCH, APPLY_PATCH)
 
 
 def media_of(served: Served) -> str:
-    """The kind of patch. Raises 415, for built-in kinds in the router's words."""
+    """Return the patch's media type. Raises 415 if the resource does not support it."""
     media = served.ask.headers.get("Content-Type", "").split(";")[0].strip().lower()
     if served.resource.custom is not None:
         if media not in _CUSTOM:
@@ -38,7 +38,7 @@ def media_of(served: Served) -> str:
 
 
 def patch_options(served: Served, media: str) -> WriteOptions:
-    """Raises 422 for a force without apply and an apply without a manager."""
+    """Parse PatchOptions. Raises 422 for `force` without apply, or apply without a field manager."""
     query = served.ask.query
     asked = options.write_options(query, served.ask.agent, "PatchOptions", patching=True)
     causes = []
@@ -77,7 +77,7 @@ def patch(served: Served, subresource: str = "") -> Reply:
 
 
 def decode(body: bytes, media: str) -> Any:
-    """The value of a patch. Raises 400."""
+    """Parse a patch body. Raises 400."""
     text = body.decode("utf-8", "replace")
     try:
         return goyaml.parse(text) if media == APPLY_PATCH else gojson.parse(text)
@@ -88,7 +88,7 @@ def decode(body: bytes, media: str) -> Any:
 
 
 class _Change:
-    """One patch as the change that `writes.update` makes."""
+    """The callback for `writes.update` that applies a patch and validates the result."""
 
     def __init__(
         self, served: Served, media: str, value: Any, asked: WriteOptions, warnings: list[str]
@@ -111,7 +111,7 @@ class _Change:
     def _typed(self, patched: Json) -> bodies.Body:
         wanted = bodies.expected(self._served.resource)
         if not wanted.custom and not patched.get("kind") and not patched.get("apiVersion"):
-            # A built-in object knows what it is, whatever a patch left of it.
+            # A built-in object keeps its type even if the patch removed kind and apiVersion.
             patched = {"kind": wanted.kind, "apiVersion": wanted.api_version} | patched
         causes = bodies.causes_of_kind(patched, wanted)
         if causes:
@@ -131,7 +131,7 @@ class _Change:
         return odd if self._asked.validation == "Warn" else []
 
     def _unusable(self, patched: Json, said: str) -> status.ApiError:
-        """The 422 that quotes the whole patched object."""
+        """Build the 422 that quotes the whole patched object."""
         text = documents.go_json(patched, custom=self._served.resource.custom is not None)
         message = f"Invalid value: {status.quote(text)}: {said}"
         return status.invalid("", "", "", [Cause("patch", "FieldValueInvalid", message)])
@@ -150,7 +150,7 @@ def _check_identity(document: Json, served: Served) -> None:
 
 
 def _apply(served: Served, asked: WriteOptions, subresource: str, _warnings: list[str]) -> tuple[Record, int]:
-    """Server-side apply; answers 201 for an object that it made."""
+    """Run a server-side apply. Returns the record and the HTTP status, 201 if it was created."""
     from forge.embedded.api.handlers import verbs
 
     value = decode(served.ask.body, APPLY_PATCH)
@@ -187,7 +187,7 @@ def _apply(served: Served, asked: WriteOptions, subresource: str, _warnings: lis
 
 
 def _refuse_uid(applied: Json, served: Served) -> None:
-    """An apply that names a uid means an object that is there."""
+    """Reject an apply that specifies a UID for an object that does not exist."""
     uid = dig(applied, "metadata", "uid")
     if uid:
         cause = status.wrong("metadata.uid", uid, "field is immutable")
@@ -195,7 +195,7 @@ def _refuse_uid(applied: Json, served: Served) -> None:
 
 
 def _nulls(document: Json, served: Served) -> list[Cause]:
-    """Nulls that an apply gave where none may be: plain writes drop them, an apply is refused."""
+    """Find nulls in non-nullable fields. Other writes drop them, but an apply is rejected."""
     custom = served.resource.custom
     if custom is None:
         return []
@@ -215,7 +215,7 @@ def creating_refused(served: Served) -> None:
 
 
 def _applied(value: Any, served: Served) -> Json:
-    """The applied configuration, checked for being about this object. Raises 400."""
+    """Check that the applied configuration matches the URL's kind, name and namespace. Raises 400."""
     if value is not None and not isinstance(value, dict):
         kind = gostruct.json_type(value)
         said = f"json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"

@@ -1,7 +1,4 @@
-"""From a request's method and path to what it is about: the resource, or a plain path.
-
-Pure and total: every path gives a Target. Whether the resource exists is the registry's to say.
-"""
+"""Parse a request's method and path. Parsing never fails and does not check that the resource exists."""
 
 from __future__ import annotations
 
@@ -21,9 +18,12 @@ _VERBS = {
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """verb: as authorisation names it. group "" is the core group; is_resource False: only path counts.
+    """A parsed request path, like kube-apiserver's RequestInfo.
 
-    rest: segments beyond the subresource. watching: the path itself asks for a watch (`/watch/`).
+    verb: the RBAC verb.
+    is_resource: if False, only `verb` and `path` are set.
+    watching: the path has the legacy `/watch/` prefix.
+    rest: segments after the subresource.
     """
 
     verb: str
@@ -41,7 +41,7 @@ class Target:
 
 @lru_cache(maxsize=4096)
 def parse(method: str, raw_path: str) -> Target:
-    """The target of *method* on *raw_path* (still percent-encoded, without the query)."""
+    """Parse *raw_path*, which is percent-encoded and has no query string."""
     path = unquote(raw_path)
     plain = Target(method.lower(), path)
     segments = path.strip("/").split("/")
@@ -83,7 +83,7 @@ def _resource(method: str, path: str, group: str, version: str, rest: list[str])
 
 
 def _namespaced(rest: list[str]) -> tuple[str, list[str]]:
-    """`namespaces/N/…` is a place, unless it is the Namespace itself that is meant."""
+    """Split off a `namespaces/NAME/` prefix, unless the path addresses the Namespace itself."""
     if rest[0] != "namespaces" or len(rest) < 3 or rest[2] in ("status", "finalize"):
         namespace = rest[1] if rest[0] == "namespaces" and len(rest) > 1 else ""
         return namespace, rest

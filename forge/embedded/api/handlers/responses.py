@@ -1,4 +1,4 @@
-"""Objects and lists in the form a client asked for: whole, as a Table, or metadata only."""
+"""Render objects and lists in the negotiated format: complete, as a Table, or metadata only."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ BUILTIN_OFFERED = "application/json, application/yaml, application/vnd.kubernete
 
 
 def wanted(ask: Ask, resource: Resource) -> Answer:
-    """The form that *ask* accepts. Raises 406, for built-in kinds in the router's words."""
+    """Negotiate the response format. Raises 406, whose message differs for built-in and custom kinds."""
     try:
         return negotiate.answer(ask.accept)
     except status.ApiError:
@@ -31,21 +31,21 @@ def wanted(ask: Ask, resource: Resource) -> Answer:
 
 
 def _mentions_offered(accept: str) -> bool:
-    """Where the media type itself is fine and only its parameters are not, the handler answers."""
+    """Return whether a supported media type is listed, ignoring its parameters."""
     return any(c.media in (*negotiate.OFFERED, "*/*", "application/*") for c in negotiate.clauses(accept))
 
 
 def one(
     cluster: Cluster, ask: Ask, resource: Resource, record: Record, form: Answer, code: int = 200
 ) -> Reply:
-    """One object of *resource*."""
+    """Render one stored object."""
     if not form.kind and form.media == JSON:
         return Reply(record.body, code)
     return document(cluster, ask, record.object, table.columns_of(resource), form, code)
 
 
 def document(cluster: Cluster, ask: Ask, found: Json, shown: Any, form: Answer, code: int = 200) -> Reply:
-    """One document with the given table columns."""
+    """Render one document, using the given columns if a Table was requested."""
     if form.kind == "Table":
         include = ask.query.get("includeObject", "")
         table.check_include(include)
@@ -60,7 +60,7 @@ def document(cluster: Cluster, ask: Ask, found: Json, shown: Any, form: Answer, 
 
 
 def page(cluster: Cluster, ask: Ask, resource: Resource, found: Page, form: Answer) -> Reply:
-    """A list of *resource*."""
+    """Render one page of a list."""
     meta = _meta(resource, found)
     if form.kind == "Table":
         return Reply(_table_page(cluster, ask, resource, found, form, _plain_meta(meta)), media=form.media)
@@ -95,7 +95,7 @@ def _go_package(resource: Resource) -> str:
 
 
 def _meta(resource: Resource, found: Page) -> Json:
-    """Metadata of a list; that of a custom kind's always has `continue`."""
+    """Build ListMeta. Custom resource lists always include `continue`."""
     meta: Json = {"resourceVersion": str(found.version)}
     if found.proceed or resource.custom is not None:
         meta["continue"] = found.proceed
@@ -125,13 +125,13 @@ def _item_prefix(kind: str, api_version: str) -> bytes:
 
 
 def _whole(resource: Resource, found: Page, meta: Json) -> bytes:
-    """The list joined from the objects' own bytes: nothing is decoded."""
+    """Build a list by joining the stored JSON, without decoding it."""
     head = encode({"kind": resource.lists, "apiVersion": resource.api_version, "metadata": meta})
     return head[:-1] + b',"items":[' + b",".join(_items(resource, found.records)) + b"]}"
 
 
 def _items(resource: Resource, records: list[Record]) -> list[bytes]:
-    """Items of a built-in list do not repeat their kind."""
+    """Encode list items. Items of built-in lists omit kind and apiVersion."""
     if resource.custom is not None:
         return [r.body for r in records]
     prefix = _item_prefix(resource.kind, resource.api_version)

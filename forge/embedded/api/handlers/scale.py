@@ -1,7 +1,4 @@
-"""Requests to the scale subresource: read, replaced, patched and applied, all as a Scale.
-
-What is written goes into the object itself; what a Scale is made of is in `scale`.
-"""
+"""Handlers for the scale subresource. Writes go to the parent object."""
 
 from __future__ import annotations
 
@@ -27,7 +24,7 @@ _SCALE_APPLY = (
 
 
 def serve(served: Served, verb: str) -> Reply:
-    """GET, PUT and PATCH of the scale subresource."""
+    """Handle GET, PUT or PATCH of a Scale."""
     form = responses.wanted(served.ask, served.resource)
     if verb == "patch":
         record = _patch(served)
@@ -67,7 +64,7 @@ def _put(served: Served) -> Record:
 
 
 def _patch(served: Served) -> Record:
-    """A patch of the scale subresource: applied to the Scale, written to the object."""
+    """Patch the Scale and write the result to the parent object."""
     media = patch.media_of(served)
     asked = patch.patch_options(served, media)
     value = patch.decode(served.ask.body, media)
@@ -87,14 +84,14 @@ def _patch(served: Served) -> Record:
 
 
 def _body(value: Any) -> Json:
-    """A decoded body as a Scale. Raises 400."""
+    """Default a body's kind and apiVersion to Scale's. Raises 400 if it is not an object."""
     if not isinstance(value, dict):
         raise status.bad_request(f"invalid object type: /, Kind={gostruct.json_type(value)}")
     return {"kind": _SCALE.kind, "apiVersion": _SCALE.api_version} | value
 
 
 def _apply(served: Served, value: Any, asked: WriteOptions, _record: Record) -> Record:
-    """An applied Scale owns `spec.replicas` of the object."""
+    """Apply a Scale, taking ownership of the parent's `spec.replicas`."""
     resource = served.resource
     body = bodies.typed(_body(value), _SCALE, [])
     scale_conversion.check(body.document, served.key.name, resource)

@@ -1,8 +1,4 @@
-"""Resource requests: which verb does what, for a resource that exists and a user who may.
-
-Each function reads what its verb needs from the request, calls the operation, and gives the result a
-form. Authorisation and the lookup of the resource are done before (`service`).
-"""
+"""Route authorized resource requests by verb, and handle get, list, update and delete."""
 
 from __future__ import annotations
 
@@ -23,7 +19,7 @@ from forge.embedded.api.resources import Resource
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """What a verb's function works with."""
+    """An authorized request with its cluster and resolved resource."""
 
     cluster: Cluster
     judges: Judges
@@ -37,7 +33,7 @@ class Served:
 
 
 def serve(served: Served, verb: str) -> Reply | Stream:
-    """Answers the request. Raises ApiError."""
+    """Call the handler for *verb*. Raises ApiError."""
     target = served.ask.target
     if target.subresource and served.resource.verbs != ("create",):
         return _subresource(served, verb)
@@ -126,7 +122,7 @@ def _update(served: Served, subresource: str = "") -> Reply:
 
 
 def check_place(document: Json, key: Key, resource: Resource) -> None:
-    """Raises 400 unless the body names the object that the path names."""
+    """Raise 400 unless the body's name and namespace match the URL."""
     meta = document.setdefault("metadata", {})
     if not meta.get("name"):
         said = f"the name of the object ({key.name} based on URL) was undeterminable: name must be provided"
@@ -138,7 +134,7 @@ def check_place(document: Json, key: Key, resource: Resource) -> None:
 
 
 def check_namespace(document: Json, namespace: str, resource: Resource) -> None:
-    """Fills in the path's namespace; raises 400 for another one."""
+    """Default the namespace from the URL. Raises 400 if the body names another."""
     meta = document["metadata"]
     if not resource.namespaced:
         meta.pop("namespace", None)
@@ -151,7 +147,7 @@ def check_namespace(document: Json, namespace: str, resource: Resource) -> None:
 
 
 def shape(body: bodies.Body, resource: Resource) -> None:
-    """Gives a document the shape of its kind: unknown members dropped, defaults filled in."""
+    """Drop unknown fields and apply defaults."""
     if resource.custom is not None:
         from forge.embedded.api.operations import documents
 
@@ -161,7 +157,7 @@ def shape(body: bodies.Body, resource: Resource) -> None:
 
 
 def check_uid(served: Served, document: Json) -> None:
-    """A uid in a PUT is a precondition."""
+    """Treat a UID in a PUT body as a precondition. Raises 409."""
     stored = served.cluster.store.get(served.key)
     given = document["metadata"].get("uid")
     if stored is None or not given:
@@ -179,7 +175,7 @@ def check_uid(served: Served, document: Json) -> None:
 
 
 def delete_body(served: Served) -> Json | None:
-    """The DeleteOptions in the body, None when it has none. Raises 415 and 500."""
+    """Decode DeleteOptions from the body, if there is one. Raises 415 or 500."""
     ask = served.ask
     if not ask.body:
         return None
@@ -232,11 +228,9 @@ def _delete_collection(served: Served) -> Reply:
 
 
 def stored_view(served: Served) -> Record | None:
-    """The object as the resource serves it; None when there is none."""
     found = served.cluster.store.get(served.key)
     return views.view(found, served.resource) if found else None
 
 
 def kind_name(resource: Resource) -> str:
-    """The packaged type of a built-in kind."""
     return data.full_name(resource.group, resource.version, resource.kind)

@@ -1,8 +1,8 @@
-"""Opening a watch: what it starts with, and from where it goes on.
+"""The watch handler.
 
-Without a version, or with 0, a watch starts with every object as ADDED; from a version with what has
-happened since; as a WatchList (`sendInitialEvents`) with every object and a bookmark that says so.
-All of it is queued before the watcher joins the hub, in one step, so nothing is missed or told twice.
+With no resourceVersion, or 0, a watch starts with an ADDED event per object. With a version, it replays later
+events. With `sendInitialEvents`, a bookmark ends the initial events. These are queued atomically with joining
+the hub, so no event is lost or repeated.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from forge.embedded.api.tables import table
 if TYPE_CHECKING:
     from forge.embedded.api.handlers.verbs import Served
 
-# The real server ends a watch without a timeout after 30 to 60 minutes.
+# Without a timeout, kube-apiserver ends a watch after 30 to 60 minutes.
 _DEFAULT_TIMEOUT_S = 1800.0
 BLUEPRINT = "kubernetes.io/initial-events-list-blueprint"
 INITIAL_END = "k8s.io/initial-events-end"
 
 
 class ViewShape:
-    """Another shape over the objects as *resource* serves them."""
+    """An event encoder that first converts each object to the version of *resource*."""
 
     def __init__(self, resource: Resource, inner: Shape) -> None:
         self._resource = resource
@@ -46,10 +46,10 @@ class ViewShape:
 
 
 def open_watch(served: Served, form: Answer, asked: ListOptions) -> Stream:
-    """A watcher with its first events queued, joined to the hub. Raises 400 for bad selectors."""
+    """Queue a watcher's initial events and register it with the hub. Raises 400 for a bad selector."""
     cluster, resource, ask = served.cluster, served.resource, served.ask
     if asked.send_initial:
-        # As 1.32 does: a WatchList is always told in plain objects.
+        # Like Kubernetes 1.32, ignore Table and metadata transforms for a WatchList.
         form = Answer(form.media)
     namespace = ask.target.namespace if resource.namespaced else ""
     matches = reads.matcher(resource, named(asked, ask.target.name))
@@ -80,7 +80,7 @@ def open_watch(served: Served, form: Answer, asked: ListOptions) -> Stream:
 
 
 def named(asked: ListOptions, name: str) -> ListOptions:
-    """A watch on one object's path is a watch with a field selector."""
+    """Turn a watch on a single object's path into a `metadata.name` field selector."""
     if not name:
         return asked
     fields = f"{asked.fields},metadata.name={name}" if asked.fields else f"metadata.name={name}"
@@ -114,7 +114,7 @@ def _shape(served: Served, form: Answer) -> Shape:
 
 
 def bookmark(resource: Resource, version: int, *, initial: bool = False) -> bytes:
-    """A BOOKMARK event; initial: the one that ends the initial events."""
+    """Encode a BOOKMARK event. *initial* marks the end of the initial events."""
     meta: Json = {"resourceVersion": str(version)}
     if resource.custom is None:
         meta["creationTimestamp"] = None
@@ -125,7 +125,7 @@ def bookmark(resource: Resource, version: int, *, initial: bool = False) -> byte
 
 
 def _blueprint(resource: Resource) -> str:
-    """An empty list of the kind, encoded as the real server encodes it."""
+    """Encode an empty list of the kind for the initial-events blueprint annotation."""
     if resource.custom is not None:
         empty: Json = {"apiVersion": resource.api_version, "items": [], "kind": resource.lists}
     else:
@@ -134,10 +134,10 @@ def _blueprint(resource: Resource) -> str:
 
 
 def expired(message: str) -> bytes:
-    """The ERROR event that ends a watch which lost its place."""
+    """Encode the 410 ERROR event that ends an expired watch."""
     return encode({"type": "ERROR", "object": status.expired(message).status()}) + b"\n"
 
 
 def dropped() -> bytes:
-    """What a watcher is told that did not keep up."""
+    """Encode the ERROR event for a watcher that fell too far behind."""
     return expired("too old resource version: the watcher did not keep up with the events")

@@ -1,8 +1,7 @@
-"""How deep documents may be nested: a bound, kept at every door, so that nothing behind it can overflow.
+"""The nesting limit for documents, checked on all input to prevent stack overflows.
 
-The real server's is 10,000 levels. Here what walks a document recurses, some frames a level; the bound
-and the interpreter's own are set so that a document that was let in can be patched, owned, shown as
-YAML and a table, too.
+kube-apiserver allows 10,000 levels. Our document code is recursive, so the limit is lower, and Python's
+recursion limit is raised until any accepted document can also be patched and rendered.
 """
 
 from __future__ import annotations
@@ -11,18 +10,18 @@ import sys
 from typing import Any
 
 LEVELS = 1_000
-# PyYAML takes four frames a level, its emitter included; the rest is the request's own way in.
+# PyYAML uses four frames per level. The rest is headroom for request handling.
 _FRAMES = 8_000
 SAID = "exceeded max depth"
 
 
 def make_room() -> None:
-    """Lets this interpreter recurse as far as the bound needs; frames of Python take no C stack."""
+    """Raise the recursion limit to fit LEVELS. Python frames do not consume the C stack."""
     sys.setrecursionlimit(max(sys.getrecursionlimit(), _FRAMES))
 
 
 def is_exceeded(value: Any) -> bool:
-    """Whether maps and lists stand in each other more than LEVELS deep."""
+    """Return whether *value* is nested more than LEVELS deep."""
     level, depth = [value], 0
     while level := [inner for outer in level for inner in _inside(outer)]:
         depth += 1
@@ -32,7 +31,7 @@ def is_exceeded(value: Any) -> bool:
 
 
 def may_be_exceeded(text: str) -> bool:
-    """False only where *text* has too few brackets for it; costs a fraction of a look."""
+    """Check cheaply whether *text* has enough brackets to exceed the limit."""
     return text.count("{") + text.count("[") > LEVELS
 
 

@@ -1,6 +1,6 @@
-"""The rules for names, labels and annotations, each answering what is wrong in the server's words.
+"""Validation of names, labels and keys, with kube-apiserver's messages.
 
-Every function gives the list of complaints, empty when the value is fine.
+Each validator returns a list of errors, which is empty for a valid value.
 """
 
 from __future__ import annotations
@@ -73,13 +73,13 @@ def _at_most(value: str, limit: int) -> list[str]:
 
 
 def subdomain(value: str) -> list[str]:
-    """RFC 1123 subdomain, at most 253 characters."""
+    """Validate an RFC 1123 subdomain of at most 253 characters."""
     wrong = [] if re.fullmatch(_SUBDOMAIN, value) else [_SUBDOMAIN_SAID]
     return _at_most(value, 253) + wrong
 
 
 def label(value: str) -> list[str]:
-    """RFC 1123 label, at most 63 characters."""
+    """Validate an RFC 1123 label of at most 63 characters."""
     wrong = _at_most(value, 63)
     if not re.fullmatch(_LABEL, value):
         wrong.append("must not contain dots" if re.fullmatch(_SUBDOMAIN, value) else _LABEL_SAID)
@@ -87,19 +87,19 @@ def label(value: str) -> list[str]:
 
 
 def service(value: str) -> list[str]:
-    """DNS-1035 label: the name of a Service, which becomes a host name."""
+    """Validate a Service name, which must be a DNS-1035 label."""
     return _at_most(value, 63) + ([] if re.fullmatch(_DNS1035, value) else [_DNS1035_SAID])
 
 
 def path_segment(value: str) -> list[str]:
-    """What may stand in a URL's path: the names of roles and bindings."""
+    """Validate a name that only has to be a safe URL path segment, as for roles and bindings."""
     if value in (".", ".."):
         return [f"may not be '{value}'"]
     return [f"may not contain '{c}'" for c in "/%" if c in value]
 
 
 def qualified(value: str) -> list[str]:
-    """`prefix/name`, prefix a subdomain and optional: label keys, finalizers."""
+    """Validate a `[prefix/]name`, as used by label keys and finalizers."""
     prefix, slash, name = value.rpartition("/")
     if "/" in prefix:
         optional = "with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
@@ -122,7 +122,7 @@ def label_value(value: str) -> list[str]:
 
 
 def config_key(value: str) -> list[str]:
-    """Keys of ConfigMaps and Secrets, which become file names."""
+    """Validate a ConfigMap or Secret key, which may become a file name."""
     wrong = _at_most(value, 253)
     if not re.fullmatch(_CONFIG_KEY, value):
         wrong.append(_KEY_SAID)
@@ -134,7 +134,7 @@ def config_key(value: str) -> list[str]:
 
 
 def prefix_of(value: str) -> str:
-    """A generateName as the rules look at it: its trailing dash is no fault."""
+    """Mask the trailing dash of a generateName so that it passes name validation."""
     return value[:-2] + "a" if len(value) > 1 and value.endswith("-") else value
 
 
@@ -149,6 +149,6 @@ NAME_RULES: dict[str, Rule] = {
 
 
 def rule_for(kind: str, group: str) -> Rule:
-    """The rule for names of *kind*; custom kinds have subdomain names whatever they are called."""
+    """Return the name validator for a kind. Custom resources always use subdomain names."""
     builtin = group in ("", "rbac.authorization.k8s.io")
     return NAME_RULES.get(kind, subdomain) if builtin else subdomain

@@ -1,7 +1,7 @@
-"""Quantities such as `500m`, `1Gi`, `1e3`: read, and written in the server's canonical form.
+"""Parse and canonicalize resource quantities such as `500m`, `1Gi` and `1e3`.
 
-Canonical: no fraction, the largest suffix that loses nothing, in the family (binary, decimal,
-exponent) that was given. Finer than a billionth is rounded up.
+The canonical form is an integer with the largest lossless suffix of the original format (binary, decimal or
+exponent). Values are rounded up to the nearest nano unit.
 """
 
 from __future__ import annotations
@@ -20,20 +20,20 @@ BAD_FORM: Final = (
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 )
 FINEST: Final = -9
-LARGEST_EXPONENT: Final = 400  # beyond it nothing is a quantity, and powers get costly
+LARGEST_EXPONENT: Final = 400  # larger exponents are meaningless and expensive to compute
 
 
 class BadQuantity(ValueError):
-    """The text is no quantity; the message is the server's."""
+    """An invalid quantity, with kube-apiserver's message."""
 
 
 def parse(text: str) -> Fraction:
-    """The exact value, finer than a billionth rounded up. Raises BadQuantity."""
+    """Parse a quantity, rounding up to the nearest nano unit. Raises BadQuantity."""
     return _split(text)[0]
 
 
 def canonical(text: str) -> str:
-    """The form in which the server stores *text*. Raises BadQuantity."""
+    """Return the canonical form that the server stores. Raises BadQuantity."""
     value, family = _split(text)
     if value == 0:
         return "0"
@@ -72,7 +72,7 @@ def _power(exponent: int) -> Fraction:
 
 
 def _rounded(value: Fraction) -> Fraction:
-    """Up to the next billionth, away from zero."""
+    """Round away from zero to the nearest nano unit."""
     scaled = abs(value) * 10**-FINEST
     up = Fraction(ceil(scaled), 10**-FINEST)
     return up if value >= 0 else -up

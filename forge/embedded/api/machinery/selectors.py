@@ -1,7 +1,7 @@
-"""Label and field selectors: what a list or watch is asked to show.
+"""Parse and match label and field selectors.
 
-Labels are set-based (`app in (a,b),!old,tier>1`), read by the real server's own little grammar so that
-a mistake gets its words. Fields know equality only; which fields a kind has is the caller's to say.
+The label parser (`app in (a,b),!old,tier>1`) follows kube-apiserver's grammar so that its errors match. Field
+selectors support only equality and inequality; the caller validates field names.
 """
 
 from __future__ import annotations
@@ -27,19 +27,19 @@ INTEGER: Final = re.compile(r"[+-]?[0-9]+$")
 
 
 class BadSelector(ValueError):
-    """The selector cannot be read; the text is the server's."""
+    """An invalid selector, with kube-apiserver's message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """One condition on one label. values: sorted, none for exists and !."""
+    """A condition on one label. `values` is sorted, and empty for `exists` and `!`."""
 
     key: str
     operator: Operator
     values: tuple[str, ...] = ()
 
     def holds(self, labels: Mapping[str, str]) -> bool:
-        """Whether *labels* satisfy it; a missing label satisfies notin and !."""
+        """Return whether *labels* match. A missing label matches `notin` and `!`."""
         value = labels.get(self.key)
         match self.operator:
             case "in":
@@ -56,19 +56,18 @@ class Requirement:
 
 @dataclass(frozen=True, slots=True)
 class Labels:
-    """A label selector: all requirements must hold; without any, everything matches."""
+    """A conjunction of label requirements. An empty selector matches everything."""
 
     requirements: tuple[Requirement, ...] = ()
 
     def matches(self, labels: Mapping[str, str] | None) -> bool:
-        """Whether an object with these labels is selected."""
         found = labels or {}
         return all(r.holds(found) for r in self.requirements)
 
 
 @dataclass(frozen=True, slots=True)
 class Term:
-    """One condition on one field. equal: whether the value must be equal, or must not."""
+    """A field selector term: `field=value` if `equal`, otherwise `field!=value`."""
 
     field: str
     value: str
@@ -82,15 +81,12 @@ def _ordered(value: str | None, bound: str, operator: str) -> bool:
 
 
 def parse_labels(text: str) -> Labels:
-    """The selector of a `labelSelector` parameter. Raises BadSelector."""
+    """Parse a `labelSelector` query parameter. Raises BadSelector."""
     return Labels(tuple(_Reader(text).requirements()))
 
 
 def label_selector(spec: Mapping[str, Any] | None) -> Labels:
-    """The selector of a LabelSelector object; one without conditions selects everything.
-
-    Raises BadSelector for an operator that is none.
-    """
+    """Convert a LabelSelector object. Raises BadSelector for an unknown operator."""
     given = spec or {}
     found = [Requirement(k, "in", (v,)) for k, v in sorted((given.get("matchLabels") or {}).items())]
     for entry in given.get("matchExpressions") or ():
@@ -102,7 +98,7 @@ def label_selector(spec: Mapping[str, Any] | None) -> Labels:
 
 
 def tokens(text: str) -> Iterator[str]:
-    """Symbols, words, and "" at the end. Raises BadSelector on symbols that make no operator."""
+    """Yield a selector's symbols and words, followed by "" as an end marker."""
     at = 0
     while at < len(text):
         char = text[at]
@@ -124,7 +120,7 @@ def _symbol(text: str, at: int) -> str:
 
 
 class _Reader:
-    """Reads requirements off the tokens, one token of look-ahead."""
+    """A label selector parser with one token of look-ahead."""
 
     def __init__(self, text: str) -> None:
         self.tokens = list(tokens(text))
@@ -190,7 +186,7 @@ class _Reader:
         return tuple(sorted(self.listed()))
 
     def listed(self) -> set[str]:
-        """The values up to the closing parenthesis; nothing between two commas is "" too."""
+        """Parse values up to the closing parenthesis. Adjacent commas yield an empty value."""
         found: set[str] = set()
         while True:
             part = self.take()
@@ -224,12 +220,12 @@ def _checked(key: str, operator: Operator, values: tuple[str, ...]) -> Requireme
 
 
 def parse_fields(text: str) -> tuple[Term, ...]:
-    """The terms of a `fieldSelector` parameter, in order. Raises BadSelector."""
+    """Parse a `fieldSelector` query parameter. Raises BadSelector."""
     return tuple(_term(part, text) for part in _parts(text) if part)
 
 
 def _parts(text: str) -> Iterator[str]:
-    """*text* split at commas that no backslash escapes."""
+    """Split *text* at unescaped commas."""
     part, escaped = "", False
     for char in text:
         if char == "," and not escaped:
@@ -264,5 +260,5 @@ def _unescaped(value: str, text: str) -> str:
 
 
 def match_fields(terms: tuple[Term, ...], value_of: Callable[[str], str]) -> bool:
-    """Whether all *terms* hold; value_of gives a field's value as text, "" where it has none."""
+    """Return whether all *terms* match. *value_of* returns a field as a string, "" if unset."""
     return all((value_of(term.field) == term.value) is term.equal for term in terms)

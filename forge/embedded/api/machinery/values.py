@@ -1,7 +1,7 @@
-"""The values that every part of the API hands to the next: keys, records and events.
+"""Object keys, stored records and change events.
 
-A record is one object at one version, held as the JSON bytes that are served; its decoded form is
-made on demand and shared, so nobody may change it. `copy` gives a document of the caller's own.
+A record holds an object as JSON bytes. Its decoded form is cached and shared, so call `copy` before modifying
+it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _decode = msgspec.json.Decoder(dict[str, Any]).decode
 
 
 class Key(NamedTuple):
-    """resource: `plural.group`, `plural` for the core group. namespace: empty for the cluster."""
+    """An object's storage key. `resource` is `plural[.group]`; `namespace` is empty if cluster-scoped."""
 
     resource: str
     namespace: str
@@ -29,12 +29,12 @@ class Key(NamedTuple):
 
     @property
     def place(self) -> str:
-        """Sorts objects as the real store does: by the path of the key, not by its parts."""
+        """The `namespace/name` path, which sorts objects in etcd's order."""
         return f"{self.namespace}/{self.name}"
 
 
 class Record:
-    """One object at one version; body is the JSON as stored. Never changed once made."""
+    """An immutable version of an object. `body` is its stored JSON."""
 
     __slots__ = ("_object", "body", "key", "version", "views")
 
@@ -47,25 +47,27 @@ class Record:
 
     @property
     def object(self) -> Json:
-        """The decoded object, shared: read only."""
+        """The decoded object, which is shared and must not be modified."""
         if self._object is None:
             self._object = _decode(self.body)
         return self._object
 
     def copy(self) -> Json:
-        """A decoded object of the caller's own."""
+        """Decode a copy that the caller may modify."""
         return _decode(self.body)
 
     def cool(self) -> None:
-        """Forgets the decoded form: history is kept as bytes only."""
+        """Drop the decoded forms, so that history costs only the JSON bytes."""
         self._object = None
         self.views = None
 
 
 class Event:
-    """One change. record: the object after it (as it was last, for DELETED); previous: before it.
+    """A change to an object.
 
-    frames: encoded forms made once and shared by all watchers that want the same.
+    record: the new state, or the last state for DELETED.
+    previous: the state before the change.
+    frames: a cache of encoded watch events, shared by watchers that use the same format.
     """
 
     __slots__ = ("frames", "previous", "record", "type", "version")
@@ -79,7 +81,7 @@ class Event:
 
 
 def dig(document: Any, *path: str) -> Any:
-    """The value at *path* below *document*; None where a step is missing or no mapping."""
+    """Return the nested value at *path*, or None if a step is missing or not a mapping."""
     for step in path:
         if not isinstance(document, dict):
             return None

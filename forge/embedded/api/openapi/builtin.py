@@ -1,7 +1,6 @@
-"""The Schema of a built-in kind, out of the packaged definitions.
+"""Build Schemas for built-in kinds from the packaged definitions.
 
-Types refer to each other and to themselves, so a Schema's properties are looked up when they are
-first asked for; each type is made once.
+Types are recursive, so properties are resolved lazily and cached.
 """
 
 from __future__ import annotations
@@ -30,11 +29,11 @@ SCHEMA_PROPS: Final = f"{APIEXTENSIONS}.JSONSchemaProps"
 
 
 def _schema_props() -> Schema:
-    """A schema inside a definition, also where it may be a list or a boolean instead."""
+    """Return the JSONSchemaProps schema, which also stands in for its list and boolean unions."""
     return struct(SCHEMA_PROPS)
 
 
-# Types whose JSON is not their Go shape.
+# Types with custom JSON marshalling.
 SPECIAL: Final[dict[str, Callable[[], Schema]]] = {
     f"{META}.Time": lambda: Schema(type="string", go="v1.Time", raw={"format": "date-time"}),
     f"{META}.MicroTime": lambda: Schema(type="string", go="v1.MicroTime", raw={"format": "date-time"}),
@@ -57,7 +56,7 @@ SPECIAL: Final[dict[str, Callable[[], Schema]]] = {
 
 
 class Fields(Mapping[str, Schema]):
-    """A struct's properties by JSON name, each made when first asked for."""
+    """A struct's properties by JSON name, built lazily."""
 
     __slots__ = ("_entries", "_made")
 
@@ -81,19 +80,18 @@ class Fields(Mapping[str, Schema]):
 
 
 def builtin(group: str, version: str, kind: str) -> Schema | None:
-    """The Schema of a kind (group "" for core), None where it is not packaged."""
+    """Return the Schema of a built-in kind, or None if it is not packaged. The core group is ""."""
     name = full_name(group, version, kind)
     return struct(name) if name else None
 
 
 def object_meta() -> Schema:
-    """The Schema of every object's metadata."""
     return struct(f"{META}.ObjectMeta")
 
 
 @cache
 def struct(name: str) -> Schema:
-    """The Schema of the packaged struct *name*. Raises KeyError where it is not packaged."""
+    """Return the Schema of the packaged struct *name*. Raises KeyError."""
     package, short = name.split(".")[-2:]
     return Schema(
         type="object",
@@ -108,7 +106,7 @@ def _field(entry: Mapping[str, Any]) -> Schema:
     keys = tuple(entry.get("k", ()))
     list_type = entry.get("l", "")
     if not list_type and "merge" in strategy:
-        # What carries no list type of its own is owned by the key it is merged by.
+        # Without an explicit list type, field ownership follows the patch merge key.
         list_type, keys = ("map", (entry["mk"],)) if "mk" in entry else ("set", ())
     pointer = entry["t"].startswith(("*", "[]", "map["))
     return _typed(
@@ -120,13 +118,13 @@ def _field(entry: Mapping[str, Any]) -> Schema:
         merge="merge" in strategy,
         merge_key=entry.get("mk", ""),
         retain="retainKeys" in strategy,
-        # Go leaves out an empty value of `omitempty`, but never a struct that is no pointer.
+        # Go's `omitempty` never omits a non-pointer struct.
         omit=bool(entry.get("o")) and (pointer or entry["t"] in PLAIN),
     )
 
 
 def _typed(written: str, **known: Any) -> Schema:
-    """The Schema of a type expression such as `[]*io.k8s.api.core.v1.Container`."""
+    """Build the Schema of a type expression such as `[]*io.k8s.api.core.v1.Container`."""
     from dataclasses import replace
 
     written = written.removeprefix("*")

@@ -1,4 +1,4 @@
-"""The schemas of OpenAPI v3 documents: packaged types, and the definitions of custom resources."""
+"""OpenAPI v3 component schemas for built-in types and custom resources."""
 
 from __future__ import annotations
 
@@ -54,17 +54,16 @@ ITEMS_DOC: Final = (
 
 
 def reference(name: str) -> JSON:
-    """A reference to the schema *name*."""
     return {"$ref": REF + name}
 
 
 def kind_of(group: str, version: str, kind: str) -> JSON:
-    """One entry of x-kubernetes-group-version-kind."""
+    """Build an x-kubernetes-group-version-kind entry."""
     return {"group": group, "kind": kind, "version": version}
 
 
 def reached(names: Iterable[str]) -> list[str]:
-    """*names* and every packaged type they lead to, sorted; what is not packaged is left out."""
+    """Return the packaged types reachable from *names*, sorted."""
     waiting, seen = list(names), set[str]()
     while waiting:
         name = waiting.pop()
@@ -77,7 +76,7 @@ def reached(names: Iterable[str]) -> list[str]:
 
 
 def component(name: str, kinds: list[JSON]) -> JSON:
-    """The schema of a packaged type. kinds: what it is called where it is a kind."""
+    """Build a packaged type's schema. *kinds* are its group-version-kind entries."""
     text = docs().get(name, {})
     described: JSON = {"description": text[""]} if text.get("") else {}
     if name in SPECIAL:
@@ -97,7 +96,7 @@ def component(name: str, kinds: list[JSON]) -> JSON:
 
 
 def _said(name: str, field: str) -> str:
-    """The documentation of a field, of an inlined struct's too."""
+    """Look up a field's description, searching inlined structs too."""
     found = docs().get(name, {}).get(field)
     if found is not None:
         return found
@@ -119,7 +118,7 @@ def _property(entry: Mapping[str, Any], said: str) -> JSON:
 
 
 def _typed(written: str, *, zero: bool) -> JSON:
-    """The schema of a type expression. zero: whether its zero value is written as the default."""
+    """Build the schema of a type expression. With *zero*, its zero value becomes the default."""
     if written == "[]byte":
         return {"type": "string", "format": "byte"}
     if written.startswith("*"):
@@ -154,14 +153,14 @@ def _leaf(written: str) -> str:
 
 
 def custom_name(group: str, version: str, kind: str) -> str:
-    """How documents name a custom kind: its group turned round."""
+    """Return a custom kind's schema name, which starts with its group in reverse-DNS order."""
     return ".".join([*reversed(group.split(".")), version, kind])
 
 
 def custom(
     openapi: Mapping[str, Any], group: str, version: str, kind: str, selectable: Iterable[str] = ()
 ) -> JSON:
-    """The schema of a custom kind, with what every object has. selectable: fields to select by."""
+    """Build a custom kind's schema, adding type metadata, ObjectMeta and its selectable fields."""
     type_meta = docs()[f"{META}.TypeMeta"]
     known: JSON = {
         "apiVersion": {"description": type_meta["apiVersion"], "type": "string"},
@@ -176,7 +175,7 @@ def custom(
 
 
 def _published(level: Any) -> Any:
-    """A definition's schema as documents show it: what is an integer or a string says so."""
+    """Copy a CRD schema for publishing, expanding int-or-string into `anyOf`."""
     if isinstance(level, Mapping):
         made = {k: _published(v) if k != "default" else v for k, v in level.items()}
         if made.get("x-kubernetes-int-or-string") is True:
@@ -186,7 +185,6 @@ def _published(level: Any) -> Any:
 
 
 def custom_list(group: str, version: str, kind: str, list_kind: str, plural: str) -> JSON:
-    """The schema of a custom kind's list."""
     type_meta = docs()[f"{META}.TypeMeta"]
     item = reference(custom_name(group, version, kind))
     return {

@@ -1,10 +1,8 @@
-"""The packaged definitions, read once: shapes for every request, documentation for `explain` only.
+"""Lazily load the packaged type definitions and their `kubectl explain` descriptions.
 
-Made by generate.py out of Kubernetes' published Go packages, Apache-2.0, copyright the Kubernetes
-authors. One field is a dictionary with short keys, since they are stored some thousand times:
-
-    n name   t type   i inlined   o omitempty   r required   p protobuf number   d default   e enum
-    l listType   k listMapKeys   m mapType   s patchStrategy   mk patchMergeKey
+generate.py builds them from Kubernetes' Go packages (Apache-2.0, copyright the Kubernetes authors). Fields
+use short keys to save space: n name, t type, i inlined, o omitempty, r required, p protobuf number, d
+default, e enum, l listType, k listMapKeys, m mapType, s patchStrategy, mk patchMergeKey.
 """
 
 from __future__ import annotations
@@ -36,26 +34,26 @@ PACKAGES: Final = {
 
 @cache
 def types() -> dict[str, dict[str, Any]]:
-    """Every packaged type by its document name."""
+    """Return the packaged types by OpenAPI name."""
     found: dict[str, dict[str, Any]] = _read("types.json.gz")
     return found
 
 
 @cache
 def docs() -> dict[str, dict[str, str]]:
-    """Documentation by type, then by field; "" is the type's own."""
+    """Return descriptions by type and field. The field "" describes the type itself."""
     found: dict[str, dict[str, str]] = _read("docs.json.gz")
     return found
 
 
 def name_of(group: str, version: str, kind: str) -> str:
-    """The document name of a kind, whether it is packaged or not; "" for an unknown group."""
+    """Return a kind's OpenAPI name, packaged or not, or "" for an unknown group."""
     package = PACKAGES.get(group)
     return f"{package}.{version}.{kind}" if package else ""
 
 
 def full_name(group: str, version: str, kind: str) -> str:
-    """The document name of a packaged kind, meta/v1's common kinds in every group; "" for none."""
+    """Return a packaged kind's OpenAPI name, falling back to meta/v1, or "" if there is none."""
     for name in (name_of(group, version, kind), f"{META}.{kind}"):
         if name in types():
             return name
@@ -63,7 +61,7 @@ def full_name(group: str, version: str, kind: str) -> str:
 
 
 def fields_of(name: str) -> list[dict[str, Any]]:
-    """The fields of type *name* with the inlined ones in their place."""
+    """List the fields of type *name*, flattening inlined structs."""
     found: list[dict[str, Any]] = []
     for entry in types()[name]["f"]:
         found += fields_of(entry["t"].removeprefix("*")) if entry.get("i") else [entry]

@@ -1,8 +1,7 @@
-"""One OpenAPI v3 document: the paths of a group's version and the schemas they use.
+"""Build the OpenAPI v3 document of a group version.
 
-What kubectl needs of it: `explain` reads the schemas; `apply`, `diff` and `replace` look for
-x-kubernetes-group-version-kind on a path and for the parameter fieldValidation of its patch, and
-then leave validation to the server.
+`kubectl explain` reads the schemas. `apply`, `diff` and `replace` leave validation to the server if a path
+has x-kubernetes-group-version-kind and its PATCH has a fieldValidation parameter.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ SECURITY: Final = {
 
 
 def document(group: str, version: str, resources: Iterable[Served], *, release: str = "v1.32.0") -> JSON:
-    """The document of *group*/*version* (group "" for core), which serves *resources*."""
+    """Build the document for *resources*. The core group is ""."""
     served = sorted(resources, key=lambda r: r.plural)
     prefix = f"/apis/{group}/{version}" if group else f"/api/{version}"
     paths: JSON = {}
@@ -50,7 +49,7 @@ def document(group: str, version: str, resources: Iterable[Served], *, release: 
 
 
 def schemas(group: str, version: str, served: list[Served]) -> Iterator[tuple[str, JSON]]:
-    """(name, schema) of everything that the document needs."""
+    """Yield the name and schema of every component that the document references."""
     kinds: dict[str, list[JSON]] = {}
     common = ["DeleteOptions", "Patch", "Status", "ObjectMeta", "ListMeta"]
     if not any(r.is_custom for r in served):

@@ -1,12 +1,12 @@
-"""Makes the packaged data of built-in kinds out of Kubernetes' published Go packages.
+"""Generate the packaged type definitions from Kubernetes' Go packages.
 
-    python -m forge.embedded.api.openapi.generate GOCODE...
+Usage: python -m forge.embedded.api.openapi.generate GOCODE...
 
-GOCODE is a source root: usr/share/gocode/src of Debian's golang-k8s-api-dev and
-golang-k8s-apimachinery-dev (0.32.3 made the data here) and golang-k8s-apiextensions-apiserver-dev
-(0.36.4), as `apt-get download` and `dpkg -x` lay them out. They are Apache-2.0, and so are the data.
-Written beside this file: types.json.gz (shapes) and docs.json.gz (what `kubectl explain` shows); the
-same packages give the same bytes.
+Each GOCODE is the usr/share/gocode/src directory of a Debian package, fetched with `apt-get download` and
+unpacked with `dpkg -x`: golang-k8s-api-dev and golang-k8s-apimachinery-dev (0.32.3), and
+golang-k8s-apiextensions-apiserver-dev (0.36.4). Sources and output are Apache-2.0.
+
+Writes types.json.gz and docs.json.gz next to this file. The output is reproducible.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from forge.embedded.api.openapi.gosource import Declared, Member, Package, packa
 API: Final = "k8s.io/api"
 META: Final = "k8s.io/apimachinery/pkg/apis/meta/v1"
 EXTENSIONS: Final = "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
-# What is packaged: these kinds and every type they lead to.
+# These kinds are packaged, with every type that they reference.
 ROOTS: Final = {
     f"{API}/core/v1": (
         "Namespace ConfigMap Secret Service Endpoints ServiceAccount Pod PodTemplate Event Node Binding"
@@ -49,7 +49,7 @@ ROOTS: Final = {
     ),
     EXTENSIONS: "CustomResourceDefinition",
 }
-# Types whose JSON is not their Go shape; read by name (builtin.py, protobuf.py).
+# Types with custom JSON marshalling, handled by name in builtin.py and protobuf.py.
 SPECIAL: Final = {
     "k8s.io/apimachinery/pkg/apis/meta/v1.Time",
     "k8s.io/apimachinery/pkg/apis/meta/v1.MicroTime",
@@ -68,14 +68,14 @@ WRAPPED: Final = re.compile(r"^(\[\]|\*|map\[[\w.]+\])")
 
 
 class Source:
-    """Packages by path, read when first asked for, out of several source roots."""
+    """Go packages loaded lazily from several source roots."""
 
     def __init__(self, roots: Iterable[Path]) -> None:
         self.roots = tuple(roots)
         self.packages: dict[str, Package] = {}
 
     def package(self, path: str) -> Package:
-        """The package, from the first root that has it. Raises SystemExit where none has."""
+        """Load a package from the first root that has it. Raises SystemExit if none does."""
         if path not in self.packages:
             root = next((r for r in self.roots if (r / path).is_dir()), None)
             if root is None:
@@ -84,13 +84,13 @@ class Source:
         return self.packages[path]
 
     def declared(self, full: str) -> Declared:
-        """The declaration of `path.Name`."""
+        """Look up the declaration of `path.Name`."""
         path, name = full.rsplit(".", 1)
         return self.package(path).types[name]
 
 
 def expand(source: Source, written: str, near: Declared) -> str:
-    """*written* with names in full and aliases replaced: `[]*k8s.io/api/core/v1.Container`."""
+    """Qualify a type expression and resolve its aliases, as in `[]*k8s.io/api/core/v1.Container`."""
     if wrapped := WRAPPED.match(written):
         inner = expand(source, written[wrapped.end() :], near)
         return ("map[string]" if wrapped[1].startswith("map") else wrapped[1]) + inner
@@ -108,14 +108,14 @@ def expand(source: Source, written: str, near: Declared) -> str:
 
 
 def leaf(full: str) -> str:
-    """The innermost type of an expanded one."""
+    """Strip slice, pointer and map prefixes from a type expression."""
     while wrapped := WRAPPED.match(full):
         full = full[wrapped.end() :]
     return full
 
 
 def reached(source: Source, roots: Mapping[str, str]) -> Iterator[Declared]:
-    """Every struct that *roots* (names by package) and their lists lead to, each once."""
+    """Yield each struct reachable from *roots* (type names by package) and their List types once."""
     waiting = [f"{path}.{name}" for path, names in roots.items() for name in names.split()]
     waiting += [f"{name}List" for name in waiting if f"{name}List".rsplit(".", 1)[1] in _types(source, name)]
     seen = set(waiting)
@@ -134,7 +134,7 @@ def _types(source: Source, full: str) -> set[str]:
 
 
 def markers(comment: tuple[str, ...]) -> dict[str, list[str]]:
-    """`+key=value` lines, values by key; "" where a marker has none."""
+    """Parse `+key=value` comment markers. A marker without a value yields ""."""
     found: dict[str, list[str]] = {}
     for line in comment:
         if line.startswith("+"):
@@ -144,7 +144,7 @@ def markers(comment: tuple[str, ...]) -> dict[str, list[str]]:
 
 
 def shape(source: Source, declared: Declared) -> dict[str, Any]:
-    """One type's entry: `f` its fields in order, `a` whether its map is atomic."""
+    """Build a type's entry: `f` lists its fields, and `a` marks it atomic."""
     entry: dict[str, Any] = {
         "f": [_field(source, declared, m) for m in declared.members if m.tags.get("json") != "-"]
     }
@@ -191,7 +191,7 @@ def _constant(text: str) -> Any:
 
 
 def _enumerated(source: Source, declared: Declared, member: Member) -> list[str]:
-    """The values of a `+enum` type, sorted as the documents list them."""
+    """Return the sorted values of a `+enum` type."""
     bare = leaf(member.type)
     local, _, name = bare.rpartition(".")
     path = declared.imports.get(local, local) if local else declared.package
@@ -204,7 +204,7 @@ def _enumerated(source: Source, declared: Declared, member: Member) -> list[str]
 
 
 def description(comment: tuple[str, ...]) -> str:
-    """A comment as the published OpenAPI documents print it: paragraphs, no markers, no TODOs."""
+    """Convert a Go comment to an OpenAPI description, dropping markers and TODOs."""
     text = ""
     for raw in comment:
         line = raw.rstrip(" ")
@@ -223,7 +223,7 @@ def description(comment: tuple[str, ...]) -> str:
 
 
 def friendly(full: str) -> str:
-    """`k8s.io/api/core/v1.Pod` as documents name it: `io.k8s.api.core.v1.Pod`."""
+    """Convert `k8s.io/api/core/v1.Pod` to its OpenAPI name, `io.k8s.api.core.v1.Pod`."""
     domain, _, rest = full.partition("/")
     return ".".join(reversed(domain.split("."))) + "." + rest.replace("/", ".")
 
@@ -231,7 +231,7 @@ def friendly(full: str) -> str:
 def build(
     source: Source, roots: Mapping[str, str], special: Iterable[str]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """(shapes, documentation) by friendly name; of *special* types the documentation alone."""
+    """Return type definitions and descriptions by OpenAPI name. *special* types get only a description."""
     shapes, docs = {}, {}
     for declared in reached(source, roots):
         name = friendly(f"{declared.package}.{declared.name}")
@@ -248,14 +248,14 @@ def build(
 
 
 def write(path: Path, value: Any) -> int:
-    """Writes *value*, compressed, the same bytes for the same value; gives back how many."""
+    """Write *value* as reproducible gzipped JSON and return the file size."""
     packed = json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()
     path.write_bytes(gzip.compress(packed, 9, mtime=0))
     return path.stat().st_size
 
 
 def main(argv: list[str]) -> int:
-    """Writes both files beside this one; says their sizes."""
+    """Generate both data files and print their sizes."""
     if not argv:
         sys.stderr.write(f"{__doc__}\n")
         return 2

@@ -1,7 +1,7 @@
-"""An OpenAPI v2 document as gnostic's protobuf, the only form of it that kubectl reads.
+"""Encode OpenAPI v2 as gnostic protobuf, the only v2 format that kubectl reads.
 
-Numbers are those of gnostic's `openapi_v2.proto` (Apache-2.0). A document may be written in pieces:
-protobuf joins messages that stand one after the other.
+Field numbers come from gnostic's `openapi_v2.proto` (Apache-2.0). A document can be encoded in pieces because
+protobuf merges concatenated messages.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ ACCEPTED: Final = (MEDIA, "application/com.github.proto-openapi.spec.v2@v1.0+pro
 
 
 def document(head: JSON) -> bytes:
-    """A document without definitions."""
+    """Encode a document's header, without definitions."""
     info = _text(1, head["info"]["title"]) + _text(2, head["info"]["version"])
     return _text(1, head["swagger"]) + _message(2, info) + _message(8, b"")
 
 
 def definitions(schemas: Mapping[str, JSON]) -> bytes:
-    """The piece of a document that holds *schemas* by name."""
+    """Encode *schemas* as a `definitions` fragment."""
     return _message(9, b"".join(_named(1, name, _schema(schema)) for name, schema in schemas.items()))
 
 
@@ -54,12 +54,12 @@ def _members(schema: Mapping[str, Any]) -> Iterator[bytes]:
 
 
 def _named(number: int, name: str, value: bytes) -> bytes:
-    """A pair of a name and a message."""
+    """Encode a name and message pair."""
     return _message(number, _text(1, name) + _message(2, value))
 
 
 def _any(value: Any) -> bytes:
-    """A value of any shape, as YAML; JSON is YAML."""
+    """Encode gnostic's Any, which holds YAML text. JSON is valid YAML."""
     return _text(2, json.dumps(value))
 
 

@@ -1,8 +1,7 @@
-"""Reads the type declarations of Kubernetes' published Go packages.
+"""A minimal Go parser for Kubernetes' `types.go` files.
 
-Just enough Go for `types.go` files: struct, alias and constant declarations with their comments and
-tags. Everything Kubernetes says about a type stands there: documentation, `+markers`, JSON names,
-protobuf numbers, strategic-merge keys.
+It reads struct, alias and constant declarations with their comments and tags, which hold descriptions,
+`+markers`, JSON names, protobuf numbers and merge keys.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ IMPORT: Final = re.compile(r'^\s*(?:import )?(?:(\w+) )?"(k8s\.io/[^"]+)"')
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One field of a struct. name: "" for an embedded one. type: as written. tags: by key."""
+    """A Go struct field. `name` is empty for an embedded struct."""
 
     name: str
     type: str
@@ -33,7 +32,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """One type. alias: what it stands for, "" for a struct. imports: package by local name."""
+    """A Go type declaration. `alias` is empty for a struct; `imports` maps local names to packages."""
 
     package: str
     name: str
@@ -45,7 +44,7 @@ class Declared:
 
 @dataclass(slots=True)
 class Package:
-    """One Go package's types by name, and its string constants by their type."""
+    """A Go package's types by name, and its string constants by type."""
 
     path: str
     types: dict[str, Declared] = field(default_factory=dict)
@@ -53,7 +52,7 @@ class Package:
 
 
 def package(root: Path, path: str) -> Package:
-    """The package *path* (`k8s.io/api/core/v1`) below *root*. Raises FileNotFoundError without it."""
+    """Parse the package *path*, such as `k8s.io/api/core/v1`, under *root*. Raises FileNotFoundError."""
     found = Package(path)
     for file in sorted((root / path).iterdir()):
         if file.suffix == ".go" and not re.search(r"(_test|^zz_.*|\.pb|_doc_generated)\.go$", file.name):

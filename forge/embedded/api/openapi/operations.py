@@ -1,4 +1,4 @@
-"""The paths of an OpenAPI v3 document: what may be asked of a resource, and with which parameters."""
+"""OpenAPI v3 path items: the operations and parameters of each resource."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ SAID: Final = {200: "OK", 201: "Created", 202: "Accepted"}
 
 @dataclass(frozen=True, slots=True)
 class Sub:
-    """A subresource: its name, the kind it is of, and what may be done with it."""
+    """The name, kind and verbs of a subresource."""
 
     name: str
     kind: str
@@ -61,7 +61,7 @@ class Sub:
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """One resource. openapi: a custom resource's own schema, None for a built-in; selectable: of it."""
+    """A resource to document. `openapi` and `selectable` are set only for custom resources."""
 
     plural: str
     kind: str
@@ -74,12 +74,11 @@ class Served:
 
     @property
     def is_custom(self) -> bool:
-        """Whether a definition made it."""
         return self.openapi is not None
 
 
 def group_path(group: str, version: str) -> JSON:
-    """The path that lists the group's resources."""
+    """Build the path item for the group's discovery endpoint."""
     tag, stem = _named_after((group or "core").split(".")[0], version)
     answer = {"description": "OK", "content": _content(BUILTIN, f"{META}.APIResourceList")}
     operation = {
@@ -92,14 +91,14 @@ def group_path(group: str, version: str) -> JSON:
 
 
 def _named_after(domain: str, version: str) -> tuple[str, str]:
-    """(tag, stem of operation identifiers): demo_v1, DemoV1."""
+    """Return the tag and operationId stem, such as `demo_v1` and `DemoV1`."""
     words = domain.replace("-", ".").split(".")
     tag = words[0] + "".join(w.capitalize() for w in words[1:])
     return f"{tag}_{version}", "".join(w.capitalize() for w in words) + version.capitalize()
 
 
 class Paths:
-    """The path items of one resource."""
+    """Build the path items of one resource."""
 
     def __init__(self, group: str, version: str, prefix: str, resource: Served) -> None:
         self.group, self.version, self.prefix, self.resource = group, version, prefix, resource
@@ -107,7 +106,7 @@ class Paths:
         self.tag, self.stem = _named_after(domain, version)
 
     def all(self) -> Iterator[tuple[str, JSON]]:
-        """(path, item) of everything the resource serves."""
+        """Yield each path with its path item."""
         scope = "/namespaces/{namespace}" if self.resource.namespaced else ""
         collection = f"{self.prefix}{scope}/{self.resource.plural}"
         yield collection, self._collection()

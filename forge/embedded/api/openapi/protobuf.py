@@ -1,10 +1,8 @@
-"""Reads kubectl's protobuf requests of built-in kinds into the JSON they stand for.
+"""Decode kubectl's protobuf request bodies to JSON.
 
-    "k8s\\0" + Unknown{typeMeta{apiVersion, kind}, raw}
-
-The numbers of all fields stand in the packaged definitions, so no protobuf runtime and no generated
-code is needed. Two things differ from the JSON: a struct that Go inlines is a message of its own, and
-Go's protobuf writes zero values; both are undone here.
+A body is the `k8s` magic followed by a runtime.Unknown message. Field numbers come from the packaged
+definitions, so no generated code is needed. Inlined structs are flattened and zero values dropped to match
+the JSON form.
 """
 
 from __future__ import annotations
@@ -29,14 +27,11 @@ Values = list[int | bytes]
 
 
 class ProtobufRejected(ValueError):
-    """The body is no protobuf request of a kind that is served; the text says why."""
+    """The body is not valid protobuf for a served kind."""
 
 
 def decode(body: bytes, *, group: str = "", version: str = "", kind: str = "") -> JSON:
-    """The object in *body*. group, version, kind: what it is where it does not say so itself.
-
-    Raises ProtobufRejected.
-    """
+    """Decode *body*, with *group*, *version* and *kind* as defaults for its type. Raises ProtobufRejected."""
     if not body.startswith(MAGIC):
         raise ProtobufRejected(NOT_OURS)
     try:
@@ -80,7 +75,7 @@ def _struct(message: bytes, name: str, depth: int) -> JSON:
 
 
 def _is_zero(value: Any, written: str) -> bool:
-    """Whether Go's omitempty leaves it out: a pointer is kept whatever it points at."""
+    """Return whether omitempty drops the value. A non-nil pointer is always kept."""
     if written.startswith("*"):
         return False
     return value in ZERO or value == [] or (value == {} and written.startswith("map["))
@@ -103,7 +98,7 @@ def _map(values: Values, inner: str, depth: int) -> JSON:
         pair = fields(entry if isinstance(entry, bytes) else b"")
         key, value = _text(pair.get(1)), pair.get(2) or [b""]
         if inner.startswith("[]") and inner != "[]byte":
-            # A list inside a map is a message of its own, with the items in field 1.
+            # A list in a map is wrapped in a message, with its items in field 1.
             made[key] = _field(fields(_bytes(value)).get(1, []), inner, depth)
         else:
             made[key] = _field(value, inner, depth)
@@ -140,7 +135,7 @@ SCALARS: Final[Mapping[str, Callable[[int | bytes], Any]]] = {
 
 @cache
 def _specials() -> dict[str, Callable[[dict[int, Values]], Any]]:
-    """Types whose JSON is not their message."""
+    """Return the decoders for types with custom JSON marshalling."""
     return {
         f"{META}.Time": lambda m: _time(m, micros=False),
         f"{META}.MicroTime": lambda m: _time(m, micros=True),
@@ -153,7 +148,7 @@ def _specials() -> dict[str, Callable[[dict[int, Values]], Any]]:
 
 
 def _time(message: dict[int, Values], *, micros: bool) -> str | None:
-    """RFC 3339; None for Go's zero time, which is written as an empty message."""
+    """Decode a timestamp to RFC 3339. An empty message is Go's zero time and yields None."""
     if not message:
         return None
     seconds, nanos = (signed(_int((message.get(n) or [0])[-1])) for n in (1, 2))
@@ -163,7 +158,7 @@ def _time(message: dict[int, Values], *, micros: bool) -> str | None:
 
 
 def _duration(nanos: int) -> str:
-    """As Go prints a duration of whole seconds or finer: `1h2m3.5s`."""
+    """Format a duration like Go, as in `1h2m3.5s`."""
     if nanos == 0:
         return "0s"
     rest = abs(nanos)

@@ -1,7 +1,7 @@
-"""One OpenAPI v2 document with the schemas of everything served, for clients that still read it.
+"""Build the OpenAPI v2 document.
 
-kubectl asks for it where v3 cannot help: for `kind: List` files, which no path of v3 names, and for
-changed custom resources. It reads the definitions only; so there are no paths here.
+kubectl falls back to v2 for `kind: List` files and changed custom resources. It reads only the definitions,
+so the document has no paths.
 """
 
 from __future__ import annotations
@@ -19,24 +19,24 @@ _SPECIAL: Final[dict[str, JSON]] = {
     QUANTITY: {"type": "string"},
     INT_OR_STRING: {"type": "string", "format": "int-or-string"},
 }
-# What version 2 has no word for, or what clients of it would take literally.
+# Keywords that v2 lacks or that v2 clients would misinterpret.
 _DROPPED: Final = {"default", "nullable", "oneOf", "anyOf", "not"}
 _BRANCHES: Final = ("properties", "patternProperties")
 _KIND: Final = "x-kubernetes-group-version-kind"
 _FREE: Final = ("x-kubernetes-preserve-unknown-fields", "x-kubernetes-int-or-string")
 
 
-# How the real server numbers this document, unlike those of version 3.
+# kube-apiserver formats this version differently from the v3 one.
 _HEAD: Final[JSON] = {"swagger": "2.0", "info": {"title": "Kubernetes", "version": "1.32"}, "paths": {}}
 
 
 def head() -> JSON:
-    """The document without its definitions."""
+    """Return the document without its definitions."""
     return dict(_HEAD)
 
 
 def definitions(served: Iterable[tuple[str, str, Iterable[Served]]]) -> JSON:
-    """name -> definition of everything that (group, version, its resources) need."""
+    """Build the definitions for each (group, version, resources), keyed by name."""
     found: JSON = {}
     for group, version, resources in served:
         for name, schema in document.schemas(group, version, list(resources)):
@@ -48,9 +48,9 @@ def definitions(served: Iterable[tuple[str, str, Iterable[Served]]]) -> JSON:
 
 
 def converted(schema: Mapping[str, Any]) -> JSON:
-    """One schema of version 3 in the words of version 2."""
+    """Convert an OpenAPI v3 schema to v2."""
     if schema.get("nullable"):
-        # Version 2 has no null, so nothing may be said of what may be null.
+        # v2 cannot express null, so a nullable value must stay unconstrained.
         return _kept(schema, ("description",))
     free = next((word for word in _FREE if schema.get(word) is True), None)
     if free is not None:
@@ -67,7 +67,7 @@ def _members(schema: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
         if word in _DROPPED:
             continue
         if word == "allOf":
-            # Only references are wrapped so in version 3; version 2 has them beside a description.
+            # v3 wraps references in allOf. v2 allows $ref next to a description.
             references = [one["$ref"] for one in value if "$ref" in one]
             if references:
                 yield "$ref", _REF + references[0].removeprefix(REF)

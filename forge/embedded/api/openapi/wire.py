@@ -1,7 +1,6 @@
-"""The protobuf wire format, read without a protobuf runtime.
+"""A schema-less reader for the protobuf wire format.
 
-A message is a sequence of (number, value): a value is an int (varint, fixed) or bytes (everything
-with a length). What it means is for the reader who knows the message.
+Varint and fixed-width values are returned as int, and length-delimited values as bytes.
 """
 
 from __future__ import annotations
@@ -18,11 +17,11 @@ LONGEST_VARINT: Final = 10
 
 
 class BadWire(ValueError):
-    """The bytes are no protobuf message."""
+    """Malformed protobuf data."""
 
 
 def entries(message: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """(field number, value) in the order they stand. Raises BadWire."""
+    """Yield each field number and value in wire order. Raises WireFormatError."""
     at = 0
     while at < len(message):
         key, at = varint(message, at)
@@ -45,7 +44,7 @@ def entries(message: bytes) -> Iterator[tuple[int, int | bytes]]:
 
 
 def varint(message: bytes, at: int) -> tuple[int, int]:
-    """(the number that starts at *at*, where the next thing starts). Raises BadWire."""
+    """Read the varint at offset *at* and return it with the next offset. Raises WireFormatError."""
     value = shift = 0
     for index in range(at, min(at + LONGEST_VARINT, len(message))):
         byte = message[index]
@@ -57,18 +56,18 @@ def varint(message: bytes, at: int) -> tuple[int, int]:
 
 
 def signed(value: int, bits: int = 64) -> int:
-    """*value* as a two's complement number; 32-bit fields are sent with all 64 bits too."""
+    """Interpret *value* as two's complement. Negative int32 values are also sent as 64 bits."""
     value &= (1 << bits) - 1
     return value - (1 << bits) if value >> (bits - 1) else value
 
 
 def double(value: int) -> float:
-    """A fixed 64-bit field as a floating point number."""
+    """Interpret a fixed64 value as a double."""
     return float(struct.unpack("<d", value.to_bytes(8, "little"))[0])
 
 
 def fields(message: bytes) -> dict[int, list[int | bytes]]:
-    """All values by field number. Raises BadWire."""
+    """Group a message's values by field number. Raises WireFormatError."""
     found: dict[int, list[int | bytes]] = {}
     for number, value in entries(message):
         found.setdefault(number, []).append(value)

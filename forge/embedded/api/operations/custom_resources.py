@@ -1,8 +1,4 @@
-"""Custom resources: what a CRD makes of its versions, and how their objects are judged.
-
-A definition becomes one Resource for each served version. Its schema shapes what is written (unknown
-members dropped, defaults filled in) and judges the result; the CRD itself is `crds`.
-"""
+"""Build a Resource, with its schema and printer columns, for each served version of a CRD."""
 
 from __future__ import annotations
 
@@ -22,7 +18,7 @@ from forge.embedded.api.tables.printers import Cell, Column, age, name_column, p
 
 @dataclass(frozen=True, slots=True)
 class ScalePaths:
-    """JSON paths below an object. selector: empty when there is none."""
+    """The JSON paths behind a scale subresource. `selector` is optional."""
 
     spec: str
     status: str
@@ -31,7 +27,7 @@ class ScalePaths:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CustomVersion:
-    """One served version of a CRD. warning: sent with every answer when the version is deprecated."""
+    """One served version of a CRD. `warning` is sent with every response if the version is deprecated."""
 
     definition: str
     schema: Schema
@@ -47,7 +43,7 @@ class CustomVersion:
 
 
 def resources_of(definition: Json) -> tuple[Resource, ...]:
-    """The resources that an established CRD serves, in the order of its versions."""
+    """Build the resources of an established CRD, in version order."""
     spec, names = definition["spec"], dig(definition, "status", "acceptedNames") or {}
     storage = next(v["name"] for v in spec["versions"] if v.get("storage"))
     return tuple(_resource(definition, spec, names, v, storage) for v in spec["versions"] if v.get("served"))

@@ -1,8 +1,8 @@
-"""Deleting objects: preconditions, what holds an object back, and what is answered.
+"""Object deletion: preconditions, finalizers and grace periods.
 
-An object with finalizers, or with a grace period of its own, is only marked; it goes with its last
-finalizer (`writes`) or when its keeper deletes it again without grace. Dependents are the garbage
-collector's (`gc`), which acts on the finalizers that the propagation policy leaves here.
+An object with finalizers or a grace period only gets a deletionTimestamp. It is removed with its last
+finalizer, or by a later delete with no grace period. The propagation policy becomes a finalizer for the
+garbage collector.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _KEPT_NAMESPACES = ("default", "kube-system", "kube-public")
 
 @dataclass(frozen=True, slots=True)
 class DeleteOptions:
-    """grace_s: None when the object's own is to be used. policy: empty when none was asked for."""
+    """Parsed DeleteOptions. A `grace_s` of None uses the object's own grace period."""
 
     grace_s: int | None = None
     uid: str = ""
@@ -38,14 +38,14 @@ class DeleteOptions:
 
 @dataclass(frozen=True, slots=True)
 class Deleted:
-    """record: the object as the deletion left it, or as it was. gone: it is not stored any longer."""
+    """The object's last state, and whether it was removed (`gone`) or only marked for deletion."""
 
     record: Record
     gone: bool
 
 
 def delete_options(body: Json | None, query: Query) -> DeleteOptions:
-    """From the body, or without one from the query. Raises 422."""
+    """Parse DeleteOptions from the body or, without one, from the query. Raises 422."""
     given: dict[str, Any] = dict(body or {})
     if body is None:
         for name in ("propagationPolicy", "orphanDependents"):
@@ -88,7 +88,7 @@ def _policy(given: Json) -> str:
 
 
 def delete(cluster: Cluster, resource: Resource, key: Key, asked: DeleteOptions) -> Deleted:
-    """Deletes, or marks as deleted, the object under *key*. Raises 404 and 409, nothing changed."""
+    """Delete an object or mark it for deletion. Raises 404 or 409."""
     stored = cluster.store.get(key)
     if stored is None:
         raise status.not_found(resource.group, resource.plural, key.name)
@@ -109,7 +109,7 @@ def delete(cluster: Cluster, resource: Resource, key: Key, asked: DeleteOptions)
 
 
 def _last(cluster: Cluster, resource: Resource, stored: Record) -> Record:
-    """What is answered for an object that is gone: one that may linger says that it did not."""
+    """Return a removed object's final state, with a zero grace period if its kind has one."""
     if strategy.of(resource).graceful is None:
         return stored
     document = stored.copy()
@@ -135,7 +135,7 @@ def _check(resource: Resource, stored: Record, asked: DeleteOptions) -> None:
 
 
 def _mark(cluster: Cluster, resource: Resource, document: Json, asked: DeleteOptions) -> bool:
-    """Marks *document* as deleted; False when nothing holds it and it goes at once."""
+    """Mark *document* for deletion. Returns False if it can be removed immediately."""
     if resource.storage == "namespaces":
         return _mark_namespace(cluster, document)
     if resource.storage == "customresourcedefinitions.apiextensions.k8s.io":
@@ -155,7 +155,7 @@ def _mark(cluster: Cluster, resource: Resource, document: Json, asked: DeleteOpt
 
 
 def _grace(rules: strategy.Strategy, document: Json, asked: DeleteOptions) -> int:
-    """Seconds the object stays by itself; a second deletion may only shorten them."""
+    """Return the grace period in seconds. A repeated delete can only shorten it."""
     if rules.graceful is None:
         return 0
     own = rules.graceful(document)
@@ -180,7 +180,7 @@ def _stamp(cluster: Cluster, meta: Json, grace_s: int) -> None:
 
 
 def _finalizers(present: list[str], policy: str) -> list[str]:
-    """What the policy asks the collector to do, written as finalizers beside those of others."""
+    """Replace the garbage collector's finalizers according to the propagation policy."""
     if not policy:
         return list(present)
     kept = [f for f in present if f not in (FOREGROUND, ORPHAN)]
@@ -201,7 +201,7 @@ CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
 
 
 def _mark_definition(cluster: Cluster, document: Json) -> bool:
-    """A definition stays until its objects are gone; the cleanup finalizer says so."""
+    """Add the cleanup finalizer, which keeps a CRD until its custom resources are deleted."""
     meta = document["metadata"]
     if not meta.get("deletionTimestamp"):
         meta["deletionTimestamp"] = cluster.now()
@@ -223,7 +223,7 @@ def _mark_definition(cluster: Cluster, document: Json) -> bool:
 def delete_collection(
     cluster: Cluster, resource: Resource, namespace: str, asked: DeleteOptions, chosen: ListOptions
 ) -> reads.Page:
-    """Deletes what a list with *chosen* would show; answers that list."""
+    """Delete the objects that match *chosen* and return them as a list."""
     page = reads.list_page(cluster, resource, namespace, chosen)
     for record in page.records:
         delete(cluster, resource, record.key, asked)

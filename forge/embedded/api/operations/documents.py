@@ -1,8 +1,4 @@
-"""The one door to the pure document functions: schemas, patches, ownership, selectors, OpenAPI.
-
-Everything here takes documents and gives documents; what can go wrong is turned into the Status that
-the real server answers.
-"""
+"""A facade over schema, patch, server-side apply, selector and OpenAPI code that maps errors to ApiError."""
 
 from __future__ import annotations
 
@@ -34,7 +30,7 @@ DEFINITIONS = "v1.32"
 
 
 def schema_of(resource: Resource) -> Schema:
-    """The schema of any served resource."""
+    """Return the schema of a built-in or custom resource."""
     if resource.custom is not None:
         return resource.custom.schema
     found = builtin.builtin(resource.group, resource.version, resource.kind)
@@ -44,12 +40,12 @@ def schema_of(resource: Resource) -> Schema:
 
 
 def read_schema(openapi: Json) -> Schema:
-    """The schema of a stored definition, which was judged when it was written."""
+    """Load a stored CRD's schema, which was validated when it was written."""
     return structural.read_root(openapi)
 
 
 def schema_causes(openapi: Json, path: str) -> list[Cause]:
-    """Why *openapi* cannot be the schema of a custom resource."""
+    """Validate a CRD schema and return its errors."""
     try:
         structural.parse(openapi, path=path)
     except structural.SchemaInvalid as error:
@@ -58,7 +54,7 @@ def schema_causes(openapi: Json, path: str) -> list[Cause]:
 
 
 def shaped(document: Json, schema: Schema) -> tuple[Json, list[str]]:
-    """(*document* without what *schema* does not know and with its defaults, the paths dropped)."""
+    """Prune and default *document*. Returns the result and the pruned paths."""
     meta = document.get("metadata")
     pruned, unknown = pruning.prune(document, schema)
     filled = defaults.default(pruned, schema)
@@ -68,12 +64,12 @@ def shaped(document: Json, schema: Schema) -> tuple[Json, list[str]]:
 
 
 def faults(document: Json, schema: Schema, old: Json | None) -> list[Cause]:
-    """What *schema* finds wrong with *document*, or with the change from *old*."""
+    """Validate *document* against *schema*, as an update of *old* if given."""
     return validate.validate(document, schema, old)
 
 
 def patched(document: Json, patch: Any, media: str, resource: Resource | None) -> Json:
-    """*document* after *patch*; resource: None for documents without list keys of their own."""
+    """Return the patched document. Without *resource*, a strategic patch acts as a merge patch."""
     try:
         if media == "application/json-patch+json":
             return json_patch.apply_json(document, patch)
@@ -85,7 +81,7 @@ def patched(document: Json, patch: Any, media: str, resource: Resource | None) -
 
 
 def odd_operations(patch: Any, media: str) -> list[str]:
-    """Complaints about members of JSON patch operations that nobody knows."""
+    """Report unknown fields in JSON Patch operations."""
     return json_patch.unknown_fields(patch) if media == "application/json-patch+json" else []
 
 
@@ -111,7 +107,7 @@ def track(
     asked: WriteOptions,
     subresource: str = "",
 ) -> None:
-    """Writes into *new* who owns which of its fields after this write."""
+    """Update the managedFields of *new* for a write that is not an apply."""
     write = _write(cluster, resource, asked, subresource)
     old = _served_entries(cluster, resource, old)
     new["metadata"] = (_served_entries(cluster, resource, new) or new)["metadata"]
@@ -123,7 +119,7 @@ def track(
 
 
 def _served_entries(cluster: Cluster, resource: Resource, old: Json | None) -> Json | None:
-    """*old* without owners in versions that its definition has dropped: nobody can read their fields."""
+    """Drop managedFields entries for CRD versions that are no longer served."""
     entries = old["metadata"].get("managedFields") if old and resource.custom else None
     if old is None or not entries:
         return old
@@ -138,7 +134,7 @@ def _served_entries(cluster: Cluster, resource: Resource, old: Json | None) -> J
 
 
 def blank(resource: Resource) -> Json:
-    """What a new object is compared with: built-in kinds have their empty structs from the start."""
+    """Return the baseline for a new object's managedFields: the zero struct of a built-in kind."""
     if resource.custom is not None:
         return {}
     return gostruct.empty(data.full_name(resource.group, resource.version, resource.kind))
@@ -152,7 +148,7 @@ def applied(
     asked: WriteOptions,
     subresource: str,
 ) -> Json:
-    """The object after a server-side apply of *wanted*. Raises 409 and what else an apply refuses."""
+    """Return the result of a server-side apply. Raises ApiError, 409 for field conflicts."""
     write = _write(cluster, resource, asked, subresource)
     try:
         outcome = ssa.apply(live, wanted, write, force=asked.force)
@@ -166,7 +162,7 @@ def applied(
 
 @lru_cache(maxsize=256)
 def label_matcher(text: str) -> Matches:
-    """Raises 400."""
+    """Compile a label selector into a predicate. Raises 400."""
     try:
         chosen = selectors.parse_labels(text)
     except ValueError as error:
@@ -175,7 +171,7 @@ def label_matcher(text: str) -> Matches:
 
 
 def field_matcher(resource: Resource, text: str) -> Matches:
-    """Raises 400 for what cannot be parsed and for fields the resource cannot select by."""
+    """Compile a field selector into a predicate. Raises 400 for bad syntax or an unsupported field."""
     from forge.embedded.api import fields
 
     try:
@@ -186,33 +182,33 @@ def field_matcher(resource: Resource, text: str) -> Matches:
 
 
 def from_protobuf(body: bytes, group: str, version: str, kind: str) -> Any:
-    """Raises ValueError in the server's words."""
+    """Decode a protobuf body. Raises ValueError with kube-apiserver's message."""
     return protobuf.decode(body, group=group, version=version, kind=kind)
 
 
 def go_json(document: Json, *, custom: bool) -> str:
-    """*document* as Go prints it inside a message: maps by key, structs in their own order."""
+    """Format *document* for an error message as Go does: maps sorted by key, structs in field order."""
     outer = dict(sorted(document.items()))
     return json.dumps(outer, separators=(",", ":"), ensure_ascii=False, sort_keys=custom)
 
 
 def openapi(group: str, version: str, resources: list[Resource]) -> Json:
-    """The OpenAPI v3 document of one group and version."""
+    """Build the OpenAPI v3 document of a group version."""
     return openapi_document.document(group, version, [_served(r) for r in resources])
 
 
 def openapi_v2(groups: Iterable[tuple[str, str, list[Resource]]]) -> Json:
-    """name -> definition (version 2) of all that is in *groups*: (group, version, resources)."""
+    """Build the OpenAPI v2 definitions for each (group, version, resources)."""
     return swagger.definitions((g, v, [_served(r) for r in resources]) for g, v, resources in groups)
 
 
 def swagger_json(definitions: Json) -> bytes:
-    """The OpenAPI v2 document with *definitions*."""
+    """Encode the OpenAPI v2 document as JSON."""
     return encode({**swagger.head(), "definitions": dict(sorted(definitions.items()))})
 
 
 def swagger_protobuf(definitions: Json) -> bytes:
-    """The same in the form that kubectl reads."""
+    """Encode the OpenAPI v2 document as protobuf, for kubectl."""
     return gnostic.document(swagger.head()) + gnostic.definitions(definitions)
 
 

@@ -1,4 +1,4 @@
-"""Events in their two groups: core/v1 and events.k8s.io/v1 name the same members differently."""
+"""Convert Events between core/v1 and events.k8s.io/v1, which name their fields differently."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _RENAMED = (
 
 
 def to_events_group(document: Json) -> Json:
-    """A core Event as events.k8s.io/v1 serves it."""
+    """Convert a core Event to events.k8s.io/v1."""
     renamed = _rename(document, "events.k8s.io/v1", dict(_RENAMED))
     return {k: v for k, v in renamed.items() if v or k not in ("reportingController", "reportingInstance")}
 
 
 def to_core(document: Json) -> Json:
-    """An events.k8s.io/v1 Event as it is stored."""
+    """Convert an events.k8s.io/v1 Event to the stored core form."""
     return _rename(document, "v1", {other: core for core, other in _RENAMED})
 
 

@@ -1,4 +1,4 @@
-"""ObjectMeta: what the server fills in, what a writer may not change, and what must hold of it."""
+"""ObjectMeta: server-managed fields and validation."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from forge.embedded.api.schema.model import Cause
 _ANNOTATIONS_LIMIT = 256 * 1024
 _STANDARD_FINALIZERS = {"foregroundDeletion", "orphan", "kubernetes"}
 
-# What only the server writes: taken from the stored object on every update.
+# Server-managed fields, copied from the stored object on every update.
 _SYSTEM_FIELDS = (
     "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation", "namespace",
     "generateName",
@@ -21,7 +21,7 @@ _SYSTEM_FIELDS = (
 
 
 def fill(cluster: Cluster, document: Json, namespace: str) -> None:
-    """Makes *document* a new object: name, uid, times; what a client wrote there is dropped."""
+    """Set a new object's generated name, UID and timestamp, discarding client-supplied system fields."""
     meta = document["metadata"]
     for field in (*_SYSTEM_FIELDS[:5], "selfLink", "resourceVersion"):
         meta.pop(field, None)
@@ -37,7 +37,7 @@ def fill(cluster: Cluster, document: Json, namespace: str) -> None:
 
 
 def keep(new: Json, old: Json) -> None:
-    """Puts back into *new* what only the server may write."""
+    """Copy server-managed metadata from *old* to *new*."""
     meta, before = new["metadata"], old["metadata"]
     for field in _SYSTEM_FIELDS:
         if field == "generateName" and field not in before:
@@ -51,13 +51,13 @@ def keep(new: Json, old: Json) -> None:
 
 
 def tidy(meta: Json) -> None:
-    """Drops empty members of metadata, which the real server does not write."""
+    """Drop empty metadata fields, as kube-apiserver does."""
     for field in [f for f, value in meta.items() if value in (None, "", {}, [])]:
         del meta[field]
 
 
 def causes(meta: Json, kind: str, group: str) -> list[Cause]:
-    """All that is wrong with the metadata of an object."""
+    """Validate an object's metadata."""
     rule = names.rule_for(kind, group)
     found = _name_causes(meta, rule)
     found += _label_causes(meta.get("labels") or {})
@@ -117,7 +117,7 @@ def _two_controllers(owners: list[Json], controllers: list[Json]) -> Cause:
 
 
 def _go_owner(owner: Json) -> str:
-    """One reference as Go prints the struct, pointers and all."""
+    """Format an OwnerReference like Go's `%#v`."""
 
     def pointer(value: Any) -> str:
         return "(*bool)(nil)" if value is None else "(*bool)(0xc000000000)"
@@ -134,7 +134,7 @@ def _go_owner(owner: Json) -> str:
 
 
 def _finalizer_causes(finalizers: list[str], *, core: bool) -> list[Cause]:
-    """core: kinds of the core group, whose plain finalizers must be well-known ones."""
+    """Validate finalizer names. In the *core* group, unqualified names must be standard ones."""
     found = []
     for name in finalizers:
         wrong = names.qualified(name)
@@ -146,7 +146,7 @@ def _finalizer_causes(finalizers: list[str], *, core: bool) -> list[Cause]:
 
 
 def update_causes(new: Json, old: Json) -> list[Cause]:
-    """What an update may not do to metadata beyond the rules for any object."""
+    """Reject new finalizers on an object that is being deleted."""
     before, after = old.get("finalizers") or [], new.get("finalizers") or []
     added = sorted(set(after) - set(before))
     if old.get("deletionTimestamp") and added:

@@ -1,7 +1,6 @@
-"""The query of a request as values: what it asks of a write, a list, a watch or a deletion.
+"""Parse query parameters into write, list and watch options.
 
-Faulty options are refused in the order and words of the real server: what cannot be converted is a
-400, what converts but makes no sense a 422 of CreateOptions, ListOptions and so on.
+As in kube-apiserver, a value that cannot be parsed is a 400 and an invalid value or combination is a 422.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _MAX_MANAGER = 128
 
 @dataclass(frozen=True, slots=True)
 class WriteOptions:
-    """validation: Strict, Warn or Ignore. manager: the field manager, never empty once resolved."""
+    """Options for create, update and patch. `validation` is Strict, Warn or Ignore."""
 
     dry_run: bool = False
     manager: str = ""
@@ -34,7 +33,7 @@ class WriteOptions:
 
 @dataclass(frozen=True, slots=True)
 class ListOptions:
-    """version: -1 when none was given. limit: 0 for none."""
+    """Options for list and watch. `version` is -1 and `limit` is 0 when unset."""
 
     labels: str = ""
     fields: str = ""
@@ -49,13 +48,13 @@ class ListOptions:
 
 
 def truth(query: Query, name: str) -> bool:
-    """Go's conversion of query booleans: anything but false and 0 is true; absent is false."""
+    """Parse a query boolean like Kubernetes: any value except `false` and `0` is true."""
     value = query.get(name)
     return value is not None and value.lower() not in ("false", "0")
 
 
 def number(query: Query, name: str) -> int:
-    """A 64-bit number; absent or empty is 0."""
+    """Parse an integer parameter, 0 by default. Raises 400."""
     value = query.get(name) or "0"
     if not re.fullmatch(r"[+-]?\d+", value):
         raise status.bad_request(f"strconv.ParseInt: parsing {status.quote(value)}: invalid syntax")
@@ -63,7 +62,7 @@ def number(query: Query, name: str) -> int:
 
 
 def version(value: str | None) -> int:
-    """A resourceVersion; -1 when absent. What is no number is the real server's 500."""
+    """Parse a resourceVersion, -1 if absent. Like kube-apiserver, raises 500 if it is not a number."""
     if not value:
         return -1
     if not value.isdigit():
@@ -73,7 +72,7 @@ def version(value: str | None) -> int:
 
 
 def check_timeout(query: Query) -> None:
-    """The `timeout` of any request is a Go duration."""
+    """Raise 400 unless the `timeout` parameter is a Go duration."""
     value = query.get("timeout")
     if value and not _DURATION.fullmatch(value):
         said = f"time: invalid duration {status.quote(value)}"
@@ -81,7 +80,7 @@ def check_timeout(query: Query) -> None:
 
 
 def write_options(query: Query, agent: str, kind: str, *, patching: bool = False) -> WriteOptions:
-    """kind: CreateOptions, UpdateOptions or PatchOptions; agent: the User-Agent header."""
+    """Parse the write options. *kind* names them in errors; *agent* is the User-Agent header."""
     causes: list[Cause] = []
     manager = query.get("fieldManager", "")
     causes += manager_causes(manager)
@@ -102,7 +101,7 @@ def write_options(query: Query, agent: str, kind: str, *, patching: bool = False
 
 
 def manager_of(agent: str) -> str:
-    """The default field manager: the User-Agent's first word, before its version."""
+    """Derive the default field manager from the User-Agent's product name."""
     return agent.split("/", maxsplit=1)[0][:_MAX_MANAGER] or "unknown"
 
 
@@ -123,7 +122,7 @@ def dry_run_causes(values: list[str]) -> list[Cause]:
 
 
 def list_options(query: Query) -> ListOptions:
-    """Converted and checked; selectors are parsed by whoever knows the resource."""
+    """Parse and validate list options, leaving the selectors unparsed."""
     timeout_s = number(query, "timeoutSeconds")
     found = ListOptions(
         labels=query.get("labelSelector", ""),

@@ -1,7 +1,6 @@
-"""Reading: one object, and lists with selectors, pages and versions.
+"""Get and list, with selectors and pagination.
 
-A page after the first is read at the version of the first, so that pages fit together whatever was
-written in between; the token carries version and place.
+The continue token carries the first page's resource version, so all pages come from one snapshot.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ Matches = Callable[[Json], bool]
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """version: the store's, at which the list holds. remaining: None where it is not told."""
+    """One page of a list at a resource version. `remaining` is None if the count is unknown."""
 
     records: list[Record]
     version: int
@@ -32,7 +31,7 @@ class Page:
 
 
 def get(cluster: Cluster, resource: Resource, key: Key) -> Record:
-    """Raises 404."""
+    """Get an object in the version of *resource*. Raises 404."""
     found = cluster.store.get(key)
     if found is None:
         raise status.not_found(resource.group, resource.plural, key.name)
@@ -40,7 +39,7 @@ def get(cluster: Cluster, resource: Resource, key: Key) -> Record:
 
 
 def matcher(resource: Resource, asked: ListOptions) -> Matches | None:
-    """One predicate of both selectors; None when everything matches. Raises 400."""
+    """Combine the label and field selectors into a predicate, or None if both are empty. Raises 400."""
     labels = documents.label_matcher(asked.labels) if asked.labels else None
     fields = documents.field_matcher(resource, asked.fields) if asked.fields else None
     if labels is None or fields is None:
@@ -50,7 +49,7 @@ def matcher(resource: Resource, asked: ListOptions) -> Matches | None:
 
 
 def list_page(cluster: Cluster, resource: Resource, namespace: str, asked: ListOptions) -> Page:
-    """The page that *asked* names. Raises 400 for bad selectors and tokens, 410 for what is trimmed."""
+    """List one page. Raises 400 for a bad selector or token, and 410 for a compacted version."""
     matches = matcher(resource, asked)
     if asked.proceed:
         return _next_page(cluster, resource, namespace, asked, matches)
@@ -68,7 +67,7 @@ def _retained(cluster: Cluster, version: int) -> int:
     if version > cluster.store.version:
         raise status.internal("etcdserver: mvcc: required revision is a future revision")
     if version < cluster.store.compacted:
-        raise status.expired("The provided resource version is too old.")  # refined by callers
+        raise status.expired("The provided resource version is too old.")
     return version
 
 
@@ -82,14 +81,14 @@ def _cut(
             continue
         seen.append(viewed)
         if len(seen) == limit and index + 1 < len(records):
-            # With a selector nobody knows whether more of the rest matches: the next page tells.
+            # With a selector, the number of remaining matches is unknown.
             remaining = len(records) - limit if matches is None else None
             return Page(seen, version, token(version, record.key), remaining)
     return Page(seen, version)
 
 
 def token(version: int, last: Key) -> str:
-    """Names the place after *last* in the list at *version*."""
+    """Encode a continue token that resumes after *last* at *version*."""
     text = json.dumps(
         {"v": "meta.k8s.io/v1", "rv": version, "start": f"{_place(last)}\0"}, separators=(",", ":")
     )
@@ -131,7 +130,7 @@ def _token_at(version: int, start: str) -> str:
 
 
 def _untoken(text: str) -> tuple[int, str]:
-    """(version, start) of a continue token; version -1 asks for whatever is current. Raises 400."""
+    """Decode a continue token into a version (-1 for the latest) and start key. Raises 400."""
     try:
         raw = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
     except ValueError:

@@ -1,4 +1,4 @@
-"""The scale subresource: the replicas of an object as a document of their own."""
+"""Convert between an object and its autoscaling/v1 Scale."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def paths_of(resource: Resource) -> ScalePaths:
 
 
 def scale_of(document: Json, resource: Resource) -> Json:
-    """The Scale of *document*. Raises 500 where its replicas are not set."""
+    """Build an object's Scale. Raises 500 if a custom resource has no replicas field."""
     paths = paths_of(resource)
     wanted = jsonpath.find(document, paths.spec)
     if not wanted and resource.custom is not None:
@@ -69,7 +69,7 @@ def _selector(document: Json, paths: ScalePaths, resource: Resource) -> str:
 
 
 def selector_text(selector: Json) -> str:
-    """A LabelSelector as text: `a=b,c in (d,e)`."""
+    """Format a LabelSelector, as in `a=b,c in (d,e)`."""
     parts = [f"{k}={v}" for k, v in (selector.get("matchLabels") or {}).items()]
     for e in selector.get("matchExpressions") or []:
         key, values = e["key"], ",".join(sorted(e.get("values") or []))
@@ -84,7 +84,7 @@ def selector_text(selector: Json) -> str:
 
 
 def check(scale: Json, name: str, resource: Resource) -> None:
-    """Raises 400 and 422 for a Scale that cannot be."""
+    """Validate a Scale. Raises 400 or 422."""
     given = scale.get("metadata") or {}
     if given.get("name") not in (None, "", name):
         raise status.bad_request(
@@ -106,7 +106,7 @@ def check(scale: Json, name: str, resource: Resource) -> None:
 
 
 def apply_to(document: Json, scale: Json, resource: Resource) -> Json:
-    """*document*, the caller's own, with the replicas of *scale*."""
+    """Copy the replicas and resourceVersion of *scale* into *document*, in place."""
     path = jsonpath.parse(paths_of(resource).spec) or ()
     place: Any = document
     for step in path[:-1]:

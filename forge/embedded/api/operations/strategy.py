@@ -1,7 +1,7 @@
-"""What a kind means to the write path: hooks that fill in, protect and judge its objects.
+"""Per-kind hooks for defaulting, preparing and validating objects, like kube-apiserver's REST strategies.
 
-A kind without a strategy of its own is stored as it comes. Hooks change the document they are given
-(the request's own copy) and never the old one; `validate` hooks answer causes and change nothing.
+A kind without a strategy is stored as sent. Hooks may modify the new document but never the old one, and
+validators modify nothing.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from forge.embedded.api.schema.model import Cause
 
 
 def _nothing(document: Json) -> None:
-    """No defaults."""
+    """Apply no defaults."""
 
 
 def _no_create(cluster: Cluster, document: Json) -> None:
-    """Nothing to fill in."""
+    """Leave a new object unchanged."""
 
 
 def _no_update(cluster: Cluster, new: Json, old: Json) -> None:
-    """Nothing to protect."""
+    """Leave an updated object unchanged."""
 
 
 def _no_causes(_document: Json) -> list[Cause]:
@@ -41,12 +41,16 @@ def _no_warnings(_document: Json) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class Strategy:
-    """default: fills defaults in whatever is decoded. create, update: before the object is judged.
+    """The write behaviour of one kind.
 
-    generation: changes of anything but metadata (and status) count; of annotations too, where told.
-    has_status: the main resource ignores `status`, the subresource everything else.
-    unconditional: PUT without a resourceVersion is taken. object_answer: DELETE answers with the object.
-    graceful: the seconds a deletion leaves the object, from the object; None deletes it at once.
+    default: fills in defaults after decoding.
+    create, update: prepare the object before validation.
+    generation: changes outside metadata and status increment metadata.generation.
+    generation_of_annotations: annotation changes do too.
+    has_status: `status` is written only through its subresource.
+    unconditional: PUT needs no resourceVersion.
+    return_deleted_object: DELETE responds with the object instead of a Status.
+    graceful: returns the object's grace period in seconds, or None to delete it immediately.
     """
 
     default: Callable[[Json], None] = _nothing
@@ -70,19 +74,19 @@ _table: dict[str, Strategy] = {}
 
 
 def register(storage: str, strategy: Strategy) -> None:
-    """Makes *strategy* the one for objects stored under *storage*."""
+    """Register the strategy for a storage name."""
     _table[storage] = strategy
 
 
 def of(resource: Resource) -> Strategy:
-    """The strategy of a built-in resource, or the one its CRD version carries."""
+    """Return the strategy of a built-in or custom resource."""
     if resource.custom is not None:
         return resource.custom.strategy
     return _table.get(resource.storage, PLAIN)
 
 
 def counts(strategy: Strategy, new: Json, old: Json) -> bool:
-    """Whether the difference makes a new generation."""
+    """Return whether the change increments metadata.generation."""
     if not strategy.generation:
         return False
     ignored = {"apiVersion", "kind", "metadata"} | ({"status"} if strategy.has_status else set())
@@ -93,7 +97,7 @@ def counts(strategy: Strategy, new: Json, old: Json) -> bool:
 
 
 def split_status(strategy: Strategy, new: Json, old: Json | None, subresource: str) -> None:
-    """Keeps `status` out of the main resource's writes, and everything else out of the subresource's."""
+    """Discard status changes in writes to the main resource, and all but status in writes to /status."""
     if not strategy.has_status:
         return
     if subresource == "status":

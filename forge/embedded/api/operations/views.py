@@ -1,8 +1,7 @@
-"""Stored objects as a resource serves them: another version of the same object, made once and kept.
+"""Convert stored objects to the requested API version, with caching.
 
-Versions of a CRD differ by name only (conversion strategy None); what the serving version's schema
-does not know is pruned and its defaults are filled in, as the real server does on every read.
-Events are one set of objects under two groups.
+CRD versions use conversion strategy None: every read sets apiVersion, then prunes and defaults with that
+version's schema. Events are converted between their two groups.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from forge.embedded.api.resources import Resource
 
 
 def view(record: Record, resource: Resource) -> Record:
-    """*record* in the form of *resource*; the record itself where that is the form it has."""
+    """Return *record* in the version of *resource*, unchanged if it already matches."""
     if resource.custom is None and resource.storage_group is None:
         return record
     kept = record.views.get(resource.api_version) if record.views else None
@@ -35,7 +34,7 @@ def _make(record: Record, resource: Resource) -> Record:
 
 
 def convert(document: Json, resource: Resource) -> Json:
-    """*document*, the caller's own, in the form of *resource*."""
+    """Convert *document* to the version of *resource*. May modify it."""
     if resource.storage_group is not None:
         return events.to_events_group(document)
     document["apiVersion"] = resource.api_version
@@ -45,7 +44,7 @@ def convert(document: Json, resource: Resource) -> Json:
 
 
 def stored_form(document: Json, resource: Resource) -> Json:
-    """The form in which a write to *resource* is kept: the caller's own document, changed in place."""
+    """Convert *document* to its storage version. May modify it."""
     if resource.storage_group is not None:
         return events.to_core(document)
     if resource.custom is not None:

@@ -1,8 +1,7 @@
-"""Creating and changing objects: the one path that every write takes, whoever asks and however.
+"""The create and update path that every write takes.
 
-Order matters and is the real server's: ownership is recorded from what was asked, then the strategy
-drops what may not be written here, then the result is judged, and only then compared with what is
-stored. A write that changes nothing keeps its version and makes no event.
+The order is kube-apiserver's: update managedFields, run the strategy, validate, then compare with the stored
+object. A no-op write keeps its resourceVersion and emits no event.
 """
 
 from __future__ import annotations
@@ -31,9 +30,9 @@ def create(
     *,
     tracked: bool = False,
 ) -> Record:
-    """Stores *document*, the caller's own, as a new object; answers it as *resource* serves it.
+    """Store a new object, taking ownership of *document*. Raises ApiError.
 
-    tracked: managedFields are already those of an apply. Raises ApiError, nothing changed.
+    *tracked* means that an apply has already computed its managedFields.
     """
     _check_depth(document)
     rules = strategy.of(resource)
@@ -58,7 +57,7 @@ def create(
 
 
 def _check_depth(document: Json) -> None:
-    """A patch may reach deeper than its body is deep."""
+    """Check the result's nesting, because a shallow patch can produce a deep object."""
     if depth.is_exceeded(document):
         raise status.bad_request(depth.SAID)
 
@@ -68,7 +67,7 @@ def _judge(resource: Resource, rules: Strategy, document: Json) -> None:
     causes += rules.validate(document)
     if causes:
         name = document["metadata"].get("name", "")
-        # Events are one kind, whichever group they come in by.
+        # Errors for Events name the core group, whichever group was used.
         group = resource.group if resource.storage_group is None else resource.storage_group
         raise status.invalid(group, resource.kind, name, causes)
 
@@ -81,7 +80,7 @@ def _refuse_taken(cluster: Cluster, resource: Resource, key: Key) -> None:
 
 
 def admit(cluster: Cluster, resource: Resource, namespace: str, document: Json) -> None:
-    """New objects need a namespace that exists and stays."""
+    """Require the namespace to exist and not be terminating."""
     if not resource.namespaced:
         return
     found = cluster.store.get(Key("namespaces", "", namespace))
@@ -106,10 +105,9 @@ def update(
     subresource: str = "",
     tracked: bool = False,
 ) -> Record:
-    """Changes the object under *key* by *change*, which is given a copy of it as *resource* serves it.
+    """Pass a copy of the object to *change* and store the result. Raises ApiError.
 
-    Raises ApiError, nothing changed. Answers the object after the change; one that was only waiting
-    for its last finalizer to go is deleted by this.
+    Removing the last finalizer of a terminating object deletes it.
     """
     stored = cluster.store.get(key)
     if stored is None:
@@ -129,7 +127,7 @@ def replace(
     subresource: str = "",
     tracked: bool = False,
 ) -> Record:
-    """Puts *new*, the caller's own, in the place of *stored*; see `update`."""
+    """Replace *stored* with *new*, taking ownership of *new*. See `update`."""
     _check_depth(new)
     rules = strategy.of(resource)
     seen = views.view(stored, resource)
@@ -171,7 +169,7 @@ _IMMUTABLE = ("uid", "deletionTimestamp", "deletionGracePeriodSeconds")
 
 
 def _immutable(new: Json, old: Json) -> list[Cause]:
-    """System members that a writer set to something else."""
+    """Report changes to immutable metadata fields."""
     after, before = new["metadata"], old["metadata"]
     changed = [f for f in _IMMUTABLE if after.get(f) not in (None, "") and after[f] != before.get(f)]
     return [
@@ -192,7 +190,7 @@ def _go_time(value: object) -> str:
 
 
 def _only_status(resource: Resource, new: Json, old: Json) -> None:
-    """The status subresource of a custom resource takes nothing of the metadata but ownership."""
+    """Discard metadata changes other than managedFields in a custom resource's status update."""
     if resource.custom is not None:
         fields = new["metadata"].get("managedFields")
         new["metadata"] = dict(old["metadata"])
@@ -209,7 +207,7 @@ def _judge_update(
     subresource: str,
 ) -> None:
     changed = faults + meta.update_causes(new["metadata"], old["metadata"])
-    # The metadata of custom objects is judged twice by the real server, and told twice.
+    # kube-apiserver validates custom resource metadata twice and reports each error twice.
     causes = changed * (2 if resource.custom is not None else 1)
     causes += meta.causes(new["metadata"], resource.kind, resource.group)
     judge = rules.validate_status if subresource == "status" else rules.validate_update
@@ -235,7 +233,7 @@ def _settle(cluster: Cluster, resource: Resource, stored: Record, new: Json, ask
 
 
 def _released(document: Json) -> bool:
-    """Deleted, and nothing holds it any longer."""
+    """Return whether a terminating object has no finalizers or grace period left."""
     meta_ = document["metadata"]
     if not meta_.get("deletionTimestamp") or meta_.get("finalizers"):
         return False
@@ -245,7 +243,7 @@ def _released(document: Json) -> bool:
 
 
 def same(new: Json, old: Json) -> bool:
-    """Equal but for the times in managedFields: such a write is none."""
+    """Compare objects, ignoring managedFields timestamps."""
     if new == old:
         return True
     after, before = new["metadata"], old["metadata"]

@@ -1,4 +1,4 @@
-"""Why a patch was refused, ready to be made into a Status. Nothing was changed."""
+"""Patch errors, carrying the fields of their Status response."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from forge.embedded.api.schema.model import JSON, Cause
 
 
 class PatchRejected(Exception):
-    """message, code, reason: of the Status. details: None where it has none, {} where empty."""
+    """A rejected patch. `details` of None is omitted from the Status, while {} is included."""
 
     def __init__(self, message: str, code: int, reason: str = "", details: JSON | None = None) -> None:
         super().__init__(message)
@@ -18,35 +18,35 @@ class PatchRejected(Exception):
 
 
 def undecodable(detail: str) -> PatchRejected:
-    """The body is no patch at all."""
+    """Build the 400 for a body that is not a patch."""
     return PatchRejected(f"error decoding patch: {detail}", 400, "BadRequest")
 
 
 def too_deep() -> PatchRejected:
-    """The patch, or what it makes, is nested deeper than can be handled."""
+    """Build the 400 for a patch or result that exceeds the nesting limit."""
     return undecodable("exceeded max depth")
 
 
 def inapplicable() -> PatchRejected:
-    """An operation does not fit the object; the server says no more than that."""
+    """Build kube-apiserver's generic 422 for an operation that cannot be applied."""
     message = "the server rejected our request due to an error in our request"
     return PatchRejected(message, 422, "Invalid", {})
 
 
 def broken(detail: str) -> PatchRejected:
-    """What the server answers with 500 and the error's bare text."""
+    """Build the 500 that kube-apiserver returns for a malformed strategic patch."""
     return PatchRejected(detail, 500)
 
 
 def unrestorable(patch: object, detail: str) -> PatchRejected:
-    """The patched object is not of its type any more."""
+    """Build the 422 for a patch result that no longer matches its Go type."""
     message = f'Invalid value: "{in_go_plain(patch)}": {detail}'
     cause = Cause("patch", "FieldValueInvalid", message)
     return PatchRejected(f' "" is invalid: patch: {message}', 422, "Invalid", {"causes": [cause.as_json()]})
 
 
 def json_kind(value: object) -> str:
-    """How Go's decoder calls a JSON value it did not expect."""
+    """Name a value's JSON type as Go's decoder does."""
     if isinstance(value, bool):
         return "bool"
     kinds = ((dict, "object"), (list, "array"), (str, "string"), ((int, float), "number"))

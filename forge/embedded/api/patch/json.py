@@ -13,14 +13,13 @@ from typing import Any, Final
 from forge.embedded.api.patch.errors import PatchRejected, inapplicable, json_kind, too_deep, undecodable
 from forge.embedded.api.schema.model import ABSENT, JSON
 
-MOST_OPERATIONS: Final = 10_000  # the server's own limit
-MOST_COPIED: Final = 3 * 1024 * 1024  # what all copies may add; the server takes its request limit
+MOST_OPERATIONS: Final = 10_000  # kube-apiserver's limit
+MOST_COPIED: Final = 3 * 1024 * 1024  # total bytes that `copy` may add; equals the request size limit
 OP: Final = "handlers.jsonPatchOp"
 Container = dict[str, Any] | list[Any]
 
 
 def apply_json(doc: JSON, ops: Any) -> JSON:
-    """*doc* after all operations, in order; unchanged itself. Raises PatchRejected at the first misfit."""
     _decode(ops)
     if len(ops) > MOST_OPERATIONS:
         raise PatchRejected(
@@ -66,7 +65,7 @@ def _decode(ops: Any) -> None:
 
 
 def unknown_fields(ops: Any) -> list[str]:
-    """`json patch unknown field "[0].foo"` for each member that no operation has, in order."""
+    """Report unknown operation fields, as in `json patch unknown field "[0].foo"`."""
     found = []
     for index, op in enumerate(ops if isinstance(ops, list) else ()):
         extra = set(op) - {"op", "path", "from", "value"} if isinstance(op, dict) else set()

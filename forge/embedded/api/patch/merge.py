@@ -1,7 +1,7 @@
 """JSON merge patch (RFC 7386).
 
-One difference from the text, as in the library the real server uses: nulls are also taken out of
-objects inside lists, where the list is new or replaces what was no object.
+Like kube-apiserver and unlike the RFC, it also strips nulls from objects in a list, unless the list replaces
+an object.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from forge.embedded.api.schema.model import JSON
 
 
 def apply_merge(doc: JSON, patch: Any) -> JSON:
-    """*doc* with *patch* merged in. Raises PatchRejected where the patch is no object."""
+    """Return *doc* with *patch* merged in. Raises PatchRejected if the patch is not an object."""
     if not isinstance(patch, dict):
         raise undecodable(
             f"json: cannot unmarshal {json_kind(patch)} into Go value of type map[string]interface {{}}"

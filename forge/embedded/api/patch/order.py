@@ -1,7 +1,7 @@
-"""The order of a strategically merged list.
+"""Item order in a strategically merged list.
 
-Two sequences are woven: what the patch names, in the patch's order, and what only the live object
-has, in its own. A live item goes before the first named one that followed it in the live list.
+Patched items keep the patch's order and the others keep the live order. An unpatched item goes before the
+first patched item that followed it in the live list.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from forge.embedded.api.schema.causes import in_go_plain
 
 
 def arrange(merged: list[Any], order: list[Any], live: list[Any], key: str) -> list[Any]:
-    """*merged* in the order that *order* (the patch's) and *live* give. key: "" for scalars."""
+    """Sort *merged* by the patch's *order* and the *live* order. *key* is "" for scalar lists."""
     places, before = _places(order, key), _places(live, key)
     named = [item for item in merged if _name(item, key) in places]
     others = [item for item in merged if _name(item, key) not in places]
@@ -39,13 +39,13 @@ def _places(items: list[Any], key: str) -> dict[Any, int]:
 
 
 def _name(item: Any, key: str) -> Any:
-    """What tells items apart: their merge key's value, or themselves."""
+    """Return an item's identity: its merge key value, or the item itself."""
     named = item.get(key) if key and isinstance(item, dict) else item
     return named if isinstance(named, (str, int, float, bool, type(None))) else in_go_plain(named)
 
 
 def order_fits(patch: list[Any], order: list[Any], key: str) -> None:
-    """Raises PatchRejected unless *patch*'s items stand in *order*, in the same sequence."""
+    """Raise PatchRejected unless the patch's items are a subsequence of *order*."""
     kept = [item for item in patch if not (isinstance(item, dict) and "$patch" in item)]
     if not kept or not order:
         return

@@ -1,12 +1,11 @@
-"""Strategic merge patch of built-in kinds: lists merge by the key their type declares.
+"""Strategic merge patch for built-in kinds, which merges lists by their declared merge key.
 
-    $patch: replace | delete | merge   in a map, or in an item of a merged list
-    $retainKeys                        keeps only these keys of a map
-    $setElementOrder/LIST              the order the list shall have
-    $deleteFromPrimitiveList/LIST      values to take out of a list of scalars
+$patch: replace, delete or merge a map or list item
+$retainKeys: keep only these keys of a map
+$setElementOrder/LIST: set the order of a list
+$deleteFromPrimitiveList/LIST: remove values from a list of scalars
 
-The live object and the patch each keep their own order; items the patch does not name stand where
-the live order puts them, and new ones come first.
+See `order` for the order of merged lists.
 """
 
 from __future__ import annotations
@@ -28,10 +27,9 @@ UNTYPED: Final = Schema()
 
 
 def apply_strategic(doc: JSON, patch: Any, schema: Schema) -> JSON:
-    """*doc* with *patch* merged in; neither is changed.
+    """Return a patched copy of *doc*.
 
-    Raises PatchRejected where the patch is no object, contradicts itself, or leaves something that
-    is not of its type.
+    Raises PatchRejected if the patch is malformed or the result does not match its Go type.
     """
     if not isinstance(patch, dict):
         raise undecodable(
@@ -78,7 +76,7 @@ def _retain(live: JSON, patch: JSON) -> None:
 
 
 def _ordered(live: JSON, patch: JSON, schema: Schema) -> None:
-    """Merges the lists that come with an order, and takes both out of the patch."""
+    """Merge the lists that have a $setElementOrder, removing both list and directive from *patch*."""
     for marker in [k for k in patch if k.startswith(ORDER)]:
         order = patch.pop(marker)
         key = marker.removeprefix(ORDER)
@@ -155,7 +153,7 @@ def _merge_maps(live: list[Any], patch: list[Any], schema: Schema) -> list[Any]:
 
 
 def _special(live: list[JSON], patch: list[JSON], key: str) -> tuple[list[JSON], list[JSON]]:
-    """(the live items without the deleted ones, the patch's items that are no directives)."""
+    """Apply a list's $patch directives. Returns the remaining live items and the ordinary patch items."""
     plain, replace = [], False
     for item in patch:
         directive = item.get(DIRECTIVE)
@@ -175,9 +173,9 @@ def _special(live: list[JSON], patch: list[JSON], key: str) -> tuple[list[JSON],
 
 
 def _undirected(value: Any) -> Any:
-    """*value* as it stands where nothing was before: without any directive.
+    """Strip directives from a value that has no live counterpart.
 
-    A map that says anything but `$patch: replace` is nothing, a list item that says so is gone.
+    A map whose $patch is not `replace` becomes empty, and list items with a $patch are dropped.
     """
     if isinstance(value, dict):
         if value.get(DIRECTIVE, "replace") != "replace":

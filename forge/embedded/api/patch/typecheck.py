@@ -1,4 +1,4 @@
-"""Whether a strategically merged object is still of its Go type."""
+"""Check that the result of a strategic merge still matches its Go type."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ TYPES: Final = {"map": "map[string]interface {}", "slice": "[]interface {}"}
 
 
 def check_types(merged: Any, schema: Schema, patch: Any) -> None:
-    """Raises PatchRejected, quoting *patch*, for the first value that its type cannot hold."""
+    """Raise PatchRejected, quoting *patch*, for the first type mismatch."""
     if wrong := _complaint(merged, schema):
         raise unrestorable(patch, wrong)
 
@@ -51,7 +51,7 @@ def _scalar(value: Any, schema: Schema) -> str:
 
 
 def _kind(value: Any) -> str:
-    """Go's reflect.Kind of decoded JSON."""
+    """Return Go's reflect.Kind for a JSON value."""
     if isinstance(value, bool):
         return "bool"
     kinds = ((dict, "map"), (list, "slice"), (str, "string"), (int, "int64"), (float, "float64"))

@@ -1,17 +1,12 @@
-"""What a resource may hold: structural schemas, pruning, defaults, validation, rules.
+"""Structural schemas: pruning, defaulting, OpenAPI validation and CEL rules.
 
-    model        Schema, the one shape of a type        prune     drops what is not declared
-    structural   reads and judges a definition          default   fills in what is missing
-    validate     judges an object, in four rounds       rules     x-kubernetes-validations (CEL)
+Differences from kube-apiserver:
 
-Where the answers differ from the real server's:
-
-| what | how | why |
-|---|---|---|
-| cost of rules | neither estimated nor bounded: no rule is refused for it | it takes the server's own cost model |
-| types in rules | fields, selections and comparisons of scalars are checked when a definition is made; other unlike types show when the rule runs, as `no such overload` | CEL is given maps, not declared messages |
-| functions in rules | lists have no indexOf and lastIndexOf; no format and semver libraries: refused as undeclared | the strings extension holds those names |
-| patterns | no Unicode classes (`\\p{L}`): refused; matching may backtrack | Python's engine, not RE2 |
-| order of several causes | that of the schema; the server's changes from run to run | |
-| branches of anyOf, oneOf | of two branches equally far off, the first is reported | the server's own count is not public |
-"""  # noqa: E501 - a table's row is a line
+- CEL cost is neither estimated nor limited, because that needs kube-apiserver's cost model.
+- CEL sees objects as maps. Field names and scalar comparisons are checked when the CRD is written; other type
+    errors appear at run time as `no such overload`.
+- CEL lacks the format and semver libraries, and indexOf and lastIndexOf on lists.
+- Patterns run on Python's engine, so Unicode classes are rejected and matching may backtrack.
+- Causes follow schema order, whereas kube-apiserver's order varies.
+- If two anyOf or oneOf branches match equally well, the first is reported.
+"""

@@ -1,8 +1,4 @@
-"""The causes of an Invalid answer, in the real server's words.
-
-One function a kind of violation. The message repeats the value where the server repeats it, printed
-the way Go prints it: quoted strings, plain numbers, Go syntax for lists and maps.
-"""
+"""Constructors for schema validation causes, with kube-apiserver's messages and Go value formatting."""
 
 from __future__ import annotations
 
@@ -14,32 +10,28 @@ from forge.embedded.api.schema.model import Cause
 
 
 def invalid(field: str, value: Any, detail: str) -> Cause:
-    """Invalid value."""
     return Cause(field, "FieldValueInvalid", f"Invalid value: {shown(value)}: {detail}")
 
 
 def wrong_type(field: str, value: Any, detail: str) -> Cause:
-    """Invalid value, with the reason that says its type is wrong."""
+    """Build a cause for a value of the wrong type."""
     return Cause(field, "FieldValueTypeInvalid", f"Invalid value: {shown(value)}: {detail}")
 
 
 def required(field: str, detail: str = "") -> Cause:
-    """Required value."""
     return Cause(field, "FieldValueRequired", "Required value" + (f": {detail}" if detail else ""))
 
 
 def forbidden(field: str, detail: str) -> Cause:
-    """Forbidden."""
     return Cause(field, "FieldValueForbidden", f"Forbidden: {detail}")
 
 
 def duplicate(field: str, value: Any) -> Cause:
-    """Duplicate value."""
     return Cause(field, "FieldValueDuplicate", f"Duplicate value: {shown(value)}")
 
 
 def unsupported(field: str, value: Any, allowed: Iterable[str]) -> Cause:
-    """Unsupported value; *allowed* in the order to be shown."""
+    """Build a cause for a value outside *allowed*, which is listed in the given order."""
     listed = ", ".join(_quoted(a) for a in allowed)
     return Cause(
         field, "FieldValueNotSupported", f"Unsupported value: {shown(value)}: supported values: {listed}"
@@ -47,17 +39,17 @@ def unsupported(field: str, value: Any, allowed: Iterable[str]) -> Cause:
 
 
 def too_long(field: str, most: int) -> Cause:
-    """Too long, in bytes."""
+    """Build a cause for a value longer than *most* bytes."""
     return Cause(field, "FieldValueTooLong", f"Too long: may not be more than {most} bytes")
 
 
 def too_many(field: str, actual: int, most: int) -> Cause:
-    """Too many items or properties."""
+    """Build a cause for too many items or properties."""
     return Cause(field, "FieldValueTooMany", f"Too many: {actual}: must have at most {most} items")
 
 
 def shown(value: Any) -> str:
-    """*value* as a message prints it: strings quoted, numbers plain, the rest in Go syntax."""
+    """Format a value for an error message: strings quoted, numbers bare, the rest in Go syntax."""
     if isinstance(value, str):
         return _quoted(value)
     if value is None:
@@ -66,7 +58,7 @@ def shown(value: Any) -> str:
 
 
 def in_go(value: Any) -> str:
-    """*value* in Go syntax, as %#v prints decoded JSON."""
+    """Format a JSON value like Go's `%#v`."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
@@ -82,7 +74,7 @@ def in_go(value: Any) -> str:
 
 
 def number(value: float) -> str:
-    """A number as Go's %v prints it: no trailing .0, exponents from 1e21."""
+    """Format a number like Go's `%v`: no trailing .0, and an exponent from 1e21."""
     if isinstance(value, int):
         return str(value)
     if value.is_integer() and abs(value) < 1e21:
@@ -95,7 +87,7 @@ def _quoted(text: str) -> str:
 
 
 def in_go_plain(value: Any) -> str:
-    """*value* as %v prints decoded JSON: `map[a:1 b:[x y]]`."""
+    """Format a JSON value like Go's `%v`, as in `map[a:1 b:[x y]]`."""
     if isinstance(value, dict):
         return "map[" + " ".join(f"{k}:{in_go_plain(v)}" for k, v in sorted(value.items())) + "]"
     if isinstance(value, list):

@@ -1,8 +1,7 @@
-"""The one door to CEL: compiles an expression, evaluates it, gives errors in Kubernetes' words.
+"""Compile and evaluate CEL expressions, translating errors to Kubernetes' messages.
 
-The library is Google's own C++ implementation (cel-expr-python): it shares grammar, type checker and
-most error texts with the one inside the real server, costs a few milliseconds to import and a few
-microseconds an evaluation. It is imported when the first rule is compiled.
+The engine is cel-expr-python, Google's C++ implementation. It shares its grammar, type checker and most error
+messages with cel-go, and is imported when the first rule is compiled.
 """
 
 from __future__ import annotations
@@ -24,19 +23,19 @@ NO_OVERLOAD: Final = re.compile(r"^No matching overloads? found")
 
 
 class CelError(Exception):
-    """The expression does not compile, or its evaluation failed; the text is cel-go's."""
+    """A CEL compilation or evaluation error, with cel-go's message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Compiled:
-    """One expression. result: bool, string, dyn or another CEL type's name. tree: what it says."""
+    """A compiled expression with its result type name and syntax tree."""
 
     program: Any
     result: str
     tree: Node
 
     def evaluate(self, variables: Mapping[str, Any]) -> Any:
-        """The value as plain Python. Raises CelError."""
+        """Evaluate to a plain Python value. Raises CelError."""
         try:
             value = self.program.eval(data=dict(variables))
         except RuntimeError as error:
@@ -48,7 +47,7 @@ class Compiled:
 
 @lru_cache(maxsize=1024)
 def compiled(expression: str, self_type: str, old_type: str) -> Compiled:
-    """The expression over self and oldSelf, whose types are CEL signatures. Raises CelError."""
+    """Compile an expression given the CEL types of `self` and `oldSelf`. Raises CelError."""
     environment = _environment(self_type, old_type)
     try:
         program = environment.compile(expression)
@@ -58,7 +57,7 @@ def compiled(expression: str, self_type: str, old_type: str) -> Compiled:
     return Compiled(program, KINDS.get(name, name.lower()), read(program.serialize()))
 
 
-# What an expression may begin with, as the API server's parser lists it; cel-expr-python did until 0.1.3.
+# The tokens that cel-go lists in syntax errors. cel-expr-python stopped listing them after 0.1.3.
 _BEGINNINGS = (
     "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', "
     "NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}"
@@ -79,7 +78,7 @@ def _environment(self_type: str, old_type: str) -> Any:
 
 
 def signature(schema: Schema) -> str:
-    """The CEL type of a value; objects are maps of anything, their fields are checked in rules.py."""
+    """Return a schema's CEL type. Objects become maps, whose fields `cel_rule` checks."""
     if schema.int_or_string or schema.nullable:
         return "dyn"
     if schema.type == "array":

@@ -1,8 +1,10 @@
-"""The functions Kubernetes adds to CEL: lists, regular expressions, URLs, addresses, quantities.
+"""Kubernetes' CEL extensions for lists, regular expressions, URLs, IP addresses and quantities.
 
-A URL, an address, a network or a quantity is a map with one marked key inside: CEL dispatches on the
-kind of a value, and a map is a kind no other of these functions takes. Not here: indexOf and
-lastIndexOf of lists, since the strings extension holds their names.
+Opaque types are represented as single-key maps, which keeps overloads unambiguous. List indexOf and
+lastIndexOf are missing because the strings extension owns those names.
+
+A daemon of the previous release imports this module lazily, possibly after an in-place upgrade, so its path,
+`functions` and `patterns.compiled` must stay.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ Impl = Callable[..., Any]
 
 
 def functions(cel: Any) -> list[Any]:
-    """The declarations, for cel.NewEnv."""
+    """Build the function declarations for cel.NewEnv."""
     kinds = cel.Type
     text, truth, whole, dyn = kinds.STRING, kinds.BOOL, kinds.INT, kinds.DYN
     many, opaque = kinds.List(kinds.DYN), kinds.Map(kinds.STRING, kinds.DYN)

@@ -1,7 +1,7 @@
-"""Field names as CEL spells them, and values as CEL sees them.
+"""Convert field names and values for CEL.
 
-What is no CEL identifier is escaped (`a-b` is `a__dash__b`, `in` is `__in__`); what cannot be escaped
-cannot be named. A rule sees declared fields only, and of metadata the name alone.
+Names that are not CEL identifiers are escaped (`a-b` to `a__dash__b`, `in` to `__in__`) or else inaccessible.
+Rules see only declared fields, and only name and generateName in metadata.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ IDENTIFIER: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*", re.ASCII)
 
 
 def escape(name: str) -> str:
-    """*name* as an expression spells it; "" where it cannot be spelled."""
+    """Escape a field name for CEL, or return "" if that is impossible."""
     if name in RESERVED:
         return f"__{name}__"
     spelled = name.replace("__", "__underscores__")
@@ -33,7 +33,7 @@ def escape(name: str) -> str:
 
 
 def declared(schema: Schema, spelled: str) -> Schema | None:
-    """The field that an expression spells so, None where the schema declares none."""
+    """Look up a declared field by its escaped name."""
     direct = schema.properties.get(spelled)
     if direct is not None and escape(spelled) == spelled:
         return direct
@@ -41,7 +41,7 @@ def declared(schema: Schema, spelled: str) -> Schema | None:
 
 
 def visible(value: Any, schema: Schema, *, root: bool = False) -> Any:
-    """*value* as a rule sees it: declared fields only, names escaped."""
+    """Convert a value for CEL, dropping undeclared fields and escaping names."""
     if schema.int_or_string or value is None:
         return value
     if isinstance(value, list):
@@ -80,6 +80,6 @@ def _map(value: JSON, schema: Schema, *, root: bool) -> JSON:
 
 
 def _named(metadata: Any) -> JSON:
-    """All that a rule may know of metadata."""
+    """Keep only the metadata fields that rules may read."""
     given = metadata if isinstance(metadata, dict) else {}
     return {key: given[key] for key in ("name", "generateName") if key in given}

@@ -1,9 +1,7 @@
-"""One expression of a definition, checked against the schema it stands in and made ready to run.
+"""Type-check a CEL rule against its schema and compile it.
 
-CEL is given maps, so what the schema alone knows is done here: accesses to undeclared fields and
-comparisons of unlike scalars are refused as the real compiler refuses them; strings that stand for
-times become times; an optional oldSelf becomes CEL's optional. The latter two are edits of the text,
-at the places the compiled tree names.
+The engine sees only maps, so this module rejects undeclared fields and mismatched scalar comparisons. It also
+rewrites the source to convert time strings and to wrap an optional oldSelf.
 """
 
 from __future__ import annotations
@@ -32,9 +30,11 @@ COMPARED: Final = (*ORDERED, "_==_", "_!=_")
 
 @dataclass(frozen=True, slots=True)
 class Runnable:
-    """present, absent: the programs with and without an old value; the same where that is no matter.
+    """A compiled validation rule.
 
-    result: the type it gives. transition: whether it names oldSelf.
+    present, absent: the programs to run with and without an old value.
+    result: the result type.
+    transition: whether the rule references oldSelf.
     """
 
     present: Compiled
@@ -43,14 +43,13 @@ class Runnable:
     transition: bool
 
     def evaluate(self, this: Any, old: Any, *, existed: bool) -> Any:
-        """The value. Raises CelError."""
         program = self.present if existed else self.absent
         return program.evaluate({"self": this, "oldSelf": old})
 
 
 @lru_cache(maxsize=1024)
 def runnable(expression: str, schema: Schema, optional_old: bool) -> Runnable:
-    """The expression over values of *schema*. Raises CelError in the compiler's words."""
+    """Compile a rule for values of *schema*. Raises CelError."""
     self_type = signature(schema)
     old_type = "dyn" if optional_old else self_type
     plain = compiled(expression, self_type, old_type)
@@ -70,7 +69,7 @@ def runnable(expression: str, schema: Schema, optional_old: bool) -> Runnable:
 
 
 def complaints(node: Node, scope: Scope) -> Iterator[tuple[Node, str]]:
-    """What the schema has against an expression, innermost first."""
+    """Yield an expression's schema type errors, innermost first."""
     for part, inner in _below(node, scope):
         yield from complaints(part, inner)
     if node.kind == "select":
@@ -91,7 +90,7 @@ def complaints(node: Node, scope: Scope) -> Iterator[tuple[Node, str]]:
 
 
 def _below(node: Node, scope: Scope) -> Iterator[tuple[Node, Scope]]:
-    """(part, what its names stand for): a comprehension binds its variable for all but its range."""
+    """Yield each child node with its scope. A comprehension's variable is not bound in its range."""
     if node.kind != "comprehension" or not node.parts:
         yield from ((part, scope) for part in node.parts)
         return
@@ -102,7 +101,7 @@ def _below(node: Node, scope: Scope) -> Iterator[tuple[Node, Scope]]:
 
 
 def type_of(node: Node, scope: Scope) -> Schema | None:
-    """The schema of what *node* gives, None where it is not known."""
+    """Infer the schema of a node's value, or None if unknown."""
     if node.kind == "ident":
         return scope.get(node.name)
     if node.kind == "select" and not node.tests:
@@ -117,7 +116,7 @@ def type_of(node: Node, scope: Scope) -> Schema | None:
 
 
 def _scalar(node: Node, scope: Scope) -> str:
-    """The CEL type of a declared scalar or a literal, "" where it is none or not known."""
+    """Return the CEL type of a scalar field or literal, otherwise ""."""
     if node.kind == "literal":
         return node.name
     found = type_of(node, scope)
@@ -136,7 +135,7 @@ def _comparable(operator: str, kinds: list[str]) -> bool:
 
 
 def _times(node: Node, scope: Scope, expression: str) -> Iterator[Edit]:
-    """An edit for every value that stands for a time."""
+    """Yield the source edits that convert date, date-time and duration strings."""
     for part, inner in _below(node, scope):
         yield from _times(part, inner, expression)
     found = type_of(node, scope)
@@ -159,14 +158,14 @@ def _ident(node: Node, text: str) -> Edit:
 
 
 def _edited(expression: str, edits: list[Edit]) -> str:
-    """*expression* with each edit's text round what stands there, last first."""
+    """Wrap each edited span in its template, working from right to left."""
     for start, end, text in sorted(set(edits), reverse=True):
         expression = expression[:start] + text.format(expression[start:end]) + expression[end:]
     return expression
 
 
 def _placed(expression: str, at: int, told: str) -> str:
-    """*told* with the line and the mark under the place, as the compiler prints it."""
+    """Format an error with its source line and a caret, like cel-go."""
     before = expression[:at]
     line, column = before.count("\n") + 1, at - (before.rfind("\n") + 1)
     text = expression.split("\n")[line - 1]

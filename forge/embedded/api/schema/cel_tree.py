@@ -1,7 +1,6 @@
-"""What a compiled CEL expression says, read out of its serialised form.
+"""Decode the syntax tree of a compiled CEL expression from its cel.expr.CheckedExpr protobuf.
 
-Only what the checks need: names, field accesses with their places, calls, and comprehensions with the
-variable they bind. Messages: cel.expr.CheckedExpr and Expr of the CEL specification.
+Only the parts needed for type checking are kept.
 """
 
 from __future__ import annotations
@@ -21,11 +20,13 @@ LITERALS: Final = {2: "bool", 3: "int", 4: "uint", 5: "double", 6: "string", 7: 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One expression. kind: ident, select, call, list, struct, comprehension, literal.
+    """A CEL syntax tree node.
 
-    name: of the variable, field, function or loop variable; the type of a literal.
-    parts: operands, arguments; of a comprehension the range first.
-    tests: a select that only asks whether the field is there. at: offset in the source, -1 unknown.
+    kind: ident, select, call, list, struct, comprehension or literal.
+    name: the variable, field, function or loop variable, or a literal's type.
+    parts: the children; a comprehension's range comes first.
+    tests: whether a select is a `has()` test.
+    at: the source offset, or -1.
     """
 
     kind: str
@@ -35,18 +36,17 @@ class Node:
     at: int = -1
 
     def walk(self) -> Iterator[Node]:
-        """This node and everything below it."""
         yield self
         for part in self.parts:
             yield from part.walk()
 
     def mentions(self, name: str) -> bool:
-        """Whether the variable *name* stands anywhere in it."""
+        """Return whether the expression references the variable *name*."""
         return any(node.kind == "ident" and node.name == name for node in self.walk())
 
 
 def read(serialized: bytes) -> Node:
-    """The tree of `Expression.serialize()`."""
+    """Decode the output of `Expression.serialize()`."""
     checked = fields(_bytes(fields(serialized).get(ANY_VALUE)))
     source = fields(_bytes(checked.get(SOURCE)))
     places = {}

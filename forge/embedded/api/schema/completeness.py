@@ -1,7 +1,7 @@
-"""Whether a well-formed schema is structural, its defaults fit and its rules compile.
+"""The second pass of CRD schema validation: structural rules, defaults and CEL compilation.
 
-The second round of refusals. Structural: every level says its type, and junctors only restrict what is
-declared outside of them.
+A schema is structural if every level has a type, and allOf, anyOf, oneOf and not only constrain fields
+declared outside them.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ OUTSIDE_ONLY: Final = (
 
 
 def check(root: Level, schema: Schema, path: str) -> list[Cause]:
-    """Every violation, structure first."""
+    """Return all errors, structural ones first."""
     causes = list(_structure(root, path, ""))
     if not causes:
         causes = list(_defaults(schema, path, root=True))
@@ -69,7 +69,7 @@ def _typed(level: Level, path: str, missing: str) -> Iterator[Cause]:
 
 
 def _common(properties: Level, path: str) -> Iterator[Cause]:
-    """What a schema may say of the fields that every object has."""
+    """Validate a schema's declarations of apiVersion, kind and metadata."""
     for name, text in (("apiVersion", "string"), ("kind", "string"), ("metadata", "object")):
         given = properties.get(name)
         if given is not None and given.get("type") not in (None, text):
@@ -113,7 +113,7 @@ def _branch(branch: Level, outside: Level, path: str) -> Iterator[Cause]:
 
 
 def _outer(path: str) -> str:
-    """The level a junctor stands in."""
+    """Return the path of the schema that contains an allOf, anyOf, oneOf or not."""
     return path.rpartition(".")[0] if path.endswith(("]", ".not")) else path
 
 

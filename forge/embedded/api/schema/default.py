@@ -1,9 +1,7 @@
-"""Fills in the defaults a schema gives, and drops nulls it does not allow.
+"""Apply schema defaults and drop nulls from non-nullable fields.
 
-A null is dropped as a document is decoded, so not in what server-side apply has put together.
-
-A default fills a missing field and replaces a null of a field that is not nullable; inside a default
-further defaults apply. Defaults never make a parent: `spec` with defaults below is not created.
+A default fills a missing field or replaces a disallowed null, and is itself defaulted. Nested defaults never
+create their parent. Nulls are dropped when decoding, but not from the result of a server-side apply.
 """
 
 from __future__ import annotations
@@ -13,11 +11,11 @@ from typing import Any, Final
 
 from forge.embedded.api.schema.model import ABSENT, JSON, Schema
 
-LARGEST: Final = 2**63  # what is beyond stays a float, as Go's decoder leaves it
+LARGEST: Final = 2**63  # larger numbers stay floats, as in Go's decoder
 
 
 def default(obj: JSON, schema: Schema, *, drop_nulls: bool = True) -> JSON:
-    """*obj* with its defaults; numbers that are whole become integers, as the store keeps them."""
+    """Return *obj* with defaults applied and whole floats in integer fields converted to int."""
     filled: JSON = _value(obj, schema, drop_nulls)
     return filled
 
@@ -34,7 +32,7 @@ def _value(value: Any, schema: Schema, drop_nulls: bool) -> Any:
 
 
 def _nulled(value: Any, schema: Schema) -> Any:
-    """A null inside a list or map: its default, where it has one and may not be null."""
+    """Replace a disallowed null with its default, if there is one."""
     if value is None and not schema.nullable and schema.default is not ABSENT:
         return copy.deepcopy(schema.default)
     return value
@@ -64,5 +62,5 @@ def _map(value: JSON, schema: Schema, drop_nulls: bool) -> JSON:
 
 
 def _drops_null(schema: Schema) -> bool:
-    """Nulls stay where anything goes: in unknown fields that are preserved as they are."""
+    """Return False for untyped fields that preserve unknown content, where nulls are kept."""
     return not (schema.preserve and not schema.type)

@@ -1,4 +1,4 @@
-"""Where a value stands, as messages spell it: `spec.ports[0].name`."""
+"""Field paths for validation messages, such as `spec.ports[0].name`."""
 
 from __future__ import annotations
 
@@ -10,10 +10,7 @@ NIL: Final = "<nil>"
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a value stands. name: as messages spell it, "" at the root. base: put before the field.
-
-    A default is judged by itself: its name is "", its base the path of the default.
-    """
+    """A path from the validated root. When validating a default, `base` is its path in the CRD."""
 
     name: str = ""
     base: str = ""

@@ -1,4 +1,4 @@
-"""The string formats that a schema may ask for; an unknown format asks for nothing."""
+"""Validators for OpenAPI string formats. Unknown formats accept every value."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ EMAIL: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~.-]+@[A-Za-z0-9](?:[A-Za
 HOSTNAME: Final = re.compile(
     r"(?=.{1,255}$)[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?(?:\.[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*\.?"
 )
-# As Go's net.ParseMAC: 6, 8 or 20 octets with colons or dashes, or pairs of them with dots.
+# Like Go's net.ParseMAC: 6, 8 or 20 octets joined by colons or dashes, or dotted octet pairs.
 MAC: Final = re.compile(
     r"[0-9A-Fa-f]{2}([:-])(?:[0-9A-Fa-f]{2}\1){4}(?:(?:[0-9A-Fa-f]{2}\1){2}(?:(?:[0-9A-Fa-f]{2}\1){12})?)?"
     r"[0-9A-Fa-f]{2}|[0-9A-Fa-f]{4}(?:\.[0-9A-Fa-f]{4}){2}(?:\.[0-9A-Fa-f]{4})?"
@@ -36,7 +36,7 @@ SSN: Final = re.compile(r"\d{3}[- ]?\d{2}[- ]?\d{4}", re.ASCII)
 
 
 def fits(text: str, name: str) -> bool:
-    """Whether *text* has the format *name*."""
+    """Return whether *text* is valid for the format *name*."""
     check = FORMATS.get(name)
     return check is None or check(text)
 
@@ -91,7 +91,7 @@ def _digits(text: str) -> list[int]:
 
 
 def _card(text: str) -> bool:
-    """Luhn's check."""
+    """Validate a card number's length and Luhn checksum."""
     digits = _digits(text)
     doubled = [d * 2 - 9 * (d > 4) if i % 2 else d for i, d in enumerate(reversed(digits))]
     return 13 <= len(digits) <= 19 and sum(doubled) % 10 == 0

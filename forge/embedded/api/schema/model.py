@@ -1,8 +1,6 @@
-"""The one shape in which every part of the API knows a type: Schema.
+"""The Schema model shared by pruning, defaulting, validation, server-side apply and strategic merge.
 
-A custom resource's comes out of its definition (structural.py), a built-in's out of the packaged
-data (openapi/builtin.py). Pruning, defaults, validation, server-side apply and strategic merge all
-read the same value, so a rule about lists is written once and holds for both.
+`structural` builds it from a CRD, and `openapi.builtin` from the packaged definitions.
 """
 
 from __future__ import annotations
@@ -15,7 +13,7 @@ JSON = dict[str, Any]
 
 
 class _Absent:
-    """The one value that no JSON document can hold."""
+    """A sentinel for a missing value, distinct from JSON null."""
 
     def __repr__(self) -> str:
         return "ABSENT"
@@ -26,11 +24,10 @@ ABSENT: Final = _Absent()
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One entry of x-kubernetes-validations.
+    """An x-kubernetes-validations entry.
 
-    rule, message, message_expression: the texts as given, "" where absent. reason: FieldValueInvalid
-    unless said. field_path: relative to the value, "" for the value itself. optional_old: whether
-    oldSelf is optional and the rule runs on creation too.
+    `field_path` is relative to the validated value. With `optional_old`, oldSelf is optional and the rule
+    also runs on create.
     """
 
     rule: str
@@ -43,16 +40,16 @@ class Rule:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Schema:
-    """One type.
+    """The schema of one value.
 
-    type: object, array, string, integer, number, boolean, or "" for anything.
-    properties: by name. additional: the values of a map's other keys; None where it has none.
-    items: of an array. default: ABSENT where it has none.
-    preserve: keeps unknown fields. int_or_string: either of both. embedded: a whole object inside.
-    list_type: atomic, set or map, with list_keys. map_type: granular or atomic.
-    merge: strategic merge of this list or map, with merge_key; retain: its $retainKeys.
-    omit: leaves an empty value out, as Go's omitempty. go: the Go type, for messages; "" if custom.
-    raw: the OpenAPI it was read from, for the validations that are only compared, never walked.
+    type: an OpenAPI type, or "" for any.
+    additional: the schema of additionalProperties.
+    default: ABSENT if there is none.
+    preserve, int_or_string, embedded, list_type, list_keys, map_type: the x-kubernetes-* extensions.
+    merge, merge_key, retain: the strategic merge patch strategy.
+    omit: Go's omitempty.
+    go: the Go type name for messages; empty for custom resources.
+    raw: the source OpenAPI, used for value validations.
     """
 
     type: str = ""
@@ -77,23 +74,23 @@ class Schema:
 
     @property
     def list_atomic(self) -> bool:
-        """Whether an array is replaced as a whole; a list that says nothing is."""
+        """Whether the list is replaced as a whole, which is the default."""
         return self.list_type not in ("set", "map")
 
     def child(self, key: str) -> Schema | None:
-        """The type of *key*'s value, None where the schema knows no such key."""
+        """Return the schema of the property *key*, or None if it is undeclared."""
         found = self.properties.get(key)
         return self.additional if found is None else found
 
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """One violation, as it stands in a Status. field: the path. reason: FieldValue..."""
+    """A validation error in a Status: a field path, a FieldValue* reason and a message."""
 
     field: str
     reason: str
     message: str
 
     def as_json(self) -> JSON:
-        """The entry of details.causes."""
+        """Build the `details.causes` entry."""
         return {"reason": self.reason, "message": self.message, "field": self.field}

@@ -1,7 +1,6 @@
-"""The OpenAPI v3 validations of one value, with the messages and order of the real server.
+"""OpenAPI v3 value validation, with kube-apiserver's messages and order.
 
-Each check yields causes; junctors (allOf, anyOf, oneOf, not) run the whole of it again on their
-branches and keep the errors of the branch that matched most, as the real server does.
+When anyOf or oneOf fails, the errors of the closest branch are reported.
 """
 
 from __future__ import annotations
@@ -22,19 +21,18 @@ Level = Mapping[str, Any]
 
 @dataclass(slots=True)
 class Result:
-    """Causes found, and how many checks were made: it decides which branch came closest."""
+    """Validation errors, and the number of checks run, which ranks anyOf and oneOf branches."""
 
     causes: list[Cause] = field(default_factory=list)
     checks: int = 0
 
     def take(self, other: Result) -> None:
-        """Adds *other*."""
         self.causes += other.causes
         self.checks += other.checks
 
 
 def check(value: Any, level: Level, place: Place, old: Any = ABSENT) -> Result:
-    """Everything *level* has against *value*; nothing where it is what it was (*old*)."""
+    """Validate *value* against *level*. A value equal to *old* always passes (ratcheting)."""
     if old is not ABSENT and same(value, old):
         return Result(checks=1)
     result = Result(checks=1)
@@ -76,7 +74,7 @@ def _array(value: list[Any], level: Level, place: Place, old: Any) -> Result:
 
 
 def _correlated(value: list[Any], level: Level, old: Any) -> list[Any]:
-    """What each item was before, by the keys of a list map; ABSENT where nobody can say."""
+    """Find each item's old value by its list-map keys, or ABSENT if it has none."""
     keys = level.get("x-kubernetes-list-map-keys") or ()
     if level.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
         return [ABSENT] * len(value)
@@ -129,7 +127,7 @@ def _complaint(place: Place, detail: str) -> Cause:
 
 
 def _closest(branches: list[Result]) -> Result:
-    """The first of the failed branches with the most checks."""
+    """Return the first failed branch that ran the most checks."""
     failed = [b for b in branches if b.causes]
     return max(failed, key=lambda b: b.checks) if failed else Result()
 

@@ -1,7 +1,6 @@
-"""Regular expressions as the real server reads them (Go's RE2), on Python's engine.
+"""Emulate Go's RE2 regular expressions on Python's engine.
 
-RE2 never backtracks and knows no look-around; Python does both. So a pattern is checked for what RE2
-refuses before it is compiled, and the few spellings that differ are translated.
+Look-around and backreferences are rejected as in RE2, and syntax that differs is translated.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ BACKREFERENCE: Final = re.compile(r"(?<!\\)(?:\\\\)*\\[1-9]")
 
 @lru_cache(maxsize=2048)
 def compiled(pattern: str) -> re.Pattern[str] | None:
-    """The pattern, to be searched; None where neither RE2 nor Python takes it."""
+    """Compile an RE2 pattern, or return None if it is invalid."""
     try:
         return re.compile(_translated(pattern), re.ASCII)
     except (re.error, KeyError, OverflowError, RecursionError):
@@ -30,7 +29,7 @@ def compiled(pattern: str) -> re.Pattern[str] | None:
 
 
 def complaint(pattern: str) -> str:
-    """What Go says against *pattern*, or "" where it compiles."""
+    """Return Go's error message for an invalid pattern, or ""."""
     if found := REFUSED.search(pattern):
         return f"error parsing regexp: invalid or unsupported Perl syntax: `{found.group()}`"
     if found := BACKREFERENCE.search(pattern):
@@ -47,10 +46,9 @@ def complaint(pattern: str) -> str:
 
 
 def _translated(pattern: str) -> str:
-    """*pattern* in Python's spelling. Raises re.error for what only Python would take.
+    """Translate RE2 syntax to Python's. Raises re.error for Python-only syntax.
 
-    Go's \\z is Python's \\Z; Go's $ without (?m) matches at the very end only; inside brackets Go knows
-    [:alpha:] and no set operations.
+    The differences are end-of-text anchors, POSIX classes such as [:alpha:], and set operators.
     """
     out: list[str] = []
     at, before, in_class = 0, "", False
@@ -73,7 +71,7 @@ def _translated(pattern: str) -> str:
 
 
 def _in_brackets(piece: str, before: str) -> str:
-    """One piece of a set: what Python reserves for set operations is escaped."""
+    """Escape characters that Python reserves for set operations in a character class."""
     return f"\\{piece}" if piece == "[" or (piece == before and piece in "&~|-") else piece
 
 

@@ -1,7 +1,6 @@
-"""Drops what a schema does not know, and names it.
+"""Prune fields that a schema does not declare, and report their paths for field validation.
 
-The names are what strict field validation refuses and a Warning header says. A field whose null the
-schema does not allow is dropped with the defaults (default.py), not here.
+Disallowed nulls are dropped in `default`.
 """
 
 from __future__ import annotations
@@ -12,12 +11,12 @@ from forge.embedded.api.schema.model import JSON, Schema
 
 
 def prune(obj: JSON, schema: Schema) -> tuple[JSON, list[str]]:
-    """(*obj* without unknown fields, their paths in document order, sorted within a level)."""
+    """Return *obj* without unknown fields, and their paths, sorted within each level."""
     return prune_value(obj, schema)
 
 
 def prune_value(value: Any, schema: Schema) -> tuple[Any, list[str]]:
-    """The same for any value: a default, say."""
+    """Prune any JSON value, such as a default."""
     unknown: list[str] = []
     pruned = _value(value, schema, "", unknown)
     return pruned, unknown

@@ -1,7 +1,7 @@
-"""x-kubernetes-validations: compiled with the definition, run on every write.
+"""Run and validate x-kubernetes-validations (CEL) rules.
 
-A rule sees its value as `self`, and as `oldSelf` what was there before; a rule that names oldSelf runs
-on updates only. What a value that an update leaves alone has against a rule is let through.
+A rule that references `oldSelf` runs only on update. Other rules are skipped for values that an update leaves
+unchanged (ratcheting).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ FIELD_PATH: Final = re.compile(r"\.([A-Za-z_][\w-]*)|\['([^']*)'\]|\[(\d+)\]")
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """A value and what it was, as rules see them. existed: whether it was there before."""
+    """The values of `self` and `oldSelf`, and whether an old value exists."""
 
     this: Any
     old: Any
@@ -32,7 +32,7 @@ class Seen:
 
 
 def run_rules(obj: JSON, schema: Schema, old: JSON | None) -> Iterator[Cause]:
-    """What the rules have against *obj*, outermost first. old: None on creation."""
+    """Yield rule violations, outermost first. *old* is None on create."""
     yield from _run(obj, schema, Place(), ABSENT if old is None else old, root=True)
 
 
@@ -75,7 +75,7 @@ def _at(value: Any, schema: Schema, place: Place, old: Any, *, root: bool) -> It
         try:
             program = runnable(rule.rule, schema, rule.optional_old)
         except CelError as error:
-            # A definition stored by another release may hold what this one cannot compile.
+            # A CRD stored by another installation may have rules that this one cannot compile.
             yield invalid(place.field, schema.type, _failed(str(error), rule))
             continue
         if program.transition and not seen.existed and not rule.optional_old:
@@ -95,7 +95,7 @@ def _cause(reason: str, field: str, kind: str, told: str) -> Cause:
 
 
 def _judge(rule: Rule, program: Runnable, seen: Seen, schema: Schema) -> str:
-    """Why the rule does not hold, "" where it does."""
+    """Return the rule's failure message, or "" if it passes."""
     try:
         if program.evaluate(seen.this, seen.old, existed=seen.existed) is True:
             return ""
@@ -105,7 +105,7 @@ def _judge(rule: Rule, program: Runnable, seen: Seen, schema: Schema) -> str:
 
 
 def _expressed(rule: Rule, seen: Seen, schema: Schema) -> str:
-    """What messageExpression gives, "" where there is none or it gives nothing fit to print."""
+    """Evaluate messageExpression. Returns "" if it is missing, fails or is not a single line."""
     if not rule.message_expression:
         return ""
     try:
@@ -137,9 +137,9 @@ def _pointed(place: Place, path: str) -> str:
 
 
 def rule_complaints(schema: Schema, path: str, within: str = "") -> Iterator[Cause]:
-    """What is wrong with the rules at *path* in a definition: they must compile, to a bool.
+    """Check that the rules at *path* in a CRD compile to booleans.
 
-    within: the list whose items cannot be told from those before an update; "" where all can.
+    *within* is the enclosing list, if any, whose items cannot be correlated with their old values.
     """
     for index, rule in enumerate(schema.rules):
         where = f"{path}.x-kubernetes-validations[{index}]"
@@ -177,7 +177,7 @@ def _uncompiled(rule: Rule, expression: str, result: str, schema: Schema) -> str
 
 
 def _in_go(rule: Rule) -> str:
-    """The rule as Go prints the struct it is read into."""
+    """Format a rule like Go's `%#v`."""
 
     def text(value: str) -> str:
         import json

@@ -1,4 +1,4 @@
-"""The OpenAPI v3 validations that need only the value itself: type, enum, texts and numbers."""
+"""OpenAPI v3 validation of types, enums, strings and numbers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Level = Mapping[str, Any]
 
 
 def type_of(value: Any) -> str:
-    """JSON's name for the type of *value*, integers told apart."""
+    """Return a value's OpenAPI type name."""
     if value is None:
         return "null"
     if isinstance(value, bool):
@@ -55,7 +55,7 @@ def _json(value: Any) -> str:
 
 
 def string_causes(value: str, level: Level, place: Place) -> Iterator[Cause]:
-    """The first of length, pattern; then the format."""
+    """Yield the first length or pattern error, then any format error."""
     wrong = _length(value, level, place) or _pattern(value, level, place)
     if wrong:
         yield wrong
@@ -102,7 +102,7 @@ def number_causes(value: float, level: Level, place: Place) -> Iterator[Cause]:
 
 def _multiple(value: float, step: float, place: Place) -> Iterator[Cause]:
     if isinstance(value, int) and int(step) <= 0:
-        # An integer is compared with the step cut down to an integer: 0.5 becomes 0.
+        # kube-apiserver truncates the factor for integer values, so 0.5 becomes 0.
         detail = f"factor MultipleOf declared for {place.name} must be positive: {int(step)}"
         yield invalid(place.field, int(step), detail)
         return

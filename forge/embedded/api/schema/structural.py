@@ -1,8 +1,7 @@
-"""Reads the OpenAPI schema of a custom resource's version into a Schema, or says why it cannot.
+"""Parse and validate a CRD version's OpenAPI schema.
 
-Refusals come in two rounds, as the real server makes them: first what each level may not hold
-(wellformed.py), then, if that was right, whether the whole is structural, its defaults fit and its
-rules compile (completeness.py).
+Like kube-apiserver, it validates in two passes: `wellformed` checks each level, and if that passes,
+`completeness` checks the whole.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ ROOT = "spec.validation.openAPIV3Schema"
 
 
 class SchemaInvalid(Exception):
-    """The schema cannot be served. causes: every violation, in the real server's order."""
+    """An invalid CRD schema. `causes` are in kube-apiserver's order."""
 
     def __init__(self, causes: list[Cause]) -> None:
         super().__init__("; ".join(f"{c.field}: {c.message}" for c in causes))
@@ -26,10 +25,9 @@ class SchemaInvalid(Exception):
 
 
 def parse(openapi: Mapping[str, Any], *, path: str = ROOT) -> Schema:
-    """The Schema of a custom resource, its apiVersion, kind and metadata included.
+    """Validate and parse a CRD schema, adding apiVersion, kind and metadata.
 
-    path: how the messages name the schema's place in the definition.
-    Raises SchemaInvalid, with every cause, where the definition must be refused.
+    *path* prefixes the field paths in errors. Raises SchemaInvalid.
     """
     causes = wellformed.check(openapi, path)
     if causes:
@@ -42,12 +40,12 @@ def parse(openapi: Mapping[str, Any], *, path: str = ROOT) -> Schema:
 
 
 def read_root(openapi: Mapping[str, Any]) -> Schema:
-    """The Schema of a definition known to be good (one that is stored already)."""
+    """Parse a stored CRD's schema without validating it."""
     return _embed(read(openapi))
 
 
 def read(openapi: Mapping[str, Any]) -> Schema:
-    """One level and everything below it; unknown keys are ignored."""
+    """Parse a schema recursively, ignoring unknown keywords."""
     additional = openapi.get("additionalProperties")
     items = openapi.get("items")
     embedded = openapi.get("x-kubernetes-embedded-resource") is True
@@ -88,7 +86,7 @@ def _rule(given: JSON) -> Rule:
 
 
 def _embed(schema: Schema) -> Schema:
-    """*schema* with what every object has; metadata keeps its own shape whatever was written."""
+    """Add apiVersion, kind and ObjectMeta to *schema*, overriding its own declarations."""
     from dataclasses import replace
 
     text = Schema(type="string")

@@ -1,8 +1,7 @@
-"""Judges a custom resource against its schema.
+"""Validate a custom resource against its schema.
 
-Four rounds, as the real server: OpenAPI validations, embedded resources, list sets and maps, then the
-rules (CEL), which are not run where an earlier error makes them meaningless. Values an update leaves
-alone are not judged again ("ratcheting").
+The passes follow kube-apiserver: OpenAPI, embedded resources, list uniqueness, then CEL rules unless an
+earlier error blocks them. Values that an update leaves unchanged are not revalidated (ratcheting).
 """
 
 from __future__ import annotations
@@ -32,10 +31,7 @@ UNCHECKED: Final = (
 
 
 def validate(obj: JSON, schema: Schema, old: JSON | None = None) -> list[Cause]:
-    """Every violation of *obj*, pruned and defaulted, in order. old: what it replaces, None on creation.
-
-    Metadata is not judged here: its rules are the same for every kind.
-    """
+    """Validate a pruned and defaulted object, except for its metadata. *old* is None on create."""
     place = Place()
     causes = check(obj, schema.raw, place, ABSENT if old is None else old).causes
     causes += _walk(obj, schema, place, _embedded, root=True)
@@ -46,7 +42,7 @@ def validate(obj: JSON, schema: Schema, old: JSON | None = None) -> list[Cause]:
 
 
 def validate_default(value: Any, schema: Schema, path: str) -> list[Cause]:
-    """Every violation of a default, which stands at *path* in the definition."""
+    """Validate the default value at *path* in a CRD."""
     place = Place("", path)
     causes = check(value, schema.raw, place).causes
     causes += _walk(value, schema, place, _embedded)
@@ -61,7 +57,7 @@ def _has_rules(schema: Schema) -> bool:
 
 
 def _walk(value: Any, schema: Schema, place: Place, judge: Any, *, root: bool = False) -> Iterator[Cause]:
-    """*judge* at every level of *value*, outermost first."""
+    """Call *validator* at every level of *value*, outermost first."""
     if not root:
         yield from judge(value, schema, place)
     if isinstance(value, list) and schema.items is not None:

@@ -1,8 +1,4 @@
-"""What no level of a custom resource's schema may hold, whatever stands around it.
-
-The first round of refusals: forbidden keywords, list and map types that do not fit, patterns that do
-not compile. Every violation is named, by its path.
-"""
+"""The first pass of CRD schema validation: forbidden keywords, list and map types, and patterns."""
 
 from __future__ import annotations
 
@@ -29,7 +25,7 @@ Level = Mapping[str, Any]
 
 
 def check(root: Level, path: str) -> list[Cause]:
-    """Every violation of *root*, which stands at *path* in the definition."""
+    """Return all errors in *root*, the schema at *path* in the CRD."""
     causes = list(_root(root, path))
     return causes or list(_walk(root, path))
 
@@ -53,7 +49,7 @@ def _walk(level: Level, path: str) -> Iterator[Cause]:
 
 
 def below(level: Level, path: str) -> Iterator[tuple[str, Level]]:
-    """(path, schema) of everything directly under *level*, junctors included."""
+    """Yield the path and schema of each direct subschema, including allOf, anyOf, oneOf and not."""
     if isinstance(level.get("additionalProperties"), Mapping):
         yield f"{path}.additionalProperties", level["additionalProperties"]
     for name, sub in (level.get("properties") or {}).items():

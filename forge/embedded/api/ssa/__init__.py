@@ -1,9 +1,5 @@
-"""Server-side apply: who owns which field, what an apply changes, and when two managers conflict.
+"""Server-side apply: field ownership, merging and conflicts.
 
-    fieldset   sets of paths, FieldsV1      compare   what changed        typed   what an object names
-    managed    managedFields                merge     puts in, takes out  apply   all of it together
-
-Where the answers differ from the real server's: fields owned in another version of the kind are taken
-as they are, since conversion changes nothing but the version; the causes of a conflict come in the
-order of managers, which the server leaves to chance.
+Differences from kube-apiserver: fields owned under another API version are not converted, because conversion
+changes only apiVersion here, and conflicts are sorted by manager.
 """

@@ -1,10 +1,10 @@
-"""Server-side apply, and the bookkeeping of every other write.
+"""Server-side apply, and managedFields tracking for other writes.
 
-apply: what the applied object names is put into the live one and owned by its manager; what it named
-before and names no more goes, unless somebody else owns it; a field of another manager with another
-value is a conflict, unless forced. track_update: a plain write owns what it changed.
+An apply owns the fields that it sets. Fields that it stops setting are removed unless another manager owns
+them. Changing another manager's field is a conflict unless forced. Any other write owns the fields that it
+changes.
 
-Source of the rules: Kubernetes' structured merge-diff, and the recorded answers.
+The rules follow Kubernetes' structured-merge-diff and recorded kube-apiserver responses.
 """
 
 from __future__ import annotations
@@ -32,10 +32,7 @@ CURRENT: Final = Ident("current-operation", UPDATE, "")
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """How a write is booked.
-
-    now: RFC 3339. reset: the fields this write does not take (reset.py).
-    """
+    """The manager and context of a write. `now` is RFC 3339; `reset` holds the fields that it ignores."""
 
     manager: str
     schema: Schema
@@ -46,14 +43,14 @@ class Write:
 
     @property
     def at(self) -> str:
-        """The time of this write's entry: the server gives those of the scale subresource none."""
+        """The managedFields timestamp, which kube-apiserver omits for the scale subresource."""
         return "" if self.subresource == "scale" else self.now
 
 
 def apply(live: JSON | None, applied: JSON, write: Write, *, force: bool = False) -> Applied | Conflicts:
-    """*applied* put into *live* (None where nothing exists), neither changed.
+    """Merge *applied* into *live* (None on create) without modifying either.
 
-    Raises ApplyRejected where the applied object does not fit its type, or is nested too deeply.
+    Raises ApplyRejected for a schema mismatch or excessive nesting.
     """
     try:
         return _decide(live, applied, write, force=force)
@@ -99,7 +96,7 @@ def _apply(
 
 
 def _drop(merged: JSON, last: FieldSet, managers: Managers, schema: Schema) -> JSON:
-    """*merged* without what was applied before and is owned by nobody now."""
+    """Remove previously applied fields that no manager owns any more."""
     last = with_named_parents(last, schema)
     pruned: JSON = remove(merged, last, schema)
     everything = with_named_parents(fields(merged, schema), schema)
@@ -108,13 +105,13 @@ def _drop(merged: JSON, last: FieldSet, managers: Managers, schema: Schema) -> J
         remaining = remaining.union(with_named_parents(held.fields, schema))
     pruned = remove(merged, everything.difference(remaining), schema)
     left = with_named_parents(fields(pruned, schema), schema)
-    # Whatever hung below a removed field and was never named by this manager stays.
+    # Keep children of a removed field that this manager never set.
     kept: JSON = remove(merged, everything.difference(left).intersection(last), schema)
     return kept
 
 
 def _settle(managers: Managers, me: Ident, changed: Difference, *, force: bool) -> Managers | Conflicts:
-    """The managers after *changed*: others lose what was changed or removed; Conflicts unless forced."""
+    """Take changed and removed fields from other managers, or return the conflicts unless forced."""
     touched = changed.modified.union(changed.added)
     kept: Managers = {}
     found: list[Conflict] = []
@@ -131,7 +128,7 @@ def _settle(managers: Managers, me: Ident, changed: Difference, *, force: bool) 
 
 
 def _before_first(before: JSON, write: Write) -> Managers:
-    """Who owns an object that was not tracked so far."""
+    """Assign an untracked object's fields to the `before-first-apply` manager."""
     first = replace(write, manager=BEFORE_FIRST, reset=FieldSet())
     return _track({}, _without_managed(before), {}, first)
 
@@ -149,7 +146,7 @@ def _finished(before: JSON, config: JSON, outcome: tuple[JSON, Managers], write:
 def _retry_over_last_applied(
     before: JSON, config: JSON, managers: Managers, write: Write, found: Conflicts
 ) -> tuple[JSON, Managers] | Conflicts:
-    """kubectl's own client-side apply is no stranger: what its annotation names may be taken over."""
+    """Let kubectl take over the fields in its client-side last-applied annotation without a conflict."""
     allowed = last_applied.named(before, write.schema)
     left = tuple(c for c in found.conflicts if c.path not in allowed)
     if left:
@@ -160,12 +157,10 @@ def _retry_over_last_applied(
 def track_update(
     old: JSON | None, new: JSON, write: Write, *, blank: JSON | None = None
 ) -> list[dict[str, Any]]:
-    """metadata.managedFields of *new* after a plain write over *old* (None where it creates).
+    """Compute managedFields for a non-apply write. *old* is None on create, when *blank* is the baseline.
 
-    blank: what a created object is compared with, the empty structs of a built-in kind.
-
-    Entries in the request itself replace the stored ones on the main resource; one empty entry
-    switches tracking off, until the next apply.
+    On the main resource, entries in the request replace the stored ones, and a single empty entry disables
+    tracking until the next apply.
     """
     before, sent = old or blank or {}, _entries(new)
     managers = managed.decode(_entries(before)) or {}
@@ -178,7 +173,7 @@ def track_update(
     try:
         return _entries_after(before, new, managers, write)
     except RecursionError:
-        # Nested too deeply to be compared; what the server cannot track it stores untracked too.
+        # Too deep to compare. kube-apiserver also stores an object untracked if tracking fails.
         return []
 
 
@@ -198,7 +193,7 @@ def _reconciled(managers: Managers, schema: Schema) -> Managers:
 def _track(before: JSON, after: JSON, managers: Managers, write: Write) -> Managers:
     changed = compare(before, after, write.schema).without(write.reset)
     settled = _settle(managers, CURRENT, changed, force=True)
-    assert not isinstance(settled, Conflicts)  # noqa: S101 - forced
+    assert not isinstance(settled, Conflicts)  # noqa: S101 - a forced write cannot conflict
     kept = managed.pruned(settled)
     took = managed.owned(changed.modified.union(changed.added))
     if took:

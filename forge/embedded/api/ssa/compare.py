@@ -1,4 +1,4 @@
-"""What differs between two states of an object: fields added, removed, modified."""
+"""Compute the fields added, removed and modified between two versions of an object."""
 
 from __future__ import annotations
 
@@ -12,8 +12,6 @@ from forge.embedded.api.ssa.shapes import Shape, as_list, as_map, child, item_ty
 
 @dataclass(slots=True)
 class Difference:
-    """Fields by what became of them."""
-
     added: FieldSet = field(default_factory=FieldSet)
     removed: FieldSet = field(default_factory=FieldSet)
     modified: FieldSet = field(default_factory=FieldSet)
@@ -22,14 +20,13 @@ class Difference:
         return bool(self.added) or bool(self.removed) or bool(self.modified)
 
     def without(self, ignored: FieldSet) -> Difference:
-        """The difference without these fields and what is below them."""
+        """Exclude the *ignored* fields and their children."""
         return Difference(
             self.added.without(ignored), self.removed.without(ignored), self.modified.without(ignored)
         )
 
 
 def compare(old: Any, new: Any, schema: Schema) -> Difference:
-    """What changed from *old* to *new*."""
     found = Difference()
     _compare(old, new, schema, (), found)
     return found
@@ -52,7 +49,7 @@ def _compare(old: Any, new: Any, schema: Schema, path: Path, found: Difference) 
 
 
 def _walk(kind: Shape, old: Any, new: Any, schema: Schema, path: Path, found: Difference) -> bool:
-    """Whether the pair was taken as one leaf."""
+    """Compare two values and return whether they were treated as a leaf."""
     if kind is Shape.MAP and (as_map(old) or as_map(new)):
         _maps(as_map(old), as_map(new), schema, path, found)
         return False
@@ -88,7 +85,7 @@ def _lists(old: list[Any], new: list[Any], schema: Schema, path: Path, found: Di
         elif not right:
             found.removed.add((*path, step))
         elif not same(left, right):
-            # A step that stands for several items is one leaf.
+            # Items with a duplicate key are compared as one leaf.
             found.modified.add((*path, step))
 
 

@@ -1,13 +1,13 @@
-"""Sets of field paths: what a manager owns (FieldsV1).
+"""Sets of field paths in the FieldsV1 format.
 
-A step of a path is kept in its wire form, which also is its order:
+Path elements are kept in their wire form, which also defines their order:
 
-    f:spec            a field or map key          .spec
-    k:{"name":"a"}    an item of a list map       [name="a"]
-    v:"x"             an item of a set            [="x"]
-    i:0               an item by its place        [0]
+f:spec is a field or map key, shown as .spec
+k:{"name":"a"} is a list-map item, shown as [name="a"]
+v:"x" is a set item, shown as [="x"]
+i:0 is a list index, shown as [0]
 
-On the wire a set is nested objects; "." inside an object says that the path itself is a member.
+On the wire a set is a tree of objects, where the key "." marks the parent path as a member.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ RANK: Final = {"f": 0, "k": 1, "v": 2, "i": 3}
 
 
 class BadFields(ValueError):
-    """The document is no FieldsV1."""
+    """An invalid FieldsV1 document."""
 
 
 class FieldSet:
-    """A set of paths as a tree. members: steps that are in the set here; children: what is below."""
+    """A trie of field paths. `members` end at this node, and `children` continue below it."""
 
     __slots__ = ("children", "members")
 
@@ -49,7 +49,7 @@ class FieldSet:
         return f"FieldSet({', '.join(map(shown, self))})"
 
     def __iter__(self) -> Iterator[Path]:
-        """Every path, members before what is below, each in the server's order."""
+        """Yield paths in kube-apiserver's order, members before children."""
         for step in sorted(self.members, key=_place):
             yield (step,)
         for step in sorted(self.children, key=_place):
@@ -57,7 +57,7 @@ class FieldSet:
                 yield (step, *rest)
 
     def add(self, path: Path) -> None:
-        """Puts *path* in; the empty path is nothing."""
+        """Add a path. The empty path is ignored."""
         at = self
         for step in path[:-1]:
             at = at.children.setdefault(step, FieldSet())
@@ -65,15 +65,14 @@ class FieldSet:
             at.members.add(path[-1])
 
     def has(self, step: str) -> bool:
-        """Whether the path of this one step is a member."""
+        """Return whether *step* is a direct member."""
         return step in self.members
 
     def below(self, step: str) -> FieldSet:
-        """What is below *step*, empty where there is nothing."""
+        """Return the subtree under *step*, which may be empty."""
         return self.children.get(step) or EMPTY
 
     def union(self, other: FieldSet) -> FieldSet:
-        """Paths of either."""
         made = FieldSet()
         made.members = self.members | other.members
         for step in self.children.keys() | other.children.keys():
@@ -81,7 +80,6 @@ class FieldSet:
         return made
 
     def intersection(self, other: FieldSet) -> FieldSet:
-        """Paths of both."""
         made = FieldSet()
         made.members = self.members & other.members
         for step in self.children.keys() & other.children.keys():
@@ -90,7 +88,7 @@ class FieldSet:
         return made
 
     def difference(self, other: FieldSet) -> FieldSet:
-        """Paths of this one that are not in *other*; a member there does not take what is below it."""
+        """Remove the exact paths in *other*, keeping their children."""
         made = FieldSet()
         made.members = self.members - other.members
         for step, child in self.children.items():
@@ -99,7 +97,7 @@ class FieldSet:
         return made
 
     def without(self, other: FieldSet) -> FieldSet:
-        """Paths of this one that are not in *other* nor below one of its members."""
+        """Remove the paths in *other* and their children."""
         made = FieldSet()
         made.members = self.members - other.members
         for step, child in self.children.items():
@@ -108,7 +106,7 @@ class FieldSet:
         return made
 
     def as_json(self) -> dict[str, Any]:
-        """The FieldsV1 document, keys in order."""
+        """Serialize to FieldsV1 with sorted keys."""
         return dict(sorted(self._entries(), key=lambda entry: _place(entry[0])))
 
     def _entries(self) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -124,7 +122,6 @@ EMPTY: Final = FieldSet()
 
 
 def of(*paths: Path) -> FieldSet:
-    """The set of these paths."""
     made = FieldSet()
     for path in paths:
         made.add(path)
@@ -132,7 +129,7 @@ def of(*paths: Path) -> FieldSet:
 
 
 def parse(document: Any) -> FieldSet:
-    """The set a FieldsV1 document holds. Raises BadFields where it is none."""
+    """Parse a FieldsV1 document. Raises FieldsV1Error."""
     if not isinstance(document, Mapping):
         raise BadFields("no object")
     made = FieldSet()
@@ -164,12 +161,12 @@ def _canonical(step: str) -> str:
 
 
 def compact(value: Any) -> str:
-    """Canonical JSON of a key or value: sorted, no spaces."""
+    """Serialize JSON with sorted keys and no whitespace."""
     return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
 
 
 def shown(path: Path) -> str:
-    """The path as messages print it: `.spec.ports[name="http"].port`."""
+    """Format a path for messages, as in `.spec.ports[name="http"].port`."""
     return "".join(map(_shown, path))
 
 

@@ -1,7 +1,7 @@
-"""The annotation in which client-side `kubectl apply` keeps what it applied last.
+"""Interoperation with the last-applied annotation of client-side `kubectl apply`.
 
-When kubectl goes over to server-side apply, the server takes what the annotation names as kubectl's
-own, and keeps the annotation up to date so that going back is possible.
+When kubectl switches to server-side apply, it inherits the annotated fields. The annotation is kept current
+so that it can switch back.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 def named(live: JSON, schema: Schema) -> set[Path]:
-    """The fields the annotation of *live* names; none where it cannot be read."""
+    """Return the field paths in the annotation, or none if it is unreadable."""
     try:
         last = json.loads(_annotations(live).get(ANNOTATION) or "")
     except (ValueError, TypeError, RecursionError):
@@ -28,7 +28,7 @@ def named(live: JSON, schema: Schema) -> set[Path]:
 
 
 def refreshed(obj: JSON, applied: JSON) -> JSON:
-    """*obj* with the annotation saying *applied*, if it has the annotation; itself otherwise."""
+    """Set the annotation to *applied* if *obj* already has one."""
     annotations = _annotations(obj)
     if ANNOTATION not in annotations:
         return obj
@@ -43,7 +43,7 @@ def _annotations(obj: JSON) -> JSON:
 
 
 def _text(applied: JSON) -> str:
-    """*applied* as kubectl writes it, without the annotation itself."""
+    """Serialize *applied* as kubectl does, without the annotation itself."""
     metadata = dict(applied.get("metadata") or {})
     if "annotations" in metadata:
         metadata["annotations"] = {k: v for k, v in _annotations(applied).items() if k != ANNOTATION}

@@ -1,4 +1,4 @@
-"""managedFields: who owns what, read from and written to an object's metadata."""
+"""Decode, encode and compact metadata.managedFields."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ APPLY: Final = "Apply"
 UPDATE: Final = "Update"
 MOST_UPDATERS: Final = 10
 OLDEST: Final = "ancient-changes"
-# What every write names and nobody owns.
+# Fields that no manager can own.
 UNOWNED: Final = of(
     ("f:apiVersion",),
     ("f:kind",),
@@ -32,7 +32,7 @@ TIME: Final = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d
 
 @dataclass(frozen=True, slots=True, order=True)
 class Ident:
-    """One manager's entry. version: "" for an apply, which keeps its entry over versions."""
+    """The key of a managedFields entry. `version` is empty for Apply, which spans API versions."""
 
     manager: str
     operation: str
@@ -40,7 +40,7 @@ class Ident:
     subresource: str = ""
 
     def __str__(self) -> str:
-        """As conflicts name it."""
+        """Format the manager for conflict messages."""
         text = f'"{self.manager}"'
         if self.subresource:
             text += f' with subresource "{self.subresource}"'
@@ -49,7 +49,7 @@ class Ident:
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """What a manager owns. version: of the fields. at: RFC 3339, "" where nothing was changed."""
+    """A manager's fields, their API version, and the RFC 3339 time of its last change, if any."""
 
     fields: FieldSet
     version: str
@@ -60,12 +60,12 @@ Managers = dict[Ident, Held]
 
 
 def ident(manager: str, operation: str, version: str, subresource: str) -> Ident:
-    """The key of an entry."""
+    """Build the key of a managedFields entry."""
     return Ident(manager, operation, version if operation == UPDATE else "", subresource)
 
 
 def decode(entries: Any) -> Managers | None:
-    """The managers of metadata.managedFields; None where it does not parse, which the server ignores."""
+    """Decode managedFields. Returns None if they are malformed, which kube-apiserver ignores."""
     if entries is None:
         return {}
     if not isinstance(entries, list):
@@ -97,18 +97,18 @@ def _entry(entry: Any) -> tuple[Ident, Held] | None:
 
 
 def well_formed(entries: Any) -> list[dict[str, Any]]:
-    """Stored managedFields as they are, nothing where they are no list of objects."""
+    """Return *entries* if it is a list of objects, otherwise []."""
     fits = isinstance(entries, list) and all(isinstance(e, dict) for e in entries)
     return entries if fits else []
 
 
 def is_reset(entries: Any) -> bool:
-    """Whether a request's managedFields switch tracking off: one empty entry."""
+    """Return whether a request clears managedFields by sending one empty entry."""
     return isinstance(entries, list) and len(entries) == 1 and entries[0] == {}
 
 
 def encode(managers: Managers) -> list[dict[str, Any]]:
-    """metadata.managedFields, in the server's order."""
+    """Encode managedFields in kube-apiserver's order."""
     ordered = sorted(managers.items(), key=lambda e: _order(*e))
     return [_written(key, held) for key, held in ordered if held.fields or key.operation == APPLY]
 
@@ -118,7 +118,7 @@ def _order(key: Ident, held: Held) -> tuple[str, float, str, str, str]:
 
 
 def _second(at: str) -> float:
-    """The whole second of an instant; before all others where there is none."""
+    """Convert a timestamp to whole Unix seconds. A missing or invalid one sorts first."""
     if not at:
         return float("-inf")
     try:
@@ -138,18 +138,18 @@ def _written(key: Ident, held: Held) -> dict[str, Any]:
 
 
 def owned(fields: FieldSet) -> FieldSet:
-    """*fields* without those nobody owns."""
+    """Remove the fields that no manager can own."""
     return fields.difference(UNOWNED)
 
 
 def pruned(managers: Managers) -> Managers:
-    """Without what nobody owns, and without managers that own nothing."""
+    """Remove unownable fields, then managers that own nothing."""
     kept = {key: replace(held, fields=owned(held.fields)) for key, held in managers.items()}
     return {key: held for key, held in kept.items() if held.fields}
 
 
 def capped(managers: Managers) -> Managers:
-    """With at most ten updating managers: the oldest are merged, by version, into one bucket."""
+    """Limit Update managers to ten by merging the oldest into one entry per API version."""
     updaters = sorted(
         (k for k in managers if k.operation == UPDATE), key=lambda k: (_second(managers[k].at), _json(k))
     )
@@ -172,12 +172,12 @@ def capped(managers: Managers) -> Managers:
 
 
 def _json(key: Ident) -> str:
-    """The server sorts equals by the identifier's JSON."""
+    """Return kube-apiserver's tie-breaker, the identifier's JSON."""
     return f'{{"manager":"{key.manager}","operation":"Update","apiVersion":"{key.version}"{key.subresource}'
 
 
 def same_but_times(left: Iterable[Mapping[str, Any]], right: Iterable[Mapping[str, Any]]) -> bool:
-    """Whether two managedFields differ in nothing but times (and the order these give)."""
+    """Compare managedFields, ignoring timestamps and order."""
 
     def bare(entries: Iterable[Mapping[str, Any]]) -> list[str]:
         timeless = ({k: v for k, v in e.items() if k != "time"} for e in entries)

@@ -1,7 +1,6 @@
-"""Puts an applied object into the live one, and takes fields out again.
+"""Merge an applied configuration into a live object, and remove fields from it.
 
-Lists keep an order both sides can live with: items of the live list stay in their sequence, items
-that both have follow the applied one.
+Live-only list items keep their order, and shared items follow the applied order.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from forge.embedded.api.ssa.shapes import Shape, as_list, as_map, child, item_ty
 
 
 def merge(live: Any, applied: Any, schema: Schema) -> Any:
-    """*live* with *applied* in it; ABSENT where nothing is left. Neither is changed."""
+    """Merge *applied* into *live* without modifying either. Returns ABSENT if both are absent."""
     if applied is ABSENT:
         return live
     if live is ABSENT:
@@ -63,12 +62,12 @@ def _lists(live: list[Any], applied: list[Any], schema: Schema) -> list[Any]:
 
 
 def _other_first(step: str, right: list[tuple[str, Any]], to: int, shared: list[str]) -> bool:
-    """Whether the live item *step* waits, since the applied list has another shared one first."""
+    """Return whether the applied list puts another shared item before the live item *step*."""
     return to < len(right) and right[to][0] != step and bool(shared) and shared[0] != step
 
 
 def remove(value: Any, gone: FieldSet, schema: Schema) -> Any:
-    """*value* without the fields in *gone*; a map or list that loses all it holds is left empty."""
+    """Remove the fields in *gone*. Emptied maps and lists are kept."""
     match shape(schema, value):
         case Shape.MAP if isinstance(value, dict) and value:
             return _remove_keys(value, gone, schema)

@@ -1,4 +1,4 @@
-"""What comes of an apply: the object, the conflicts that stand against it, or a rejection."""
+"""Results of a server-side apply: the merged object, conflicts or a rejection."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from forge.embedded.api.ssa.managed import Ident
 
 
 class ApplyRejected(Exception):
-    """The applied object is not of its type; the server answers code (500) and this message."""
+    """The applied configuration does not match its schema. `code` is the HTTP status."""
 
     def __init__(self, message: str, code: int = 500) -> None:
         super().__init__(message)
@@ -20,26 +20,26 @@ class ApplyRejected(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """The object as it shall be stored, managedFields included; equal to the live one if nothing changed."""
+    """The object to store, with managedFields. It equals the live object after a no-op apply."""
 
     object: JSON
 
 
 @dataclass(frozen=True, slots=True)
 class Conflict:
-    """One field that another manager owns with another value."""
+    """A field that another manager owns with a different value."""
 
     path: Path
     manager: Ident
 
     def as_cause(self) -> Cause:
-        """The entry of details.causes."""
+        """Build the `details.causes` entry."""
         return Cause(shown(self.path), "FieldManagerConflict", f"conflict with {self.manager}")
 
 
 @dataclass(frozen=True, slots=True)
 class Conflicts:
-    """What stands against an apply, in the order of managers and fields."""
+    """All conflicts of an apply, sorted by manager and field."""
 
     conflicts: tuple[Conflict, ...]
 
@@ -58,5 +58,4 @@ class Conflicts:
 
     @property
     def causes(self) -> list[Cause]:
-        """details.causes."""
         return [conflict.as_cause() for conflict in self.conflicts]

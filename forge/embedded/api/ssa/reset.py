@@ -1,4 +1,4 @@
-"""Which part of an object a write does not take, and so neither owns nor conflicts over."""
+"""Fields that a write ignores, and therefore neither owns nor conflicts on."""
 
 from __future__ import annotations
 
@@ -11,10 +11,7 @@ SPEC: Final = of(("f:spec",))
 
 
 def reset_fields(subresource: str, *, has_status: bool) -> FieldSet:
-    """The fields a write to *subresource* ("" for the object) leaves alone.
-
-    has_status: whether the resource has a status subresource.
-    """
+    """Return the fields ignored by a write to *subresource*, where "" is the main resource."""
     if not has_status:
         return EMPTY
     return SPEC if subresource == "status" else STATUS

@@ -1,7 +1,6 @@
-"""How server-side apply sees a value: a map, a list, or one leaf.
+"""Classify values as maps, lists or leaves for server-side apply.
 
-Declared types say so themselves. Where anything goes, the value does: maps are walked, lists are
-one leaf each (atomic), as the real server deduces them.
+Without a declared type, maps are granular and lists are atomic, as in kube-apiserver.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ DEDUCED: Final = Schema(preserve=True)
 
 
 class Shape(Enum):
-    """What a value is owned as."""
+    """The granularity at which a value is owned."""
 
     MAP = "map"
     LIST = "list"
@@ -25,11 +24,11 @@ class Shape(Enum):
 
 
 class NotKeyed(ValueError):
-    """An item of a list map or set that has no place in it; the text is the server's."""
+    """A list-map or set item has no valid key. The message is kube-apiserver's."""
 
 
 def shape(schema: Schema, value: Any) -> Shape:
-    """The shape of *value* under *schema*; atomic lists and maps are leaves."""
+    """Classify *value*. Atomic lists and maps are leaves."""
     if schema.int_or_string:
         return Shape.LEAF
     if schema.type == "object":
@@ -42,23 +41,22 @@ def shape(schema: Schema, value: Any) -> Shape:
 
 
 def child(schema: Schema, key: str) -> Schema:
-    """The type of a map's value, deduced where it is not declared."""
+    """Return the schema of a map value, or the deduced schema if it is undeclared."""
     found = schema.child(key)
     return DEDUCED if found is None else found
 
 
 def item_type(schema: Schema) -> Schema:
-    """The type of a list's items."""
     return schema.items or DEDUCED
 
 
 def step_of(item: Any, schema: Schema) -> str:
-    """The path step of an item of list *schema*. Raises NotKeyed where it has none."""
+    """Return a list item's path element. Raises ListKeyError."""
     return _keyed(item, schema) if schema.list_type == "map" else _member(item)
 
 
 def steps_of(items: list[Any], schema: Schema) -> Iterator[tuple[str, Any]]:
-    """(step, item) of every item that has one; the others have no place and are passed over."""
+    """Yield (path element, item) pairs, skipping items without a valid key."""
     for item in items:
         try:
             yield step_of(item, schema), item
@@ -96,7 +94,7 @@ def _member(item: Any) -> str:
 
 
 def same(left: Any, right: Any) -> bool:
-    """Equality of JSON values: 1 is 1.0, true is not 1."""
+    """Compare JSON values: 1 equals 1.0, but true does not equal 1."""
     if isinstance(left, bool) or isinstance(right, bool):
         return left is right
     if isinstance(left, dict) and isinstance(right, dict):
@@ -107,10 +105,8 @@ def same(left: Any, right: Any) -> bool:
 
 
 def as_map(value: Any) -> dict[str, Any]:
-    """*value* where it is a map, else an empty one."""
     return value if isinstance(value, dict) else {}
 
 
 def as_list(value: Any) -> list[Any]:
-    """*value* where it is a list, else an empty one."""
     return value if isinstance(value, list) else []

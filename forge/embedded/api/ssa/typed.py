@@ -1,4 +1,4 @@
-"""Whether an applied object fits its type, and which fields it names."""
+"""Type-check an applied configuration and extract its field set."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ EXPECTED: Final = {
 
 
 def complaints(obj: Any, schema: Schema) -> list[str]:
-    """Everything that keeps *obj* from being applied, `.path: reason` each, empty where it may."""
+    """Return type errors, each as `.path: reason`."""
     return [f"{shown(path)}: {reason}" if path else reason for path, reason in _check(obj, schema, ())]
 
 
@@ -83,7 +83,7 @@ def _check_list(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Path, 
 
 
 def _go_type(value: Any) -> str:
-    """Go's %T of decoded JSON."""
+    """Name a JSON value's type like Go's `%T`."""
     if isinstance(value, bool):
         return "bool"
     names = ((dict, "map[string]interface {}"), (list, "[]interface {}"), (str, "string"), (int, "int64"))
@@ -95,7 +95,7 @@ def _wrapped(value: Any) -> str:
 
 
 def fields(obj: Any, schema: Schema) -> FieldSet:
-    """The fields *obj* names: leaves, items of list maps and sets, keys of maps, empty objects."""
+    """Return the fields that *obj* sets: leaves, list-map and set items, map keys and empty objects."""
     made = FieldSet()
     _collect(obj, schema, (), made)
     return made
@@ -118,7 +118,7 @@ def _collect(value: Any, schema: Schema, path: Path, made: FieldSet) -> None:
 
 
 def with_named_parents(fields: FieldSet, schema: Schema) -> FieldSet:
-    """*fields* with every declared field that has fields below as a member too."""
+    """Add each declared parent field to the set as a member."""
     made = FieldSet()
     made.members = set(fields.members)
     for step, below in fields.children.items():
@@ -130,7 +130,7 @@ def with_named_parents(fields: FieldSet, schema: Schema) -> FieldSet:
 
 
 def reconciled(fields: FieldSet, schema: Schema) -> FieldSet:
-    """*fields* with what has become atomic since they were written owned as a whole."""
+    """Collapse ownership of fields that the schema has since made atomic."""
     made = FieldSet()
     made.members = set(fields.members)
     for step, below in fields.children.items():

@@ -1,8 +1,7 @@
-"""The store's memory on disk: SQLite in WAL mode, one transaction a write.
+"""Persist the object store in SQLite (WAL mode), one transaction per write.
 
-A write is acknowledged after its commit. `synchronous=NORMAL` keeps every commit over the death of
-this process, which is what a lab must survive; a power cut may take the last moments, which for a
-lab costs a re-apply (FULL measured at a twentieth of the speed).
+Writes are acknowledged after commit. With `synchronous=NORMAL` they survive a process crash, but a power cut
+may lose the latest ones. That costs a lab one re-apply, whereas FULL was 20 times slower.
 """
 
 from __future__ import annotations
@@ -29,22 +28,18 @@ CREATE TABLE IF NOT EXISTS marks (name TEXT PRIMARY KEY, value INTEGER NOT NULL)
 
 
 class Journal:
-    """One database file, readable to its owner alone: Secrets are in it. Only one process may hold it at
-    a time."""
+    """The SQLite database, for one process at a time. It has mode 0600 because it holds Secrets."""
 
     def __init__(self, path: Path) -> None:
         path.touch(mode=0o600)
-        path.chmod(0o600)  # SQLite gives its other files the same
+        path.chmod(0o600)  # the WAL files inherit this mode
         self._db = sqlite3.connect(path, isolation_level=None)
         self._db.execute("PRAGMA journal_mode=WAL")
         self._db.execute("PRAGMA synchronous=NORMAL")
         self._db.executescript(_TABLES)
 
     def write(self, event: Event) -> None:
-        """Object and event in one transaction; returns once both are committed.
-
-        Raises ApiError (500) where the disk takes no more; nothing is changed then.
-        """
+        """Commit an object and its event atomically. Raises 500 if SQLite fails, as on a full disk."""
         try:
             self._commit(event)
         except sqlite3.Error as error:
@@ -67,7 +62,7 @@ class Journal:
             )
 
     def trim(self, oldest: int, version: int) -> None:
-        """Forgets events up to and including *oldest*; remembers the counter."""
+        """Delete events up to and including *oldest*, and save the current resource version."""
         with self._db:
             self._db.execute("BEGIN IMMEDIATE")
             self._db.execute("DELETE FROM events WHERE version<=?", (oldest,))
@@ -79,7 +74,7 @@ class Journal:
             yield Record(Key(resource, namespace, name), version, body)
 
     def events(self) -> Iterator[Event]:
-        """Oldest first."""
+        """Yield stored events, oldest first."""
         for row in self._db.execute("SELECT * FROM events ORDER BY version"):
             version, type_, resource, namespace, name, body, before_version, before = row
             key = Key(resource, namespace, name)
@@ -87,7 +82,7 @@ class Journal:
             yield Event(type_, Record(key, version, body), previous)
 
     def mark(self, name: str) -> int:
-        """A remembered number; 0 when it was never written."""
+        """Read a saved counter, 0 by default."""
         row = self._db.execute("SELECT value FROM marks WHERE name=?", (name,)).fetchone()
         return int(row[0]) if row else 0
 

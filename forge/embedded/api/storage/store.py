@@ -1,9 +1,8 @@
-"""Every object and the recent history of each: memory answers, the journal remembers.
+"""The in-memory object store and its event history, persisted by the journal.
 
-One counter numbers all writes (resourceVersion). The history is what watches resume from and what
-lists at an older version are rebuilt from; it is trimmed to a number of events and of bytes, and what
-lies before it is answered with 410 by the callers. All calls are synchronous: a caller that does not
-await between reading and writing has changed the object atomically.
+One counter provides every resourceVersion. Watches and lists at older versions use the history, which is
+limited by count and size; callers return 410 for anything older. All calls are synchronous, so a
+read-modify-write without an await is atomic.
 """
 
 from __future__ import annotations
@@ -14,14 +13,14 @@ from collections.abc import Callable
 from forge.embedded.api.machinery.values import ADDED, DELETED, MODIFIED, Event, Json, Key, Record, encode
 from forge.embedded.api.storage.journal import Journal
 
-# The real server keeps five minutes; a lab's busiest minutes stay below this many writes.
+# kube-apiserver keeps five minutes of history. A busy lab writes less than this in that time.
 RETAINED_EVENTS = 10_000
-# Ten thousand writes of objects of a megabyte would be ten gigabytes of this process.
+# Without a size limit, 10,000 writes of a 1 MB object would use 10 GB.
 RETAINED_BYTES = 64 * 1024 * 1024
 
 
 class Store:
-    """Objects by resource and key. Subscribers are called for each event, after it is durable."""
+    """Objects by resource and key. Subscribers receive each event after it is committed."""
 
     def __init__(
         self,
@@ -53,7 +52,7 @@ class Store:
             self.version = max(self.version, event.version)
 
     def subscribe(self, subscriber: Callable[[Event], None]) -> None:
-        """Calls *subscriber* with every later event, in order."""
+        """Call *subscriber* for every future event, in order."""
         self._subscribers.append(subscriber)
 
     def get(self, key: Key) -> Record | None:
@@ -61,18 +60,18 @@ class Store:
         return found.get(key) if found else None
 
     def records(self, resource: str, namespace: str = "") -> list[Record]:
-        """Records in the order of their keys; all namespaces when *namespace* is empty."""
+        """List records in key order. An empty *namespace* means all namespaces."""
         records = self._objects.get(resource, {}).values()
         chosen = [r for r in records if not namespace or r.key.namespace == namespace]
         chosen.sort(key=lambda r: r.key.place)
         return chosen
 
     def resources(self) -> tuple[str, ...]:
-        """Resources that hold at least one object."""
+        """List the storage names that have at least one object."""
         return tuple(name for name, held in self._objects.items() if held)
 
     def put(self, key: Key, document: Json) -> Record:
-        """Stores *document* under the next version, which is written into its metadata."""
+        """Store *document*, setting its resourceVersion to the next version."""
         held = self._objects.setdefault(key.resource, {})
         before = held.get(key)
         record = self._record(key, document)
@@ -80,9 +79,10 @@ class Store:
         return record
 
     def remove(self, key: Key, document: Json | None = None) -> Record:
-        """Deletes; the DELETED event carries *document*, or the object as it was, at a new version.
+        """Delete an object.
 
-        Raises KeyError when there is no such object.
+        The DELETED event carries *document*, or the last state, at a new version. Raises KeyError if it does
+        not exist.
         """
         before = self._objects[key.resource][key]
         record = self._record(key, before.copy() if document is None else document)
@@ -120,7 +120,7 @@ class Store:
         self._bytes += len(event.record.body)
 
     def _trim(self) -> None:
-        """Keeps the newest events: as many as may be, and half of the bytes, so that it is not soon again."""
+        """Compact to the event limit or, if over the size limit, to half of it so that this stays rare."""
         newest = sorted((e for events in self._history.values() for e in events), key=lambda e: -e.version)
         room = self._most_bytes // 2 if self._bytes > self._most_bytes else self._bytes
         for count, event in enumerate(newest):
@@ -130,7 +130,7 @@ class Store:
                 return
 
     def compact(self, oldest: int | None = None) -> None:
-        """Forgets the history up to and including *oldest* (None: all of it)."""
+        """Discard history up to and including *oldest*, or all of it."""
         self.compacted = self.version if oldest is None else oldest
         for resource, events in list(self._history.items()):
             kept = events[bisect_right(events, self.compacted, key=lambda e: e.version) :]
@@ -142,12 +142,12 @@ class Store:
             self._journal.trim(self.compacted, self.version)
 
     def since(self, resource: str, version: int) -> list[Event]:
-        """Events after *version*, oldest first; the caller has checked it against `compacted`."""
+        """List events after *version*, oldest first. The caller must check `compacted` first."""
         events = self._history.get(resource, [])
         return events[bisect_right(events, version, key=lambda e: e.version) :]
 
     def at(self, resource: str, version: int, namespace: str = "") -> list[Record]:
-        """The list as it was at *version*, rebuilt by undoing what came after."""
+        """List records as of *version* by undoing later events."""
         held = dict(self._objects.get(resource, {}))
         for event in reversed(self.since(resource, version)):
             if event.previous is None:

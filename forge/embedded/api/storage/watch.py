@@ -1,9 +1,7 @@
-"""Watches: who hears of which event, without one watcher's speed being another's.
+"""Fan store events out to watchers, so that a slow watcher never delays another.
 
-The hub keeps watchers by (resource, namespace), so that an event costs one step for each watcher
-that could want it and none for the rest. What a watcher sees is decided here; how an event looks on
-the wire (`Shape`) is made once and shared by all watchers that want the same look. A watcher whose
-connection takes bytes is written to at once; only one that does not keep up has a queue.
+Watchers are indexed by resource and namespace. Each event is encoded once per format. Frames go straight to
+the connection and are queued only under backpressure.
 """
 
 from __future__ import annotations
@@ -15,18 +13,18 @@ from typing import Protocol
 
 from forge.embedded.api.machinery.values import ADDED, DELETED, MODIFIED, Event, Json, Record, encode
 
-# A watcher further behind than this is dropped with 410, as the real cache does with a full channel.
+# A watcher with more queued events than this is dropped with 410, as in kube-apiserver's watch cache.
 QUEUE_LIMIT = 1_000
-# And one of large objects sooner, since what it has not read yet is held in memory.
+# The queue is also limited by size, because it is held in memory.
 QUEUE_BYTES = 32 * 1024 * 1024
 
 Matches = Callable[[Json], bool]
-# Writes a frame to the connection now; False when it takes none at the moment.
+# Writes a frame immediately, or returns False under backpressure.
 Sink = Callable[[bytes], bool]
 
 
 class Shape(Protocol):
-    """How one event looks to some watchers. key: equal for shapes that make equal frames."""
+    """Encode watch events. Encoders with equal keys must produce equal frames."""
 
     @property
     def key(self) -> Hashable: ...
@@ -34,7 +32,7 @@ class Shape(Protocol):
 
 
 class Watcher:
-    """One open watch: a bounded queue of frames and the bell that wakes its reader."""
+    """An open watch with a bounded queue of encoded events."""
 
     def __init__(self, shape: Shape, matches: Matches | None) -> None:
         self._shape = shape
@@ -44,13 +42,13 @@ class Watcher:
         self._bell = asyncio.Event()
         self.dropped = False
         self.closed = False
-        # Set once the stream is open: waking a task for each event costs more than writing it.
+        # Set once the stream is open. A direct write is cheaper than waking a task.
         self.sink: Sink | None = None
-        # A watch may start at a version that is still to come; what lies before is not for it.
+        # A watch may start at a future version, so events up to this one are skipped.
         self.skip_until = 0
 
     def offer(self, event: Event) -> None:
-        """Queues the event if this watcher is to see it; too far behind, drops the watcher."""
+        """Send or queue a matching event. Drops the watcher if its queue is full."""
         if self.dropped or event.version <= self.skip_until:
             return
         seen = self._judge(event)
@@ -68,17 +66,17 @@ class Watcher:
         self._bell.set()
 
     def push(self, frame: bytes) -> None:
-        """Queues a frame of the caller's own, whatever the length of the queue."""
+        """Queue an encoded frame, ignoring the queue limits."""
         self._queue.append(frame)
         self._bell.set()
 
     def close(self) -> None:
-        """Ends the watch after what is queued."""
+        """End the watch once its queue is drained."""
         self.closed = True
         self._bell.set()
 
     async def take(self) -> bytes:
-        """All that is queued, as soon as there is any; empty once dropped or closed."""
+        """Wait for frames and return all that are queued. Returns b"" once dropped or closed."""
         while not self._queue and not self.dropped and not self.closed:
             self._bell.clear()
             await self._bell.wait()
@@ -88,7 +86,7 @@ class Watcher:
         return taken
 
     def _judge(self, event: Event) -> tuple[str, Record] | None:
-        """What this watcher is told: selectors turn changes into arrivals and departures."""
+        """Apply the selector: an object that starts or stops matching appears as ADDED or DELETED."""
         if self._matches is None:
             return event.type, event.record
         before = event.previous is not None and self._matches(event.previous.object)
@@ -108,20 +106,20 @@ class Watcher:
 
 
 def departed(event: Event) -> Record:
-    """The object as it was before, at the version of the event that made it stop to match."""
+    """Return the last matching state of an object, at the version where it stopped matching."""
     document = (event.previous or event.record).copy()
     document["metadata"]["resourceVersion"] = str(event.version)
     return Record(event.record.key, event.version, encode(document), document)
 
 
 class Hub:
-    """All open watches. Subscribed to the store, so that it hears each event once, in order."""
+    """The index of open watches. It subscribes to the store and publishes events in order."""
 
     def __init__(self) -> None:
         self._watchers: dict[tuple[str, str], dict[Watcher, None]] = {}
 
     def add(self, resource: str, namespace: str, watcher: Watcher) -> None:
-        """namespace: empty for all of them."""
+        """Register a watcher. An empty *namespace* means all namespaces."""
         self._watchers.setdefault((resource, namespace), {})[watcher] = None
 
     def remove(self, resource: str, namespace: str, watcher: Watcher) -> None:
@@ -138,11 +136,11 @@ class Hub:
         for place in places:
             for watcher in self._watchers.get(place, ()):
                 watcher.offer(event)
-        # Live watchers have taken their frames; later readers of the history make their own.
+        # Free the encoded frames. Watchers that replay history encode their own.
         event.frames.clear()
 
     def close(self, resource: str | None = None) -> None:
-        """Ends the watches of *resource*, or all."""
+        """Close the watches on *resource*, or all watches."""
         for place, watchers in list(self._watchers.items()):
             if resource is None or place[0] == resource:
                 for watcher in list(watchers):

@@ -1,1 +1,1 @@
-"""What each built-in kind means: its defaults, rules and protected fields, one file a family."""
+"""Defaulting and validation of built-in kinds."""

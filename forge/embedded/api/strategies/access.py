@@ -1,4 +1,4 @@
-"""Roles and bindings: their defaults and rules; who may grant what is `rbac`'s."""
+"""Defaulting and validation of roles and bindings. Escalation checks are in `auth.rbac`."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def _cluster_role(document: Json) -> list[Cause]:
 
 
 def _default_role(document: Json) -> None:
-    """Rules are always there: null when there are none."""
+    """Default `rules` to null, because the field is always serialized."""
     document.setdefault("rules", None)
 
 
@@ -64,7 +64,7 @@ def _settle_create(_cluster: Cluster, document: Json) -> None:
 
 
 def _settle_update(_cluster: Cluster, new: Json, _old: Json) -> None:
-    """Empty rules are stored as null, as Go writes a nil slice; ownership has been recorded by then."""
+    """Store empty rules as null, like a nil Go slice. This runs after managedFields are updated."""
     new["rules"] = new.get("rules") or None
 
 

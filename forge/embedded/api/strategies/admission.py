@@ -1,4 +1,4 @@
-"""What a new pod is given: its account, the volume it reaches the API through, tolerations, a class."""
+"""Pod admission: service account, API token volume, default tolerations and QoS class."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _ACCESS_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
 def need_account(cluster: Cluster, document: Json) -> None:
-    """Raises 403 for an account that is not there: its token could not be made."""
+    """Raise 403 if the pod's service account does not exist."""
     namespace, name = document["metadata"].get("namespace", ""), document["spec"]["serviceAccountName"]
     if cluster.store.get(Key("serviceaccounts", namespace, name)) is None:
         why = f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
@@ -20,7 +20,7 @@ def need_account(cluster: Cluster, document: Json) -> None:
 
 
 def mount_access(cluster: Cluster, spec: Json) -> None:
-    """The volume through which a pod reaches the API, unless it wants none."""
+    """Mount the service account token volume unless the pod opts out."""
     if spec.get("automountServiceAccountToken") is False:
         return
     containers = [*(spec.get("initContainers") or []), *(spec.get("containers") or [])]
@@ -59,7 +59,7 @@ def tolerate(spec: Json) -> None:
 
 
 def quality(spec: Json) -> str:
-    """The QoS class of a pod."""
+    """Compute a pod's QoS class."""
     containers = [*(spec.get("initContainers") or []), *(spec.get("containers") or [])]
     resources = [c.get("resources") or {} for c in containers]
     if not any(r.get("limits") or r.get("requests") for r in resources):

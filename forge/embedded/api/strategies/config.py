@@ -1,4 +1,4 @@
-"""ConfigMaps, Secrets, Namespaces, ServiceAccounts: small kinds with a few rules each."""
+"""Strategies for ConfigMaps, Secrets, Namespaces and ServiceAccounts."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def _decoded_size(value: str | None) -> int:
 
 
 def _immutable(parts: tuple[str, ...], new: Json, old: Json) -> list[Cause]:
-    """An object marked immutable keeps its content and its mark."""
+    """Reject changes to the data or the flag of an object marked `immutable`."""
     if not old.get("immutable"):
         return []
     causes = [] if new.get("immutable") else [status.denied("immutable", _IMMUTABLE_SAID)]

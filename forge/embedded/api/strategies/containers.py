@@ -1,4 +1,4 @@
-"""Containers: defaults of images, probes and ports, and what must hold of each."""
+"""Defaulting and validation of containers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
 _PROTOCOLS = ("SCTP", "TCP", "UDP")
 _LAST_PORT = 65535
-# What the downward API can give to a variable.
+# Downward API fields that are allowed in environment variables.
 _FIELD = (
     r"metadata\.(name|namespace|uid|labels\['.*'\]|annotations\['.*'\])"
     r"|spec\.(nodeName|serviceAccountName|host)|status\.(hostIPs?|podIPs?|phase)"
@@ -28,7 +28,6 @@ def _set(document: Json, field: str, value: Any) -> None:
 
 
 def default_container(container: Json) -> None:
-    """Fills the defaults of one container."""
     for port in container.get("ports") or []:
         _set(port, "protocol", "TCP")
     for variable in container.get("env") or []:
@@ -48,7 +47,7 @@ def default_container(container: Json) -> None:
 
 
 def pull_policy(image: str) -> str:
-    """Always for what may change under its name: no tag, or latest."""
+    """Return the default pull policy: Always for an untagged or `latest` image."""
     if "@" in image:
         return "IfNotPresent"
     _, colon, tag = image.rsplit("/", 1)[-1].partition(":")
@@ -76,7 +75,7 @@ def _default_handler(handler: Json) -> None:
 
 
 def container_causes(container: Json, path: str, volumes: set[str]) -> list[Cause]:
-    """What is wrong with one container; volumes: the names it may mount."""
+    """Validate a container. *volumes* holds the pod's volume names."""
     found: list[Cause] = []
     name = container.get("name", "")
     if not name:

@@ -1,4 +1,4 @@
-"""The parts of a CustomResourceDefinition, each judged by itself: names, columns, subresources."""
+"""Validation of a CRD's names, conversion, subresources, printer columns and selectable fields."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _COLUMN_FORMATS = ("byte", "date", "date-time", "double", "float", "int32", "int
 
 
 def name_causes(chosen: Json, path: str) -> list[Cause]:
-    """What is wrong with the names of a definition."""
+    """Validate a CRD's names."""
     found: list[Cause] = []
     plural, kind = chosen.get("plural") or "", chosen.get("kind") or ""
     found += [status.wrong(f"{path}.plural", plural, w) for w in names.service(plural)]
@@ -46,7 +46,7 @@ def name_causes(chosen: Json, path: str) -> list[Cause]:
 
 
 def conversion_causes(conversion: Json) -> list[Cause]:
-    """Only None is carried out; Webhook is judged as the real server does, then refused."""
+    """Accept only strategy None. Webhook is validated as in kube-apiserver, then rejected."""
     strategy = conversion.get("strategy")
     if strategy == "None":
         return []
@@ -108,7 +108,7 @@ def column_causes(columns: list[Json], path: str) -> list[Cause]:
 
 
 def selectable_causes(fields: list[Json], schema: Json, path: str) -> list[Cause]:
-    """Selectable fields must be plain values that the schema knows."""
+    """Require selectable fields to be strings, booleans or integers that the schema declares."""
     found: list[Cause] = []
     seen: set[str] = set()
     for index, field in enumerate(fields):
@@ -141,14 +141,14 @@ def _type_at(schema: Json, path: str) -> str | None:
 
 
 def hoisted(versions: list[Json]) -> list[Json]:
-    """Versions without what all of them share, which the real server keeps once for the definition."""
+    """Remove the fields that all versions share, which kube-apiserver moves to the top level."""
     shared = ("schema", "subresources", "additionalPrinterColumns", "selectableFields")
     same = [part for part in shared if all(v.get(part) == versions[0].get(part) for v in versions)]
     return [{k: value for k, value in v.items() if k not in same} for v in versions]
 
 
 def go_version(version: Json) -> str:
-    """One version as Go prints the struct in messages."""
+    """Format a CRD version like Go's `%#v`."""
 
     def flag(name: str) -> str:
         return "true" if version.get(name) else "false"

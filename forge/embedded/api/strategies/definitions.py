@@ -1,7 +1,4 @@
-"""CustomResourceDefinitions: defaults, and everything that keeps a definition from being accepted.
-
-Schemas are judged by the schema functions; the rules here are those of the definition round them.
-"""
+"""Defaulting and validation of CustomResourceDefinitions. Their schemas are validated in `schema`."""
 
 from __future__ import annotations
 
@@ -49,7 +46,7 @@ def _storage_versions(document: Json) -> list[str]:
 
 
 def _update(_cluster: Cluster, new: Json, _old: Json) -> None:
-    """A version that becomes the stored one is remembered as such."""
+    """Add a new storage version to status.storedVersions."""
     stored = list(dig(new, "status", "storedVersions") or [])
     for name in _storage_versions(new):
         if name not in stored:
@@ -74,7 +71,7 @@ def _name_causes(document: Json) -> list[Cause]:
 
 
 def spec_causes(document: Json) -> list[Cause]:
-    """What is wrong with the spec, in the real server's order."""
+    """Validate a CRD's spec, in kube-apiserver's order."""
     spec = document.get("spec") or {}
     group, scope = spec.get("group") or "", spec.get("scope") or ""
     found: list[Cause] = []

@@ -1,4 +1,4 @@
-"""The remaining small kinds: leases, events, nodes, policies, endpoints, storage classes."""
+"""Strategies for Leases, Events, Nodes, NetworkPolicies, endpoints and StorageClasses."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _lease(document: Json) -> list[Cause]:
 
 
 def _event(document: Json) -> list[Cause]:
-    """Either group's: what an event is about lies in the event's own namespace."""
+    """Validate an Event of either group. The involved object must be in the Event's namespace."""
     about = document.get("involvedObject") or document.get("regarding") or {}
     field = "involvedObject.namespace"
     place, own = about.get("namespace") or "", document["metadata"].get("namespace", "")
@@ -45,7 +45,7 @@ def _event(document: Json) -> list[Cause]:
 
 
 def _node_create(_cluster: Cluster, document: Json) -> None:
-    """A new node is tainted until somebody says that it is ready, as admission does."""
+    """Taint a new node that is not ready, like the TaintNodesByCondition admission plugin."""
     spec = document.get("spec") or {}
     document["spec"] = spec
     taint = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
@@ -152,7 +152,7 @@ def _endpoints(document: Json) -> list[Cause]:
 
 
 def _endpoint_causes(address: str, field: str) -> list[Cause]:
-    """Loopback is fine here, unlike in a real cluster: it is where an embedded one lives."""
+    """Validate an endpoint IP. Unlike Kubernetes, allow loopback, where embedded pods run."""
     if is_ip(address):
         return []
     return [

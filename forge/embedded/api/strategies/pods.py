@@ -1,7 +1,4 @@
-"""Pods: the defaults of their spec, what admission adds to a new one, and when it is well formed.
-
-`default_spec` and `spec_causes` serve pod templates too.
-"""
+"""Defaulting, admission and validation of Pods and pod templates."""
 
 from __future__ import annotations
 
@@ -19,7 +16,7 @@ from forge.embedded.api.strategies.containers import container_causes, default_c
 
 _DEFAULT_MODE = 420
 _GRACE_S = 30
-# The order in which the real server looks at the kinds of a volume.
+# The order in which kube-apiserver validates volume sources.
 _KINDS_IN_ORDER = (
     "emptyDir",
     "hostPath",
@@ -35,7 +32,7 @@ _POLICIES = ("Always", "OnFailure", "Never")
 
 
 def default_spec(spec: Json) -> None:
-    """Fills the defaults of a pod spec, in a pod or a template."""
+    """Apply defaults to the spec of a pod or pod template."""
     for volume in spec.get("volumes") or []:
         _default_volume(volume)
     for kind in ("initContainers", "containers"):
@@ -79,8 +76,8 @@ def _default_field_ref(item: Json) -> None:
 
 
 def spec_causes(spec: Json, path: str) -> list[Cause]:
-    """What is wrong with a pod spec that stands at *path*."""
-    # A volume of two kinds at once is none that could be mounted.
+    """Validate the pod spec at *path*."""
+    # A volume with two sources is invalid, so it cannot be mounted.
     volumes = {v.get("name", "") for v in spec.get("volumes") or [] if len(v) <= 2}
     found = _volume_causes(spec.get("volumes") or [], f"{path}.volumes")
     containers = spec.get("containers") or []
@@ -123,7 +120,7 @@ def restart_causes(spec: Json, path: str, allowed: tuple[str, ...]) -> list[Caus
 
 
 def spread_warnings(spec: Json, path: str) -> list[str]:
-    """A spread without a selector does nothing, which few people mean."""
+    """Warn about topology spread constraints without a selector, which have no effect."""
     said = "a null labelSelector results in matching no pod"
     return [
         f"{path}.topologySpreadConstraints[{index}].labelSelector: {said}"
@@ -146,7 +143,7 @@ def _default(document: Json) -> None:
 
 
 def _default_requests(resources: Json) -> None:
-    """A pod asks for what it is limited to, where it says nothing else."""
+    """Default resource requests to the limits."""
     limits = resources.get("limits") or {}
     missing = {k: v for k, v in limits.items() if k not in (resources.get("requests") or {})}
     if missing:
@@ -178,7 +175,7 @@ def _validate(document: Json) -> list[Cause]:
 
 
 def _placement_causes(spec: Json) -> list[Cause]:
-    """What is wrong with where a pod may run, and how it looks up names."""
+    """Validate the node selector, DNS policy and tolerations."""
     found = [
         status.wrong("spec.nodeSelector", key, w)
         for key in spec.get("nodeSelector") or {}
@@ -194,7 +191,7 @@ def _placement_causes(spec: Json) -> list[Cause]:
     return found
 
 
-# What an update may change of a pod's spec.
+# Pod spec fields that an update may change.
 _MUTABLE = ("activeDeadlineSeconds", "terminationGracePeriodSeconds", "tolerations", "nodeName")
 
 
@@ -220,7 +217,7 @@ def _fixed(spec: Json) -> Json:
 
 
 def _grace(document: Json) -> int | None:
-    """An unscheduled or finished pod goes at once."""
+    """Return the deletion grace period, or None for an unscheduled or finished pod."""
     if not dig(document, "spec", "nodeName") or dig(document, "status", "phase") in ("Succeeded", "Failed"):
         return None
     return int(dig(document, "spec", "terminationGracePeriodSeconds") or 0)

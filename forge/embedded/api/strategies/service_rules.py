@@ -1,4 +1,4 @@
-"""What must hold of a Service's spec, whatever its cluster."""
+"""Service validation that needs no cluster state."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def is_ip(text: str) -> bool:
 
 
 def causes(document: Json) -> list[Cause]:
-    """What is wrong with a Service."""
+    """Validate a Service."""
     spec = document.get("spec") or {}
     kind = spec.get("type")
     ports = spec.get("ports") or []
@@ -134,7 +134,7 @@ def _target_causes(target: Any, field: str) -> list[Cause]:
 
 
 def port_name(name: str) -> list[str]:
-    """The rule for names of ports (IANA service names)."""
+    """Validate a port name as an IANA service name."""
     found = []
     if len(name) > 15:
         found.append("must be no more than 15 characters")

@@ -1,7 +1,6 @@
-"""Services: defaults, cluster addresses and node ports from their ranges, and what may change.
+"""The Service strategy: defaults, cluster IP and node port allocation, and update rules.
 
-An address is given out at creation and returned with the Service. Node ports are numbers only: nothing
-in an embedded cluster listens on them.
+An address stays allocated as long as its Service exists.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ def _create(cluster: Cluster, document: Json) -> None:
 
 
 def _allocate(cluster: Cluster, document: Json) -> None:
-    """Gives addresses and ports to a Service that is otherwise right. Raises 422."""
+    """Allocate the cluster IP and node ports of a valid Service. Raises 422."""
     spec = document["spec"]
     if spec["type"] != "ExternalName":
         _families(document)
@@ -103,12 +102,12 @@ def _address(cluster: Cluster, document: Json) -> None:
 
 
 def _me(document: Json) -> str:
-    """Marks the Service itself among those that hold addresses; new ones hold none."""
+    """Return the name whose own allocations are ignored on update, or "" on create."""
     return document["metadata"]["name"] if document["metadata"].get("resourceVersion") else ""
 
 
 def _free(network: ipaddress.IPv4Network | ipaddress.IPv6Network, taken: set[str | None]) -> Iterator[str]:
-    """Free addresses from the upper part of the range, as Kubernetes keeps the lower for chosen ones."""
+    """Yield free addresses, upper band first. Kubernetes reserves the lower band for static IPs."""
     hosts = network.num_addresses - 2
     start = min(max(16, hosts // 16), 256) if hosts > 32 else 1
     for offset in [*range(start, hosts + 1), *range(2, start)]:
@@ -170,7 +169,7 @@ def _update(cluster: Cluster, new: Json, old: Json) -> None:
 
 
 def _keep_address(spec: Json, before: Json) -> None:
-    """A Service keeps its address where the update says nothing about it."""
+    """Keep the cluster IP and IP families if the update omits them."""
     if not spec.get("clusterIP"):
         spec["clusterIP"] = before["clusterIP"]
         spec["clusterIPs"] = spec.get("clusterIPs") or before.get("clusterIPs")
@@ -182,7 +181,7 @@ def _keep_address(spec: Json, before: Json) -> None:
 
 
 def _drop_exposure(spec: Json, before: Json) -> None:
-    """What belonged to the old type goes with it; ports keep their node port where the type still has it."""
+    """Clear fields that the new Service type does not use, and otherwise keep allocated node ports."""
     if spec["type"] in _EXPOSED:
         known = {(p.get("port"), p.get("protocol")): p.get("nodePort") for p in before.get("ports") or []}
         for port in spec.get("ports") or []:

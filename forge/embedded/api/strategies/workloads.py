@@ -1,4 +1,4 @@
-"""Deployments and ReplicaSets: defaults, their selectors, and how a roll-out may be described."""
+"""Defaulting and validation of Deployments and ReplicaSets."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def _warn(document: Json) -> list[str]:
 
 
 def _causes(document: Json) -> list[Cause]:
-    """What Deployments and ReplicaSets share."""
+    """Validate the fields that Deployments and ReplicaSets share."""
     spec = document.get("spec") or {}
     found = []
     if (spec.get("replicas") or 0) < 0:

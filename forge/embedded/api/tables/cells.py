@@ -1,4 +1,4 @@
-"""What stands in table cells that take more than one member: ports, addresses, subjects, states."""
+"""Table cells computed from several fields, such as ports, addresses and node status."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The table columns of each built-in kind, as the real server prints them."""
+"""The table columns of each built-in kind, matching kube-apiserver's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The table columns of pods: their status is a summary of many fields, in an order of its own."""
+"""The table columns of Pods."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def _ready(o: Json, _: datetime) -> str:
 
 
 def status_of(o: Json, _: datetime) -> str:
-    """Why a pod is as it is, the most telling fact first."""
+    """Compute the STATUS column of `kubectl get pods`."""
     said = str(dig(o, "status", "reason") or dig(o, "status", "phase") or "")
     starting = "" if _holds(o, "Initialized") else _initializing(o)
     said = starting or _running(o, said)

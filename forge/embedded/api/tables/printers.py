@@ -1,9 +1,4 @@
-"""What table columns are made of: cells, ages, selectors. Which kind has which is in `columns`.
-
-A column has a name, a type, and a function from the object to its cell; priority 1 shows with
-`-o wide` only. Ages are relative, so every cell function is given the clock's `now`. A description is
-text, or the place of it in the packaged documentation: `core.v1.ConfigMap#data`.
-"""
+"""The Column type and generic cell functions. Cells receive `now` because ages are relative."""
 
 from __future__ import annotations
 
@@ -24,7 +19,11 @@ _CREATED = "ObjectMeta#creationTimestamp"
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """format: `name` for the first column, else mostly empty."""
+    """A table column.
+
+    Priority 1 is shown only with `-o wide`. `description` is text or a reference to the packaged
+    documentation, such as `core.v1.ConfigMap#data`.
+    """
 
     name: str
     cell: Cell
@@ -44,7 +43,7 @@ class Column:
 
 
 def described(said: str) -> str:
-    """The text of a description; `package.Type#field` is looked up in the packaged documentation."""
+    """Resolve a `package.Type#field` reference. Other text is returned unchanged."""
     place, mark, field = said.partition("#")
     if not mark or " " in place:
         return said
@@ -56,7 +55,7 @@ def described(said: str) -> str:
 
 
 def age(then: Any, now: datetime) -> str:
-    """How long ago, as the server's tables say it: `3m4s`, `5h`, `12d`."""
+    """Format the time since *then*, as in `3m4s`, `5h` or `12d`."""
     at = parse_time(then)
     return "<unknown>" if at is None else duration(int((now - at).total_seconds()))
 
@@ -72,7 +71,7 @@ def parse_time(value: Any) -> datetime | None:
 
 
 def duration(seconds: int) -> str:
-    """Kubernetes' HumanDuration: two units while that matters, one after."""
+    """Format a duration like Kubernetes' HumanDuration."""
     if seconds < -1:
         return "<invalid>"
     if seconds < 0:
@@ -111,17 +110,17 @@ def created_column() -> Column:
 
 
 def at(*path: str, otherwise: Any = "") -> Cell:
-    """The member at *path*; *otherwise* where it is missing or empty."""
+    """Build a cell that shows the field at *path*, or *otherwise* if it is empty."""
     return lambda o, _: dig(o, *path) or otherwise
 
 
 def count(*path: str) -> Cell:
-    """How many members the list or mapping at *path* has."""
+    """Build a cell that shows the length of the list or map at *path*."""
     return lambda o, _: len(dig(o, *path) or ())
 
 
 def selector(*path: str) -> Cell:
-    """A label selector as `a=b,c=d`."""
+    """Build a cell that shows a label selector as `a=b,c=d`."""
 
     def cell(o: Json, _: datetime) -> str:
         chosen = dig(o, *path) or {}

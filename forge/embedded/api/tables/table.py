@@ -1,4 +1,4 @@
-"""Tables and metadata-only forms of objects: the `as=` transforms of content negotiation."""
+"""Convert objects and watch events to Table or PartialObjectMetadata."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _TABLES = columns.BUILTIN | {"pods": pod_columns.COLUMNS}
 
 
 def check_include(include: str) -> None:
-    """Raises 400 for an includeObject that is none."""
+    """Raise 400 for an invalid includeObject parameter."""
     if include not in INCLUDES:
         shown = f"Invalid value: {status.quote(include)}"
         said = f"includeObject: {shown}: must be 'Metadata', 'Object', 'None', or empty"
@@ -42,7 +42,7 @@ def table(
     meta: Json | None = None,
     headed: bool = True,
 ) -> Json:
-    """A Table of *objects*. headed: with column definitions (a watch sends them once)."""
+    """Build a Table. A watch sets *with_columns* only for its first event."""
     return {
         "kind": "Table",
         "apiVersion": f"meta.k8s.io/{version}",
@@ -60,13 +60,13 @@ def _row(shown: Sequence[Column], document: Json, now: datetime, version: str, i
 
 
 def partial(document: Json, version: str) -> Json:
-    """PartialObjectMetadata of *document*."""
+    """Convert an object to PartialObjectMetadata."""
     meta, _ = gostruct.read(f"{data.META}.ObjectMeta", document["metadata"])
     return {"kind": "PartialObjectMetadata", "apiVersion": f"meta.k8s.io/{version}", "metadata": meta}
 
 
 class PlainShape:
-    """Watch events with the object as it is."""
+    """Encode watch events with the complete object."""
 
     def __init__(self, key: Hashable) -> None:
         self.key = key
@@ -76,7 +76,7 @@ class PlainShape:
 
 
 class PartialShape:
-    """Watch events with metadata only."""
+    """Encode watch events with metadata only."""
 
     def __init__(self, key: Hashable, version: str) -> None:
         self.key: Hashable = (key, "partial", version)
@@ -87,7 +87,7 @@ class PartialShape:
 
 
 class TableShape:
-    """Watch events as Tables of one row; the first one of a watch carries the columns."""
+    """Encode watch events as one-row Tables. Only the first includes the column definitions."""
 
     def __init__(self, resource: Resource, clock: Any, version: str, include: str) -> None:
         self._columns = columns_of(resource)
@@ -99,7 +99,7 @@ class TableShape:
 
     @property
     def key(self) -> Hashable:
-        """The frame with the columns is this watch's own; all later ones are everybody's."""
+        """The cache key. It is unique for the first frame, which cannot be shared."""
         return object() if self._headed else self._shared
 
     def frame(self, type_: str, record: Record) -> bytes:

@@ -1,4 +1,4 @@
-"""What the controllers of the controller manager have in common: whom they write as, and what they say."""
+"""The base class of the workload controllers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _MANAGER = "kube-controller-manager"
 
 @dataclass(slots=True)
 class Controlling:
-    """name: of the controller, in logs and events. settle_s: see `api/controllers.py`."""
+    """A controller with an object client and event recorder. `name` appears in logs and events."""
 
     cluster: Cluster
     name: str = ""

@@ -1,4 +1,4 @@
-"""Deployments: the shell round `rollout.py`, which makes and sizes ReplicaSets."""
+"""The Deployment controller, which applies the decisions of `rollout`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from forge.embedded.node.objects import (
 
 @dataclass(slots=True)
 class Deployments(Controlling):
-    """The controller."""
+    """Create, scale and clean up the ReplicaSets of each Deployment."""
 
     name: str = "deployment-controller"
 
@@ -37,7 +37,7 @@ class Deployments(Controlling):
         return min(due) if due else None
 
     def _reconcile(self, deployment: Json) -> float | None:
-        """Seconds until it is to be looked at again by itself; None for never."""
+        """Reconcile one Deployment and return the requeue delay in seconds, if any."""
         sets = self._own(deployment)
         new = rollout.current(deployment, sets)
         paused = bool(deployment["spec"].get("paused"))
@@ -55,13 +55,13 @@ class Deployments(Controlling):
         sets = self._own(deployment)
         new = rollout.current(deployment, sets)
         status = rollout.status(deployment, new, sets, self.cluster.clock())
-        # With the status, as the real one does: written by itself it would count as a generation.
+        # Write the revision with the status, as Kubernetes does. A separate write would bump the generation.
         number = {rollout.REVISION: str(rollout.revision(new))} if new is not None else {}
         self.objects.put_status(DEPLOYMENTS, deployment, status, number)
         return rollout.late_in_s(deployment | {"status": status}, self.cluster.clock())
 
     def _own(self, deployment: Json) -> list[Json]:
-        """Its sets; those without a controller that its selector chooses become its own."""
+        """List the Deployment's ReplicaSets, adopting orphans that match its selector."""
         uid, found = uid_of(deployment), []
         selector = selectors.label_selector(deployment["spec"].get("selector"))
         for one in self.objects.all(REPLICA_SETS, namespace_of(deployment)):
@@ -79,7 +79,7 @@ class Deployments(Controlling):
         return found
 
     def _make(self, deployment: Json, sets: Sequence[Json]) -> Json | None:
-        """The set of the present template; None when its name is taken, which the next step avoids."""
+        """Create the current template's ReplicaSet. On a name collision, count it and return None."""
         collisions = int(dig(deployment, "status", "collisionCount") or 0)
         mark = rollout.template_hash(deployment["spec"]["template"], collisions)
         name = f"{name_of(deployment)}-{mark}"
@@ -95,7 +95,7 @@ class Deployments(Controlling):
         return made
 
     def _mark(self, deployment: Json, new: Json, sets: Sequence[Json]) -> Json:
-        """Makes the set's annotations those of the newest revision."""
+        """Annotate the current ReplicaSet as the newest revision."""
         held = new["metadata"].get("annotations") or {}
         newest = max((rollout.revision(s) for s in sets if uid_of(s) != uid_of(new)), default=0)
         wanted = dict(rollout.copied_annotations(deployment)) | _limits(deployment)
@@ -132,7 +132,7 @@ def _limits(deployment: Json) -> Json:
 
 
 def _replica_set(deployment: Json, name: str, mark: str, sets: Sequence[Json]) -> Json:
-    """A new set, at the size that the bounds allow at once."""
+    """Build a new ReplicaSet at the largest size that maxSurge allows."""
     limit = rollout.bounds(deployment)
     spec = pods.deep(deployment["spec"])
     template = spec["template"]

@@ -1,6 +1,6 @@
-"""EndpointSlices: for each Service, the pods behind it and which of them are ready.
+"""The EndpointSlice and Endpoints controller.
 
-One slice for each way in which the Service's named ports resolve, which nearly always is one.
+A Service gets one slice per distinct resolution of its named ports, usually one.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _HEADLESS = "service.kubernetes.io/headless"
 
 
 def slices(service: Json, found: Sequence[Json]) -> list[Json]:
-    """The slices of a Service with a selector, given the pods of its namespace."""
+    """Build the slices of a Service with a selector from the pods in its namespace."""
     chosen = [pod for pod in found if _fits(service, pod)]
     by_ports: dict[str, tuple[list[Json], list[Json]]] = {}
     for pod in chosen:
@@ -53,7 +53,7 @@ def _fits(service: Json, pod: Json) -> bool:
 
 
 def _ports(service: Json, pod: Json) -> list[Json]:
-    """The Service's ports as this pod has them; one that it has not is left out."""
+    """Resolve the Service's target ports on a pod, skipping names that the pod lacks."""
     resolved = []
     for port in service["spec"].get("ports") or []:
         number = _number(port, pod)
@@ -115,7 +115,7 @@ def _slice(service: Json, mark: str, ports: list[Json], endpoints: list[Json]) -
 
 
 def endpoints(service: Json, made: Sequence[Json]) -> Json:
-    """The older form of the same, which `kubectl get endpoints` shows."""
+    """Build the legacy Endpoints object from a Service's slices."""
     subsets = [_subset(one) for one in made if one["endpoints"] and one["ports"]]
     return {
         "kind": "Endpoints",
@@ -145,7 +145,7 @@ def _subset(one: Json) -> Json:
 
 @dataclass(slots=True)
 class EndpointSlices(Controlling):
-    """The controller."""
+    """Keep EndpointSlices and Endpoints in sync with Services and pods."""
 
     name: str = "endpointslice-controller"
 
@@ -171,7 +171,7 @@ class EndpointSlices(Controlling):
         return None
 
     def _settle_older(self, older: dict[tuple[str, str], Json], leaving: set[tuple[str, str]]) -> None:
-        """Those of deleted Services go with their owner."""
+        """Create or update Endpoints. The garbage collector removes those of deleted Services."""
         for (namespace, name), one in older.items():
             one["subsets"] = [subset for subset in one["subsets"] if subset]
             held = self.objects.get(ENDPOINTS, name, namespace)
@@ -182,8 +182,11 @@ class EndpointSlices(Controlling):
                 self.objects.patch(ENDPOINTS, held, {"subsets": one["subsets"]})
 
     def _settle(self, wanted: dict[tuple[str, str], Json], leaving: set[tuple[str, str]]) -> None:
-        """What a Service that is on its way out has lost is not made again, or it would never be gone: its
-        deletion in the foreground waits for its slices."""
+        """Create, update and delete slices.
+
+        Slices of a terminating Service are not recreated, because foreground deletion would wait for them
+        forever.
+        """
         for held in self.objects.all(SLICES):
             one = wanted.pop((namespace_of(held), name_of(held)), None)
             if one is not None:

@@ -1,10 +1,8 @@
-"""Nodes that stopped saying that they live: their Ready is Unknown, and nothing is put there any more.
+"""Mark nodes whose Lease has expired as Unknown, and taint nodes that are not ready.
 
-A kubelet renews its Lease in kube-node-lease; a Lease that was not renewed for as long as it says it
-lasts is a node nobody can vouch for. A Node without a Lease was never promised to live (somebody made
-the object by hand): what it says stays. A node that speaks again writes its status itself; taints follow
-what it says. Times are this process's, from when it saw a renewal: clocks of
-nodes are not compared, and a restart gives everybody a full term.
+A Node without a Lease keeps its status, and a recovered node rewrites its own. Expiry is measured on this
+process's clock from the last observed renewal, so clock skew does not matter and a restart grants a full
+lease.
 """
 
 from __future__ import annotations
@@ -23,14 +21,14 @@ NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
 _TAINTS = {"False": NOT_READY, "Unknown": UNREACHABLE}
 _TERM_S = 40
-"""Of a Lease that does not say: a kubelet's own."""
+"""The kubelet's default lease duration."""
 _REASON = "NodeStatusUnknown"
 _MESSAGE = "Kubelet stopped posting node status."
 
 
 @dataclass(slots=True)
 class Lifecycle(Controlling):
-    """The controller. monotonic: seconds that only grow."""
+    """Reconcile node conditions and taints. `monotonic` is the clock, in seconds."""
 
     name: str = "node-lifecycle-controller"
     monotonic: Callable[[], float] = time.monotonic
@@ -49,7 +47,7 @@ class Lifecycle(Controlling):
         return min((wait for wait in waits if wait is not None), default=None)
 
     def _look(self, lease: Json) -> float | None:
-        """Seconds until the Lease runs out; None where there is nothing to wait for."""
+        """Mark the node Unknown if its Lease has expired, or return the seconds until expiry."""
         node = self.objects.get(NODES, name_of(lease))
         if node is None:
             return None
@@ -70,7 +68,7 @@ class Lifecycle(Controlling):
         return before[1] + float(spec.get("leaseDurationSeconds") or _TERM_S) - now
 
     def _taint(self, node: Json) -> None:
-        """Gives the node the taint of its condition, and takes another one's off."""
+        """Set the not-ready or unreachable taint to match the Ready condition."""
         ready = condition(node, "Ready").get("status")
         held = node["spec"].get("taints") or []
         wanted = _TAINTS.get(ready, "") if ready else NOT_READY
@@ -82,7 +80,7 @@ class Lifecycle(Controlling):
 
 
 def unknown(status: Json, now: str) -> Json:
-    """The status of a node that nobody can vouch for."""
+    """Return a node status with every condition set to Unknown."""
     changed = {"status": "Unknown", "reason": _REASON, "message": _MESSAGE, "lastTransitionTime": now}
     conditions = [c if c.get("status") == "Unknown" else {**c, **changed} for c in status["conditions"]]
     return {**status, "conditions": conditions}

@@ -1,7 +1,6 @@
-"""ReplicaSets: as many pods as were asked for, no more, no less.
+"""The ReplicaSet controller.
 
-Level-based: each step looks at every set and its pods. Reads and writes of a step happen without a
-pause, so no set ever acts on pods that it has made or deleted meanwhile.
+Each step reconciles every ReplicaSet without awaiting, so it never acts on a stale pod list.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from forge.embedded.node.objects import (
 )
 
 _BURST = 500
-"""Pods that one set makes or deletes in one step, as the real controller bounds it."""
+"""The most pods that one ReplicaSet creates or deletes per step, as in Kubernetes."""
 
 
 def wanted(replica_set: Json) -> int:
@@ -35,14 +34,14 @@ def wanted(replica_set: Json) -> int:
 
 
 def own(replica_set: Json, found: Sequence[Json]) -> list[Json]:
-    """The set's living pods: not finished, not on their way out."""
+    """List the ReplicaSet's pods that are neither finished nor terminating."""
     uid = uid_of(replica_set)
     mine = [pod for pod in found if (owner_of(pod) or {}).get("uid") == uid]
     return [pod for pod in mine if not is_leaving(pod) and not pods.is_finished(pod)]
 
 
 def orphans(replica_set: Json, found: Sequence[Json]) -> list[Json]:
-    """Pods without a controller that the set's selector chooses: it adopts them."""
+    """List active pods that match the selector and have no controller."""
     selector = selectors.label_selector(replica_set["spec"].get("selector"))
     return [
         pod
@@ -55,7 +54,7 @@ def orphans(replica_set: Json, found: Sequence[Json]) -> list[Json]:
 
 
 def surplus(mine: Sequence[Json], count: int) -> list[Json]:
-    """Which *count* pods go first: what is not scheduled, not running, not ready, restarted, young."""
+    """Pick pods to delete, preferring unscheduled, pending, unready, often restarted and newer ones."""
     return sorted(mine, key=_cost)[:count]
 
 
@@ -63,14 +62,14 @@ def _cost(pod: Json) -> tuple[bool, int, bool, int, int, tuple[int, ...]]:
     cost = (pod["metadata"].get("annotations") or {}).get("controller.kubernetes.io/pod-deletion-cost", "0")
     rank = {"Pending": 0, "Unknown": 1, "Running": 2}.get(dig(pod, "status", "phase"), 0)
     restarts = sum(int(c.get("restartCount", 0)) for c in dig(pod, "status", "containerStatuses") or [])
-    # The youngest first: later instants sort before earlier ones.
+    # Negate the timestamp so that newer pods sort first.
     young = tuple(-ord(letter) for letter in str(pod["metadata"].get("creationTimestamp", "")))
     number = int(cost) if cost.lstrip("-").isdigit() else 0
     return bool(pod["spec"].get("nodeName")), rank, pods.is_ready(pod), number, -restarts, young
 
 
 def new_pod(replica_set: Json) -> Json:
-    """The pod of the set's template."""
+    """Build a pod from the ReplicaSet's template."""
     template = replica_set["spec"]["template"]
     meta = template.get("metadata") or {}
     return {
@@ -89,7 +88,7 @@ def new_pod(replica_set: Json) -> Json:
 
 
 def status(replica_set: Json, mine: Sequence[Json], now: datetime) -> Json:
-    """Its status with these pods."""
+    """Compute a ReplicaSet's status from its pods."""
     template = dig(replica_set, "spec", "template", "metadata", "labels") or {}
     minimum_s = int(replica_set["spec"].get("minReadySeconds") or 0)
     counts = {
@@ -109,7 +108,7 @@ def status(replica_set: Json, mine: Sequence[Json], now: datetime) -> Json:
 
 @dataclass(slots=True)
 class ReplicaSets(Controlling):
-    """The controller."""
+    """Create, adopt and delete pods to match each ReplicaSet's replica count."""
 
     name: str = "replicaset-controller"
 
@@ -128,7 +127,7 @@ class ReplicaSets(Controlling):
         return min(due) if due else None
 
     def _reconcile(self, replica_set: Json, found: list[Json]) -> float | None:
-        """Seconds until a pod of it may have become available by time alone; None for never."""
+        """Reconcile one ReplicaSet. Returns the seconds until its next pod meets minReadySeconds, if any."""
         mine = own(replica_set, found)
         if not is_leaving(replica_set):
             mine += self._adopt(replica_set, found)

@@ -1,8 +1,7 @@
-"""How a Deployment's ReplicaSets are to stand next, and how it itself stands. Pure.
+"""Compute a Deployment's next ReplicaSet sizes and its status. No I/O.
 
-A roll-out is a walk in which every step is allowed: never more pods than replicas + maxSurge, never
-fewer available ones than replicas - maxUnavailable. The new set grows as far as the first rule lets it,
-then old sets shrink, sick pods first, as far as the second does; ready pods make the next step possible.
+Every step keeps at most replicas + maxSurge pods, and at least replicas - maxUnavailable available. The new
+ReplicaSet grows first. Then old ones shrink, starting with unavailable pods.
 """
 
 from __future__ import annotations
@@ -29,14 +28,14 @@ _NOT_COPIED = (REVISION, HISTORY, DESIRED, MOST, "kubectl.kubernetes.io/last-app
 
 
 def template_hash(template: Json, collisions: int) -> str:
-    """A label value that tells templates apart. collisions: of names, so far."""
+    """Compute the pod-template-hash label, salted with the collision count."""
     text = json.dumps([template, collisions], sort_keys=True)
     digest = hashlib.sha256(text.encode()).digest()
     return "".join(_LETTERS[byte % len(_LETTERS)] for byte in digest[:10])
 
 
 def same_template(deployment: Json, replica_set: Json) -> bool:
-    """Equal but for the label that the Deployment adds."""
+    """Compare pod templates, ignoring the pod-template-hash label."""
     return _plain(deployment["spec"]["template"]) == _plain(replica_set["spec"]["template"])
 
 
@@ -48,7 +47,7 @@ def _plain(template: Json) -> Json:
 
 
 def current(deployment: Json, sets: Sequence[Json]) -> Json | None:
-    """The set of the Deployment's present template: the oldest of several; None before it is made."""
+    """Return the oldest ReplicaSet that matches the current template, if any."""
     alike = [s for s in sets if same_template(deployment, s)]
     return min(alike, key=lambda s: (s["metadata"].get("creationTimestamp", ""), name_of(s)), default=None)
 
@@ -60,7 +59,7 @@ def revision(replica_set: Json) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """How far a roll-out may go. surge: pods over replicas. unavailable: pods under it."""
+    """Desired replicas, with maxSurge and maxUnavailable as pod counts."""
 
     replicas: int
     surge: int
@@ -68,7 +67,7 @@ class Bounds:
 
 
 def bounds(deployment: Json) -> Bounds:
-    """Percentages of surge are rounded up, of unavailability down; both may not be 0."""
+    """Resolve percentages, rounding surge up and unavailability down. They are never both 0."""
     replicas = int(deployment["spec"].get("replicas") or 0)
     if dig(deployment, "spec", "strategy", "type") == "Recreate":
         return Bounds(replicas, 0, replicas)
@@ -88,8 +87,10 @@ def _amount(value: Any, of: int, *, up: bool) -> int:
 
 
 def sizes(deployment: Json, new: Json | None, old: Sequence[Json]) -> dict[str, int]:
-    """The next number of replicas of each set that is to change, by uid. *new* None: none is made yet,
-    and old sets are scaled alone, which happens while the Deployment is paused."""
+    """Return new replica counts by ReplicaSet UID.
+
+    A paused Deployment is only scaled, and its *new* ReplicaSet may be None.
+    """
     limit = bounds(deployment)
     if deployment["spec"].get("paused") or new is None:
         return _scaled(limit, [s for s in [new, *old] if s is not None])
@@ -111,7 +112,7 @@ def _present(replica_set: Json) -> int:
 
 
 def _scaled(limit: Bounds, sets: Sequence[Json]) -> dict[str, int]:
-    """Shares what is more or less evenly: the largest takes what the shares leave."""
+    """Scale ReplicaSets proportionally, giving the remainder to the largest."""
     active = sorted((s for s in sets if _size(s)), key=_size, reverse=True)
     if not active:
         newest = max(sets, key=revision, default=None)
@@ -129,7 +130,7 @@ def _scaled(limit: Bounds, sets: Sequence[Json]) -> dict[str, int]:
 
 
 def _recreated(limit: Bounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
-    """All old pods go before the first new one comes."""
+    """Run the Recreate strategy: remove all old pods before creating new ones."""
     going = {uid_of(s): 0 for s in old if _size(s)}
     if going or any(_present(s) for s in old):
         return going
@@ -148,7 +149,7 @@ def _rolled(limit: Bounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
 
 
 def _shrunk(limit: Bounds, size: int, new: Json, old: Sequence[Json]) -> dict[str, int]:
-    """Old sets after this step: first pods that are not available anyway, then by availability."""
+    """Shrink old ReplicaSets: unavailable pods first, then as far as maxUnavailable allows."""
     left = {uid_of(s): _size(s) for s in old}
     total = size + sum(left.values())
     least = limit.replicas - limit.unavailable
@@ -168,7 +169,7 @@ def _shrunk(limit: Bounds, size: int, new: Json, old: Sequence[Json]) -> dict[st
 
 
 def superfluous(deployment: Json, old: Sequence[Json]) -> list[Json]:
-    """Old sets beyond the history limit that hold nothing any more, the oldest first."""
+    """List empty ReplicaSets beyond revisionHistoryLimit, oldest first."""
     limit = deployment["spec"].get("revisionHistoryLimit")
     empty = [s for s in old if not _size(s) and not _present(s)]
     excess = len(old) - int(10 if limit is None else limit)
@@ -176,13 +177,13 @@ def superfluous(deployment: Json, old: Sequence[Json]) -> list[Json]:
 
 
 def copied_annotations(deployment: Json) -> Json:
-    """What a Deployment hands down to its sets."""
+    """Return the annotations that ReplicaSets inherit from their Deployment."""
     held = deployment["metadata"].get("annotations") or {}
     return {k: v for k, v in held.items() if k not in _NOT_COPIED}
 
 
 def status(deployment: Json, new: Json | None, sets: Sequence[Json], now: datetime) -> Json:
-    """How the Deployment stands with these sets."""
+    """Compute a Deployment's status from its ReplicaSets."""
     limit = bounds(deployment)
     total = sum(_present(s) for s in sets)
     available = sum(_available(s) for s in sets)
@@ -264,7 +265,7 @@ def _progress(
 
 
 def late_in_s(deployment: Json, now: datetime) -> float | None:
-    """Seconds until the roll-out counts as stuck; None when it is not under way."""
+    """Return the seconds until the progress deadline, or None if no rollout is in progress."""
     held = condition(deployment, "Progressing")
     if held.get("status") != "True" or held.get("reason") == "NewReplicaSetAvailable":
         return None
@@ -283,7 +284,7 @@ def _is_late(deployment: Json, old: Json, now: datetime) -> bool:
 def _condition(
     deployment: Json, kind: str, word: str, reason: str, message: str, now: datetime, *, moved: bool = False
 ) -> Json:
-    """Unchanged unless its status or reason differ, or the roll-out moved."""
+    """Build a condition, keeping its timestamps unless it changed or the rollout progressed."""
     old = condition(deployment, kind)
     if (old.get("status"), old.get("reason"), old.get("message")) == (word, reason, message) and not moved:
         return old

@@ -1,7 +1,7 @@
-"""Which loopback address a new pod gets. Pure.
+"""Allocate loopback addresses to pods. No I/O.
 
-Addresses are given in turn, so that one that was let go is not given again while clients may still hold
-it. The first of the range is the node's own, unless the API listens where other machines reach it.
+Allocation is round-robin, so a released address is not reused while clients may still hold it. The first
+address of the range is reserved for the node.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Container
 
 
 def node_address(cidr: str, host: str = "") -> str:
-    """The node's own. host: where the API listens; a name or a wildcard is no address."""
+    """Return the API's *host* if it is a non-loopback IP, otherwise the first address of *cidr*."""
     with contextlib.suppress(ValueError):
         address = ipaddress.ip_address(host)
         if not address.is_loopback and not address.is_unspecified:
@@ -21,9 +21,9 @@ def node_address(cidr: str, host: str = "") -> str:
 
 
 def next_address(cidr: str, taken: Container[str], last: str = "") -> str | None:
-    """The first free address after *last*; None when the range is full."""
+    """Return the first free address after *last*, or None if the range is full."""
     network = ipaddress.IPv4Network(cidr)
-    usable = network.num_addresses - 3  # without the network's, the node's and the last
+    usable = network.num_addresses - 3  # minus the network, node and broadcast addresses
     if usable <= 0:
         return None
     begin = 0

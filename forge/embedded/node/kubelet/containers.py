@@ -1,11 +1,7 @@
-"""One container: what to do with it next, and how it stands in the pod's status. Pure.
+"""Container restart decisions and container statuses. No I/O.
 
-    not made ──► running ──► ended ──policy──► (back-off) ──► running
-                                └────────────► stays ended
-
-The supervisor runs every container without a policy of its own: restarts are decided here, where the
-pod's policy, its probes and its deletion are known. A run that a dead daemon left behind counts as
-killed, with 137.
+The kubelet decides restarts instead of the supervisor, because it knows the pod's policy, probes and
+deletion. A container that died with the daemon is reported as killed, with exit code 137.
 """
 
 from __future__ import annotations
@@ -18,10 +14,10 @@ from forge.embedded.process import restart
 from forge.embedded.process.spec import Backoff, Phase, Status
 
 BACKOFF = Backoff(first_s=0.5, cap_s=60.0, stable_s=10.0)
-"""A lab wants its crash loops quick (kubelet: at once, then 10 s doubling to 5 min)."""
+"""Shorter than the kubelet's back-off (10 s doubling to 5 min), to keep labs fast."""
 
 RETRY_S = 3.0
-"""Between two looks at an image that has no process, or a program that could not start."""
+"""The retry interval for an unmapped image or a program that failed to start."""
 
 KILLED = 137
 _ENDED = (Phase.COMPLETED, Phase.FAILED, Phase.STOPPED, Phase.BROKEN)
@@ -29,12 +25,17 @@ _ENDED = (Phase.COMPLETED, Phase.FAILED, Phase.STOPPED, Phase.BROKEN)
 
 @dataclass(slots=True)
 class Memory:
-    """What the node knows of a container beyond its process.
+    """The kubelet's state for a container, beyond its process status.
 
-    ready, started: by its probes. last: the state in which the run before ended. seen: the run whose
-    end was taken notice of. image: of this run. quick: quick exits in a row. due_at: not started
-    before, Unix seconds. waiting: (reason, message) while it cannot be started. reason: why the node
-    itself ended this run. said: the last warning of each reason.
+    ready, started: probe results.
+    last: the previous run's terminated state.
+    seen: the last run whose exit was processed.
+    image: the current run's image.
+    quick: consecutive short runs.
+    due_at: the earliest restart, in Unix seconds.
+    waiting: the reason and message while it cannot start.
+    reason: why the kubelet stopped this run.
+    last_warnings: the last event message per reason.
     """
 
     ready: bool = False
@@ -51,7 +52,7 @@ class Memory:
 
 @dataclass(frozen=True, slots=True)
 class Next:
-    """start: now. wait_s: look again after so long, None for when something happens."""
+    """Start the container now, check again after `wait_s`, or wait for an event."""
 
     start: bool = False
     wait_s: float | None = None
@@ -62,7 +63,7 @@ def is_running(status: Status | None) -> bool:
 
 
 def has_ended(status: Status | None) -> bool:
-    """Whether it ran and does not any more."""
+    """Return whether the container has run and exited."""
     return status is not None and status.phase in _ENDED and status.run > 0
 
 
@@ -77,15 +78,17 @@ def exit_code(status: Status) -> int:
 
 
 def is_over(status: Status | None, policy: str) -> bool:
-    """Whether it has ended for good under the pod's restart policy."""
+    """Return whether the container has exited and the restart policy will not restart it."""
     if status is None or not has_ended(status):
         return False
     return policy == "Never" or (policy == "OnFailure" and exit_code(status) == 0)
 
 
 def take_end(memory: Memory, status: Status, now: float) -> bool:
-    """Notices the end of a run, once: True then. Sets when it may start again: at once where the run
-    ended with the node that began it, which says nothing of the program."""
+    """Process an exit and schedule the restart. Returns False if there is no new exit.
+
+    A container that died with the daemon restarts without back-off.
+    """
     if not has_ended(status) or memory.seen == status.run:
         return False
     memory.seen = status.run
@@ -100,7 +103,7 @@ def take_end(memory: Memory, status: Status, now: float) -> bool:
 
 
 def step(status: Status | None, policy: str, memory: Memory, now: float) -> Next:
-    """What to do with it, given that its turn has come."""
+    """Decide the next action for a container whose init containers are done."""
     if is_running(status) or is_over(status, policy):
         return Next()
     if memory.due_at > now:
@@ -109,7 +112,7 @@ def step(status: Status | None, policy: str, memory: Memory, now: float) -> Next
 
 
 def describe(container: Json, status: Status | None, policy: str, memory: Memory, now: float) -> Json:
-    """Its entry in containerStatuses."""
+    """Build a containerStatuses entry."""
     state, last = _state(container, status, policy, memory, now), memory.last
     if status is not None and has_ended(status) and "waiting" in state:
         last = terminated(status, memory.reason)
@@ -129,7 +132,7 @@ def describe(container: Json, status: Status | None, policy: str, memory: Memory
 
 
 def container_id(status: Status) -> str:
-    """Of its present run."""
+    """Return the container ID of the current run."""
     return f"process://{status.id}-{status.run}"
 
 
@@ -142,7 +145,7 @@ def _state(container: Json, status: Status | None, policy: str, memory: Memory, 
         return {"terminated": terminated(status, memory.reason)}
     if memory.waiting[0] not in ("ContainerCreating", "PodInitializing"):
         return {"waiting": _waiting(*memory.waiting)}
-    if not memory.quick:  # it starts again at once: nothing of it is looping
+    if not memory.quick:  # an immediate restart is not a crash loop
         return {"terminated": terminated(status, memory.reason)}
     wait_s = restart.delay_s(memory.quick, BACKOFF) if memory.quick else 0.0
     said = f"back-off {wait_s:g}s restarting failed container={container['name']}"
@@ -154,7 +157,7 @@ def _waiting(reason: str, message: str) -> Json:
 
 
 def terminated(status: Status, why: str = "") -> Json:
-    """The terminated state of its last run. why: what the node ended it for."""
+    """Build the last run's terminated state. *why* is the kubelet's reason for stopping it."""
     code = exit_code(status)
     state: Json = {
         "exitCode": code,
@@ -170,5 +173,5 @@ def terminated(status: Status, why: str = "") -> Json:
 
 
 def instant(at: float) -> str:
-    """Unix seconds as metadata writes them."""
+    """Format Unix seconds as a Kubernetes timestamp."""
     return datetime.fromtimestamp(at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -1,4 +1,4 @@
-"""What every pod's worker is given: the supervisor, the objects, the clock and the places on disk."""
+"""Dependencies shared by all pod workers: supervisor, API client, clock and directories."""
 
 from __future__ import annotations
 
@@ -26,8 +26,13 @@ _STORAGE = {"configMap": CONFIG_MAPS, "secret": SECRETS}
 
 @dataclass(slots=True)
 class Hands:
-    """node: its name. address: its own. base: the environment of a bare process. capacity: what
-    the node offers. url: of the API. given: pod addresses in use, by the pod's uid."""
+    """The node's shared services and configuration.
+
+    node: the node name.
+    base: the base process environment.
+    url: the API server.
+    pod_ips: allocated addresses by pod UID.
+    """
 
     cluster: Cluster
     objects: Objects
@@ -49,11 +54,11 @@ class Hands:
         return addresses.node_address(self.cidr, urlsplit(self.url).hostname or "")
 
     def now(self) -> float:
-        """Unix seconds."""
+        """Return the current time in Unix seconds."""
         return self.cluster.clock().timestamp()
 
     def lease(self, pod: Json) -> str | None:
-        """The pod's address: the one it has, or a new one; None when there is none left."""
+        """Return the pod's address, allocating one if needed, or None if the range is full."""
         if pod["spec"].get("hostNetwork"):
             return self.address
         uid = uid_of(pod)
@@ -74,7 +79,7 @@ class Hands:
         return self.objects.get(PODS, name, namespace)
 
     def token(self, pod: Json, audience: str, lifetime_s: int) -> str:
-        """A new token of the pod's ServiceAccount, bound to the pod; empty when it has no account."""
+        """Issue a service account token bound to the pod, or "" if the account is missing."""
         bound = {"kind": "Pod", "apiVersion": "v1", "name": name_of(pod), "uid": uid_of(pod)}
         spec = {"audiences": [audience or ISSUER], "expirationSeconds": lifetime_s, "boundObjectRef": bound}
         account = pod["spec"].get("serviceAccountName") or "default"
@@ -92,7 +97,7 @@ class Hands:
 
 @dataclass(frozen=True, slots=True)
 class Lookups:
-    """ConfigMaps and Secrets of one namespace."""
+    """Look up ConfigMaps and Secrets in one namespace."""
 
     objects: Objects
     namespace: str
@@ -102,7 +107,7 @@ class Lookups:
 
 
 def kubeconfig(url: str, namespace: str, access: str) -> str:
-    """For a program in a pod: in-cluster settings stand at a fixed path, which only a container has."""
+    """Render a pod's kubeconfig. In-cluster configuration needs a fixed path that only containers have."""
     cluster = {"server": url, "certificate-authority": f"{access}/ca.crt"}
     context = {"cluster": "embedded", "user": "pod", "namespace": namespace}
     document = {
@@ -117,7 +122,7 @@ def kubeconfig(url: str, namespace: str, access: str) -> str:
 
 
 def write_private(place: Path, text: str) -> None:
-    """Replaces the file, readable to its owner alone."""
+    """Atomically replace a file, with mode 0600."""
     place.parent.mkdir(parents=True, exist_ok=True)
     fresh = place.with_name(place.name + ".new")
     descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)

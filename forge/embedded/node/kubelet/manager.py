@@ -1,8 +1,7 @@
-"""The node: its own object, one worker for each pod, and what wakes them.
+"""The kubelet: register the Node, run a worker per pod and wake workers on events.
 
-Its processes die with it. A node that begins on the folder of an earlier one finds what that one left
-ended and known (`process/supervisor.py`): pods that still have their object go on with the same object,
-counted as restarted; the rest is cleared away.
+Containers die with the daemon. After a restart, pods that still exist are started again with a higher restart
+count, and leftovers of deleted pods are removed.
 """
 
 from __future__ import annotations
@@ -32,12 +31,12 @@ from forge.embedded.process.supervisor import Supervisor
 
 log = logging.getLogger(__name__)
 _RENEW_S = 60.0
-"""How often the Node says that it lives; it needs no Lease, since it lives and dies with the API."""
+"""The Node heartbeat interval. No Lease is needed, because the node shares the API server's process."""
 
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """Where a node runs. folder: its own, for pods and their processes. url: of the API."""
+    """Kubelet settings. `folder` holds pod and process data; `url` is the API server."""
 
     cluster: Cluster
     signer: Signer
@@ -50,7 +49,7 @@ class Site:
 
 @dataclass(slots=True)
 class Kubelet:
-    """One node. Must be made and run in the main thread."""
+    """The node agent. It must be created and run in the main thread."""
 
     site: Site
     supervisor: Supervisor
@@ -78,7 +77,7 @@ class Kubelet:
         )
 
     async def run(self) -> None:
-        """Until cancelled; then ends every process it runs."""
+        """Run until cancelled, then stop all containers."""
         site = self.site
         self.register()
         unsubscribe = self.supervisor.subscribe(self._process_changed)
@@ -96,7 +95,7 @@ class Kubelet:
             await self.supervisor.close()
 
     def register(self) -> None:
-        """Makes or refreshes the Node object."""
+        """Create the Node object or refresh its status."""
         site, objects = self.site, self.hands.objects
         address = self.hands.address
         found = objects.get(NODES, site.name)
@@ -104,7 +103,7 @@ class Kubelet:
         port = int(site.url.rpartition(":")[2])
         status = node_status.status(site.name, address, self._machine, port, before, site.cluster.now())
         if found is None:
-            # With its status at once: a node that is not ready is tainted when it is created.
+            # Include the status, or admission would taint the node as not ready.
             document = node_status.node(site.name, address, site.cidr, self._machine)
             objects.create(NODES, document | {"status": status})
             self.hands.recorder.note(
@@ -120,7 +119,7 @@ class Kubelet:
             await asyncio.sleep(_RENEW_S)
             try:
                 self.register()
-            except ApiError as error:  # the store is full, for one; pods go on, and the next beat comes
+            except ApiError as error:  # such as a full disk; retry on the next heartbeat
                 log.warning("node not renewed", extra={"reason": error.message})
 
     async def _clear_leftovers(self) -> None:
@@ -135,7 +134,7 @@ class Kubelet:
                     shutil.rmtree(place, ignore_errors=True)
 
     def _meet(self, pod: Json) -> None:
-        """A worker for the pod, or word to the one it has."""
+        """Start the pod's worker, or wake the existing one."""
         node = pod["spec"].get("nodeName")
         if self._group is None or node not in (None, "", self.site.name):
             return
@@ -151,7 +150,7 @@ class Kubelet:
         run = worker.run()
         try:
             task = self._group.create_task(run)
-        except RuntimeError:  # the node is about to end; the next one meets the pod
+        except RuntimeError:  # shutting down; the next daemon picks up the pod
             run.close()
             return
         self._workers[uid] = worker

@@ -1,4 +1,4 @@
-"""The Node object: what this machine offers, and what it honestly is. Pure."""
+"""Build the Node object and its status. No I/O."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _ROLE = "node-role.kubernetes.io/control-plane"
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """memory_kib, disk_kib: in all. boot, identity: the kernel's and the machine's ids."""
+    """The host's total capacity, kernel, boot ID and machine ID."""
 
     processors: int
     memory_kib: int
@@ -27,7 +27,7 @@ class Machine:
 
 
 def read(memory: str, disk_bytes: int, processors: int, boot: str, identity: str) -> Machine:
-    """memory: the text of /proc/meminfo."""
+    """Describe the host. *memory* is the content of /proc/meminfo."""
     words = next((line.split() for line in memory.splitlines() if line.startswith("MemTotal:")), ["", "0"])
     names = {"x86_64": "amd64", "aarch64": "arm64"}
     return Machine(
@@ -42,7 +42,7 @@ def read(memory: str, disk_bytes: int, processors: int, boot: str, identity: str
 
 
 def node(name: str, address: str, cidr: str, machine: Machine) -> Json:
-    """A new Node object, without its status."""
+    """Build a Node without a status."""
     labels = {
         "kubernetes.io/hostname": name,
         "kubernetes.io/os": "linux",
@@ -59,7 +59,7 @@ def node(name: str, address: str, cidr: str, machine: Machine) -> Json:
 
 
 def status(name: str, address: str, machine: Machine, port: int, before: Json, now: str) -> Json:
-    """Ready comes last: that is where `kind` looks. before: the status so far."""
+    """Build the Node's status from the previous one. Ready is the last condition, where kind expects it."""
     room = capacity(machine)
     return {
         "capacity": room,

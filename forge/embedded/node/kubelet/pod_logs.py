@@ -1,8 +1,7 @@
-"""GET pods/NAME/log: what a container said, as a kubelet serves it.
+"""Serve `GET pods/NAME/log` from the supervisor's log files.
 
-A container's logs lie with its process, a line stamped and numbered by its run. Without `previous` the
-present run is shown, and followed to its end; the reader is asked only when the client has taken what
-was sent before, so a slow client costs nothing.
+Following ends with the current run. More lines are read only after the client has consumed the previous ones,
+so a slow client uses no extra memory.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from forge.embedded.process.spec import Status
 from forge.embedded.process.supervisor import Supervisor
 
 _TURN_S = 0.05
-"""Between two looks at a file that is followed."""
+"""The poll interval when following a log."""
 
 _FOLLOWED_S = 4 * 3600.0
 _TRUE = ("true", "1", "True")
@@ -36,7 +35,7 @@ _TRUE = ("true", "1", "True")
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """tail: lines at most, from the end. since: Unix seconds. limit: bytes at most."""
+    """Parsed log options. `tail` is in lines, `since` in Unix seconds and `limit` in bytes."""
 
     container: str
     previous: bool
@@ -48,7 +47,7 @@ class Wanted:
 
 
 def wanted(query: dict[str, str], pod: Json, now: float) -> Wanted:
-    """What a request asks for. Raises 400."""
+    """Parse the query parameters. Raises 400."""
     return Wanted(
         _container(pod, query.get("container", "")),
         query.get("previous") in _TRUE,
@@ -108,12 +107,12 @@ def line_bytes(line: Line, *, timestamps: bool) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class PodLogs:
-    """Serves the logs of the supervisor's processes."""
+    """The pod log handler, backed by the supervisor."""
 
     supervisor: Supervisor
 
     def __call__(self, ask: Ask, resource: Resource, record: Record, now: float) -> Reply | Stream:
-        """Raises 400 for a container that is none, or that has nothing to show."""
+        """Serve a container's log. Raises 400 if the container is unknown or has not run."""
         pod = record.object
         asked = wanted(dict(ask.query), pod, now)
         process = f"{uid_of(pod)}.{asked.container}"
@@ -121,7 +120,7 @@ class PodLogs:
         folder = self.supervisor.log_folder(process)
         if found is None or folder is None or not found.run:
             raise status.bad_request(_waiting(pod, asked.container))
-        # One that waits to be started again shows the run that ended either way.
+        # While a container waits to restart, its last run is both the current and the previous one.
         run = found.run - 1 if asked.previous and not _is_waiting(pod, asked.container) else found.run
         if run < 1:
             said = f'previous terminated container "{asked.container}" in pod "{name_of(pod)}" not found'
@@ -155,7 +154,7 @@ def _waiting(pod: Json, container: str) -> str:
 
 
 class Follower(Watcher):
-    """A stream of one run's lines, in the place of a watch's frames."""
+    """Stream one run's log lines through the Watcher interface."""
 
     def __init__(self, reader: Reader, supervisor: Supervisor, of: Status, asked: Wanted) -> None:
         super().__init__(table.PlainShape("log"), None)
@@ -166,12 +165,12 @@ class Follower(Watcher):
         self._sent = 0
 
     def offer(self, event: Event) -> None:
-        """Nothing: it hears of no objects."""
+        """Ignore object events."""
 
     async def take(self) -> bytes:
-        """The next lines; empty when the run has ended and all of it was given."""
+        """Wait for more lines. Returns b"" once the run has exited and its log is drained."""
         while not self.closed:
-            over = self._is_over()  # asked first, so that what was said before is still read
+            over = self._is_over()  # check before reading, so that the final lines are not lost
             said = b"".join(line_bytes(x, timestamps=self._asked.timestamps) for x in self._lines())
             self.closed = over
             if said:

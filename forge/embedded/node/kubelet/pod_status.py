@@ -1,4 +1,4 @@
-"""A pod's status out of its containers: phase and conditions as kubectl waits for them. Pure."""
+"""Compute a pod's phase and conditions from its container statuses. No I/O."""
 
 from __future__ import annotations
 
@@ -12,15 +12,14 @@ _ORDER = ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady"
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where the pod runs: the node's address and its own."""
+    """A pod's host IP and pod IP."""
 
     host: str
     address: str
 
 
 def status(pod: Json, place: Place | None, initial: Sequence[Json], main: Sequence[Json], now: str) -> Json:
-    """The whole status. initial, main: entries of the containers, in the order of the spec. place:
-    None before the pod has one."""
+    """Build the pod status from the init and main container statuses, in spec order."""
     before: Json = pod.get("status") or {}
     phase_ = phase(pod, initial, main)
     whole: Json = {"phase": phase_, "conditions": _conditions(pod, place, initial, main, phase_, now)}
@@ -36,14 +35,14 @@ def status(pod: Json, place: Place | None, initial: Sequence[Json], main: Sequen
 
 
 def unschedulable(pod: Json, why: str, now: str) -> Json:
-    """The status of a pod that the node does not take."""
+    """Build the status of a pod that cannot be scheduled."""
     before: Json = pod.get("status") or {}
     refused = _condition("PodScheduled", "Unschedulable", why, before, now, holds=False)
     return {"phase": "Pending", "conditions": [refused], "qosClass": before.get("qosClass", "BestEffort")}
 
 
 def phase(pod: Json, initial: Sequence[Json], main: Sequence[Json]) -> str:
-    """As a kubelet's getPhase has it."""
+    """Compute the pod phase like the kubelet's getPhase."""
     policy = dig(pod, "spec", "restartPolicy") or "Always"
     if policy == "Never" and any(_failed(entry) for entry in initial):
         return "Failed"
@@ -65,7 +64,7 @@ def _failed(entry: Json) -> bool:
 
 
 def is_sidecar(container: Json) -> bool:
-    """A container that initialises the pod by having started, and goes on beside the others."""
+    """Return whether an init container is a sidecar, which keeps running with the main containers."""
     return container.get("restartPolicy") == "Always"
 
 
@@ -73,7 +72,7 @@ def _initialised(pod: Json, initial: Sequence[Json]) -> bool:
     wanted = dig(pod, "spec", "initContainers") or []
     for container, entry in zip(wanted, initial, strict=True):
         ended = entry["state"].get("terminated")
-        # A sidecar that ended before the pod did has done its part; until it is back it holds nobody up.
+        # A sidecar that has started once does not block the pod while it restarts.
         begun = entry["started"] or ended is not None or entry["restartCount"] > 0
         if not (begun if is_sidecar(container) else ended is not None and not ended["exitCode"]):
             return False
@@ -125,7 +124,7 @@ def _conditions(
 
 
 def _gates(pod: Json, conditions: Sequence[Json]) -> str:
-    """Which readiness gates of the pod are closed; empty when none is."""
+    """Describe the pod's unmet readiness gates, or return ""."""
     held = {c["type"] for c in conditions if c.get("status") == "True"}
     wanted = [g["conditionType"] for g in dig(pod, "spec", "readinessGates") or []]
     closed = [name for name in wanted if name not in held]
@@ -135,7 +134,7 @@ def _gates(pod: Json, conditions: Sequence[Json]) -> str:
 
 
 def _condition(kind: str, reason: str, message: str, before: Json, now: str, *, holds: bool) -> Json:
-    """Its time is that of its last change of status."""
+    """Build a condition, keeping lastTransitionTime if its status is unchanged."""
     word = "True" if holds else "False"
     old: Json = next((c for c in before.get("conditions") or [] if c.get("type") == kind), {})
     at = old.get("lastTransitionTime") if old.get("status") == word else None

@@ -1,9 +1,7 @@
-"""One pod from its first sight to its last trace: looks at the whole, does what is missing, waits.
+"""The reconcile loop of one pod, from scheduling to cleanup.
 
-A worker is woken by the pod's object, by its processes, by its probes, by the ConfigMaps and Secrets of
-its namespace, and by the clock where it asked for that. It never trusts what woke it: each turn reads
-the pod and its processes anew. What to do is decided in `containers.py` and `podstatus.py`; what a
-container runs is in `recipe.py`, its probes in `rounds.py`, its end in `endings.py`.
+A worker wakes on changes to the pod, its processes, its probes or its namespace's ConfigMaps and Secrets, and
+on timers. It is level-triggered: every pass rereads the pod and its processes.
 """
 
 from __future__ import annotations
@@ -32,15 +30,14 @@ from forge.errors import OperationFailed
 log = logging.getLogger(__name__)
 _PAUSE_S = 1.0
 _FORCED_GRACE_S = 2.0
-"""For a pod whose object is gone already: nobody waits for it, but its processes may end in order."""
+"""The grace period for processes whose Pod object is already deleted."""
 WITHOUT_WARNING = "dev.praxis.forge/kill"
-"""Annotation: when such a pod is deleted, with whatever grace, its processes get SIGKILL and nothing
-before it. `praxis-forge fault kill` sets it."""
+"""Set by `praxis-forge fault kill`: deleting the pod sends SIGKILL at once, whatever its grace period."""
 
 
 @dataclass(slots=True)
 class Worker:
-    """hands: shared with all workers. uid, name, namespace: of the pod, for good."""
+    """Run the containers of one pod UID."""
 
     hands: Hands
     uid: str
@@ -62,7 +59,7 @@ class Worker:
         self.bell.set()
 
     async def run(self) -> None:
-        """Until the pod and all of it is gone."""
+        """Reconcile until the pod is deleted and cleaned up."""
         wait_s: float | None = None
         while True:
             try:
@@ -90,7 +87,7 @@ class Worker:
         return self.hands.supervisor.status(self.process_name(container))
 
     def _turn(self) -> tuple[bool, float | None]:
-        """(whether nothing is left, seconds after which to look again or None)."""
+        """Reconcile once. Returns whether the pod is gone, and the requeue delay in seconds."""
         found = self.hands.pod(self.name, self.namespace)
         pod = found if found is not None and uid_of(found) == self.uid else None
         if pod is None or is_leaving(pod):
@@ -103,7 +100,7 @@ class Worker:
         return False, self._keep(self._fresh())
 
     def _fresh(self) -> Json:
-        """The pod as it is now, after a write of this turn."""
+        """Reread the pod after a write."""
         pod = self.hands.pod(self.name, self.namespace) or self._pod
         if pod is None:
             raise OperationFailed("FG0510", "the pod is gone", why="it went in mid-turn", changed=False)
@@ -124,7 +121,7 @@ class Worker:
         return True
 
     def _keep(self, pod: Json) -> float | None:
-        """Makes of the pod what it is to be; seconds until the next look."""
+        """Sync the pod's address, volumes, containers and status. Returns the requeue delay in seconds."""
         now = self.hands.now()
         address = self.hands.lease(pod)
         if address is None:
@@ -134,7 +131,7 @@ class Worker:
             return containers.RETRY_S
         place = Place(self.hands.address, address)
         if dig(pod, "status", "podIP") != address:
-            # The downward API reads it from the pod; one write later it is there.
+            # Publish the address first, because the downward API reads it from the pod.
             self._publish(pod, place)
             pod = self._fresh()
         self._remember(pod)
@@ -151,7 +148,7 @@ class Worker:
         return min(due) if due else None
 
     def _remember(self, pod: Json) -> None:
-        """What an earlier daemon knew of the containers is in the pod's status."""
+        """Initialize container state, recovering lastState from the pod's status after a daemon restart."""
         entries = [
             *(dig(pod, "status", "initContainerStatuses") or []),
             *(dig(pod, "status", "containerStatuses") or []),
@@ -173,7 +170,7 @@ class Worker:
                 memory.started = memory.ready = False
 
     def _go_on(self, pod: Json, address: str, now: float) -> list[float | None]:
-        """Starts whose turn it is; when to look again for each that waits."""
+        """Start init containers in order, then the main ones. Returns each one's requeue delay."""
         policy = pod["spec"].get("restartPolicy") or "Always"
         waits: list[float | None] = []
         for container in pod["spec"].get("initContainers") or []:
@@ -222,7 +219,7 @@ class Worker:
         return all(self._is_over(c, policy) for c in pod["spec"]["containers"])
 
     def _start(self, pod: Json, container: Json, address: str, now: float) -> float | None:
-        """Seconds after which to try again; None when it runs, or waits for an object."""
+        """Start a container. Returns the retry delay in seconds if that fails."""
         name, memory = container["name"], self.memories[container["name"]]
         spec = process_spec.recipe(self.hands, self._mounting, pod, container, address)
         if isinstance(spec, process_spec.Refused):
@@ -255,7 +252,7 @@ class Worker:
             self._warn(pod, name, "BackOff", why.message)
 
     def _leave(self, pod: Json | None) -> bool:
-        """Ends the containers; True when none is left and the pod's object may go."""
+        """Stop the containers. Once all have exited, delete the Pod and return True."""
         known = pod or self._pod
         grace_s = _last_grace_s(pod, known)
         self._rounds.end_all()
@@ -274,7 +271,7 @@ class Worker:
         return self.hands.pod(self.name, self.namespace) or pod
 
     def _publish_last(self, pod: Json) -> None:
-        """How it ended, for whoever keeps its object by a finalizer."""
+        """Write the final status if a finalizer keeps the Pod."""
         for memory in self.memories.values():
             memory.ready = memory.started = False
         address = dig(pod, "status", "podIP")
@@ -287,7 +284,7 @@ class Worker:
         return [s.name for s in own if containers.is_running(s)]
 
     async def _clear(self) -> None:
-        """Takes away what the pod left on this machine."""
+        """Remove the pod's process records, address and directory."""
         for status in self.hands.supervisor.statuses():
             if status.name.startswith(f"{self.uid}."):
                 await self.hands.supervisor.remove(status.name, 0.0)
@@ -295,7 +292,7 @@ class Worker:
         shutil.rmtree(self.hands.pod_folder(self.uid), ignore_errors=True)
 
     def _publish(self, pod: Json, place: Place) -> None:
-        """Writes the pod's status where it differs from what is stored."""
+        """Write the pod's status if it has changed."""
         now = self.hands.now()
         self._remember(pod)
         initial = [self._entry(pod, c, now, first=True) for c in pod["spec"].get("initContainers") or []]
@@ -320,7 +317,7 @@ class Worker:
         self.hands.recorder.note(pod, reason, message, path=_path(pod, container))
 
     def _warn(self, pod: Json, container: str, reason: str, message: str) -> None:
-        """A Warning about a container, once for as long as it stays true."""
+        """Record a Warning event for a container unless it repeats the last one."""
         said = self.memories[container].said
         if said.get(reason) != message:
             said[reason] = message
@@ -328,7 +325,7 @@ class Worker:
 
 
 def _last_grace_s(pod: Json | None, known: Json | None) -> float:
-    """pod: as its object is now, None where that is gone. known: as it was last seen."""
+    """Return the termination grace period. *pod* is None once deleted; *known* is its last state."""
     if dig(known or {}, "metadata", "annotations", WITHOUT_WARNING) == "true":
         return 0.0
     return float(dig(pod, "metadata", "deletionGracePeriodSeconds") or 0) if pod else _FORCED_GRACE_S

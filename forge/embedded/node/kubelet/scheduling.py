@@ -1,4 +1,4 @@
-"""Whether the one node takes a pod, and why not, in the words of the real scheduler. Pure."""
+"""Check whether a pod fits the single node, with kube-scheduler's messages. No I/O."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from forge.embedded.api.machinery.values import Json, dig
 
 
 def refusal(pod: Json, node: Json) -> str:
-    """Why the pod may not run on the node; empty when it may."""
+    """Return why the pod cannot run on the node, or ""."""
     why = _refusal(pod, node)
     return (
         f"0/1 nodes are available: 1 {why}. preemption: 0/1 nodes are available: 1 Preemption is not "

@@ -1,7 +1,7 @@
-"""How containers of one pod are ended: stop hook, SIGTERM, SIGKILL when the grace is over.
+"""Graceful container termination: preStop hook, SIGTERM, then SIGKILL.
 
-The grace counts from the first word, hook included, and can be cut short while it runs. A container
-whose end is under way is not started again before it is over.
+The grace period includes the hook and can be shortened while it runs. A terminating container is not
+restarted until it has exited.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from forge.errors import OperationFailed
 
 log = logging.getLogger(__name__)
 _SOONER_S = 0.5
-"""A new deadline must be this much earlier: later deletions of a pod all carry about the same one."""
+"""Ignore deadlines that are less than this much earlier, since repeated deletes carry nearly the same one."""
 
 
 @dataclass(slots=True)
 class Endings:
-    """bell: rung when an end is over. under_way: processes to the instant of their SIGKILL."""
+    """Stop a pod's containers. `deadlines` maps processes to their SIGKILL time; `wakeup` is set on exit."""
 
     hands: Hands
     group: asyncio.TaskGroup
@@ -35,7 +35,7 @@ class Endings:
     under_way: dict[str, float] = field(default_factory=dict)
 
     def begin(self, pod: Json, container: Json, grace_s: float) -> bool:
-        """Begins to end it, or hurries an end that began with more grace; True when it began."""
+        """Start terminating a container, or shorten its grace period. Returns True if newly started."""
         process = process_name(uid_of(pod), container["name"])
         if not containers.is_running(self.hands.supervisor.status(process)):
             return False

@@ -1,4 +1,4 @@
-"""Asking one container: probes, and what its hooks do. The shell round `probing.py`."""
+"""Execute a container's probes and lifecycle hooks."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
 
 Report = Callable[[Kind, Standing, Standing, Verdict], None]
-"""(kind, the standing before, and after this answer, the answer)."""
+"""Called with the probe kind, the previous and new state, and the result."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """process: its name with the supervisor. address: the pod's."""
+    """The container to probe, with its supervisor process name and pod address."""
 
     supervisor: Supervisor
     process: str
@@ -30,7 +30,7 @@ class Asked:
 
 
 async def watch(asked: Asked, report: Report) -> None:
-    """Asks as the container's probes say, until cancelled: startup alone at first, then the others."""
+    """Run the startup probe, then the readiness and liveness probes until cancelled."""
     if "startupProbe" in asked.container:
         await _watch(asked, Kind.STARTUP, asked.container["startupProbe"], report)
     async with asyncio.TaskGroup() as group:
@@ -40,7 +40,7 @@ async def watch(asked: Asked, report: Report) -> None:
 
 
 async def _watch(asked: Asked, kind: Kind, probe: Json, report: Report) -> None:
-    """Until cancelled; a startup probe's until it passed."""
+    """Repeat one probe until cancelled or, for a startup probe, until it passes."""
     rule, standing = thresholds.rule(probe), thresholds.begin(kind)
     await asyncio.sleep(rule.delay_s)
     while True:
@@ -54,7 +54,7 @@ async def _watch(asked: Asked, kind: Kind, probe: Json, report: Report) -> None:
 
 
 async def check(asked: Asked, action: Json, timeout_s: float) -> Verdict:
-    """One question."""
+    """Run an HTTP, TCP or exec check once."""
     if "httpGet" in action:
         wanted = action["httpGet"]
         headers = {h["name"]: h["value"] for h in wanted.get("httpHeaders") or []}
@@ -84,7 +84,7 @@ async def _execute(asked: Asked, argv: list[str], timeout_s: float) -> Verdict:
 
 
 async def hook(asked: Asked, handler: Json, timeout_s: float) -> str:
-    """Runs a lifecycle handler to its end; why it failed, or empty."""
+    """Run a lifecycle hook and return its error, or ""."""
     if "sleep" in handler:
         await asyncio.sleep(min(float(handler["sleep"].get("seconds") or 0), timeout_s))
         return ""
@@ -100,7 +100,7 @@ async def hook(asked: Asked, handler: Json, timeout_s: float) -> str:
 
 
 def port_of(container: Json, port: int | str) -> int:
-    """A number, or the number of the container's port of that name; 0 when it has none."""
+    """Resolve a port number or container port name. An unknown name yields 0."""
     if isinstance(port, int) or port.isdigit():
         return int(port)
     named = (p["containerPort"] for p in container.get("ports") or [] if p.get("name") == port)

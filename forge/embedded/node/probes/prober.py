@@ -1,7 +1,7 @@
-"""The probes of one pod's containers while they run, and what their answers change.
+"""Run a pod's probes and act on their results.
 
-Answers change a container's memory and ring the pod's bell; a container that is not alive, or never
-started, is ended, and the pod's policy begins another run.
+Readiness changes wake the pod worker. A failed liveness or startup probe stops the container, and the restart
+policy then applies.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _HOOK_S = 60.0
 
 @dataclass(slots=True)
 class Rounds:
-    """changed: called when a container became ready, or is not any more."""
+    """The probe tasks of one pod. `changed` is called when a container's readiness changes."""
 
     hands: Hands
     group: asyncio.TaskGroup
@@ -36,7 +36,7 @@ class Rounds:
     _tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
 
     def begin(self, pod: Json, asked: Asked, memory: Memory) -> None:
-        """For a run that has just begun."""
+        """Start the postStart hook and probes of a newly started container."""
         container = asked.container
         memory.started = "startupProbe" not in container
         memory.ready = memory.started and "readinessProbe" not in container
@@ -52,7 +52,7 @@ class Rounds:
             self.end(name)
 
     async def _watch(self, pod: Json, asked: Asked, memory: Memory) -> None:
-        """A fault of ours ends neither the pod nor the node."""
+        """Run the probes, logging unexpected errors so that they cannot stop the node."""
         try:
             await self._accompany(pod, asked, memory)
         except Exception:

@@ -1,8 +1,8 @@
-"""The law of probes: what a row of answers means, and when to ask again. Pure.
+"""Probe thresholds and scheduling. No I/O.
 
-A probe stands at its result until enough answers in a row say otherwise. Before the first success of a
-readiness or startup probe the node asks more often than the period, since a lab's programs are up long
-before a period of seconds is; such early answers can only let a container pass, never fail it.
+A probe's state changes only after enough consecutive results. Until a readiness or startup probe first
+passes, it runs more often than its period, because lab programs start quickly. These early checks can pass
+the probe but never fail it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """When to ask, and how many answers in a row change the result."""
+    """A probe's timing and thresholds."""
 
     delay_s: float
     period_s: float
@@ -45,8 +45,13 @@ def rule(probe: Json) -> Rule:
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """passed: the result. row: answers in a row that are alike, of which the last was *last*.
-    ever: whether it has passed. failed: enough failures in a row, at this answer."""
+    """The accumulated results of a probe.
+
+    passed: the current verdict.
+    last, row: the last result and how often it has occurred in a row.
+    ever: whether it has ever passed.
+    failed: whether the latest check met the failure threshold.
+    """
 
     passed: bool
     last: bool = False
@@ -58,12 +63,12 @@ class Standing:
 
 
 def begin(kind: Kind) -> Standing:
-    """A container is alive until shown otherwise, and not ready or started until shown so."""
+    """Return the initial state: liveness passes, while readiness and startup do not."""
     return Standing(passed=kind is Kind.LIVENESS, ever=kind is Kind.LIVENESS)
 
 
 def judge(standing: Standing, rule: Rule, now: float, *, ok: bool) -> Standing:
-    """The standing after one more answer. now: monotonic seconds."""
+    """Return the state after one more result. *now* is in monotonic seconds."""
     early = not standing.ever and standing.counted_at and now - standing.counted_at < rule.period_s
     if not ok and early:
         return replace(
@@ -91,12 +96,12 @@ def judge(standing: Standing, rule: Rule, now: float, *, ok: bool) -> Standing:
 
 
 def was_counted(before: Standing, after: Standing) -> bool:
-    """Whether the answer between the two was one of the period's own, and not an early one."""
+    """Return whether the latest result counted towards a threshold, which early failures do not."""
     return before.counted_at != after.counted_at
 
 
 def wait_s(standing: Standing, rule: Rule) -> float:
-    """Seconds until the next question."""
+    """Return the seconds until the next check."""
     if standing.ever:
         return rule.period_s
     return float(min(rule.period_s, _EAGER_CAP_S, _FIRST_S * 1.5 ** min(standing.eager, 20)))

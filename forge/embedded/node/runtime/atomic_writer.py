@@ -1,10 +1,7 @@
-"""Puts the files of a volume on disk so that readers see all of a change or nothing of it.
+"""Update a volume's files atomically, like the kubelet's AtomicWriter.
 
-    <volume>/..2026_06_01_12_00_00.7f3a     the files of one moment
-    <volume>/..data -> ..2026_…             swapped by one rename
-    <volume>/tls.crt -> ..data/tls.crt      what programs open
-
-As a kubelet does it: a watcher of `..data` sees one event for each change.
+Files live in a timestamped directory behind the `..data` symlink, and each visible name links through it. One
+rename swaps the symlink, so a watcher sees one event per update.
 """
 
 from __future__ import annotations
@@ -20,8 +17,10 @@ _LINK = "..data"
 
 
 def project(volume: Path, files: Mapping[str, File], stamp: str) -> bool:
-    """Makes the volume hold these files; False when it did so before. stamp: tells this moment from
-    every other in the name of its folder. Raises OSError."""
+    """Write *files* to the volume, or return False if they are unchanged.
+
+    *stamp* must be unique, because it names the new directory. Raises OSError.
+    """
     volume.mkdir(parents=True, exist_ok=True)
     wanted = {_inside(path): file for path, file in files.items()}
     link = volume / _LINK
@@ -66,7 +65,7 @@ def _write(folder: Path, files: Mapping[str, File]) -> None:
 
 
 def _name(volume: Path, names: set[str]) -> None:
-    """Links for what is there, none for what went."""
+    """Create symlinks for *names* and remove stale ones."""
     for place in volume.iterdir():
         if place.is_symlink() and not place.name.startswith("..") and place.name not in names:
             place.unlink()

@@ -1,4 +1,4 @@
-"""The downward API: what a pod may read of itself, in env and in files. Pure."""
+"""Resolve downward API references for environment variables and volumes. No I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['(.+)'\]")
 
 
 def field(pod: Json, path: str) -> str | None:
-    """The text of a fieldRef; None for a path that the downward API does not have."""
+    """Resolve a fieldRef, or return None for an unsupported path."""
     subscript = _SUBSCRIPT.fullmatch(path)
     if subscript:
         values = pod["metadata"].get(subscript[1]) or {}
@@ -46,8 +46,10 @@ def _quoted(value: str) -> str:
 
 
 def resource(pod: Json, container: str, reference: Json, capacity: Json) -> str:
-    """The text of a resourceFieldRef: in units of its divisor, rounded up. A container without a
-    limit may use all of the node. capacity: the node's allocatable."""
+    """Resolve a resourceFieldRef in units of its divisor, rounding up.
+
+    A missing limit defaults to the node's *capacity*.
+    """
     kind, _, what = str(reference.get("resource", "")).partition(".")
     name = reference.get("containerName") or container
     found = next((c for c in containers(pod) if c["name"] == name), {})
@@ -61,6 +63,6 @@ def resource(pod: Json, container: str, reference: Json, capacity: Json) -> str:
 
 
 def containers(pod: Json) -> list[Json]:
-    """All of the pod's, those that initialise it first."""
+    """List a pod's init containers, then its main containers."""
     spec = pod["spec"]
     return [*(spec.get("initContainers") or []), *(spec.get("containers") or [])]

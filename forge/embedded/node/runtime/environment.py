@@ -1,7 +1,7 @@
-"""The environment of a container, as a kubelet makes it. Pure.
+"""Build a container's environment as the kubelet does. No I/O.
 
-Services come first, then envFrom in order, then env in order; a later name wins. `$(NAME)` in a value
-stands for what was said before it, `$$(NAME)` for itself, and a name that nobody said stays as it is.
+Service variables come first, then envFrom, then env; later values win. `$(NAME)` expands to an earlier
+variable, `$$` escapes a dollar sign, and unknown references are left as they are.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from forge.embedded.node.runtime import downward_api
 
 _REFERENCE = re.compile(r"\$\$|\$\(([^()]*)\)")
 Lookup = Callable[[str, str], Json | None]
-"""(`configMap` or `secret`, name) to the object in the pod's namespace."""
+"""Look up a `configMap` or `secret` by name in the pod's namespace."""
 
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """problem: why the container cannot be made; empty when it can."""
+    """Resolved variables, or the `problem` that prevents the container from starting."""
 
     values: dict[str, str]
     problem: str = ""
@@ -39,7 +39,7 @@ def expand(text: str, values: Mapping[str, str]) -> str:
 def environment(
     container: Json, pod: Json, services: Mapping[str, str], lookup: Lookup, capacity: Json
 ) -> Environment:
-    """capacity: what a container without limits may use."""
+    """Resolve a container's environment. *capacity* supplies missing resource limits."""
     values: dict[str, str] = dict(services)
     for source in container.get("envFrom") or []:
         problem = _take_all(source, values, lookup)
@@ -72,7 +72,7 @@ def _take_all(source: Json, values: dict[str, str], lookup: Lookup) -> str:
 
 
 def _value(source: Json, pod: Json, container: str, lookup: Lookup, capacity: Json) -> tuple[str | None, str]:
-    """(the text, or None for an optional one that is missing; the problem)."""
+    """Resolve a valueFrom to a (value, error) pair. A missing optional value is None."""
     if "fieldRef" in source:
         path = source["fieldRef"]["fieldPath"]
         text = downward_api.field(pod, path)
@@ -99,7 +99,7 @@ def _key(kind: str, said: str, reference: Json, namespace: str, lookup: Lookup) 
 
 
 def texts(kind: str, found: Json) -> dict[str, str]:
-    """Keys of a ConfigMap or Secret to their text; bytes that are none are replaced."""
+    """Decode a ConfigMap's or Secret's data as text, replacing invalid UTF-8."""
     if kind == "configMap":
         return dict(found.get("data") or {})
     data = found.get("data") or {}
@@ -107,8 +107,11 @@ def texts(kind: str, found: Json) -> dict[str, str]:
 
 
 def of_services(services: Iterable[Json], namespace: str, *, links: bool) -> dict[str, str]:
-    """Kubernetes' variables for Services: those of the namespace where *links* are wanted, and always
-    `kubernetes` of `default`, unless the namespace has one of that name itself."""
+    """Build the Service environment variables.
+
+    They cover the namespace's Services if *links* is set, and always `default/kubernetes` unless a local
+    Service shadows it.
+    """
     chosen: dict[str, Json] = {}
     for service in services:
         name, own = service["metadata"]["name"], service["metadata"].get("namespace") == namespace

@@ -1,12 +1,9 @@
-"""Image references and the commands they stand for.
+"""Map image references to commands, using the JSON file given as `--images`.
 
-There is no container engine: the lab says, in a JSON file, which program an image is.
+Example: {"registry.test/app:1": ["python", "-m", "app"], "tools": []}
 
-    {"registry.test/app:1": ["python", "-m", "app"], "tools": []}
-
-An empty command runs the container's own command and args. `command` of a container replaces the
-image's, `args` follows it, as with an entrypoint. References are compared in their short form:
-`docker.io/library/app:latest` is `app`.
+The command acts as the entrypoint: a container's `command` replaces it and `args` are appended. References
+are normalized, so `docker.io/library/app:latest` matches `app`.
 """
 
 from __future__ import annotations
@@ -19,7 +16,7 @@ from typing import Any
 
 
 def short(reference: str) -> str:
-    """The reference without what is the default of every engine."""
+    """Strip the digest, default registry and `latest` tag from a reference."""
     text = reference.partition("@")[0]
     for prefix in ("docker.io/library/", "docker.io/", "library/"):
         text = text.removeprefix(prefix)
@@ -27,12 +24,12 @@ def short(reference: str) -> str:
 
 
 def argv(mapped: Sequence[str], command: Sequence[str], args: Sequence[str]) -> tuple[str, ...]:
-    """The words to run."""
+    """Combine the image's entrypoint with the container's command and args."""
     return (*(command or mapped), *args)
 
 
 def parse(text: str) -> dict[str, tuple[str, ...]]:
-    """Short references to commands. Raises ValueError for another shape, saying which."""
+    """Parse the image map, normalizing its references. Raises ValueError."""
     raw: Any = json.loads(text)
     if not isinstance(raw, dict):
         raise ValueError("the images are not a JSON object of references to commands")
@@ -46,7 +43,7 @@ def parse(text: str) -> dict[str, tuple[str, ...]]:
 
 @dataclass(slots=True)
 class Images:
-    """The mapping as the file has it at each moment. file: None for no mapping at all."""
+    """The image map, reloaded when its file changes. It is empty if `file` is None."""
 
     file: Path | None
     problem: str = ""
@@ -54,12 +51,12 @@ class Images:
     _mark: tuple[int, int] | None = None
 
     def find(self, reference: str) -> tuple[str, ...] | None:
-        """The command of an image; None, and why in `problem`, when it has none."""
+        """Return an image's command, or None if it is unmapped."""
         self._refresh()
         return self._known.get(short(reference))
 
     def why_not(self, reference: str) -> str:
-        """One line for people: why find() gave None."""
+        """Explain why `find` returned None."""
         if self.file is None:
             return f'no process is mapped to image "{reference}": the cluster was started without --images'
         return self.problem or f'no process is mapped to image "{reference}" in {self.file}'

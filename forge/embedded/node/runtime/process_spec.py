@@ -1,4 +1,4 @@
-"""A container as a process: what to run and with what, or why it cannot be run."""
+"""Build the ProcessSpec for a container."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from forge.embedded.node.runtime.volume_manager import Mounting
 from forge.embedded.process.spec import ProcessSpec
 
 _CLOSING_GRACE_S = 5.0
-"""At most, when the whole cluster is stopped: nobody waits half a minute for a lab to end."""
+"""Caps the grace period when the whole cluster stops, so that `down` does not take 30 s."""
 
 NO_IMAGE = "ImagePullBackOff"
 
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """reason, message: of the container's waiting state. said: what events tell."""
+    """Why a container cannot start: its waiting reason and message, and the event text."""
 
     reason: str
     message: str
@@ -28,14 +28,14 @@ class Refused:
 
 
 def process_name(uid: str, container: str) -> str:
-    """The supervisor's name for a container of a pod."""
+    """Return a container's process name in the supervisor."""
     return f"{uid}.{container}"
 
 
 def recipe(
     hands: Hands, mounting: Mounting, pod: Json, container: Json, address: str
 ) -> ProcessSpec | Refused:
-    """The process of a container at this moment."""
+    """Resolve a container's image, environment and mounts into a process, or report why that fails."""
     image = container["image"]
     mapped = hands.images.find(image)
     if mapped is None:

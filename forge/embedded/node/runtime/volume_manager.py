@@ -1,6 +1,6 @@
-"""A pod's volumes on disk, kept as the objects behind them are.
+"""Keep a pod's volumes on disk in sync with their sources.
 
-Tokens are made anew when a fifth of their life is left, as a kubelet does; nothing else has a clock.
+Like the kubelet, it renews tokens at 80% of their lifetime. Other updates are event-driven.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ _RENEWED_AT = 0.8
 
 @dataclass(slots=True)
 class Mounting:
-    """The volumes of one pod. tokens: (audience, lifetime) to (the token, when to renew it)."""
+    """One pod's volumes. `tokens` maps (audience, lifetime) to a token and its renewal time."""
 
     hands: Hands
     tokens: dict[tuple[str, int], tuple[str, float]] = field(default_factory=dict)
 
     def refresh(self, pod: Json) -> str:
-        """Makes the volumes hold what they are to hold; why that is not possible, or empty."""
+        """Update all volumes and return the first error, or ""."""
         stamp = f"{self.hands.cluster.clock():%Y_%m_%d_%H_%M_%S}.{os.urandom(4).hex()}"
         for volume in pod["spec"].get("volumes") or []:
             place = self._place(pod, volume)
@@ -51,7 +51,7 @@ class Mounting:
         return ""
 
     def renew_in_s(self) -> float | None:
-        """Seconds until a token is to be made anew; None without tokens."""
+        """Return the seconds until the next token renewal, if any."""
         times = [at for _, at in self.tokens.values()]
         return max(0.0, min(times) - self.hands.now()) if times else None
 
@@ -62,7 +62,7 @@ class Mounting:
         )
 
     def access(self, pod: Json) -> Path | None:
-        """The file through which the pod's programs reach the API; None when it has no access."""
+        """Return the pod's kubeconfig path, or None if it mounts no API token."""
         place = self.hands.pod_folder(uid_of(pod)) / "kubeconfig"
         return place if self._access_volume(pod) is not None else None
 

@@ -1,7 +1,4 @@
-"""What stands in a pod's volumes: files of ConfigMaps, Secrets, the downward API and tokens. Pure.
-
-Volumes that only are a place (emptyDir, hostPath) have no content of the node's; see `is_place`.
-"""
+"""Compute the files of configMap, secret, downwardAPI and projected volumes. No I/O."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ from forge.embedded.node.runtime.environment import Lookup
 
 _MODE = 0o644
 Token = Callable[[str, int], str]
-"""(audience, lifetime in seconds) to a token of the pod's ServiceAccount; empty when there is none."""
+"""Issue a token for (audience, lifetime in seconds). Returns "" if the service account is missing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +23,7 @@ class File:
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """files: by path below the volume. problem: why the volume cannot be mounted; empty when it can."""
+    """A volume's files by relative path, or the `problem` that prevents mounting it."""
 
     files: dict[str, File] = field(default_factory=dict)
     problem: str = ""
@@ -41,7 +38,7 @@ def supported(volume: Json) -> bool:
 
 
 def content(volume: Json, pod: Json, lookup: Lookup, token: Token, capacity: Json) -> Content:
-    """The files of one volume at this moment."""
+    """Compute a volume's current files."""
     for kind in ("configMap", "secret"):
         if kind in volume:
             source = volume[kind]
