@@ -70,6 +70,7 @@ class Running:
     judges: Judges
     certificates: certs.Certificates
     url: str
+    dispatcher: Service
 
 
 Component = Callable[[Running], Awaitable[None]]
@@ -91,14 +92,13 @@ async def serve(
     cluster.ca_pem = certificates.ca.read_text()
     signer = Signer(certificates.token_key)
     judges = Judges(Authorizer(cluster.store), TokenReader(cluster, signer), signer)
-    server = Server(
-        Service(cluster, judges), settings.host, settings.port, certs.server_context(certificates)
-    )
+    dispatcher = Service(cluster, judges)
+    server = Server(dispatcher, settings.host, settings.port, certs.server_context(certificates))
     try:
         host, port = await _listen(server, settings)
         cluster.address = f"{host}:{port}"
         url = f"https://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}"  # noqa: S104 - compared, not bound
-        running = Running(settings, cluster, judges, certificates, url)
+        running = Running(settings, cluster, judges, certificates, url, dispatcher)
         _prepare(running)
         await _run(running, components, ready)
     finally:

@@ -5,23 +5,17 @@ API operations get the clock, random names and addresses only from here, so that
 
 from __future__ import annotations
 
-import base64
 import random
 import time
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Protocol
 
-from forge.embedded.api.machinery.values import DELETED, Event, Json, Record
+from forge.embedded.api.machinery.values import DELETED, Event, Json
 from forge.embedded.api.registry import Registry
 from forge.embedded.api.storage.store import Store
 from forge.embedded.api.storage.watch import Hub
-
-if TYPE_CHECKING:
-    from forge.embedded.api.handlers.messages import Ask, Reply, Stream
-    from forge.embedded.api.resources import Resource
 
 _REMEMBERED = 10_000
 _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
@@ -49,14 +43,6 @@ def wall_clock() -> datetime:
     return datetime.fromtimestamp(time.time(), UTC)
 
 
-class Logs(Protocol):
-    """The handler for `GET pods/NAME/log`, provided by the kubelet."""
-
-    def __call__(self, ask: Ask, resource: Resource, record: Record, now: float) -> Reply | Stream:
-        """Serve a pod's log. *now* is in Unix seconds. Raises ApiError."""
-        ...
-
-
 @dataclass(slots=True)
 class Cluster:
     """The store, registry and watch hub of a cluster. `address` is the server's `host:port`."""
@@ -70,7 +56,6 @@ class Cluster:
     address: str = "127.0.0.1:6443"
     service_cidr: str = "127.96.0.0/16"
     ca_pem: str = ""
-    logs: Logs | None = None
     # Storage name -> the version at which it was first served. A custom resource has no earlier history.
     began: dict[str, int] = field(default_factory=dict)
     # Recently deleted UIDs, oldest first.
@@ -107,7 +92,3 @@ class Cluster:
     def suffix(self) -> str:
         """Return a generateName suffix: five characters without vowels or look-alikes."""
         return "".join(self.seed.choice(_SUFFIX_LETTERS) for _ in range(5))
-
-
-def base64_of(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()

@@ -8,16 +8,40 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, field
 
 from forge.embedded.api import status
-
-if TYPE_CHECKING:
-    from forge.embedded.api.operations.custom_resources import CustomVersion
+from forge.embedded.api.machinery.values import Json
+from forge.embedded.api.schema.model import Schema
+from forge.embedded.api.tables.printers import Column
 
 ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 CREATE_ONLY = ("create",)
+
+
+@dataclass(frozen=True, slots=True)
+class ScalePaths:
+    """The JSON paths behind a scale subresource. `selector` is optional."""
+
+    spec: str
+    status: str
+    selector: str = ""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class CustomVersion:
+    """One served version of a CRD. `warning` is sent with every response if the version is deprecated."""
+
+    definition: str
+    schema: Schema
+    openapi: Json
+    storage_version: str
+    columns: tuple[Column, ...]
+    scale: ScalePaths | None = None
+    selectable: tuple[str, ...] = ()
+    warning: str = ""
+    terminating: bool = False
+    spec: Json = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

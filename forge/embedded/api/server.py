@@ -43,8 +43,8 @@ def _query(text: str) -> Mapping[str, str]:
 class Server:
     """The HTTPS server of one cluster."""
 
-    def __init__(self, service: Service, host: str, port: int, context: ssl.SSLContext | None) -> None:
-        self._service = service
+    def __init__(self, dispatcher: Service, host: str, port: int, context: ssl.SSLContext | None) -> None:
+        self._dispatcher = dispatcher
         self._host = host
         self._port = port
         self._context = context
@@ -66,7 +66,7 @@ class Server:
 
     async def close(self) -> None:
         """Close open watches, then the listener."""
-        self._service.cluster.hub.close()
+        self._dispatcher.cluster.hub.close()
         if self._runner is not None:
             await self._runner.cleanup()
 
@@ -90,11 +90,11 @@ class Server:
         target = paths.parse(request.method, raw_path)
         headers = request.headers
         groups = headers.getall("Impersonate-Group", []) if "Impersonate-Group" in headers else []
-        user = self._service.user(self._certificate_user(request), headers, groups, target.path)
+        user = self._dispatcher.user(self._certificate_user(request), headers, groups, target.path)
         body = await _body(request)
-        ask = Ask(request.method, target, _query(raw_query), headers, user, body)
-        await self._await_version(ask)
-        return self._service.answer(ask)
+        api_request = Ask(request.method, target, _query(raw_query), headers, user, body)
+        await self._await_version(api_request)
+        return self._dispatcher.handle(api_request)
 
     def _certificate_user(self, request: web.BaseRequest) -> User | None:
         """Return the client certificate's user, cached per connection."""
@@ -110,13 +110,17 @@ class Server:
         self._users[tls] = user
         return user
 
-    async def _await_version(self, ask: Ask) -> None:
+    async def _await_version(self, api_request: Ask) -> None:
         """Wait briefly if the request names a future resource version. Raises 504."""
-        value = ask.query.get("resourceVersion", "")
-        store = self._service.cluster.store
-        if not value.isdigit() or int(value) <= store.version or ask.target.verb not in ("get", "list"):
+        value = api_request.query.get("resourceVersion", "")
+        store = self._dispatcher.cluster.store
+        if (
+            not value.isdigit()
+            or int(value) <= store.version
+            or api_request.target.verb not in ("get", "list")
+        ):
             return
-        if ask.query.get("watch") or ask.query.get("resourceVersionMatch") == "Exact":
+        if api_request.query.get("watch") or api_request.query.get("resourceVersionMatch") == "Exact":
             return
         end = time.monotonic() + _FUTURE_WAIT_S
         while time.monotonic() < end and int(value) > store.version:  # noqa: ASYNC110 - rare, and signalling would slow every write
@@ -125,7 +129,7 @@ class Server:
             raise status.version_too_large(int(value), store.version)
 
     async def _stream(self, request: web.BaseRequest, stream: Stream) -> web.StreamResponse:
-        hub, resource = self._service.cluster.hub, stream.resource
+        hub, resource = self._dispatcher.cluster.hub, stream.resource
         response = web.StreamResponse(
             headers={"Content-Type": stream.media, "Cache-Control": "no-cache, private"}
         )
@@ -160,7 +164,9 @@ class Server:
                     # On an idle watch, no failed write reveals the disconnect.
                     return
                 if stream.bookmarks:
-                    await response.write(watch.bookmark(stream.resource, self._service.cluster.store.version))
+                    await response.write(
+                        watch.bookmark(stream.resource, self._dispatcher.cluster.store.version)
+                    )
                 continue
             if frames:
                 await response.write(frames)

@@ -59,7 +59,7 @@ async def run(running: Running) -> None:
         url=running.url,
     )
     kubelet = Kubelet(site, supervisor)
-    cluster.logs = PodLogs(supervisor)
+    running.dispatcher.logs = PodLogs(supervisor)
     interface = Interface(settings.interface) if settings.interface else None
     proxy = Proxy(cluster, asyncio.get_running_loop(), kubelet.hands.address, settings.pool, interface)
     try:

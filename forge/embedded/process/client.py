@@ -9,6 +9,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -16,7 +17,8 @@ from pathlib import Path
 from typing import Any
 
 import forge
-from forge.embedded.process import linux, wire
+from forge.embedded.process import linux, record, wire
+from forge.embedded.process.procfs import MARKER
 from forge.embedded.process.spec import ProcessSpec, Status, plain
 from forge.errors import OperationFailed
 
@@ -43,8 +45,6 @@ class Client:
     def _left(self) -> list[Status]:
         if not self._files.services.is_dir():
             return []
-        from forge.embedded.process import record
-
         return [record.after_death(one.status) for one in record.load(self._files.services)]
 
     def status(self, name: str) -> Status | None:
@@ -85,8 +85,6 @@ class Client:
         raw = self._ask({"op": "end"})
         if raw is not None and not raw["ok"]:
             return False
-        import shutil
-
         lock = os.open(self._files.lock, os.O_RDWR | os.O_CREAT, 0o600)
         try:
             self._wait_for(lock)
@@ -169,8 +167,6 @@ def _daemon_environment() -> dict[str, str]:
     PYTHONPATH selects this copy of Forge. The process marker is removed so that a lab in which the caller
     runs does not claim the daemon.
     """
-    from forge.embedded.process.procfs import MARKER
-
     packages = str(Path(forge.__file__).parent.parent)
     path = os.pathsep.join(filter(None, (packages, os.environ.get("PYTHONPATH"))))
     outer = {name: value for name, value in os.environ.items() if name != MARKER}

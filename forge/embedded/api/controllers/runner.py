@@ -15,7 +15,7 @@ from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Event
 from forge.embedded.api.status import ApiError
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("forge.embedded.api.controllers")  # a stable name: it appears in the JSON log
 _PAUSE_S = 1.0
 
 

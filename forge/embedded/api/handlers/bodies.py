@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from forge.embedded.api import status
-from forge.embedded.api.encoding import gojson, gostruct, negotiate
+from forge.embedded.api.encoding import gojson, gostruct, goyaml, negotiate
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.openapi import data
 from forge.embedded.api.operations import documents
@@ -81,8 +81,6 @@ def _from_yaml(body: bytes, wanted: Expected) -> tuple[Any, list[str]]:
             found = gojson.parse(text)
             if not gojson.doubled_paths(found):
                 return found, []
-    from forge.embedded.api.encoding import goyaml
-
     try:
         value = goyaml.parse(text)
         lines = goyaml.doubled_keys(text)

@@ -2,27 +2,24 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from forge.embedded.api import status
 from forge.embedded.api.auth import rbac, reviews
 from forge.embedded.api.encoding import negotiate
 from forge.embedded.api.handlers import bodies, responses
+from forge.embedded.api.handlers.context import (
+    Served,
+    check_crd_active,
+    check_namespace,
+    shape,
+)
 from forge.embedded.api.handlers.messages import Reply, reply, written
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.operations import documents, options, strategy, writes
 from forge.embedded.api.resources import Resource
 
-if TYPE_CHECKING:
-    from forge.embedded.api.handlers.verbs import Served
-
-
 _TOKEN_REQUEST = Resource("authentication.k8s.io", "v1", "tokenrequests", "TokenRequest")
 
 
 def create(served: Served) -> Reply:
-    from forge.embedded.api.handlers import verbs
-
     ask, resource = served.ask, served.resource
     form = responses.wanted(ask, resource)
     asked = options.write_options(ask.query, ask.agent, "CreateOptions")
@@ -30,10 +27,10 @@ def create(served: Served) -> Reply:
     body = bodies.read(ask.body, negotiate.body_media(ask.headers.get("Content-Type", "")), wanted)
     if resource.verbs == ("create",):
         return _review(served, body.document)
-    _refuse_terminating(served)
+    check_crd_active(served)
     body.document.setdefault("metadata", {})
-    verbs.check_namespace(body.document, served.key.namespace, resource)
-    verbs.shape(body, resource)
+    check_namespace(body.document, served.key.namespace, resource)
+    shape(body, resource)
     warnings = bodies.settle_odd(body.odd, asked.validation, wanted)
     _check_grant(served, body.document)
     warnings += strategy.of(resource).warn(body.document)
@@ -47,14 +44,6 @@ def _check_grant(served: Served, document: Json) -> None:
     rbac.check_escalation(
         served.cluster, served.judges.authorizer, served.ask.user, served.resource.storage, document
     )
-
-
-def _refuse_terminating(served: Served) -> None:
-    custom = served.resource.custom
-    if custom is not None and custom.terminating:
-        details = {"group": served.resource.group, "kind": served.resource.plural}
-        message = "create not allowed while custom resource definition is terminating"
-        raise status.ApiError(405, "MethodNotAllowed", message, details)
 
 
 def _review(served: Served, document: Json) -> Reply:

@@ -15,19 +15,20 @@ from forge.embedded.api.auth import authn, rbac
 from forge.embedded.api.auth.reviews import Judges
 from forge.embedded.api.cluster import Cluster, User
 from forge.embedded.api.handlers import messages, nonresource, verbs
+from forge.embedded.api.handlers.context import PodLogHandler, Served
 from forge.embedded.api.handlers.messages import Ask, Reply, Stream
 from forge.embedded.api.handlers.paths import Target
-from forge.embedded.api.handlers.verbs import Served
 from forge.embedded.api.operations import options
 from forge.embedded.api.resources import Resource
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Service:
     """The request pipeline of one cluster, independent of the HTTP server."""
 
     cluster: Cluster
     judges: Judges
+    logs: PodLogHandler | None = None  # set by the node, if there is one
 
     def user(
         self, certificate_user: User | None, headers: Mapping[str, str], groups: list[str], path: str
@@ -56,7 +57,7 @@ class Service:
         resource = self._find(target)
         _check_verb(ask, resource, verb)
         ask.target = replace(target, verb=verb)
-        reply = verbs.serve(Served(self.cluster, self.judges, ask, resource), verb)
+        reply = verbs.serve(Served(self.cluster, self.judges, ask, resource, self.logs), verb)
         if resource.custom is not None and resource.custom.warning:
             reply.warnings.append(resource.custom.warning)
         return reply

@@ -8,7 +8,7 @@ from typing import Any
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import User
-from forge.embedded.api.encoding import negotiate
+from forge.embedded.api.encoding import goyaml, negotiate
 from forge.embedded.api.encoding.negotiate import YAML
 from forge.embedded.api.handlers.paths import Target
 from forge.embedded.api.machinery.values import Json, encode
@@ -66,8 +66,6 @@ def written(document: Any, media: str) -> bytes:
     """Serialize *document* as JSON or YAML."""
     if media != YAML:
         return encode(document)
-    from forge.embedded.api.encoding import goyaml
-
     return goyaml.write(document)
 
 

@@ -68,7 +68,7 @@ def _health(endpoint: str) -> Handler:
 def _api(cluster: Cluster, _judges: Judges, ask: Ask, rest: list[str]) -> Reply | None:
     if not rest:
         return _aggregated(cluster, ask, core=True) or messages.reply(
-            discovery.api_versions(cluster.address), _plain_accept(ask.accept)
+            discovery.api_versions(cluster.address), ask.accept
         )
     if rest == ["v1"]:
         return _listed(discovery.resource_list(cluster.registry, "", "v1"), ask)
@@ -79,7 +79,7 @@ def _apis(cluster: Cluster, _judges: Judges, ask: Ask, rest: list[str]) -> Reply
     registry = cluster.registry
     if not rest:
         found = _aggregated(cluster, ask, core=False)
-        return found or messages.reply(discovery.group_list(registry), _plain_accept(ask.accept))
+        return found or messages.reply(discovery.group_list(registry), ask.accept)
     if len(rest) == 1:
         return _listed(discovery.group(registry, rest[0]), ask)
     listed = _listed(discovery.resource_list(registry, rest[0], rest[1]), ask)
@@ -89,11 +89,7 @@ def _apis(cluster: Cluster, _judges: Judges, ask: Ask, rest: list[str]) -> Reply
 
 
 def _listed(found: Json | None, ask: Ask) -> Reply | None:
-    return messages.reply(found, _plain_accept(ask.accept)) if found is not None else None
-
-
-def _plain_accept(accept: str) -> str:
-    return accept
+    return messages.reply(found, ask.accept) if found is not None else None
 
 
 def _aggregated(cluster: Cluster, ask: Ask, *, core: bool) -> Reply | None:

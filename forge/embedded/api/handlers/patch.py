@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from forge.embedded.api import status
 from forge.embedded.api.auth import rbac
 from forge.embedded.api.encoding import gojson, gostruct, goyaml
 from forge.embedded.api.handlers import bodies, responses
+from forge.embedded.api.handlers.context import (
+    Served,
+    check_crd_active,
+    check_namespace,
+    check_place,
+    shape,
+)
 from forge.embedded.api.handlers.messages import Reply
 from forge.embedded.api.machinery.values import Json, Record, dig
 from forge.embedded.api.operations import documents, options, strategy, writes
 from forge.embedded.api.operations.options import WriteOptions
-from forge.embedded.api.resources import Resource
 from forge.embedded.api.schema.causes import in_go_plain
 from forge.embedded.api.schema.model import Cause
-
-if TYPE_CHECKING:
-    from forge.embedded.api.handlers.verbs import Served
 
 JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
@@ -103,8 +106,8 @@ class _Change:
         served = self._served
         patched = documents.patched(document, self._value, self._media, served.resource)
         body = self._typed(patched)
-        _check_identity(body.document, served)
-        _shape(body, served.resource)
+        check_place(body.document, served.key, served.resource)
+        shape(body, served.resource)
         self._warnings += self._settle(body.odd, patched)
         return body.document
 
@@ -137,22 +140,8 @@ class _Change:
         return status.invalid("", "", "", [Cause("patch", "FieldValueInvalid", message)])
 
 
-def _shape(body: bodies.Body, resource: Resource) -> None:
-    from forge.embedded.api.handlers import verbs
-
-    verbs.shape(body, resource)
-
-
-def _check_identity(document: Json, served: Served) -> None:
-    from forge.embedded.api.handlers import verbs
-
-    verbs.check_place(document, served.key, served.resource)
-
-
 def _apply(served: Served, asked: WriteOptions, subresource: str, _warnings: list[str]) -> tuple[Record, int]:
     """Run a server-side apply. Returns the record and the HTTP status, 201 if it was created."""
-    from forge.embedded.api.handlers import verbs
-
     value = decode(served.ask.body, APPLY_PATCH)
     resource, key, cluster = served.resource, served.key, served.cluster
     applied = _applied(value, served)
@@ -160,13 +149,13 @@ def _apply(served: Served, asked: WriteOptions, subresource: str, _warnings: lis
     if stored is None:
         if subresource:
             raise status.not_found(resource.group, resource.plural, key.name)
-        creating_refused(served)
+        check_crd_active(served)
         _refuse_uid(applied, served)
         document = documents.applied(cluster, resource, None, applied, asked, subresource)
         body = bodies.typed(document, bodies.expected(resource), [])
         nulls = _nulls(body.document, served)
-        verbs.check_namespace(body.document, key.namespace, resource)
-        verbs.shape(body, resource)
+        check_namespace(body.document, key.namespace, resource)
+        shape(body, resource)
         body.document["metadata"].pop("resourceVersion", None)
         _refuse(nulls, served)
         record = writes.create(cluster, resource, key.namespace, body.document, asked, tracked=True)
@@ -179,7 +168,7 @@ def _apply(served: Served, asked: WriteOptions, subresource: str, _warnings: lis
             merged["metadata"]["resourceVersion"] = given
         body = bodies.typed(merged, bodies.expected(resource), [])
         nulls = _nulls(body.document, served)
-        verbs.shape(body, resource)
+        shape(body, resource)
         _refuse(nulls, served)
         return body.document
 
@@ -206,12 +195,6 @@ def _nulls(document: Json, served: Served) -> list[Cause]:
 def _refuse(causes: list[Cause], served: Served) -> None:
     if causes:
         raise status.invalid(served.resource.group, served.resource.kind, served.key.name, causes)
-
-
-def creating_refused(served: Served) -> None:
-    from forge.embedded.api.handlers import create
-
-    create._refuse_terminating(served)
 
 
 def _applied(value: Any, served: Served) -> Json:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Any
 
+import msgspec
+
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.encoding import negotiate
@@ -80,18 +82,12 @@ def page(cluster: Cluster, ask: Ask, resource: Resource, found: Page, form: Answ
         )
     body = _whole(resource, found, meta)
     if form.media != JSON:
-        return Reply(written(_decoded(body), form.media), media=form.media)
+        return Reply(written(msgspec.json.decode(body), form.media), media=form.media)
     return Reply(body)
 
 
-def _decoded(body: bytes) -> Any:
-    import msgspec
-
-    return msgspec.json.decode(body)
-
-
 def _go_package(resource: Resource) -> str:
-    return (resource.group.split(".")[0] or "core").replace("rbac", "rbac")
+    return resource.group.split(".")[0] or "core"
 
 
 def _meta(resource: Resource, found: Page) -> Json:

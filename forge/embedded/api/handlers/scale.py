@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from forge.embedded.api import status
 from forge.embedded.api.encoding import gostruct, negotiate
 from forge.embedded.api.handlers import bodies, patch, responses
+from forge.embedded.api.handlers.context import (
+    Served,
+    check_uid,
+)
 from forge.embedded.api.handlers.messages import Reply
 from forge.embedded.api.machinery.values import Json, Record
 from forge.embedded.api.operations import documents, options, reads, scale_conversion, writes
 from forge.embedded.api.operations.options import WriteOptions
-
-if TYPE_CHECKING:
-    from forge.embedded.api.handlers.verbs import Served
 
 _SCALE = bodies.Expected("autoscaling", "v1", "Scale")
 _SCALE_APPLY = (
@@ -37,8 +38,6 @@ def serve(served: Served, verb: str) -> Reply:
 
 
 def _put(served: Served) -> Record:
-    from forge.embedded.api.handlers import verbs
-
     ask = served.ask
     asked = options.write_options(ask.query, ask.agent, "UpdateOptions")
     wanted = bodies.Expected("autoscaling", "v1", "Scale")
@@ -52,7 +51,7 @@ def _put(served: Served) -> Record:
         said = f'no kind is registered for the type v1.Scale in scheme "{scheme}"'
         raise status.bad_request(said) from None
     scale_conversion.check(body.document, served.key.name, served.resource)
-    verbs.check_uid(served, body.document)
+    check_uid(served, body.document)
     return writes.update(
         served.cluster,
         served.resource,

@@ -2,34 +2,20 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from forge.embedded.api import status
 from forge.embedded.api.auth import rbac
-from forge.embedded.api.auth.reviews import Judges
-from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.encoding import gostruct, negotiate
 from forge.embedded.api.handlers import bodies, create, messages, patch, responses, scale, watch
-from forge.embedded.api.handlers.messages import Ask, Reply, Stream
-from forge.embedded.api.machinery.values import Json, Key, Record
+from forge.embedded.api.handlers.context import (
+    Served,
+    check_place,
+    check_uid,
+    shape,
+)
+from forge.embedded.api.handlers.messages import Reply, Stream
+from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.openapi import data
-from forge.embedded.api.operations import deletes, options, reads, strategy, views, writes
-from forge.embedded.api.resources import Resource
-
-
-@dataclass(frozen=True, slots=True)
-class Served:
-    """An authorized request with its cluster and resolved resource."""
-
-    cluster: Cluster
-    judges: Judges
-    ask: Ask
-    resource: Resource
-
-    @property
-    def key(self) -> Key:
-        target = self.ask.target
-        return Key(self.resource.storage, target.namespace if self.resource.namespaced else "", target.name)
+from forge.embedded.api.operations import deletes, options, reads, strategy, writes
 
 
 def serve(served: Served, verb: str) -> Reply | Stream:
@@ -69,9 +55,9 @@ def _subresource(served: Served, verb: str) -> Reply | Stream:
 
 def _log(served: Served) -> Reply | Stream:
     record = reads.get(served.cluster, served.resource, served.key)
-    if served.cluster.logs is None:
+    if served.logs is None:
         raise status.bad_request("logs are served by a node, and this cluster has none")
-    return served.cluster.logs(served.ask, served.resource, record, served.cluster.clock().timestamp())
+    return served.logs(served.ask, served.resource, record, served.cluster.clock().timestamp())
 
 
 def _list(served: Served, *, watching: bool) -> Reply | Stream:
@@ -119,59 +105,6 @@ def _update(served: Served, subresource: str = "") -> Reply:
     reply = responses.one(served.cluster, ask, resource, record, form)
     reply.warnings += warnings
     return reply
-
-
-def check_place(document: Json, key: Key, resource: Resource) -> None:
-    """Raise 400 unless the body's name and namespace match the URL."""
-    meta = document.setdefault("metadata", {})
-    if not meta.get("name"):
-        said = f"the name of the object ({key.name} based on URL) was undeterminable: name must be provided"
-        raise status.bad_request(said)
-    if meta["name"] != key.name:
-        said = f"the name of the object ({meta['name']}) does not match the name on the URL ({key.name})"
-        raise status.bad_request(said)
-    check_namespace(document, key.namespace, resource)
-
-
-def check_namespace(document: Json, namespace: str, resource: Resource) -> None:
-    """Default the namespace from the URL. Raises 400 if the body names another."""
-    meta = document["metadata"]
-    if not resource.namespaced:
-        meta.pop("namespace", None)
-    elif meta.get("namespace") not in (None, "", namespace):
-        raise status.bad_request(
-            "the namespace of the provided object does not match the namespace sent on the request"
-        )
-    else:
-        meta["namespace"] = namespace
-
-
-def shape(body: bodies.Body, resource: Resource) -> None:
-    """Drop unknown fields and apply defaults."""
-    if resource.custom is not None:
-        from forge.embedded.api.operations import documents
-
-        body.document, unknown = documents.shaped(body.document, resource.custom.schema)
-        body.odd += [f"unknown field {status.quote(path)}" for path in unknown]
-    strategy.of(resource).default(body.document)
-
-
-def check_uid(served: Served, document: Json) -> None:
-    """Treat a UID in a PUT body as a precondition. Raises 409."""
-    stored = served.cluster.store.get(served.key)
-    given = document["metadata"].get("uid")
-    if stored is None or not given:
-        return
-    uid = stored.object["metadata"]["uid"]
-    if given != uid:
-        resource, key = served.resource, served.key
-        group = f"{resource.group}/" if resource.custom else ""
-        place = f"/registry/{group}{resource.plural}/{key.namespace + '/' if key.namespace else ''}{key.name}"
-        why = (
-            f"StorageError: invalid object, Code: 4, Key: {place}, ResourceVersion: 0, AdditionalErrorMsg: "
-            f"Precondition failed: UID in precondition: {given}, UID in object meta: {uid}"
-        )
-        raise status.conflict(resource.group, resource.plural, key.name, why)
 
 
 def delete_body(served: Served) -> Json | None:
@@ -225,12 +158,3 @@ def _delete_collection(served: Served) -> Reply:
     namespace = ask.target.namespace if resource.namespaced else ""
     page = deletes.delete_collection(served.cluster, resource, namespace, asked, chosen)
     return responses.page(served.cluster, ask, resource, page, form)
-
-
-def stored_view(served: Served) -> Record | None:
-    found = served.cluster.store.get(served.key)
-    return views.view(found, served.resource) if found else None
-
-
-def kind_name(resource: Resource) -> str:
-    return data.full_name(resource.group, resource.version, resource.kind)

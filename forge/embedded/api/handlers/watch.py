@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Hashable
-from typing import TYPE_CHECKING
 
 from forge.embedded.api import status
 from forge.embedded.api.encoding.negotiate import Answer
+from forge.embedded.api.handlers.context import Served
 from forge.embedded.api.handlers.messages import Stream
 from forge.embedded.api.machinery.values import ADDED, Json, Record, encode
 from forge.embedded.api.operations import options, reads, views
@@ -20,9 +20,6 @@ from forge.embedded.api.operations.options import ListOptions
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.storage.watch import Shape, Watcher
 from forge.embedded.api.tables import table
-
-if TYPE_CHECKING:
-    from forge.embedded.api.handlers.verbs import Served
 
 # Without a timeout, kube-apiserver ends a watch after 30 to 60 minutes.
 _DEFAULT_TIMEOUT_S = 1800.0

@@ -28,7 +28,7 @@ class Key(NamedTuple):
     name: str
 
     @property
-    def place(self) -> str:
+    def path(self) -> str:
         """The `namespace/name` path, which sorts objects in etcd's order."""
         return f"{self.namespace}/{self.name}"
 

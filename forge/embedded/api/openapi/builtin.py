@@ -6,6 +6,7 @@ Types are recursive, so properties are resolved lazily and cached.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from functools import cache
 from typing import Any, Final
 
@@ -125,8 +126,6 @@ def _field(entry: Mapping[str, Any]) -> Schema:
 
 def _typed(written: str, **known: Any) -> Schema:
     """Build the Schema of a type expression such as `[]*io.k8s.api.core.v1.Container`."""
-    from dataclasses import replace
-
     written = written.removeprefix("*")
     if written == "[]byte":
         return replace(Schema(type="string", go="[]uint8", raw={"format": "byte"}), **known)

@@ -3,43 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
 from forge.embedded.api.machinery import jsonpath
 from forge.embedded.api.machinery.values import Json, dig, encode
 from forge.embedded.api.operations import documents
-from forge.embedded.api.operations.strategy import Strategy
-from forge.embedded.api.resources import Resource, Subresource
-from forge.embedded.api.schema.model import Cause, Schema
+from forge.embedded.api.resources import CustomVersion, Resource, ScalePaths, Subresource
 from forge.embedded.api.tables.printers import Cell, Column, age, name_column, parse_time
-
-
-@dataclass(frozen=True, slots=True)
-class ScalePaths:
-    """The JSON paths behind a scale subresource. `selector` is optional."""
-
-    spec: str
-    status: str
-    selector: str = ""
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class CustomVersion:
-    """One served version of a CRD. `warning` is sent with every response if the version is deprecated."""
-
-    definition: str
-    schema: Schema
-    openapi: Json
-    storage_version: str
-    columns: tuple[Column, ...]
-    strategy: Strategy
-    scale: ScalePaths | None = None
-    selectable: tuple[str, ...] = ()
-    warning: str = ""
-    terminating: bool = False
-    spec: Json = field(default_factory=dict)
 
 
 def resources_of(definition: Json) -> tuple[Resource, ...]:
@@ -88,7 +59,6 @@ def _custom(definition: Json, spec: Json, version: Json, storage: str) -> Custom
         openapi,
         storage,
         _columns(version.get("additionalPrinterColumns") or []),
-        _strategy(schema, has_status="status" in (version.get("subresources") or {})),
         paths,
         tuple(f["jsonPath"] for f in version.get("selectableFields") or ()),
         _warning(spec, version),
@@ -107,7 +77,10 @@ def _warning(spec: Json, version: Json) -> str:
 def _columns(declared: Sequence[Json]) -> tuple[Column, ...]:
     if not declared:
         plain = Column(
-            "Age", _cell(".metadata.creationTimestamp", "date"), "date", said="ObjectMeta#creationTimestamp"
+            "Age",
+            _cell(".metadata.creationTimestamp", "date"),
+            "date",
+            description="ObjectMeta#creationTimestamp",
         )
         return (name_column(), plain)
     made = [
@@ -146,20 +119,3 @@ def _cell(path: str, kind: str) -> Cell:
 
 def _text(value: Any) -> str:
     return value if isinstance(value, str) else encode(value).decode()
-
-
-def _strategy(schema: Schema, *, has_status: bool) -> Strategy:
-    def validate(document: Json) -> list[Cause]:
-        return documents.faults(document, schema, None)
-
-    def validate_update(new: Json, old: Json) -> list[Cause]:
-        return documents.faults(new, schema, old)
-
-    return Strategy(
-        validate=validate,
-        validate_update=validate_update,
-        validate_status=validate_update,
-        generation=True,
-        has_status=has_status,
-        unconditional=False,
-    )

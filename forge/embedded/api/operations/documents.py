@@ -7,13 +7,14 @@ from collections.abc import Callable, Iterable
 from functools import lru_cache
 from typing import Any
 
-from forge.embedded.api import status
+from forge.embedded.api import fields, status
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.encoding import gostruct
 from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Json, encode
 from forge.embedded.api.openapi import builtin, data, gnostic, protobuf, swagger
 from forge.embedded.api.openapi import document as openapi_document
+from forge.embedded.api.operations import strategy
 from forge.embedded.api.operations.options import WriteOptions
 from forge.embedded.api.patch import errors, merge, strategic
 from forge.embedded.api.patch import json as json_patch
@@ -86,8 +87,6 @@ def odd_operations(patch: Any, media: str) -> list[str]:
 
 
 def _write(cluster: Cluster, resource: Resource, asked: WriteOptions, subresource: str) -> ssa.Write:
-    from forge.embedded.api.operations import strategy
-
     has_status = strategy.of(resource).has_status
     return ssa.Write(
         asked.manager,
@@ -172,8 +171,6 @@ def label_matcher(text: str) -> Matches:
 
 def field_matcher(resource: Resource, text: str) -> Matches:
     """Compile a field selector into a predicate. Raises 400 for bad syntax or an unsupported field."""
-    from forge.embedded.api import fields
-
     try:
         chosen = selectors.parse_fields(text)
     except ValueError as error:

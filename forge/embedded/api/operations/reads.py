@@ -96,7 +96,7 @@ def token(version: int, last: Key) -> str:
 
 
 def _place(key: Key) -> str:
-    return key.place if key.namespace else key.name
+    return key.path if key.namespace else key.name
 
 
 def _next_page(

@@ -7,8 +7,7 @@ from typing import Any
 from forge.embedded.api import status
 from forge.embedded.api.machinery import jsonpath
 from forge.embedded.api.machinery.values import Json, dig
-from forge.embedded.api.operations.custom_resources import ScalePaths
-from forge.embedded.api.resources import Resource
+from forge.embedded.api.resources import Resource, ScalePaths
 from forge.embedded.api.tables.printers import Column, age_column, name_column
 
 _BUILTIN = ScalePaths(".spec.replicas", ".status.replicas", ".spec.selector")

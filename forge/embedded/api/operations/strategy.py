@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import lru_cache
 
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.resources import Resource
-from forge.embedded.api.schema.model import Cause
+from forge.embedded.api.schema.model import Cause, Schema
+from forge.embedded.api.schema.validate import validate as validate_schema
 
 
 def _nothing(document: Json) -> None:
@@ -81,8 +83,26 @@ def register(storage: str, strategy: Strategy) -> None:
 def of(resource: Resource) -> Strategy:
     """Return the strategy of a built-in or custom resource."""
     if resource.custom is not None:
-        return resource.custom.strategy
+        return _custom_strategy(resource.custom.schema, has_status=resource.subresource("status") is not None)
     return _table.get(resource.storage, PLAIN)
+
+
+@lru_cache(maxsize=256)
+def _custom_strategy(schema: Schema, *, has_status: bool) -> Strategy:
+    def validate(document: Json) -> list[Cause]:
+        return validate_schema(document, schema, None)
+
+    def validate_update(new: Json, old: Json) -> list[Cause]:
+        return validate_schema(new, schema, old)
+
+    return Strategy(
+        validate=validate,
+        validate_update=validate_update,
+        validate_status=validate_update,
+        generation=True,
+        has_status=has_status,
+        unconditional=False,
+    )
 
 
 def counts(strategy: Strategy, new: Json, old: Json) -> bool:

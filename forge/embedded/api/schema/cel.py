@@ -13,6 +13,7 @@ from functools import cache, lru_cache
 from importlib import import_module
 from typing import Any, Final
 
+from forge.embedded.api.schema.cel_library import functions
 from forge.embedded.api.schema.cel_tree import Node, read
 from forge.embedded.api.schema.model import Schema
 
@@ -66,8 +67,6 @@ _BEGINNINGS = (
 
 @cache
 def _environment(self_type: str, old_type: str) -> Any:
-    from forge.embedded.api.schema.cel_library import functions
-
     cel = import_module("cel_expr_python.cel")
     extensions = [
         getattr(import_module(f"cel_expr_python.ext.ext_{name.lower()}"), f"Ext{name}")()

@@ -6,6 +6,7 @@ unchanged (ratcheting).
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -180,8 +181,6 @@ def _in_go(rule: Rule) -> str:
     """Format a rule like Go's `%#v`."""
 
     def text(value: str) -> str:
-        import json
-
         return json.dumps(value, ensure_ascii=False)
 
     reason = "(*apiextensions.FieldValueErrorReason)(nil)"

@@ -7,6 +7,7 @@ Like kube-apiserver, it validates in two passes: `wellformed` checks each level,
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from forge.embedded.api.openapi import builtin
@@ -87,8 +88,6 @@ def _rule(given: JSON) -> Rule:
 
 def _embed(schema: Schema) -> Schema:
     """Add apiVersion, kind and ObjectMeta to *schema*, overriding its own declarations."""
-    from dataclasses import replace
-
     text = Schema(type="string")
     known = {"apiVersion": text, "kind": text, "metadata": builtin.object_meta()}
     return replace(schema, properties={**schema.properties, **known})

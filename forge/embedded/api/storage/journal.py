@@ -14,7 +14,7 @@ from pathlib import Path
 from forge.embedded.api import status
 from forge.embedded.api.machinery.values import Event, Key, Record
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("forge.embedded.api.journal")  # a stable name: it appears in the JSON log
 
 _TABLES = """
 CREATE TABLE IF NOT EXISTS objects (

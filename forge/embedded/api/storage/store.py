@@ -63,7 +63,7 @@ class Store:
         """List records in key order. An empty *namespace* means all namespaces."""
         records = self._objects.get(resource, {}).values()
         chosen = [r for r in records if not namespace or r.key.namespace == namespace]
-        chosen.sort(key=lambda r: r.key.place)
+        chosen.sort(key=lambda r: r.key.path)
         return chosen
 
     def resources(self) -> tuple[str, ...]:
@@ -155,4 +155,4 @@ class Store:
             else:
                 held[event.record.key] = event.previous
         chosen = [r for r in held.values() if not namespace or r.key.namespace == namespace]
-        return sorted(chosen, key=lambda r: r.key.place)
+        return sorted(chosen, key=lambda r: r.key.path)

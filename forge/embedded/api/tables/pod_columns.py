@@ -90,22 +90,24 @@ def _gates(o: Json, _: datetime) -> str:
 
 COLUMNS = (
     name_column(),
-    Column("Ready", _ready, said="The aggregate readiness state of this pod for accepting traffic."),
-    Column("Status", status_of, said="The aggregate status of the containers in this pod."),
+    Column("Ready", _ready, description="The aggregate readiness state of this pod for accepting traffic."),
+    Column("Status", status_of, description="The aggregate status of the containers in this pod."),
     Column(
         "Restarts",
         _restarts,
-        said="The number of times the containers in this pod have been restarted and when the last container "
+        description="The number of times the containers in this pod have been restarted and when the last container "
         "in this pod has restarted.",
     ),
     age_column(),
-    Column("IP", at("status", "podIP", otherwise=NONE), said="core.v1.PodStatus#podIP", priority=1),
-    Column("Node", at("spec", "nodeName", otherwise=NONE), said="core.v1.PodSpec#nodeName", priority=1),
+    Column("IP", at("status", "podIP", otherwise=NONE), description="core.v1.PodStatus#podIP", priority=1),
+    Column(
+        "Node", at("spec", "nodeName", otherwise=NONE), description="core.v1.PodSpec#nodeName", priority=1
+    ),
     Column(
         "Nominated Node",
         at("status", "nominatedNodeName", otherwise=NONE),
-        said="core.v1.PodStatus#nominatedNodeName",
+        description="core.v1.PodStatus#nominatedNodeName",
         priority=1,
     ),
-    Column("Readiness Gates", _gates, said="core.v1.PodSpec#readinessGates", priority=1),
+    Column("Readiness Gates", _gates, description="core.v1.PodSpec#readinessGates", priority=1),
 )

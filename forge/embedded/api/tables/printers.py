@@ -29,7 +29,7 @@ class Column:
     cell: Cell
     type: str = "string"
     format: str = ""
-    said: str = ""
+    description: str = ""
     priority: int = 0
 
     def definition(self) -> Json:
@@ -37,16 +37,16 @@ class Column:
             "name": self.name,
             "type": self.type,
             "format": self.format,
-            "description": described(self.said),
+            "description": described(self.description),
             "priority": self.priority,
         }
 
 
-def described(said: str) -> str:
+def described(description: str) -> str:
     """Resolve a `package.Type#field` reference. Other text is returned unchanged."""
-    place, mark, field = said.partition("#")
+    place, mark, field = description.partition("#")
     if not mark or " " in place:
-        return said
+        return description
     known = data.docs()
     for name in (f"{data.API}.{place}", f"{data.META}.{place}"):
         if name in known:
@@ -101,8 +101,10 @@ def name_column() -> Column:
     return Column("Name", lambda o, _: o["metadata"].get("name", ""), "string", "name", _NAME)
 
 
-def age_column(*, said: str = _CREATED) -> Column:
-    return Column("Age", lambda o, now: age(dig(o, "metadata", "creationTimestamp"), now), said=said)
+def age_column(*, description: str = _CREATED) -> Column:
+    return Column(
+        "Age", lambda o, now: age(dig(o, "metadata", "creationTimestamp"), now), description=description
+    )
 
 
 def created_column() -> Column:

@@ -47,7 +47,7 @@ class Memory:
     due_at: float = 0.0
     waiting: tuple[str, str] = ("ContainerCreating", "")
     reason: str = ""
-    said: dict[str, str] = field(default_factory=dict)
+    last_warnings: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

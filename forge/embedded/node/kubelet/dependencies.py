@@ -46,7 +46,7 @@ class Hands:
     base: Mapping[str, str]
     capacity: Json
     url: str
-    given: dict[str, str] = field(default_factory=dict)
+    pod_ips: dict[str, str] = field(default_factory=dict)
     _last: str = ""
 
     @property
@@ -63,14 +63,14 @@ class Hands:
             return self.address
         uid = uid_of(pod)
         had = (pod.get("status") or {}).get("podIP")
-        if uid not in self.given:
-            taken = set(self.given.values())
+        if uid not in self.pod_ips:
+            taken = set(self.pod_ips.values())
             address = had if had and had not in taken else None
             address = address or addresses.next_address(self.cidr, taken, self._last)
             if address is None:
                 return None
-            self.given[uid] = self._last = address
-        return self.given[uid]
+            self.pod_ips[uid] = self._last = address
+        return self.pod_ips[uid]
 
     def lookup(self, namespace: str) -> Lookups:
         return Lookups(self.objects, namespace)

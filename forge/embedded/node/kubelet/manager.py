@@ -29,7 +29,7 @@ from forge.embedded.process import environ, procfs
 from forge.embedded.process.spec import Status
 from forge.embedded.process.supervisor import Supervisor
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("forge.embedded.node.kubelet")  # a stable name: it appears in the JSON log
 _RENEW_S = 60.0
 """The Node heartbeat interval. No Lease is needed, because the node shares the API server's process."""
 

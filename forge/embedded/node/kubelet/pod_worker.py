@@ -27,7 +27,7 @@ from forge.embedded.node.runtime.volume_manager import Mounting
 from forge.embedded.process.spec import Status
 from forge.errors import OperationFailed
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("forge.embedded.node.worker")  # a stable name: it appears in the JSON log
 _PAUSE_S = 1.0
 _FORCED_GRACE_S = 2.0
 """The grace period for processes whose Pod object is already deleted."""
@@ -238,7 +238,7 @@ class Worker:
             memory.due_at = now + containers.RETRY_S
             self._refuse(pod, name, memory, process_spec.Refused("RunContainerError", why, f"Error: {why}"))
             return containers.RETRY_S
-        memory.reason, memory.said, memory.waiting = "", {}, ("ContainerCreating", "")
+        memory.reason, memory.last_warnings, memory.waiting = "", {}, ("ContainerCreating", "")
         memory.image = container["image"]
         self._note(pod, name, "Created", f"Created container: {name}")
         self._note(pod, name, "Started", f"Started container {name}")
@@ -247,7 +247,7 @@ class Worker:
 
     def _refuse(self, pod: Json, name: str, memory: Memory, why: process_spec.Refused) -> None:
         memory.waiting = (why.reason, why.message)
-        self._warn(pod, name, "Failed", why.said)
+        self._warn(pod, name, "Failed", why.event_message)
         if why.reason == process_spec.NO_IMAGE:
             self._warn(pod, name, "BackOff", why.message)
 
@@ -288,7 +288,7 @@ class Worker:
         for status in self.hands.supervisor.statuses():
             if status.name.startswith(f"{self.uid}."):
                 await self.hands.supervisor.remove(status.name, 0.0)
-        self.hands.given.pop(self.uid, None)
+        self.hands.pod_ips.pop(self.uid, None)
         shutil.rmtree(self.hands.pod_folder(self.uid), ignore_errors=True)
 
     def _publish(self, pod: Json, place: Place) -> None:
@@ -318,9 +318,9 @@ class Worker:
 
     def _warn(self, pod: Json, container: str, reason: str, message: str) -> None:
         """Record a Warning event for a container unless it repeats the last one."""
-        said = self.memories[container].said
-        if said.get(reason) != message:
-            said[reason] = message
+        last = self.memories[container].last_warnings
+        if last.get(reason) != message:
+            last[reason] = message
             self.hands.recorder.warn(pod, reason, message, path=_path(pod, container))
 
 

@@ -20,7 +20,7 @@ from forge.embedded.node.probes.handlers import Asked
 from forge.embedded.node.runtime.process_spec import process_name
 from forge.errors import OperationFailed
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("forge.embedded.node.endings")  # a stable name: it appears in the JSON log
 _SOONER_S = 0.5
 """Ignore deadlines that are less than this much earlier, since repeated deletes carry nearly the same one."""
 
@@ -60,7 +60,7 @@ class Endings:
             self.bell.set()
 
     async def _hook(self, pod: Json, container: Json, process: str, handler: Json, grace_s: float) -> None:
-        address = self.hands.given.get(uid_of(pod), self.hands.address)
+        address = self.hands.pod_ips.get(uid_of(pod), self.hands.address)
         why = await handlers.hook(Asked(self.hands.supervisor, process, container, address), handler, grace_s)
         if why:
             path = f"spec.containers{{{container['name']}}}"

@@ -21,7 +21,7 @@ from forge.embedded.node.probes.handlers import Asked
 from forge.embedded.node.probes.thresholds import Kind, Standing, was_counted
 from forge.embedded.process.probes import Verdict
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("forge.embedded.node.rounds")  # a stable name: it appears in the JSON log
 _HOOK_S = 60.0
 
 

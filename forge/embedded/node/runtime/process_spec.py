@@ -24,7 +24,7 @@ class Refused:
 
     reason: str
     message: str
-    said: str
+    event_message: str
 
 
 def process_name(uid: str, container: str) -> str:

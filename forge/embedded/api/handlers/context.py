@@ -1,0 +1,98 @@
+"""The context passed to resource handlers, and the request checks that they share."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol
+
+from forge.embedded.api import status
+from forge.embedded.api.auth.reviews import Judges
+from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.handlers import bodies
+from forge.embedded.api.handlers.messages import Ask, Reply, Stream
+from forge.embedded.api.machinery.values import Json, Key, Record
+from forge.embedded.api.operations import documents, strategy
+from forge.embedded.api.resources import Resource
+
+
+class PodLogHandler(Protocol):
+    """The handler for `GET pods/NAME/log`, provided by the kubelet."""
+
+    def __call__(self, ask: Ask, resource: Resource, record: Record, now: float) -> Reply | Stream:
+        """Serve a pod's log. *now* is in Unix seconds. Raises ApiError."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Served:
+    """An authorized request with its cluster and resolved resource."""
+
+    cluster: Cluster
+    judges: Judges
+    ask: Ask
+    resource: Resource
+    logs: PodLogHandler | None
+
+    @property
+    def key(self) -> Key:
+        target = self.ask.target
+        return Key(self.resource.storage, target.namespace if self.resource.namespaced else "", target.name)
+
+
+def check_place(document: Json, key: Key, resource: Resource) -> None:
+    """Raise 400 unless the body's name and namespace match the URL."""
+    meta = document.setdefault("metadata", {})
+    if not meta.get("name"):
+        said = f"the name of the object ({key.name} based on URL) was undeterminable: name must be provided"
+        raise status.bad_request(said)
+    if meta["name"] != key.name:
+        said = f"the name of the object ({meta['name']}) does not match the name on the URL ({key.name})"
+        raise status.bad_request(said)
+    check_namespace(document, key.namespace, resource)
+
+
+def check_namespace(document: Json, namespace: str, resource: Resource) -> None:
+    """Default the namespace from the URL. Raises 400 if the body names another."""
+    meta = document["metadata"]
+    if not resource.namespaced:
+        meta.pop("namespace", None)
+    elif meta.get("namespace") not in (None, "", namespace):
+        raise status.bad_request(
+            "the namespace of the provided object does not match the namespace sent on the request"
+        )
+    else:
+        meta["namespace"] = namespace
+
+
+def shape(body: bodies.Body, resource: Resource) -> None:
+    """Drop unknown fields and apply defaults."""
+    if resource.custom is not None:
+        body.document, unknown = documents.shaped(body.document, resource.custom.schema)
+        body.odd += [f"unknown field {status.quote(path)}" for path in unknown]
+    strategy.of(resource).default(body.document)
+
+
+def check_uid(served: Served, document: Json) -> None:
+    """Treat a UID in a PUT body as a precondition. Raises 409."""
+    stored = served.cluster.store.get(served.key)
+    given = document["metadata"].get("uid")
+    if stored is None or not given:
+        return
+    uid = stored.object["metadata"]["uid"]
+    if given != uid:
+        resource, key = served.resource, served.key
+        group = f"{resource.group}/" if resource.custom else ""
+        place = f"/registry/{group}{resource.plural}/{key.namespace + '/' if key.namespace else ''}{key.name}"
+        why = (
+            f"StorageError: invalid object, Code: 4, Key: {place}, ResourceVersion: 0, AdditionalErrorMsg: "
+            f"Precondition failed: UID in precondition: {given}, UID in object meta: {uid}"
+        )
+        raise status.conflict(resource.group, resource.plural, key.name, why)
+
+
+def check_crd_active(served: Served) -> None:
+    custom = served.resource.custom
+    if custom is not None and custom.terminating:
+        details = {"group": served.resource.group, "kind": served.resource.plural}
+        message = "create not allowed while custom resource definition is terminating"
+        raise status.ApiError(405, "MethodNotAllowed", message, details)
