@@ -20,18 +20,18 @@ from forge.embedded.process import linux
 from forge.errors import ForgeError, LockHeld, OperationFailed
 
 if TYPE_CHECKING:
-    from forge.embedded.daemon import Running, Settings
+    from forge.embedded.daemon import ClusterSettings, RunningCluster
 
 
 def main() -> int:
     gc.disable()  # start-up objects are long-lived, and scanning them adds 10% to start-up time
-    with _no_authorities():
+    with _hide_system_cas():
         from forge.embedded import command  # imports aiohttp, so it must be inside this block
     settings = command.parse(sys.argv[1:])
     try:
         linux.require()
-        _make(settings.folder)
-        with _only_one(settings), asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        _create_directory(settings.folder)
+        with _lock_directory(settings), asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             jsonlog.configure(settings.folder / "log")
             runner.run(_serve(settings))
     except ForgeError as error:
@@ -42,7 +42,7 @@ def main() -> int:
 
 
 @contextlib.contextmanager
-def _no_authorities() -> Iterator[None]:
+def _hide_system_cas() -> Iterator[None]:
     """Hide the system CA bundle, which aiohttp spends 50 ms loading at import for clients we never create."""
     name = "SSL_CERT_FILE"
     before = os.environ.get(name)
@@ -55,13 +55,13 @@ def _no_authorities() -> Iterator[None]:
             os.environ[name] = before
 
 
-def _make(folder: Path) -> None:
+def _create_directory(folder: Path) -> None:
     try:
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     except OSError as error:
         raise OperationFailed(
             "FG0516",
-            f"cannot keep a cluster in {folder}",
+            f"cannot create the cluster directory {folder}",
             why=str(error),
             hint="choose another --dir, or make it writable",
             changed=False,
@@ -69,7 +69,7 @@ def _make(folder: Path) -> None:
 
 
 @contextlib.contextmanager
-def _only_one(settings: Settings) -> Iterator[None]:
+def _lock_directory(settings: ClusterSettings) -> Iterator[None]:
     """Lock the cluster directory. Raises LockHeld if another process has it."""
     path = settings.folder / "pid"
     with path.open("a+") as file:
@@ -79,7 +79,7 @@ def _only_one(settings: Settings) -> Iterator[None]:
             file.seek(0)
             raise LockHeld(
                 "FG0514",
-                f"cluster {settings.name} runs already",
+                f"cluster {settings.name} is already running",
                 why=f"process {file.read().strip()} holds {path}",
                 hint="stop it first",
                 changed=False,
@@ -91,7 +91,7 @@ def _only_one(settings: Settings) -> Iterator[None]:
         file.truncate(0)
 
 
-async def _serve(settings: Settings) -> None:
+async def _serve(settings: ClusterSettings) -> None:
     """Run the cluster until SIGTERM or SIGINT."""
     task = asyncio.current_task()
     if task is None:
@@ -101,7 +101,7 @@ async def _serve(settings: Settings) -> None:
         loop.add_signal_handler(number, task.cancel)
     from forge.embedded import daemon
 
-    components: list[daemon.Component] = [_collect]
+    components: list[daemon.Component] = [_enable_gc]
     if settings.node:
         from forge.embedded.node import component
 
@@ -111,7 +111,7 @@ async def _serve(settings: Settings) -> None:
         await daemon.serve(settings, components)
 
 
-async def _collect(_running: Running) -> None:
+async def _enable_gc(_running: RunningCluster) -> None:
     """Re-enable garbage collection, excluding the objects created during start-up."""
     gc.freeze()
     gc.enable()

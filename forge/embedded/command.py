@@ -16,49 +16,56 @@ from forge.embedded.lb import pools
 T = TypeVar("T")
 Range = tuple[int, int]
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
-_LONGEST_NAME = 63
-_NARROWEST = 29
+_MAX_NAME_LENGTH = 63
+_MAX_PREFIX_LENGTH = 29
 
 
-def parse(arguments: list[str]) -> daemon.Settings:
+def parse(arguments: list[str]) -> daemon.ClusterSettings:
     """Parse the arguments into settings. Exits with code 2 if they are invalid."""
-    parser = argparse.ArgumentParser("python -m forge.embedded", description="Runs one embedded cluster.")
+    parser = argparse.ArgumentParser(
+        "python -m forge.embedded", description="Run one embedded Kubernetes cluster."
+    )
     add = parser.add_argument
-    add("--name", required=True, type=_typed(name), help="the cluster's name, also of its kubeconfig context")
-    add("--dir", required=True, type=Path, help="where it keeps its files")
+    add(
+        "--name",
+        required=True,
+        type=_argument_type(name),
+        help="name of the cluster and its kubeconfig context",
+    )
+    add("--dir", required=True, type=Path, help="directory for the store, certificates and logs")
     add(
         "--listen",
         default="127.0.0.1:0",
-        type=_typed(listen),
-        help="address and port of the API (0: any free)",
+        type=_argument_type(listen),
+        help="API server address as HOST:PORT; port 0 picks a free one",
     )
-    add("--pod-cidr", default=daemon.POD_CIDR, type=_typed(cidr), help="loopback addresses for pods")
+    add("--pod-cidr", default=daemon.POD_CIDR, type=_argument_type(cidr), help="loopback addresses for pods")
     add(
         "--service-cidr",
         default=daemon.SERVICE_CIDR,
-        type=_typed(cidr),
+        type=_argument_type(cidr),
         help="loopback addresses for Services",
     )
     add(
         "--lb-pool",
         default="",
-        type=_typed(pool),
+        type=_argument_type(pool),
         help="addresses for Services of type LoadBalancer: A-B or CIDR",
     )
     add("--images", type=Path, help="file that maps images to commands")
-    add("--api-only", action="store_true", help="no node: nothing is run, nothing is reachable")
-    add("--lb-interface", default="", help="put load-balancer addresses there, to be reached from outside")
+    add("--api-only", action="store_true", help="serve the API without running pods or Services")
+    add("--lb-interface", default="", help="network interface on which to expose load-balancer addresses")
     given = parser.parse_args(arguments)
     for first, second in combinations(_ranges(given.pod_cidr, given.service_cidr, given.lb_pool), 2):
         _refuse_overlap(parser.error, first, second)
     host, port = given.listen
-    return daemon.Settings(
+    return daemon.ClusterSettings(
         given.name, given.dir, host, port, given.pod_cidr, given.service_cidr,
         given.lb_pool, given.images, not given.api_only, given.lb_interface,
     )  # fmt: skip
 
 
-def _typed(check: Callable[[str], T]) -> Callable[[str], T]:
+def _argument_type(check: Callable[[str], T]) -> Callable[[str], T]:
     """Wrap a validator so that argparse prints its ValueError message instead of a generic one."""
 
     def read(text: str) -> T:
@@ -72,8 +79,8 @@ def _typed(check: Callable[[str], T]) -> Callable[[str], T]:
 
 def name(text: str) -> str:
     """Validate the cluster name, which also names the Node and the kubeconfig context."""
-    if not _NAME.fullmatch(text) or len(text) > _LONGEST_NAME:
-        raise ValueError(f"{text!r} is no name: small letters, digits, - and ., at most {_LONGEST_NAME}")
+    if not _NAME.fullmatch(text) or len(text) > _MAX_NAME_LENGTH:
+        raise ValueError(f"{text!r} is not a valid name: use up to {_MAX_NAME_LENGTH} of a-z, 0-9, - and .")
     return text
 
 
@@ -81,15 +88,15 @@ def listen(text: str) -> tuple[str, int]:
     """Parse `HOST:PORT` or `:PORT`. Raises ValueError."""
     host, _, port = text.rpartition(":")
     if not port.isdigit() or int(port) > 65535:
-        raise ValueError(f"{text!r} does not end with :PORT, 0 to 65535")
+        raise ValueError(f"{text!r} must end with :PORT (0 to 65535)")
     return host or "127.0.0.1", int(port)
 
 
 def cidr(text: str) -> str:
     """Validate an IPv4 CIDR and its minimum size. Raises ValueError."""
     network = ipaddress.IPv4Network(text)
-    if network.prefixlen > _NARROWEST:
-        raise ValueError(f"{text} has too few addresses: /{_NARROWEST} is the least")
+    if network.prefixlen > _MAX_PREFIX_LENGTH:
+        raise ValueError(f"{text} has too few addresses: use a /{_MAX_PREFIX_LENGTH} or larger network")
     return text
 
 
@@ -109,4 +116,4 @@ def _refuse_overlap(
     refuse: Callable[[str], NoReturn], first: tuple[str, Range], second: tuple[str, Range]
 ) -> None:
     if first[1][0] <= second[1][1] and second[1][0] <= first[1][1]:
-        refuse(f"{first[0]} and {second[0]} share addresses: give each its own")
+        refuse(f"{first[0]} and {second[0]} overlap: use separate address ranges")

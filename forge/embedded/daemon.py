@@ -19,17 +19,17 @@ from pathlib import Path
 
 from forge.embedded.api import kinds
 from forge.embedded.api.auth import certs
-from forge.embedded.api.auth.authn import TokenReader
+from forge.embedded.api.auth.authn import TokenAuthenticator
 from forge.embedded.api.auth.rbac import Authorizer
-from forge.embedded.api.auth.reviews import Judges
-from forge.embedded.api.auth.tokens import Signer
+from forge.embedded.api.auth.reviews import AuthServices
+from forge.embedded.api.auth.tokens import TokenSigner
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.controllers import bootstrap, runner
-from forge.embedded.api.handlers.dispatch import Service
+from forge.embedded.api.handlers.dispatch import Dispatcher
 from forge.embedded.api.machinery import depth
-from forge.embedded.api.server import Server
+from forge.embedded.api.server import ApiServer
 from forge.embedded.api.storage.journal import Journal
-from forge.embedded.api.storage.store import Store
+from forge.embedded.api.storage.store import ObjectStore
 from forge.errors import OperationFailed
 
 log = logging.getLogger(__name__)
@@ -38,7 +38,7 @@ SERVICE_CIDR = "127.96.0.0/16"
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class ClusterSettings:
     """Configuration of a cluster daemon.
 
     port: 0 picks a free port.
@@ -62,43 +62,43 @@ class Settings:
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class RunningCluster:
     """A started cluster, as passed to components. `url` is the server address in the kubeconfig."""
 
-    settings: Settings
+    settings: ClusterSettings
     cluster: Cluster
-    judges: Judges
+    auth: AuthServices
     certificates: certs.Certificates
     url: str
-    dispatcher: Service
+    dispatcher: Dispatcher
 
 
-Component = Callable[[Running], Awaitable[None]]
+Component = Callable[[RunningCluster], Awaitable[None]]
 
 
 async def serve(
-    settings: Settings, components: Sequence[Component] = (), ready: asyncio.Event | None = None
+    settings: ClusterSettings, components: Sequence[Component] = (), ready: asyncio.Event | None = None
 ) -> None:
     """Run the cluster until cancelled, setting *ready* once it is listening. Raises OperationFailed."""
     settings.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     kinds.load()
-    depth.make_room()
-    journal, store = _open(settings.folder / "store.sqlite")
+    depth.raise_recursion_limit()
+    journal, store = _open_store(settings.folder / "store.sqlite")
     cluster = Cluster(store, name=settings.name, service_cidr=settings.services)
     names = ("localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", settings.name)
     service = str(next(ipaddress.ip_network(settings.services).hosts()))
     hosts = tuple(dict.fromkeys(("127.0.0.1", settings.host, service, *names)))
     certificates = certs.ensure(settings.folder / "pki", hosts, cluster.clock())
     cluster.ca_pem = certificates.ca.read_text()
-    signer = Signer(certificates.token_key)
-    judges = Judges(Authorizer(cluster.store), TokenReader(cluster, signer), signer)
-    dispatcher = Service(cluster, judges)
-    server = Server(dispatcher, settings.host, settings.port, certs.server_context(certificates))
+    signer = TokenSigner(certificates.token_key)
+    auth = AuthServices(Authorizer(cluster.store), TokenAuthenticator(cluster, signer), signer)
+    dispatcher = Dispatcher(cluster, auth)
+    server = ApiServer(dispatcher, settings.host, settings.port, certs.server_context(certificates))
     try:
         host, port = await _listen(server, settings)
         cluster.address = f"{host}:{port}"
         url = f"https://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}"  # noqa: S104 - compared, not bound
-        running = Running(settings, cluster, judges, certificates, url, dispatcher)
+        running = RunningCluster(settings, cluster, auth, certificates, url, dispatcher)
         _prepare(running)
         await _run(running, components, ready)
     finally:
@@ -106,22 +106,22 @@ async def serve(
         journal.close()
 
 
-def _open(path: Path) -> tuple[Journal, Store]:
+def _open_store(path: Path) -> tuple[Journal, ObjectStore]:
     try:
         journal = Journal(path)
-        return journal, Store(journal)
+        return journal, ObjectStore(journal)
     except (sqlite3.Error, OSError) as error:
         raise OperationFailed(
             "FG0516",
             f"cannot use the cluster's store {path}",
             why=str(error),
-            hint="if it is damaged, move it away: the cluster begins anew, and what made its objects "
-            "makes them again",
+            hint="if it is corrupt, move it aside to start with an empty cluster, "
+            "then apply its objects again",
             changed=False,
         ) from error
 
 
-async def _listen(server: Server, settings: Settings) -> tuple[str, int]:
+async def _listen(server: ApiServer, settings: ClusterSettings) -> tuple[str, int]:
     try:
         return await server.start()
     except OSError as error:
@@ -129,15 +129,15 @@ async def _listen(server: Server, settings: Settings) -> tuple[str, int]:
             "FG0513",
             f"cannot listen on {settings.host}:{settings.port}",
             why=str(error),
-            hint="choose another --listen address, or stop what holds this one",
+            hint="choose another --listen address, or stop the process that is using this one",
             changed=False,
         ) from error
 
 
-def _prepare(running: Running) -> None:
+def _prepare(running: RunningCluster) -> None:
     fresh = running.cluster.store.version == 1
     bootstrap.ensure(running.cluster)
-    for controller in kinds.controllers(running.cluster, running.judges):
+    for controller in kinds.controllers(running.cluster, running.auth):
         controller.step()
     if fresh:
         # No client can have watched the bootstrap writes, so drop their history.
@@ -150,15 +150,15 @@ def _prepare(running: Running) -> None:
     temporary.rename(path)
 
 
-async def _run(running: Running, components: Sequence[Component], ready: asyncio.Event | None) -> None:
+async def _run(running: RunningCluster, components: Sequence[Component], ready: asyncio.Event | None) -> None:
     log.info("cluster started", extra={"cluster": running.settings.name, "url": running.url})
     async with asyncio.TaskGroup() as group:
-        group.create_task(runner.run(running.cluster, kinds.controllers(running.cluster, running.judges)))
+        group.create_task(runner.run(running.cluster, kinds.controllers(running.cluster, running.auth)))
         for component in components:
             group.create_task(_component(component, running))
         if ready is not None:
             ready.set()
 
 
-async def _component(component: Component, running: Running) -> None:
+async def _component(component: Component, running: RunningCluster) -> None:
     await component(running)

@@ -7,10 +7,10 @@ import logging
 from datetime import UTC, datetime
 from pathlib import Path
 
-_PLAIN = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+_STANDARD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 
-class JsonLines(logging.Formatter):
+class JsonLinesFormatter(logging.Formatter):
     """Format a log record, including its `extra` fields, as one JSON object."""
 
     def format(self, record: logging.LogRecord) -> str:
@@ -21,7 +21,7 @@ class JsonLines(logging.Formatter):
             "message": record.getMessage(),
             "logger": record.name,
         }
-        line |= {key: value for key, value in vars(record).items() if key not in _PLAIN}
+        line |= {key: value for key, value in vars(record).items() if key not in _STANDARD_FIELDS}
         if record.exc_info:
             line["error"] = self.formatException(record.exc_info)
         return json.dumps(line, default=str)
@@ -30,5 +30,5 @@ class JsonLines(logging.Formatter):
 def configure(path: Path) -> None:
     """Send this process's logs to *path*."""
     handler = logging.FileHandler(path)
-    handler.setFormatter(JsonLines())
+    handler.setFormatter(JsonLinesFormatter())
     logging.basicConfig(level=logging.INFO, handlers=[handler], force=True)

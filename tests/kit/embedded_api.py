@@ -33,7 +33,7 @@ class EmbeddedApi:
 async def embedded_api(folder: Path, port: int = 0) -> AsyncIterator[EmbeddedApi]:
     """Runs until left; a folder used before goes on with what it held."""
     ready = asyncio.Event()
-    settings = daemon.Settings("edge-control", folder, port=port)
+    settings = daemon.ClusterSettings("edge-control", folder, port=port)
     async with asyncio.TaskGroup() as group:
         serving = group.create_task(daemon.serve(settings, ready=ready))
         await asyncio.wait_for(ready.wait(), 30)

@@ -12,23 +12,23 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from forge.embedded.api import kinds
-from forge.embedded.api.auth.authn import TokenReader
+from forge.embedded.api.auth.authn import TokenAuthenticator
 from forge.embedded.api.auth.rbac import Authorizer
-from forge.embedded.api.auth.reviews import Judges
-from forge.embedded.api.auth.tokens import Signer
+from forge.embedded.api.auth.reviews import AuthServices
+from forge.embedded.api.auth.tokens import TokenSigner
 from forge.embedded.api.cluster import SYSTEM, Cluster, User
 from forge.embedded.api.controllers import bootstrap
-from forge.embedded.api.handlers.dispatch import Service
-from forge.embedded.api.handlers.messages import Ask, Reply, Stream
+from forge.embedded.api.handlers.dispatch import Dispatcher
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, StreamingResponse
 from forge.embedded.api.handlers.paths import parse
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.storage.journal import Journal
-from forge.embedded.api.storage.store import Store
+from forge.embedded.api.storage.store import ObjectStore
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 MERGE = "application/merge-patch+json"
 # One key for all: no test is about its secrecy.
-_SIGNER = Signer(ec.generate_private_key(ec.SECP256R1()))
+_SIGNER = TokenSigner(ec.generate_private_key(ec.SECP256R1()))
 kinds.load()
 
 
@@ -43,10 +43,10 @@ class Machine:
 
     def _start(self) -> None:
         self.journal = Journal(self._path)
-        store = Store(self.journal, self._retained)
+        store = ObjectStore(self.journal, self._retained)
         self.cluster = Cluster(store, clock=lambda: self.now, seed=random.Random(1))
-        judges = Judges(Authorizer(store), TokenReader(self.cluster, _SIGNER), _SIGNER)
-        self.service = Service(self.cluster, judges)
+        judges = AuthServices(Authorizer(store), TokenAuthenticator(self.cluster, _SIGNER), _SIGNER)
+        self.service = Dispatcher(self.cluster, judges)
         self._controllers = kinds.controllers(self.cluster, judges)
         bootstrap.ensure(self.cluster)
 
@@ -74,15 +74,15 @@ class Machine:
         *,
         user: User = SYSTEM,
         query: Mapping[str, str] | None = None,
-    ) -> Reply | Stream:
+    ) -> ApiResponse | StreamingResponse:
         headers = {"Content-Type": MERGE if method == "PATCH" else "application/json", "User-Agent": "test/1"}
         raw = json.dumps(body).encode() if body is not None else b""
-        return self.service.answer(Ask(method, parse(method, path), query or {}, headers, user, raw))
+        return self.service.handle(ApiRequest(method, parse(method, path), query or {}, headers, user, raw))
 
     def call(self, method: str, path: str, body: Any = None, /, **more: Any) -> tuple[int, Json]:
         """(code, document) of an answer that is no stream."""
         reply = self.ask(method, path, body, **more)
-        assert isinstance(reply, Reply)
+        assert isinstance(reply, ApiResponse)
         return reply.code, json.loads(reply.body or b"null")
 
     def made(self, path: str, body: Any, /) -> Json:

@@ -13,11 +13,11 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from forge.embedded.api.machinery.values import DELETED, Event, Json
-from forge.embedded.api.registry import Registry
-from forge.embedded.api.storage.store import Store
-from forge.embedded.api.storage.watch import Hub
+from forge.embedded.api.registry import ResourceRegistry
+from forge.embedded.api.storage.store import ObjectStore
+from forge.embedded.api.storage.watch import WatchHub
 
-_REMEMBERED = 10_000
+_MAX_DELETED_UIDS = 10_000
 _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
@@ -47,9 +47,9 @@ def wall_clock() -> datetime:
 class Cluster:
     """The store, registry and watch hub of a cluster. `address` is the server's `host:port`."""
 
-    store: Store
-    registry: Registry = field(default_factory=Registry)
-    hub: Hub = field(default_factory=Hub)
+    store: ObjectStore
+    registry: ResourceRegistry = field(default_factory=ResourceRegistry)
+    hub: WatchHub = field(default_factory=WatchHub)
     clock: Callable[[], datetime] = wall_clock
     seed: random.Random = field(default_factory=random.SystemRandom)
     name: str = "embedded"
@@ -57,7 +57,7 @@ class Cluster:
     service_cidr: str = "127.96.0.0/16"
     ca_pem: str = ""
     # Storage name -> the version at which it was first served. A custom resource has no earlier history.
-    began: dict[str, int] = field(default_factory=dict)
+    first_served: dict[str, int] = field(default_factory=dict)
     # Recently deleted UIDs, oldest first.
     gone: dict[str, None] = field(default_factory=dict)
     # CRD name -> the inputs from which its registered resources were built.
@@ -69,9 +69,9 @@ class Cluster:
 
     def history_start(self, storage: str) -> int:
         """Return the oldest resource version from which *storage* can be watched."""
-        return max(self.store.compacted, self.began.get(storage, 0))
+        return max(self.store.compacted, self.first_served.get(storage, 0))
 
-    def was_deleted(self, document: Json) -> bool:
+    def owner_was_deleted(self, document: Json) -> bool:
         """Return whether an owner of *document* was recently deleted."""
         owners = document["metadata"].get("ownerReferences") or []
         return any(owner.get("uid") in self.gone for owner in owners)
@@ -79,7 +79,7 @@ class Cluster:
     def _remember(self, event: Event) -> None:
         if event.type == DELETED:
             self.gone[str(event.record.object["metadata"].get("uid", ""))] = None
-            while len(self.gone) > _REMEMBERED:
+            while len(self.gone) > _MAX_DELETED_UIDS:
                 self.gone.pop(next(iter(self.gone)))
 
     def now(self) -> str:

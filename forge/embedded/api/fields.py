@@ -10,12 +10,12 @@ from collections.abc import Callable, Sequence
 
 from forge.embedded.api import status
 from forge.embedded.api.machinery import jsonpath
-from forge.embedded.api.machinery.selectors import Term
+from forge.embedded.api.machinery.selectors import FieldTerm
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.resources import Resource
 
 Matches = Callable[[Json], bool]
-_ALWAYS = ("metadata.name", "metadata.namespace")
+_COMMON_FIELDS = ("metadata.name", "metadata.namespace")
 _BY_KIND: dict[str, tuple[str, ...]] = {
     "pods": (
         "spec.nodeName",
@@ -48,10 +48,10 @@ _BY_KIND: dict[str, tuple[str, ...]] = {
     "replicasets.apps": ("status.replicas",),
 }
 # For these resources the error names the unsupported field. The others list the supported ones.
-_PLAIN_REFUSAL = {"pods", "events", "namespaces", "secrets", "nodes", "services", "replicasets.apps"}
+_SHORT_ERROR_RESOURCES = {"pods", "events", "namespaces", "secrets", "nodes", "services", "replicasets.apps"}
 
 
-def matcher(resource: Resource, chosen: Sequence[Term]) -> Matches:
+def matcher(resource: Resource, chosen: Sequence[FieldTerm]) -> Matches:
     """Combine field selector terms into one predicate. Raises 400 for an unsupported field."""
     for term in chosen:
         _check(resource, term.field)
@@ -64,7 +64,7 @@ def matcher(resource: Resource, chosen: Sequence[Term]) -> Matches:
 
 
 def _check(resource: Resource, field: str) -> None:
-    if field in _ALWAYS:
+    if field in _COMMON_FIELDS:
         return
     if resource.custom is not None:
         if f".{field}" not in resource.custom.selectable:
@@ -73,15 +73,15 @@ def _check(resource: Resource, field: str) -> None:
     known = _BY_KIND.get(resource.storage, ())
     if field in known:
         return
-    if resource.storage in _PLAIN_REFUSAL:
+    if resource.storage in _SHORT_ERROR_RESOURCES:
         raise status.bad_request(f"field label not supported: {field}")
-    listed = ", ".join(status.quote(f) for f in _ALWAYS)
+    listed = ", ".join(status.quote(f) for f in _COMMON_FIELDS)
     raise status.bad_request(f"{status.quote(field)} is not a known field selector: only {listed}")
 
 
 def value_of(document: Json, field: str, *, custom: bool = False) -> str:
     """Return a field's value as a string, or "" if it is unset."""
-    if custom and field not in _ALWAYS:
+    if custom and field not in _COMMON_FIELDS:
         found = jsonpath.find(document, f".{field}")
         value = found[0] if found else ""
     elif field == "source":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from forge.embedded.api.auth.reviews import Judges
+from forge.embedded.api.auth.reviews import AuthServices
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.controllers import accounts, bootstrap, crds, event_ttl, gc, namespaces
 from forge.embedded.api.controllers.runner import Controller
@@ -14,15 +14,15 @@ def load() -> None:
     _ = (access, config, definitions, others, pods, services, workloads)
 
 
-def controllers(cluster: Cluster, judges: Judges) -> tuple[Controller, ...]:
+def controllers(cluster: Cluster, auth: AuthServices) -> tuple[Controller, ...]:
     """Create the API server's controllers, in the order of their first run."""
     return (
-        bootstrap.Keeper(cluster),
-        namespaces.Furnisher(cluster),
-        namespaces.Terminator(cluster),
-        crds.Establisher(cluster),
-        gc.Collector(cluster),
-        accounts.TokenFiller(cluster, judges),
-        accounts.Aggregator(cluster),
-        event_ttl.Sweeper(cluster),
+        bootstrap.BootstrapController(cluster),
+        namespaces.NamespaceDefaultsController(cluster),
+        namespaces.NamespaceDeletionController(cluster),
+        crds.CrdController(cluster),
+        gc.GarbageCollector(cluster),
+        accounts.TokenSecretController(cluster, auth),
+        accounts.RoleAggregationController(cluster),
+        event_ttl.EventTtlController(cluster),
     )

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.machinery.values import Event, Json, Key
+from forge.embedded.api.machinery.values import Event, Json, ObjectKey
 from forge.embedded.api.operations import deletes, documents, reads, views, writes
 from forge.embedded.api.operations.deletes import DeleteOptions
 from forge.embedded.api.operations.options import ListOptions, WriteOptions
@@ -21,7 +21,7 @@ from forge.embedded.api.tables import table
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class WatchEvent:
     """An ADDED, MODIFIED or DELETED watch event. `object` is shared and must not be modified."""
 
     type: str
@@ -33,7 +33,7 @@ class LocalClient:
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self._cluster = cluster
-        self._asked = WriteOptions(manager=name, validation="Ignore", manager_given=True)
+        self._options = WriteOptions(manager=name, validation="Ignore", manager_given=True)
 
     def resource(self, plural: str, group: str = "", version: str = "v1") -> Resource:
         """Look up a served resource. Raises 404."""
@@ -43,7 +43,7 @@ class LocalClient:
         return found
 
     def get(self, resource: Resource, name: str, namespace: str = "") -> Json | None:
-        record = self._cluster.store.get(Key(resource.storage, namespace, name))
+        record = self._cluster.store.get(ObjectKey(resource.storage, namespace, name))
         return views.view(record, resource).copy() if record else None
 
     def list(self, resource: Resource, namespace: str = "", labels: str = "") -> tuple[tuple[Json, ...], int]:
@@ -67,13 +67,13 @@ class LocalClient:
             self._cluster.hub.remove(resource.storage, namespace, watch)
 
     def create(self, resource: Resource, document: Json, namespace: str = "") -> Json:
-        return writes.create(self._cluster, resource, namespace, document, self._asked).copy()
+        return writes.create(self._cluster, resource, namespace, document, self._options).copy()
 
     def update(self, resource: Resource, document: Json, *, subresource: str = "") -> Json:
         """Replace an object. If *document* has a resourceVersion, it must be current."""
         key = _key(resource, document)
         return writes.update(
-            self._cluster, resource, key, lambda _: document, self._asked, subresource=subresource
+            self._cluster, resource, key, lambda _: document, self._options, subresource=subresource
         ).copy()
 
     def update_status(self, resource: Resource, document: Json) -> Json:
@@ -83,57 +83,57 @@ class LocalClient:
         self, resource: Resource, name: str, patch: Json, namespace: str = "", *, subresource: str = ""
     ) -> Json:
         """Apply a JSON merge patch."""
-        key = Key(resource.storage, namespace, name)
+        key = ObjectKey(resource.storage, namespace, name)
 
         def change(document: Json) -> Json:
-            return documents.patched(document, patch, "application/merge-patch+json", resource)
+            return documents.apply_patch(document, patch, "application/merge-patch+json", resource)
 
         return writes.update(
-            self._cluster, resource, key, change, self._asked, subresource=subresource
+            self._cluster, resource, key, change, self._options, subresource=subresource
         ).copy()
 
     def apply(self, resource: Resource, document: Json, namespace: str = "") -> Json:
         """Force a server-side apply on an existing object. Raises 404."""
-        key = Key(resource.storage, namespace, document["metadata"]["name"])
-        asked = replace(self._asked, force=True)
+        key = ObjectKey(resource.storage, namespace, document["metadata"]["name"])
+        opts = replace(self._options, force=True)
 
         def change(live: Json) -> Json:
-            return documents.applied(self._cluster, resource, live, document, asked, "")
+            return documents.server_side_apply(self._cluster, resource, live, document, opts, "")
 
-        return writes.update(self._cluster, resource, key, change, asked, tracked=True).copy()
+        return writes.update(self._cluster, resource, key, change, opts, tracked=True).copy()
 
     def delete(
-        self, resource: Resource, name: str, namespace: str = "", asked: DeleteOptions | None = None
+        self, resource: Resource, name: str, namespace: str = "", opts: DeleteOptions | None = None
     ) -> None:
-        key = Key(resource.storage, namespace, name)
-        deletes.delete(self._cluster, resource, key, asked or DeleteOptions())
+        key = ObjectKey(resource.storage, namespace, name)
+        deletes.delete(self._cluster, resource, key, opts or DeleteOptions())
 
 
-def _key(resource: Resource, document: Json) -> Key:
+def _key(resource: Resource, document: Json) -> ObjectKey:
     meta = document["metadata"]
-    return Key(resource.storage, meta.get("namespace", ""), meta["name"])
+    return ObjectKey(resource.storage, meta.get("namespace", ""), meta["name"])
 
 
 class LocalWatch(Watcher):
     """An async iterator over watch events."""
 
     def __init__(self, resource: Resource) -> None:
-        super().__init__(table.PlainShape("local"), None)
+        super().__init__(table.ObjectEncoder("local"), None)
         self._resource = resource
         self._changes: list[Event] = []
 
     def offer(self, event: Event) -> None:
         self._changes.append(event)
-        self._bell.set()
+        self._wakeup.set()
 
-    async def next(self) -> Change:
+    async def next(self) -> WatchEvent:
         """Wait for the next event."""
         while not self._changes:
-            self._bell.clear()
-            await self._bell.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
         event = self._changes.pop(0)
-        return Change(event.type, views.view(event.record, self._resource).object)
+        return WatchEvent(event.type, views.view(event.record, self._resource).object)
 
-    async def __aiter__(self) -> AsyncIterator[Change]:
+    async def __aiter__(self) -> AsyncIterator[WatchEvent]:
         while True:
             yield await self.next()

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from forge.embedded.api.resources import BUILTIN, GROUP_ORDER, Resource
 
 
-class Registry:
+class ResourceRegistry:
     """Resources by (group, version, plural). `generation` increases on every change, to invalidate caches."""
 
     def __init__(self, builtin: Iterable[Resource] = BUILTIN) -> None:

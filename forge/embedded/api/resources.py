@@ -77,7 +77,7 @@ class Resource:
     def storage(self) -> str:
         """The storage name, `plural.group`."""
         group = self.group if self.storage_group is None else self.storage_group
-        return status.qualified(self.plural, group)
+        return status.qualified_name(self.plural, group)
 
     @property
     def api_version(self) -> str:

@@ -23,8 +23,8 @@ from forge.embedded.api import status
 from forge.embedded.api.auth import authn
 from forge.embedded.api.cluster import User
 from forge.embedded.api.handlers import bodies, messages, paths, watch
-from forge.embedded.api.handlers.dispatch import Service
-from forge.embedded.api.handlers.messages import Ask, Reply, Stream
+from forge.embedded.api.handlers.dispatch import Dispatcher
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, StreamingResponse
 from forge.embedded.api.storage.watch import Sink
 
 log = logging.getLogger(__name__)
@@ -40,10 +40,10 @@ def _query(text: str) -> Mapping[str, str]:
     return dict(parse_qsl(text, keep_blank_values=True))
 
 
-class Server:
+class ApiServer:
     """The HTTPS server of one cluster."""
 
-    def __init__(self, dispatcher: Service, host: str, port: int, context: ssl.SSLContext | None) -> None:
+    def __init__(self, dispatcher: Dispatcher, host: str, port: int, context: ssl.SSLContext | None) -> None:
         self._dispatcher = dispatcher
         self._host = host
         self._port = port
@@ -53,7 +53,7 @@ class Server:
 
     async def start(self) -> tuple[str, int]:
         """Start listening and return the bound host and port."""
-        http_log.addFilter(_is_ours)
+        http_log.addFilter(_is_server_error)
         server = web.Server(
             self._handle, access_log=None, logger=http_log, max_line_size=65536, max_field_size=65536
         )
@@ -72,27 +72,27 @@ class Server:
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         try:
-            answer = await self._answer(request)
+            response = await self._dispatch(request)
         except status.ApiError as error:
-            answer = messages.refusal(error, request.headers.get("Accept", ""))
+            response = messages.error_response(error, request.headers.get("Accept", ""))
         except (ConnectionResetError, asyncio.CancelledError):
             raise
         except Exception:
             log.exception("request failed")
             fault = status.internal("Internal error occurred: see the server's log")
-            answer = messages.refusal(fault, request.headers.get("Accept", ""))
-        if isinstance(answer, Reply):
-            return _response(answer)
-        return await self._stream(request, answer)
+            response = messages.error_response(fault, request.headers.get("Accept", ""))
+        if isinstance(response, ApiResponse):
+            return _response(response)
+        return await self._stream(request, response)
 
-    async def _answer(self, request: web.BaseRequest) -> Reply | Stream:
+    async def _dispatch(self, request: web.BaseRequest) -> ApiResponse | StreamingResponse:
         raw_path, _, raw_query = request.raw_path.partition("?")
         target = paths.parse(request.method, raw_path)
         headers = request.headers
         groups = headers.getall("Impersonate-Group", []) if "Impersonate-Group" in headers else []
         user = self._dispatcher.user(self._certificate_user(request), headers, groups, target.path)
         body = await _body(request)
-        api_request = Ask(request.method, target, _query(raw_query), headers, user, body)
+        api_request = ApiRequest(request.method, target, _query(raw_query), headers, user, body)
         await self._await_version(api_request)
         return self._dispatcher.handle(api_request)
 
@@ -106,11 +106,11 @@ class Server:
         subject = tls.getpeercert()
         user = None
         if subject:
-            user = authn.by_certificate(subject["subject"], tls.getpeercert(binary_form=True))
+            user = authn.user_from_certificate(subject["subject"], tls.getpeercert(binary_form=True))
         self._users[tls] = user
         return user
 
-    async def _await_version(self, api_request: Ask) -> None:
+    async def _await_version(self, api_request: ApiRequest) -> None:
         """Wait briefly if the request names a future resource version. Raises 504."""
         value = api_request.query.get("resourceVersion", "")
         store = self._dispatcher.cluster.store
@@ -128,7 +128,7 @@ class Server:
         if int(value) > store.version:
             raise status.version_too_large(int(value), store.version)
 
-    async def _stream(self, request: web.BaseRequest, stream: Stream) -> web.StreamResponse:
+    async def _stream(self, request: web.BaseRequest, stream: StreamingResponse) -> web.StreamResponse:
         hub, resource = self._dispatcher.cluster.hub, stream.resource
         response = web.StreamResponse(
             headers={"Content-Type": stream.media, "Cache-Control": "no-cache, private"}
@@ -149,7 +149,9 @@ class Server:
             hub.remove(resource.storage, stream.namespace, stream.watcher)
         return response
 
-    async def _pump(self, request: web.BaseRequest, response: web.StreamResponse, stream: Stream) -> None:
+    async def _pump(
+        self, request: web.BaseRequest, response: web.StreamResponse, stream: StreamingResponse
+    ) -> None:
         watcher = stream.watcher
         end = time.monotonic() + stream.timeout_s
         while True:
@@ -171,13 +173,13 @@ class Server:
             if frames:
                 await response.write(frames)
             elif watcher.dropped:
-                await response.write(watch.dropped())
+                await response.write(watch.overflow_event())
                 return
             elif watcher.closed:
                 return
 
 
-def _is_ours(record: logging.LogRecord) -> bool:
+def _is_server_error(record: logging.LogRecord) -> bool:
     """Filter out tracebacks for malformed HTTP requests, which are client errors."""
     error = record.exc_info[1] if record.exc_info else None
     return not isinstance(error, HttpProcessingError)
@@ -212,7 +214,7 @@ def _sink(request: web.BaseRequest) -> Sink:
     return write
 
 
-def _response(reply: Reply) -> web.Response:
+def _response(reply: ApiResponse) -> web.Response:
     response = web.Response(body=reply.body, status=reply.code)
     headers = response.headers
     if reply.media:

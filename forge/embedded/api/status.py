@@ -13,7 +13,7 @@ from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.schema.model import Cause
 
 
-class Faulty(Protocol):
+class StatusCause(Protocol):
     """The fields of a Status cause."""
 
     @property
@@ -41,7 +41,7 @@ class ApiError(Exception):
         *,
         retry_after: int = 0,
         text: bool = False,
-        proceed: str = "",
+        continue_token: str = "",
     ) -> None:
         super().__init__(message)
         self.code = code
@@ -50,11 +50,11 @@ class ApiError(Exception):
         self.details = details
         self.retry_after = retry_after
         self.text = text
-        self.proceed = proceed
+        self.continue_token = continue_token
 
     def status(self) -> Json:
         """Build the Status object."""
-        metadata = {"continue": self.proceed} if self.proceed else {}
+        metadata = {"continue": self.continue_token} if self.continue_token else {}
         body: Json = {"kind": "Status", "apiVersion": "v1", "metadata": metadata}
         body |= {"status": "Failure", "message": self.message}
         if self.reason:
@@ -65,7 +65,7 @@ class ApiError(Exception):
         return body
 
 
-def qualified(kind: str, group: str) -> str:
+def qualified_name(kind: str, group: str) -> str:
     """Join a name and its API group, as in `gadgets.demo.test`. The core group adds no suffix."""
     return f"{kind}.{group}" if group else kind
 
@@ -76,19 +76,19 @@ def _details(name: str, group: str, kind: str) -> Json:
 
 
 def not_found(group: str, plural: str, name: str) -> ApiError:
-    message = f'{qualified(plural, group)} "{name}" not found'
+    message = f'{qualified_name(plural, group)} "{name}" not found'
     return ApiError(404, "NotFound", message, _details(name, group, plural))
 
 
-def already_exists(group: str, plural: str, name: str, *, leaving: bool = False) -> ApiError:
-    message = f'{qualified(plural, group)} "{name}" already exists'
-    if leaving:
+def already_exists(group: str, plural: str, name: str, *, terminating: bool = False) -> ApiError:
+    message = f'{qualified_name(plural, group)} "{name}" already exists'
+    if terminating:
         message = f"object is being deleted: {message}"
     return ApiError(409, "AlreadyExists", message, _details(name, group, plural))
 
 
 def conflict(group: str, kind: str, name: str, why: str) -> ApiError:
-    message = f'Operation cannot be fulfilled on {qualified(kind, group)} "{name}": {why}'
+    message = f'Operation cannot be fulfilled on {qualified_name(kind, group)} "{name}": {why}'
     return ApiError(409, "Conflict", message, _details(name, group, kind))
 
 
@@ -108,7 +108,7 @@ def unauthorized() -> ApiError:
 
 
 def forbidden(group: str, plural: str, name: str, why: str) -> ApiError:
-    subject = qualified(plural, group) + (f' "{name}"' if name else "")
+    subject = qualified_name(plural, group) + (f' "{name}"' if name else "")
     return ApiError(403, "Forbidden", f"{subject} is forbidden: {why}", _details(name, group, plural))
 
 
@@ -134,7 +134,7 @@ def method_not_allowed(group: str = "", plural: str = "", verb: str | None = Non
     if verb is None:
         message = "the server does not allow this method on the requested resource"
         return ApiError(405, "MethodNotAllowed", message, {})
-    kind = qualified(plural, group)
+    kind = qualified_name(plural, group)
     message = f"{verb} is not supported on resources of kind {quote(kind)}"
     return ApiError(405, "MethodNotAllowed", message, _details("", group, plural))
 
@@ -156,29 +156,29 @@ def too_large() -> ApiError:
     return ApiError(413, "RequestEntityTooLarge", message)
 
 
-def expired(message: str, proceed: str = "") -> ApiError:
-    return ApiError(410, "Expired", message, proceed=proceed)
+def expired(message: str, continue_token: str = "") -> ApiError:
+    return ApiError(410, "Expired", message, continue_token=continue_token)
 
 
-def version_too_large(asked: int, current: int) -> ApiError:
-    message = f"Timeout: Too large resource version: {asked}, current: {current}"
+def version_too_large(opts: int, current: int) -> ApiError:
+    message = f"Timeout: Too large resource version: {opts}, current: {current}"
     cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
     details = {"causes": [cause], "retryAfterSeconds": 1}
     return ApiError(504, "Timeout", message, details, retry_after=1)
 
 
-def invalid(group: str, kind: str, name: str, causes: Iterable[Faulty]) -> ApiError:
+def invalid(group: str, kind: str, name: str, causes: Iterable[StatusCause]) -> ApiError:
     """Build a 422 from *causes*, keeping their order and omitting duplicates from the message."""
     found = list(causes)
     lines = list(dict.fromkeys(f"{c.field}: {c.message}" if c.field else c.message for c in found))
-    said = lines[0] if len(lines) == 1 else f"[{', '.join(lines)}]"
+    message = lines[0] if len(lines) == 1 else f"[{', '.join(lines)}]"
     details = _details(name, group, kind)
     if found:
         details["causes"] = [
             {k: v for k, v in (("reason", c.reason), ("message", c.message), ("field", c.field)) if v}
             for c in found
         ]
-    return ApiError(422, "Invalid", f'{qualified(kind, group)} "{name}" is invalid: {said}', details)
+    return ApiError(422, "Invalid", f'{qualified_name(kind, group)} "{name}" is invalid: {message}', details)
 
 
 def quote(value: str) -> str:
@@ -186,34 +186,34 @@ def quote(value: str) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
-def wrong(field: str, value: object, why: str) -> Cause:
+def field_invalid(field: str, value: object, why: str) -> Cause:
     """Build a FieldValueInvalid cause."""
-    return Cause(field, "FieldValueInvalid", f"Invalid value: {shown(value)}: {why}")
+    return Cause(field, "FieldValueInvalid", f"Invalid value: {format_value(value)}: {why}")
 
 
-def missing(field: str, why: str = "") -> Cause:
+def field_required(field: str, why: str = "") -> Cause:
     return Cause(field, "FieldValueRequired", f"Required value: {why}" if why else "Required value")
 
 
-def denied(field: str, why: str) -> Cause:
+def field_forbidden(field: str, why: str) -> Cause:
     return Cause(field, "FieldValueForbidden", f"Forbidden: {why}")
 
 
-def unsupported(field: str, value: object, offered: Sequence[str]) -> Cause:
+def field_not_supported(field: str, value: object, offered: Sequence[str]) -> Cause:
     listed = ", ".join(quote(o) for o in offered)
-    said = f"Unsupported value: {shown(value)}: supported values: {listed}"
-    return Cause(field, "FieldValueNotSupported", said)
+    message = f"Unsupported value: {format_value(value)}: supported values: {listed}"
+    return Cause(field, "FieldValueNotSupported", message)
 
 
-def doubled(field: str, value: object) -> Cause:
-    return Cause(field, "FieldValueDuplicate", f"Duplicate value: {shown(value)}")
+def field_duplicate(field: str, value: object) -> Cause:
+    return Cause(field, "FieldValueDuplicate", f"Duplicate value: {format_value(value)}")
 
 
-def too_long(field: str, limit: int) -> Cause:
+def field_too_long(field: str, limit: int) -> Cause:
     return Cause(field, "FieldValueTooLong", f"Too long: may not be more than {limit} bytes")
 
 
-def shown(value: object) -> str:
+def format_value(value: object) -> str:
     """Format a value for an error message: strings quoted, string lists in Go syntax."""
     if isinstance(value, str):
         return quote(value)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.lb import pools
-from forge.embedded.lb.pools import Pool
+from forge.embedded.lb.pools import AddressPool
 
 SERVICE = "kubernetes.io/service-name"
 Address = tuple[str, int]
@@ -22,33 +22,33 @@ class Frontend(NamedTuple):
 
 
 def frontends(
-    services: Sequence[Json], slices: Sequence[Json], known: Sequence[Pool], node: str
+    services: Sequence[Json], slices: Sequence[Json], known: Sequence[AddressPool], node: str
 ) -> Mapping[Frontend, tuple[tuple[Address, ...], Json]]:
     """Map each listener to its ready endpoints and Service. *node* is the address for node ports."""
     ends = _endpoints(slices)
     wanted: dict[Frontend, tuple[tuple[Address, ...], Json]] = {}
     for service in services:
-        place = (service["metadata"].get("namespace", ""), service["metadata"]["name"])
+        service_key = (service["metadata"].get("namespace", ""), service["metadata"]["name"])
         for port in service["spec"].get("ports") or []:
             protocol = port.get("protocol") or "TCP"
-            leads = ends.get((*place, protocol, port.get("name") or ""), ())
+            backends = ends.get((*service_key, protocol, port.get("name") or ""), ())
             for address, number in _listeners(service, port, known, node):
-                wanted.setdefault(Frontend(protocol, address, number), (leads, service))
+                wanted.setdefault(Frontend(protocol, address, number), (backends, service))
     return wanted
 
 
-def _listeners(service: Json, port: Json, known: Sequence[Pool], node: str) -> list[Address]:
+def _listeners(service: Json, port: Json, known: Sequence[AddressPool], node: str) -> list[Address]:
     spec = service["spec"]
     found: list[Address] = []
     if spec.get("clusterIP") not in (None, "", "None"):
         found.append((spec["clusterIP"], port["port"]))
     if port.get("nodePort"):
         found.append((node, port["nodePort"]))
-    outer = (*balanced(service, known), *(spec.get("externalIPs") or []))
+    outer = (*advertised_addresses(service, known), *(spec.get("externalIPs") or []))
     return found + [(address, port["port"]) for address in outer]
 
 
-def balanced(service: Json, known: Sequence[Pool]) -> list[str]:
+def advertised_addresses(service: Json, known: Sequence[AddressPool]) -> list[str]:
     """List the Service's load-balancer addresses that belong to an advertised pool."""
     return [a for a in pools.current(service) if any(p.advertised and p.holds(a) for p in known)]
 
@@ -67,8 +67,8 @@ def _endpoints(slices: Sequence[Json]) -> dict[tuple[str, str, str, str], tuple[
                 port.get("protocol") or "TCP",
                 port.get("name") or "",
             )
-            held = found.setdefault(key, [])
-            held += [
+            current = found.setdefault(key, [])
+            current += [
                 (str(address), int(port["port"]))
                 for endpoint in one.get("endpoints") or []
                 if dig(endpoint, "conditions", "ready") is not False

@@ -17,12 +17,12 @@ _REQUEST, _ACK, _REPLACE, _CREATE = 0x1, 0x4, 0x100, 0x400
 _ERROR = 2
 _ADDRESS, _LOCAL = 1, 2
 _HEADER = struct.Struct("=IHHII")
-_ALONE = 32
+_PREFIX_LENGTH = 32
 """A /32 adds no subnet route."""
 
 
 @dataclass(slots=True)
-class Interface:
+class NetworkInterface:
     """A network interface and the addresses that we added to it."""
 
     name: str
@@ -33,9 +33,9 @@ class Interface:
         kept, failed = set(wanted), {}
         for address in sorted(self.held - kept):
             self.held.discard(address)
-            _ask(_DELETE, 0, self.name, address)  # fails harmlessly if it is already gone
+            _send(_DELETE, 0, self.name, address)  # fails harmlessly if it is already gone
         for address in sorted(kept - self.held):
-            problem = _ask(_NEW, _CREATE | _REPLACE, self.name, address)
+            problem = _send(_NEW, _CREATE | _REPLACE, self.name, address)
             if problem:
                 failed[address] = problem
             else:
@@ -43,14 +43,14 @@ class Interface:
         return failed
 
 
-def _ask(kind: int, flags: int, interface: str, address: str) -> str:
+def _send(kind: int, flags: int, interface: str, address: str) -> str:
     """Send one netlink request and return its error message, or ""."""
     try:
         index = socket.if_nametoindex(interface)
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
             kernel.bind((0, 0))
             kernel.send(request(kind, flags, index, address))
-            return answer(kernel.recv(4096))
+            return parse_ack(kernel.recv(4096))
     except OSError as error:
         return f"{interface}: {error.strerror or error}"
 
@@ -58,16 +58,16 @@ def _ask(kind: int, flags: int, interface: str, address: str) -> str:
 def request(kind: int, flags: int, index: int, address: str) -> bytes:
     """Encode the netlink message that adds or deletes an IPv4 address."""
     raw = socket.inet_aton(address)
-    body = struct.pack("=BBBBI", socket.AF_INET, _ALONE, 0, 0, index)
+    body = struct.pack("=BBBBI", socket.AF_INET, _PREFIX_LENGTH, 0, 0, index)
     for attribute in (_LOCAL, _ADDRESS):
         body += struct.pack("=HH", 4 + len(raw), attribute) + raw
     return _HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | _ACK | flags, 1, 0) + body
 
 
-def answer(message: bytes) -> str:
+def parse_ack(message: bytes) -> str:
     """Return the error in a netlink acknowledgement, or "" on success."""
     _, kind, _, _, _ = _HEADER.unpack_from(message)
     if kind != _ERROR:
-        return f"unexpected answer of type {kind}"
+        return f"unexpected netlink message of type {kind}"
     (code,) = struct.unpack_from("=i", message, _HEADER.size)
     return os.strerror(-code) if code else ""

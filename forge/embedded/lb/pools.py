@@ -14,7 +14,7 @@ from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Json, dig
 
 DEFAULT = "default"
-_MOST = 65_536
+_MAX_ADDRESSES = 65_536
 """The most addresses scanned per range. A lab's pool has dozens."""
 
 _POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
@@ -22,7 +22,7 @@ _ADDRESSES = ("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs
 
 
 @dataclass(frozen=True, slots=True)
-class Pool:
+class AddressPool:
     """A load-balancer address pool.
 
     ranges: inclusive integer ranges.
@@ -45,12 +45,12 @@ class Pool:
 
     def addresses(self) -> Iterable[str]:
         for first, last in self.ranges:
-            for number in range(first, min(last, first + _MOST) + 1):
+            for number in range(first, min(last, first + _MAX_ADDRESSES) + 1):
                 yield str(ipaddress.IPv4Address(number))
 
 
 @dataclass(frozen=True, slots=True)
-class Given:
+class Allocation:
     """An assigned address and its pool or, if `address` is empty, the reason in `why`."""
 
     address: str = ""
@@ -70,20 +70,24 @@ def parse_range(text: str) -> tuple[int, int]:
     return int(network[0]), int(network[-1])
 
 
-def parse_pool(text: str) -> Pool | None:
+def parse_pool(text: str) -> AddressPool | None:
     """Parse the comma-separated `--lb-pool` value, or return None if it is empty. Raises ValueError."""
     parts = [part for part in text.split(",") if part.strip()]
-    return Pool(DEFAULT, tuple(parse_range(part) for part in parts), priority=_MOST) if parts else None
+    return (
+        AddressPool(DEFAULT, tuple(parse_range(part) for part in parts), priority=_MAX_ADDRESSES)
+        if parts
+        else None
+    )
 
 
-def of_objects(objects: Sequence[Json], advertisements: Sequence[Json]) -> tuple[Pool, ...]:
+def of_objects(objects: Sequence[Json], advertisements: Sequence[Json]) -> tuple[AddressPool, ...]:
     """Convert IPAddressPool objects, skipping invalid ranges that MetalLB's webhook would reject."""
     return tuple(
         _pool(one, advertisements) for one in objects if not dig(one, "metadata", "deletionTimestamp")
     )
 
 
-def _pool(one: Json, advertisements: Sequence[Json]) -> Pool:
+def _pool(one: Json, advertisements: Sequence[Json]) -> AddressPool:
     spec = one.get("spec") or {}
     ranges = []
     for text in spec.get("addresses") or []:
@@ -93,13 +97,13 @@ def _pool(one: Json, advertisements: Sequence[Json]) -> Pool:
             continue
     allocation = spec.get("serviceAllocation") or {}
     namespaces = allocation.get("namespaces")
-    return Pool(
+    return AddressPool(
         one["metadata"]["name"],
         tuple(ranges),
         automatic=spec.get("autoAssign") is not False,
         advertised=any(_advertises(a, one) for a in advertisements),
         namespaces=frozenset(namespaces) if namespaces else None,
-        priority=int(allocation.get("priority") or _MOST - 1),
+        priority=int(allocation.get("priority") or _MAX_ADDRESSES - 1),
     )
 
 
@@ -117,44 +121,48 @@ def _advertises(advertisement: Json, pool: Json) -> bool:
     )
 
 
-def choose(service: Json, pools: Sequence[Pool], taken: Mapping[str, str]) -> Given:
+def choose(service: Json, pools: Sequence[AddressPool], taken: Mapping[str, str]) -> Allocation:
     """Choose a Service's address. *taken* maps addresses to their owners' `namespace/name`."""
-    namespace, me = service["metadata"].get("namespace", ""), _me(service)
+    namespace, me = service["metadata"].get("namespace", ""), _service_key(service)
     fit = sorted(
         (p for p in pools if p.namespaces is None or namespace in p.namespaces),
         key=lambda p: (p.priority, p.name),
     )
-    asked = _asked(service)
+    requested = _requested_address(service)
     named = _annotation(service, _POOL)
-    if asked:
-        return _exactly(asked, named, fit, taken, me)
+    if requested:
+        return _allocate_requested(requested, named, fit, taken, me)
     if named and named not in {p.name for p in fit}:
-        return Given(why=f'unknown pool "{named}"')
+        return Allocation(why=f'unknown pool "{named}"')
     usable = [p for p in fit if (p.name == named if named else p.automatic)]
-    held = next((a for a in current(service) if taken.get(a, me) == me), "")
+    existing = next((a for a in current(service) if taken.get(a, me) == me), "")
     for pool in fit:
-        if held and pool.holds(held) and (not named or pool.name == named):
-            return Given(held, pool.name)
+        if existing and pool.holds(existing) and (not named or pool.name == named):
+            return Allocation(existing, pool.name)
     for pool in usable:
         for address in pool.addresses():
             if address not in taken:
-                return Given(address, pool.name)
-    return Given(why=f'no available IPs in pool "{named}"' if named else "no available IPs")
+                return Allocation(address, pool.name)
+    return Allocation(why=f'no available IPs in pool "{named}"' if named else "no available IPs")
 
 
-def _exactly(asked: str, named: str, pools: Sequence[Pool], taken: Mapping[str, str], me: str) -> Given:
+def _allocate_requested(
+    requested: str, named: str, pools: Sequence[AddressPool], taken: Mapping[str, str], me: str
+) -> Allocation:
     try:
-        pool = next((p for p in pools if p.holds(asked) and named in ("", p.name)), None)
+        pool = next((p for p in pools if p.holds(requested) and named in ("", p.name)), None)
     except ValueError:
-        return Given(why=f'invalid spec.loadBalancerIP "{asked}"')
+        return Allocation(why=f'invalid spec.loadBalancerIP "{requested}"')
     if pool is None:
-        return Given(why=f'"{asked}" is not allowed in config')
-    if taken.get(asked, me) != me:
-        return Given(why=f'can\'t change sharing key for "{me}", address also in use by {taken[asked]}')
-    return Given(asked, pool.name)
+        return Allocation(why=f'"{requested}" is not allowed in config')
+    if taken.get(requested, me) != me:
+        return Allocation(
+            why=f'can\'t change sharing key for "{me}", address also in use by {taken[requested]}'
+        )
+    return Allocation(requested, pool.name)
 
 
-def _me(service: Json) -> str:
+def _service_key(service: Json) -> str:
     return f"{service['metadata'].get('namespace', '')}/{service['metadata']['name']}"
 
 
@@ -173,11 +181,11 @@ def wants_address(service: Json) -> bool:
     )
 
 
-def _asked(service: Json) -> str:
+def _requested_address(service: Json) -> str:
     text = _annotation(service, _ADDRESSES) or service["spec"].get("loadBalancerIP") or ""
     return str(text).split(",", maxsplit=1)[0].strip()
 
 
 def _annotation(service: Json, names: Sequence[str]) -> str:
-    held = service["metadata"].get("annotations") or {}
-    return next((str(held[name]) for name in names if held.get(name)), "")
+    current = service["metadata"].get("annotations") or {}
+    return next((str(current[name]) for name in names if current.get(name)), "")

@@ -13,9 +13,9 @@ from collections.abc import Sequence
 
 Address = tuple[str, int]
 _IDLE_S = 30.0
-_MOST_CLIENTS = 4096
+_MAX_CLIENTS = 4096
 _DATAGRAM = 65_535
-_IN_A_ROW = 64
+_BATCH = 64
 
 
 class UdpRelay:
@@ -26,7 +26,7 @@ class UdpRelay:
         self._listen = listen
         self._socket: socket.socket | None = None
         self._endpoints: tuple[Address, ...] = ()
-        self._clients: dict[Address, _Client] = {}
+        self._clients: dict[Address, _UdpSession] = {}
         self._turn = 0
 
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
@@ -39,7 +39,7 @@ class UdpRelay:
             self._close()
         elif self._socket is None:
             self._socket = self._open()
-            self._loop.add_reader(self._socket, self._received)
+            self._loop.add_reader(self._socket, self._on_datagram)
 
     def close(self) -> None:
         self.set_endpoints(())
@@ -60,31 +60,31 @@ class UdpRelay:
             self._socket.close()
             self._socket = None
 
-    def _received(self) -> None:
-        for _ in range(_IN_A_ROW):
+    def _on_datagram(self) -> None:
+        for _ in range(_BATCH):
             if self._socket is None:
                 return
             try:
                 data, address = self._socket.recvfrom(_DATAGRAM)
             except OSError:  # drained, or an ICMP error for an earlier reply
                 return
-            client = self._clients.get(address) or self._meet(address)
+            client = self._clients.get(address) or self._open_session(address)
             if client is not None:
                 client.send(data)
 
-    def _meet(self, address: Address) -> _Client | None:
-        if len(self._clients) >= _MOST_CLIENTS:
+    def _open_session(self, address: Address) -> _UdpSession | None:
+        if len(self._clients) >= _MAX_CLIENTS:
             return None
         self._turn += 1
         endpoint = self._endpoints[self._turn % len(self._endpoints)]
         try:
-            client = _Client(self, self._loop, address, endpoint)
+            client = _UdpSession(self, self._loop, address, endpoint)
         except OSError:
             return None
         self._clients[address] = client
         return client
 
-    def answer(self, data: bytes, client: Address) -> None:
+    def send_reply(self, data: bytes, client: Address) -> None:
         """Forward an endpoint's reply to its client."""
         if self._socket is not None:
             with contextlib.suppress(OSError):
@@ -94,7 +94,7 @@ class UdpRelay:
         self._clients.pop(client, None)
 
 
-class _Client:
+class _UdpSession:
     """One client's upstream socket and idle timer."""
 
     def __init__(
@@ -111,12 +111,12 @@ class _Client:
         except OSError:
             self._socket.close()
             raise
-        loop.add_reader(self._socket, self._answered)
-        self._heard_at = loop.time()
-        self._timer = loop.call_later(_IDLE_S, self._quiet)
+        loop.add_reader(self._socket, self._on_reply)
+        self._active_at = loop.time()
+        self._timer = loop.call_later(_IDLE_S, self._check_idle)
 
     def send(self, data: bytes) -> None:
-        self._heard_at = self._loop.time()
+        self._active_at = self._loop.time()
         with contextlib.suppress(OSError):
             self._socket.send(data)
 
@@ -126,17 +126,17 @@ class _Client:
         self._socket.close()
         self._relay.forget(self._address)
 
-    def _answered(self) -> None:
-        self._heard_at = self._loop.time()
+    def _on_reply(self) -> None:
+        self._active_at = self._loop.time()
         try:
             data = self._socket.recv(_DATAGRAM)
         except OSError:
             return
-        self._relay.answer(data, self._address)
+        self._relay.send_reply(data, self._address)
 
-    def _quiet(self) -> None:
-        left_s = self._heard_at + _IDLE_S - self._loop.time()
+    def _check_idle(self) -> None:
+        left_s = self._active_at + _IDLE_S - self._loop.time()
         if left_s <= 0:
             self.close()
         else:
-            self._timer = self._loop.call_later(left_s, self._quiet)
+            self._timer = self._loop.call_later(left_s, self._check_idle)

@@ -8,22 +8,22 @@ import ipaddress
 import socket
 
 from forge.embedded.api.controllers import runner
-from forge.embedded.daemon import Running, Settings
-from forge.embedded.lb.balancer import Balancer
-from forge.embedded.lb.interface import Interface
-from forge.embedded.lb.proxy import Proxy
-from forge.embedded.node.controllers.deployments import Deployments
-from forge.embedded.node.controllers.endpoints import EndpointSlices
-from forge.embedded.node.controllers.node_lifecycle import Lifecycle
-from forge.embedded.node.controllers.replicasets import ReplicaSets
-from forge.embedded.node.kubelet.manager import Kubelet, Site
+from forge.embedded.daemon import ClusterSettings, RunningCluster
+from forge.embedded.lb.balancer import LoadBalancerController
+from forge.embedded.lb.interface import NetworkInterface
+from forge.embedded.lb.proxy import ServiceProxy
+from forge.embedded.node.controllers.deployments import DeploymentController
+from forge.embedded.node.controllers.endpoints import EndpointSliceController
+from forge.embedded.node.controllers.node_lifecycle import NodeLifecycleController
+from forge.embedded.node.controllers.replicasets import ReplicaSetController
+from forge.embedded.node.kubelet.manager import Kubelet, KubeletConfig
 from forge.embedded.node.kubelet.pod_logs import PodLogs
 from forge.embedded.process import descriptors
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
 
 
-def check(settings: Settings) -> None:
+def check(settings: ClusterSettings) -> None:
     """Raise OperationFailed if addresses in the pod or service CIDR cannot be bound."""
     for cidr in (settings.pods, settings.services):
         address = str(ipaddress.ip_network(cidr)[1])
@@ -33,25 +33,24 @@ def check(settings: Settings) -> None:
         except OSError as error:
             raise OperationFailed(
                 "FG0515",
-                f"cannot use addresses of {cidr}",
+                f"cannot bind addresses in {cidr}",
                 why=f"{address}: {error.strerror}",
-                hint="on Linux all of 127.0.0.0/8 can be used; other systems need an alias for each address, "
-                "or --api-only",
+                hint="choose a range inside 127.0.0.0/8, or pass --api-only",
                 changed=False,
             ) from error
 
 
-async def run(running: Running) -> None:
+async def run(running: RunningCluster) -> None:
     """Run the node until cancelled. Raises OSError if its directory is unusable."""
     settings, cluster = running.settings, running.cluster
-    descriptors.make_room()
+    descriptors.raise_limit()
     folder = settings.folder.resolve() / "node"
     folder.mkdir(mode=0o700, exist_ok=True)
     folder.chmod(0o700)  # it holds Secret volumes
     supervisor = Supervisor(folder / "processes", _scope(running))
-    site = Site(
+    site = KubeletConfig(
         cluster=cluster,
-        signer=running.judges.signer,
+        signer=running.auth.signer,
         folder=folder,
         name=settings.name,
         cidr=settings.pods,
@@ -60,8 +59,8 @@ async def run(running: Running) -> None:
     )
     kubelet = Kubelet(site, supervisor)
     running.dispatcher.logs = PodLogs(supervisor)
-    interface = Interface(settings.interface) if settings.interface else None
-    proxy = Proxy(cluster, asyncio.get_running_loop(), kubelet.hands.address, settings.pool, interface)
+    interface = NetworkInterface(settings.interface) if settings.interface else None
+    proxy = ServiceProxy(cluster, asyncio.get_running_loop(), kubelet.deps.address, settings.pool, interface)
     try:
         async with asyncio.TaskGroup() as group:
             group.create_task(kubelet.run())
@@ -69,11 +68,11 @@ async def run(running: Running) -> None:
                 runner.run(
                     cluster,
                     (
-                        Deployments(cluster),
-                        ReplicaSets(cluster),
-                        EndpointSlices(cluster),
-                        Lifecycle(cluster),
-                        Balancer(cluster, settings.pool),
+                        DeploymentController(cluster),
+                        ReplicaSetController(cluster),
+                        EndpointSliceController(cluster),
+                        NodeLifecycleController(cluster),
+                        LoadBalancerController(cluster, settings.pool),
                         proxy,
                     ),
                 )
@@ -82,7 +81,7 @@ async def run(running: Running) -> None:
         proxy.close()
 
 
-def _scope(running: Running) -> str:
+def _scope(running: RunningCluster) -> str:
     """Return this cluster's process scope. It includes the directory because names need not be unique."""
-    place = str(running.settings.folder.resolve())
-    return f"{running.settings.name}.{hashlib.sha256(place.encode()).hexdigest()[:12]}"
+    location = str(running.settings.folder.resolve())
+    return f"{running.settings.name}.{hashlib.sha256(location.encode()).hexdigest()[:12]}"

@@ -11,7 +11,7 @@ from typing import Any
 
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.local import LocalClient
-from forge.embedded.api.machinery.values import Json, Key
+from forge.embedded.api.machinery.values import Json, ObjectKey
 from forge.embedded.api.operations import strategy
 from forge.embedded.api.operations.deletes import DeleteOptions
 from forge.embedded.api.resources import Resource
@@ -45,7 +45,7 @@ def uid_of(document: Json) -> str:
     return str(document["metadata"].get("uid", ""))
 
 
-def is_leaving(document: Json) -> bool:
+def is_terminating(document: Json) -> bool:
     """Return whether the object has a deletionTimestamp."""
     return bool(document["metadata"].get("deletionTimestamp"))
 
@@ -69,14 +69,14 @@ def owner_reference(owner: Json) -> Json:
 
 
 @dataclass(frozen=True, slots=True)
-class Objects:
+class ObjectClient:
     """A client that writes as the field manager `manager`."""
 
     cluster: Cluster
     manager: str
 
     def get(self, storage: str, name: str, namespace: str = "") -> Json | None:
-        found = self.cluster.store.get(Key(storage, namespace, name))
+        found = self.cluster.store.get(ObjectKey(storage, namespace, name))
         return found.object if found else None
 
     def all(self, storage: str, namespace: str = "") -> list[Json]:
@@ -94,11 +94,11 @@ class Objects:
 
         Returns False if nothing was written. Raises ApiError.
         """
-        held = meta(document).get("annotations") or {}
-        added = {k: v for k, v in (annotations or {}).items() if held.get(k) != v}
+        current = meta(document).get("annotations") or {}
+        added = {k: v for k, v in (annotations or {}).items() if current.get(k) != v}
         if document.get("status") == status and not added:
             return False
-        stored = self.cluster.store.get(Key(storage, namespace_of(document), name_of(document)))
+        stored = self.cluster.store.get(ObjectKey(storage, namespace_of(document), name_of(document)))
         if stored is None or stored.object["metadata"]["uid"] != uid_of(document):
             return False
         own = stored.copy()
@@ -114,8 +114,8 @@ class Objects:
 
     def delete(self, storage: str, document: Json, grace_s: int | None = None) -> None:
         """Delete an object, with its UID as a precondition. Raises ApiError."""
-        asked = DeleteOptions(grace_s=grace_s, uid=uid_of(document))
-        self._client.delete(self._resource(storage), name_of(document), namespace_of(document), asked)
+        opts = DeleteOptions(grace_s=grace_s, uid=uid_of(document))
+        self._client.delete(self._resource(storage), name_of(document), namespace_of(document), opts)
 
     @property
     def _client(self) -> LocalClient:

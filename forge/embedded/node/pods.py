@@ -28,14 +28,14 @@ def available_in_s(pod: Json, minimum_s: int, now: datetime) -> float | None:
         return None
     if not minimum_s:
         return 0
-    since = instant(condition(pod, "Ready").get("lastTransitionTime"))
+    since = parse_timestamp(condition(pod, "Ready").get("lastTransitionTime"))
     return max(0.0, minimum_s - (now - since).total_seconds()) if since else 0
 
 
-def instant(text: str | None) -> datetime | None:
+def parse_timestamp(text: str | None) -> datetime | None:
     """Parse an optional Kubernetes timestamp."""
     return datetime.strptime(text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC) if text else None
 
 
-def deep(document: Json) -> Json:
+def deep_copy(document: Json) -> Json:
     return copy.deepcopy(document)

@@ -12,14 +12,14 @@ from dataclasses import dataclass
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.status import ApiError
-from forge.embedded.node.objects import Objects, name_of, namespace_of, uid_of
+from forge.embedded.node.objects import ObjectClient, name_of, namespace_of, uid_of
 
 log = logging.getLogger(__name__)
 _STORAGE = "events"
 
 
 @dataclass(frozen=True, slots=True)
-class Recorder:
+class EventRecorder:
     """Record events from one component, such as `kubelet`. `host` is the optional node name."""
 
     cluster: Cluster
@@ -28,13 +28,13 @@ class Recorder:
 
     def note(self, about: Json, reason: str, message: str, *, path: str = "") -> None:
         """Record a Normal event. *path* is the involved object's fieldPath."""
-        self._say(about, "Normal", reason, message, path)
+        self._record(about, "Normal", reason, message, path)
 
     def warn(self, about: Json, reason: str, message: str, *, path: str = "") -> None:
-        self._say(about, "Warning", reason, message, path)
+        self._record(about, "Warning", reason, message, path)
 
-    def _say(self, about: Json, kind: str, reason: str, message: str, path: str) -> None:
-        objects = Objects(self.cluster, self.component)
+    def _record(self, about: Json, kind: str, reason: str, message: str, path: str) -> None:
+        objects = ObjectClient(self.cluster, self.component)
         namespace = namespace_of(about) or "default"
         whole = "\0".join((uid_of(about), kind, reason, message, path, self.component))
         name = f"{name_of(about)}.{hashlib.sha256(whole.encode()).hexdigest()[:16]}"

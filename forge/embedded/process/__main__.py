@@ -20,7 +20,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from forge.embedded.process import descriptors, linux, predecessor, wire
-from forge.embedded.process.daemon import Daemon
+from forge.embedded.process.daemon import SupervisorDaemon
 from forge.errors import ToolMissing
 
 _LOCK_S = 30.0
@@ -31,15 +31,15 @@ _MAX_LOG = 1024 * 1024
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m forge.embedded.process", description=__doc__)
-    parser.add_argument("--dir", type=Path, required=True, help="the daemon's own folder")
-    parser.add_argument("--scope", required=True, help="what marks its processes: the environment's id")
+    parser.add_argument("--dir", type=Path, required=True, help="directory for the socket, records and logs")
+    parser.add_argument("--scope", required=True, help="environment ID with which to label processes")
     parser.add_argument("--foreground", action="store_true", help="do not detach")
     args = parser.parse_args()
     try:
         linux.require()
     except ToolMissing as error:
         sys.exit(f"{error.what}: {error.why}")
-    files = wire.Files(args.dir.absolute())
+    files = wire.SupervisorPaths(args.dir.absolute())
     files.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     files.folder.chmod(0o700)
     lock = _lock(files)
@@ -53,7 +53,7 @@ def main() -> int:
     return _detach(files, args.scope)
 
 
-def _lock(files: wire.Files) -> int | None:
+def _lock(files: wire.SupervisorPaths) -> int | None:
     """Take the directory lock and return its descriptor, or None if another daemon is listening."""
     fd = os.open(files.lock, os.O_RDWR | os.O_CREAT, 0o600)
     until = time.monotonic() + _LOCK_S
@@ -67,24 +67,24 @@ def _lock(files: wire.Files) -> int | None:
                 os.close(fd)
                 return None
         if time.monotonic() > until:
-            sys.exit(f"another supervisor holds {files.lock} and does not answer")
+            sys.exit(f"another supervisor holds {files.lock} and is not responding")
         time.sleep(0.02)
 
 
-def _detach(files: wire.Files, scope: str) -> int:
+def _detach(files: wire.SupervisorPaths, scope: str) -> int:
     """Fork, and wait in the parent until the child is ready. The child keeps the lock."""
-    ready, say = os.pipe()
+    ready, notify = os.pipe()
     if os.fork():
-        os.close(say)
+        os.close(notify)
         with open(ready, "rb") as pipe:  # noqa: PTH123 - a descriptor has no path
-            said = pipe.read()
-        if said == b"ready":
+            message = pipe.read()
+        if message == b"ready":
             return 0
-        sys.stderr.write(said.decode("utf-8", "replace") or "the supervisor ended at once\n")
+        sys.stderr.write(message.decode("utf-8", "replace") or "the supervisor exited during start-up\n")
         return 1
     os.close(ready)
     os.setsid()
-    with open(say, "wb", buffering=0) as parent:  # noqa: PTH123 - a descriptor has no path
+    with open(notify, "wb", buffering=0) as parent:  # noqa: PTH123 - a descriptor has no path
         try:
             _redirect(files.log)
             os.chdir("/")
@@ -107,16 +107,16 @@ def _redirect(file: Path) -> None:
     fresh = os.O_TRUNC if file.exists() and file.stat().st_size > _MAX_LOG else 0
     out = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND | fresh, 0o600)
     null = os.open(os.devnull, os.O_RDONLY)
-    for fd, place in ((null, 0), (out, 1), (out, 2)):
-        os.dup2(fd, place)
+    for fd, location in ((null, 0), (out, 1), (out, 2)):
+        os.dup2(fd, location)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s", force=True)
 
 
-def _serve(files: wire.Files, scope: str, ready: Callable[[], None]) -> None:
-    descriptors.make_room()
+def _serve(files: wire.SupervisorPaths, scope: str, ready: Callable[[], None]) -> None:
+    descriptors.raise_limit()
 
     async def run() -> None:
-        daemon = Daemon(files, _scope(files, scope))
+        daemon = SupervisorDaemon(files, _scope(files, scope))
         listener = wire.listen(files)
         ready()
         await daemon.serve(listener)
@@ -124,7 +124,7 @@ def _serve(files: wire.Files, scope: str, ready: Callable[[], None]) -> None:
     asyncio.run(run())
 
 
-def _scope(files: wire.Files, given: str) -> str:
+def _scope(files: wire.SupervisorPaths, given: str) -> str:
     """Combine the first scope saved in the directory with its device and inode.
 
     A copied directory thus gets a new scope, and its daemon cannot kill the original's processes.
@@ -133,8 +133,8 @@ def _scope(files: wire.Files, given: str) -> str:
         fresh = files.scope.with_suffix(".new")
         fresh.write_text(given, encoding="utf-8")
         fresh.replace(files.scope)
-    place = files.folder.stat()
-    return f"{files.scope.read_text(encoding='utf-8')}.{place.st_dev:x}-{place.st_ino:x}"
+    location = files.folder.stat()
+    return f"{files.scope.read_text(encoding='utf-8')}.{location.st_dev:x}-{location.st_ino:x}"
 
 
 if __name__ == "__main__":

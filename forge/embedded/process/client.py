@@ -19,11 +19,11 @@ from typing import Any
 import forge
 from forge.embedded.process import linux, record, wire
 from forge.embedded.process.procfs import MARKER
-from forge.embedded.process.spec import ProcessSpec, Status, plain
+from forge.embedded.process.spec import ProcessSpec, Status, to_json
 from forge.errors import OperationFailed
 
 _ATTEMPTS = 3
-_ANSWER_S = 30.0
+_RESPONSE_S = 30.0
 """The response timeout in seconds, added to the process's grace period."""
 
 _START_S = 60.0
@@ -33,19 +33,19 @@ class Client:
     """A client for the daemon in *folder*. Mutating calls take a *scope* in case they must start it."""
 
     def __init__(self, folder: Path) -> None:
-        self._files = wire.Files(folder)
+        self._files = wire.SupervisorPaths(folder)
 
     def statuses(self) -> list[Status]:
         """List all processes, reading the on-disk records if no daemon is running."""
-        raw = self._ask({"op": "list"})
+        raw = self._request({"op": "list"})
         if raw is None:
-            return self._left()
+            return self._recorded_statuses()
         return [Status.parse(one) for one in raw["ok"]]
 
-    def _left(self) -> list[Status]:
+    def _recorded_statuses(self) -> list[Status]:
         if not self._files.services.is_dir():
             return []
-        return [record.after_death(one.status) for one in record.load(self._files.services)]
+        return [record.orphaned_status(one.status) for one in record.load(self._files.services)]
 
     def status(self, name: str) -> Status | None:
         return next((s for s in self.statuses() if s.name == name), None)
@@ -58,11 +58,11 @@ class Client:
 
         Raises OperationFailed or NotOurs.
         """
-        request = {"op": "create", "name": spec.name, "spec": plain(spec), "grace_s": grace_s}
+        request = {"op": "create", "name": spec.name, "spec": to_json(spec), "grace_s": grace_s}
         return Status.parse(self._change(request, scope, grace_s))
 
     def start(self, spec: ProcessSpec, scope: str) -> Status:
-        return Status.parse(self._change({"op": "start", "name": spec.name, "spec": plain(spec)}, scope))
+        return Status.parse(self._change({"op": "start", "name": spec.name, "spec": to_json(spec)}, scope))
 
     def stop(self, name: str, scope: str, grace_s: float) -> None:
         self._change({"op": "stop", "name": name, "grace_s": grace_s}, scope, grace_s)
@@ -75,20 +75,20 @@ class Client:
 
     def command(self, name: str, argv: list[str]) -> dict[str, Any] | None:
         """Resolve argv, env and cwd for an exec in a process's environment, or None without a daemon."""
-        raw = self._ask({"op": "command", "name": name, "argv": argv})
+        raw = self._request({"op": "command", "name": name, "argv": argv})
         return None if raw is None else dict(raw["ok"])
 
     def end(self) -> bool:
         """Shut the daemon down and remove its directory. Returns False if it still has processes."""
         if not self._files.folder.is_dir():
             return True
-        raw = self._ask({"op": "end"})
+        raw = self._request({"op": "end"})
         if raw is not None and not raw["ok"]:
             return False
         lock = os.open(self._files.lock, os.O_RDWR | os.O_CREAT, 0o600)
         try:
             self._wait_for(lock)
-            if self._left():
+            if self._recorded_statuses():
                 return False
             shutil.rmtree(self._files.folder, ignore_errors=True)
         finally:
@@ -96,43 +96,43 @@ class Client:
         return True
 
     def _wait_for(self, lock: int) -> None:
-        until = time.monotonic() + _ANSWER_S
+        until = time.monotonic() + _RESPONSE_S
         while True:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:
                 if time.monotonic() > until:
-                    raise _unreachable("it does not end") from error
+                    raise _unreachable("it did not shut down in time") from error
                 time.sleep(0.01)
             else:
                 return
 
     def _change(self, request: dict[str, Any], scope: str, wait_s: float = 0.0) -> Any:
         for _ in range(_ATTEMPTS):
-            raw = self._ask(request, wait_s)
+            raw = self._request(request, wait_s)
             if raw is not None:
                 return raw["ok"]
             self._start_daemon(scope)
-        raise _unreachable("it ends again and again; its log is " + str(self._files.log))
+        raise _unreachable("it keeps exiting; see " + str(self._files.log))
 
-    def _ask(self, request: dict[str, Any], wait_s: float = 0.0) -> dict[str, Any] | None:
+    def _request(self, request: dict[str, Any], wait_s: float = 0.0) -> dict[str, Any] | None:
         """Send a request. Returns None if no daemon responds, and raises the daemon's error if it fails."""
         try:
             raw = self._exchange({"protocol": wire.PROTOCOL, **request}, wait_s)
         except TimeoutError as error:
             pid = wire.listener_pid(self._files)
-            why = f"process {pid or '?'} gave no answer within {wait_s + _ANSWER_S:g} s"
+            why = f"process {pid or '?'} did not respond within {wait_s + _RESPONSE_S:g} s"
             raise _unreachable(why) from error
         except (ConnectionError, FileNotFoundError):
             return None
         except OSError as error:
             raise _unreachable(str(error)) from error
         if raw is not None and "error" in raw:
-            raise wire.raised(raw["error"])
+            raise wire.decode_error(raw["error"])
         return raw
 
     def _exchange(self, request: dict[str, Any], wait_s: float) -> dict[str, Any] | None:
-        peer = wire.connect(self._files, wait_s + _ANSWER_S)
+        peer = wire.connect(self._files, wait_s + _RESPONSE_S)
         if peer is None:
             return None
         with peer, peer.makefile("rb") as answers:
@@ -176,8 +176,8 @@ def _daemon_environment() -> dict[str, str]:
 def _unreachable(why: str, detail: tuple[str, ...] = ()) -> OperationFailed:
     return OperationFailed(
         "FG0505",
-        "the supervisor of the embedded runtime cannot be used",
+        "cannot reach the embedded runtime's supervisor",
         why=why,
-        hint="look at .forge/runtime/.supervisor/log; `up` starts it again when it is gone",
+        hint="see .forge/runtime/.supervisor/log; `praxis-forge up` restarts the supervisor if it has exited",
         detail=detail,
     )

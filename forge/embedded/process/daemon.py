@@ -19,7 +19,7 @@ from dataclasses import asdict
 from typing import Any
 
 from forge.embedded.process import wire
-from forge.embedded.process.spec import ProcessSpec, Status, plain
+from forge.embedded.process.spec import ProcessSpec, Status, to_json
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import ForgeError, NotOurs, OperationFailed
 
@@ -30,14 +30,14 @@ _IDLE_S = 60.0
 """Must exceed the longest pause between two supervisor calls of one Forge command."""
 
 
-class Daemon:
+class SupervisorDaemon:
     """The socket server around a Supervisor. The caller must hold the directory lock."""
 
-    def __init__(self, files: wire.Files, scope: str) -> None:
+    def __init__(self, files: wire.SupervisorPaths, scope: str) -> None:
         self._files = files
         self._supervisor = Supervisor(files.services, scope)
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._over = asyncio.Event()
+        self._shutdown = asyncio.Event()
         self._idle_s = 0.0
         self._folder = os.open(files.folder, os.O_RDONLY | os.O_DIRECTORY)
 
@@ -45,12 +45,12 @@ class Daemon:
         """Serve until shutdown, then stop all processes."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self._over.set)
-        server = await asyncio.start_unix_server(self._talk, sock=listener, limit=wire.MAX_LINE)
+            loop.add_signal_handler(number, self._shutdown.set)
+        server = await asyncio.start_unix_server(self._serve_client, sock=listener, limit=wire.MAX_LINE)
         self._watch(loop)
         log.info("supervisor ready", extra={"pid": os.getpid()})
         try:
-            await self._over.wait()
+            await self._shutdown.wait()
         finally:
             server.close()
             with contextlib.suppress(FileNotFoundError):  # dir_fd spares a newer daemon's socket
@@ -70,16 +70,16 @@ class Daemon:
         """Shut down if the directory was deleted or the daemon has been idle too long."""
         self._idle_s = 0.0 if self._supervisor.statuses() else self._idle_s + _WATCH_S
         if not self._has_folder() or self._idle_s > _IDLE_S:
-            self._over.set()
+            self._shutdown.set()
         else:
             loop.call_later(_WATCH_S, self._watch, loop)
 
-    async def _talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             if wire.peer_of(writer.get_extra_info("socket"))[1] in (0, os.geteuid()):
                 while line := await reader.readline():
                     self._idle_s = 0.0
-                    writer.write(json.dumps(await self._answer(line)).encode() + b"\n")
+                    writer.write(json.dumps(await self._respond(line)).encode() + b"\n")
                     await writer.drain()
         except (OSError, ValueError):  # the client disconnected, or its line is too long
             pass
@@ -88,30 +88,30 @@ class Daemon:
             with contextlib.suppress(OSError):
                 await writer.wait_closed()
 
-    async def _answer(self, line: bytes) -> dict[str, Any]:
+    async def _respond(self, line: bytes) -> dict[str, Any]:
         try:
             request = json.loads(line)
             if request["protocol"] != wire.PROTOCOL:
-                raise _other_version(request["protocol"])
-            return {"ok": await self._do(request)}
+                raise _version_mismatch(request["protocol"])
+            return {"ok": await self._dispatch(request)}
         except ForgeError as error:
-            return {"error": wire.failure(error)}
+            return {"error": wire.encode_error(error)}
         except ConnectionError:
             raise
         except OSError as error:
             log.exception("the machine refused a request")
-            return {"error": wire.failure(_refused(error))}
+            return {"error": wire.encode_error(_system_error(error))}
         except (ValueError, KeyError, TypeError) as error:
             log.exception("request not understood")
-            return {"error": wire.failure(_not_understood(error))}
+            return {"error": wire.encode_error(_bad_request(error))}
 
-    async def _do(self, request: Mapping[str, Any]) -> Any:
+    async def _dispatch(self, request: Mapping[str, Any]) -> Any:
         match request["op"]:
             case "list":
-                return [plain(status) for status in self._supervisor.statuses()]
+                return [to_json(status) for status in self._supervisor.statuses()]
             case "status":
                 status = self._supervisor.status(request["name"])
-                return None if status is None else plain(status)
+                return None if status is None else to_json(status)
             case "command":
                 return asdict(self._supervisor.command(request["name"], request["argv"]))
             case "end":
@@ -122,14 +122,14 @@ class Daemon:
             return await self._change(request)
 
     async def _change(self, request: Mapping[str, Any]) -> Any:
-        if self._over.is_set():
+        if self._shutdown.is_set():
             raise ConnectionError("ending")  # no response, so the client retries on a new daemon
         supervisor = self._supervisor
         match request["op"]:
             case "create":
-                return plain(await self._create(ProcessSpec.parse(request["spec"]), request["grace_s"]))
+                return to_json(await self._create(ProcessSpec.parse(request["spec"]), request["grace_s"]))
             case "start":
-                return plain(supervisor.start(request["name"], ProcessSpec.parse(request["spec"])))
+                return to_json(supervisor.start(request["name"], ProcessSpec.parse(request["spec"])))
             case "stop":
                 return await supervisor.stop(request["name"], request["grace_s"])
             case "remove":
@@ -146,7 +146,7 @@ class Daemon:
             if found.labels.get("owner") != spec.labels.get("owner"):
                 raise NotOurs(
                     "FG0508",
-                    f"cannot make service {spec.name!r}",
+                    f"cannot create service {spec.name!r}",
                     why="a service of that name belongs to another environment",
                     hint="rename it in forge.yaml, or take the other environment down",
                     changed=False,
@@ -158,31 +158,31 @@ class Daemon:
         """Begin shutting down and return True, unless processes remain."""
         if self._supervisor.statuses():
             return False
-        self._over.set()
+        self._shutdown.set()
         return True
 
 
-def _other_version(theirs: object) -> OperationFailed:
+def _version_mismatch(theirs: object) -> OperationFailed:
     return OperationFailed(
         "FG0506",
-        "the running supervisor is of another version of Forge",
+        "the running supervisor belongs to a different Forge version",
         why=f"it speaks protocol {wire.PROTOCOL}, this command speaks {theirs}",
-        hint="use the version that started the lab, or end the supervisor with SIGTERM and run `up` again",
+        hint="use the version that started the lab, or stop the supervisor with SIGTERM and run `up` again",
         changed=False,
     )
 
 
-def _refused(error: OSError) -> OperationFailed:
+def _system_error(error: OSError) -> OperationFailed:
     return OperationFailed(
         "FG0512",
-        "the machine refused what the supervisor needs",
+        "the supervisor hit an operating system error",
         why=str(error),
-        hint="make room on the disk, or raise the limit the message names",
+        hint="free disk space, or raise the limit named in the error",
         changed=False,
     )
 
 
-def _not_understood(error: Exception) -> OperationFailed:
+def _bad_request(error: Exception) -> OperationFailed:
     return OperationFailed(
-        "FG0506", "the supervisor did not understand a request", why=repr(error), changed=False
+        "FG0506", "the supervisor received an invalid request", why=repr(error), changed=False
     )

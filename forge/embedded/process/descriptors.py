@@ -8,7 +8,7 @@ _DESCRIPTORS = 65_536
 """Enough for 30,000 connections. A higher limit slows programs that close every possible descriptor."""
 
 
-def make_room() -> None:
+def raise_limit() -> None:
     """Raise the soft limit, within the hard limit. Child processes inherit it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = _DESCRIPTORS if hard == resource.RLIM_INFINITY else min(_DESCRIPTORS, hard)

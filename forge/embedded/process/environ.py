@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-_KEPT = (
+_INHERITED = (
     "HOME",
     "LANG",
     "LANGUAGE",
@@ -27,6 +27,6 @@ _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 def base(outer: Mapping[str, str], programs: str) -> dict[str, str]:
     """Filter the caller's environment and put the directory *programs* first on PATH."""
-    kept = {key: value for key, value in outer.items() if key in _KEPT or key.startswith("LC_")}
+    kept = {key: value for key, value in outer.items() if key in _INHERITED or key.startswith("LC_")}
     path = outer.get("PATH") or _DEFAULT_PATH
     return {**kept, "PATH": f"{programs}{os.pathsep}{path}", "PYTHONUNBUFFERED": "1"}

@@ -10,14 +10,14 @@ import os
 from dataclasses import dataclass
 
 from forge.embedded.process import spawn
-from forge.embedded.process.supervised import Command
+from forge.embedded.process.supervised import ResolvedCommand
 
 MAX_OUTPUT = 64 * 1024
 """Bytes kept per stream. The kubelet keeps 10 KiB."""
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class ExecResult:
     """A command's truncated output and exit code: 128 + N for signal N, or None after a timeout."""
 
     code: int | None
@@ -25,14 +25,14 @@ class Ended:
     stderr: bytes = b""
 
 
-async def run(name: str, command: Command, timeout_s: float) -> Ended:
+async def run(name: str, command: ResolvedCommand, timeout_s: float) -> ExecResult:
     """Run a command to completion. Raises OperationFailed if it cannot start."""
     child = spawn.start(name, command.argv, command.env, command.cwd)
     loop = asyncio.get_running_loop()
     exited = asyncio.Event()
     output = {child.stdout: bytearray(), child.stderr: bytearray()}
     for fd, kept in output.items():
-        loop.add_reader(fd, _keep, loop, fd, kept)
+        loop.add_reader(fd, _read_output, loop, fd, kept)
     loop.add_reader(child.exited, exited.set)
     in_time = False
     try:
@@ -46,14 +46,14 @@ async def run(name: str, command: Command, timeout_s: float) -> Ended:
         child.kill_group()
         code = child.collect()
         for fd, kept in output.items():
-            while _keep(loop, fd, kept):
+            while _read_output(loop, fd, kept):
                 pass
             loop.remove_reader(fd)
             os.close(fd)
-    return Ended(code if in_time else None, bytes(output[child.stdout]), bytes(output[child.stderr]))
+    return ExecResult(code if in_time else None, bytes(output[child.stdout]), bytes(output[child.stderr]))
 
 
-def _keep(loop: asyncio.AbstractEventLoop, fd: int, kept: bytearray) -> bool:
+def _read_output(loop: asyncio.AbstractEventLoop, fd: int, kept: bytearray) -> bool:
     """Read one buffer. Returns False at EOF or if no data is ready."""
     try:
         data = os.read(fd, MAX_OUTPUT)

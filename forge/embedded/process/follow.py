@@ -30,7 +30,7 @@ class Cancel(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class LogLine:
     """A log line. `at` is in Unix seconds, `stream` is stdout or stderr, and `run` counts starts."""
 
     at: float
@@ -41,25 +41,25 @@ class Line:
 
 def read(
     folder: Path, *, tail: int | None = None, since: float | None = None, run: int | None = None
-) -> Iterator[Line]:
+) -> Iterator[LogLine]:
     """Yield existing lines, oldest first, optionally only the last *tail* or those of one *run*.
 
     A missing directory yields nothing.
     """
-    with Reader(folder, tail if run is None else None, _end(folder)) as reader:
-        lines = _wanted(reader.available(), since, run)
+    with LogReader(folder, tail if run is None else None, _end(folder)) as reader:
+        lines = _filter(reader.available(), since, run)
         yield from lines if tail is None else deque(lines, tail)
 
 
 def follow(
     folder: Path, cancel: Cancel | None, *, tail: int | None = None, since: float | None = None
-) -> Iterator[Line]:
+) -> Iterator[LogLine]:
     """Yield existing and new lines until cancelled or the directory is removed."""
-    with Reader(folder, tail) as reader:
+    with LogReader(folder, tail) as reader:
         while True:
             # Check before reading, so that the final lines are not lost.
             over = not folder.is_dir() or (cancel is not None and cancel.is_set())
-            yield from _wanted(reader.available(), since, None)
+            yield from _filter(reader.available(), since, None)
             if over:
                 return
             if cancel is None:
@@ -78,13 +78,13 @@ def _end(folder: Path) -> tuple[int, int]:
     return 0, 0
 
 
-def _wanted(lines: Iterator[Line], since: float | None, run: int | None) -> Iterator[Line]:
+def _filter(lines: Iterator[LogLine], since: float | None, run: int | None) -> Iterator[LogLine]:
     for line in lines:
         if (since is None or line.at >= since) and run in (None, line.run):
             yield line
 
 
-def parse(raw: bytes) -> Line | None:
+def parse(raw: bytes) -> LogLine | None:
     """Parse a log line, or return None if it is malformed."""
     words = raw.split(b" ", 3)
     if len(words) != 4 or words[2] not in _STREAMS:
@@ -93,10 +93,10 @@ def parse(raw: bytes) -> Line | None:
         at, run = float(words[0]), int(words[1])
     except ValueError:
         return None
-    return Line(at, run, _STREAMS[words[2]], words[3].decode("utf-8", "replace"))
+    return LogLine(at, run, _STREAMS[words[2]], words[3].decode("utf-8", "replace"))
 
 
-class Reader:
+class LogReader:
     """A cursor over log files, which stops at the optional (file number, offset) *end*.
 
     Its open file stays readable after rotation deletes it.
@@ -111,32 +111,32 @@ class Reader:
         if tail is not None:
             self._seek_tail(tail)
 
-    def __enter__(self) -> Reader:
+    def __enter__(self) -> LogReader:
         return self
 
     def __exit__(self, *_: object) -> None:
         if self._file is not None:
             self._file.close()
 
-    def available(self) -> Iterator[Line]:
+    def available(self) -> Iterator[LogLine]:
         """Yield complete lines up to the end of the last file."""
         while True:
-            later = self._later()
+            later = self._newer_files()
             yield from self._lines()
             if not later or not self._move(later):
                 return
 
-    def _lines(self) -> Iterator[Line]:
-        while self._file is not None and (chunk := self._file.read(self._room())):
+    def _lines(self) -> Iterator[LogLine]:
+        while self._file is not None and (chunk := self._file.read(self._read_size())):
             *whole, self._rest = (self._rest + chunk).split(b"\n")
             yield from (line for raw in whole if (line := parse(raw)) is not None)
 
-    def _room(self) -> int:
+    def _read_size(self) -> int:
         if self._file is None or self._end is None or self._number < self._end[0]:
             return _CHUNK
         return max(0, min(_CHUNK, self._end[1] - self._file.tell()))
 
-    def _later(self) -> list[int]:
+    def _newer_files(self) -> list[int]:
         """List newer files. If one exists before reading, the current file is complete."""
         last = self._end[0] if self._end is not None else math.inf
         return [n for n in _numbers(self._folder) if self._number < n <= last]

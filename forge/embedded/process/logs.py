@@ -75,7 +75,7 @@ class LogWriter:
         if not lines or self._fd < 0:
             return
         stamp = b"%.6f %d " % (now, run)
-        notice = [stamp + b"e [%d lines lost: the disk refused them]\n" % self._lost] if self._lost else []
+        notice = [stamp + b"e [%d lines lost: log write failed]\n" % self._lost] if self._lost else []
         head = stamp + stream + b" "
         bound = self._bounds.max_line
         text = b"".join(notice + [head + piece + b"\n" for line in lines for piece in _pieces(line, bound)])

@@ -23,9 +23,9 @@ from pathlib import Path
 from forge.embedded.process.spec import Bind
 from forge.errors import OperationFailed
 
-_EDGE = r"""\s=:,;@|&<>()\[\]{}"'"""
+_DELIMITERS = r"""\s=:,;@|&<>()\[\]{}"'"""
 
-MADE_MODE = 0o770
+SOURCE_MODE = 0o770
 """The mode of mount sources that Forge creates: owner and group only."""
 
 
@@ -35,7 +35,7 @@ def rewriter(root: str, targets: Iterable[str]) -> Callable[[str], str]:
     if not paths:
         return lambda word: word
     choice = "|".join(re.escape(p) for p in paths)
-    pattern = re.compile(rf"(?<![^{_EDGE}])(?:{choice})(?=[/{_EDGE}]|$)")
+    pattern = re.compile(rf"(?<![^{_DELIMITERS}])(?:{choice})(?=[/{_DELIMITERS}]|$)")
     return lambda word: pattern.sub(lambda found: root + found.group(), word)
 
 
@@ -46,24 +46,28 @@ def materialise(root: str, mounts: Sequence[Bind]) -> None:
     """
     wanted = {_normal(m.target): m for m in mounts}
     if len(wanted) != len(mounts) or "/" in wanted:
-        raise _refused(root, "two mounts share a target, or one covers the root", "give each its own folder")
+        raise _mount_error(
+            root,
+            "two mounts share a target, or one covers the root",
+            "give each mount a distinct target below /",
+        )
     try:
         for mount in mounts:
             _ensure_source(mount)
         Path(root).mkdir(parents=True, exist_ok=True)
         for target in sorted(wanted):
             if not any(target.startswith(outer + "/") for outer in wanted):
-                _clear_place(Path(root + target))
-            _place(root, target, wanted[target].source, [t for t in wanted if t.startswith(target + "/")])
+                _remove_path(Path(root + target))
+            _link(root, target, wanted[target].source, [t for t in wanted if t.startswith(target + "/")])
     except OSError as error:
-        raise _refused(root, str(error), "check that the path exists and is writable") from error
+        raise _mount_error(root, str(error), "check that the path exists and is writable") from error
 
 
-def _clear_place(place: Path) -> None:
-    if place.is_dir() and not place.is_symlink():
-        shutil.rmtree(place)
+def _remove_path(location: Path) -> None:
+    if location.is_dir() and not location.is_symlink():
+        shutil.rmtree(location)
     else:
-        place.unlink(missing_ok=True)
+        location.unlink(missing_ok=True)
 
 
 def clear(root: str) -> None:
@@ -84,26 +88,28 @@ def _ensure_source(mount: Bind) -> None:
         raise FileNotFoundError(f"the source {mount.source} of {mount.target} does not exist")
     source.mkdir(parents=True, exist_ok=True)
     parent = source.parent.stat()
-    source.chmod(MADE_MODE | (parent.st_mode & 0o2000))  # inherit the setgid bit
+    source.chmod(SOURCE_MODE | (parent.st_mode & 0o2000))  # inherit the setgid bit
 
 
-def _place(root: str, target: str, source: str, inner: Sequence[str]) -> None:
-    place = Path(root + target)
-    place.parent.mkdir(parents=True, exist_ok=True)
-    place.unlink(missing_ok=True)  # shadows an entry of the enclosing mount
+def _link(root: str, target: str, source: str, inner: Sequence[str]) -> None:
+    location = Path(root + target)
+    location.parent.mkdir(parents=True, exist_ok=True)
+    location.unlink(missing_ok=True)  # shadows an entry of the enclosing mount
     if not inner:
-        place.symlink_to(source)
+        location.symlink_to(source)
         return
-    place.mkdir()
+    location.mkdir()
     covered = {t.removeprefix(target + "/").split("/", 1)[0] for t in inner}
     for entry in os.scandir(source):
         deeper = [t for t in inner if t.startswith(f"{target}/{entry.name}/")]
         if entry.name in covered and deeper:
-            _place(root, f"{target}/{entry.name}", entry.path, deeper)
+            _link(root, f"{target}/{entry.name}", entry.path, deeper)
         else:
-            (place / entry.name).symlink_to(entry.path)
+            (location / entry.name).symlink_to(entry.path)
 
 
-def _refused(root: str, why: str, hint: str) -> OperationFailed:
+def _mount_error(root: str, why: str, hint: str) -> OperationFailed:
     name = Path(root).parent.name
-    return OperationFailed("FG0507", f"cannot make the mounts of {name!r}", why=why, hint=hint, changed=False)
+    return OperationFailed(
+        "FG0507", f"cannot set up the mounts of {name!r}", why=why, hint=hint, changed=False
+    )

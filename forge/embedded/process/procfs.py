@@ -20,12 +20,12 @@ from forge.embedded.process import linux
 MARKER = "PRAXIS_FORGE_ID"
 
 _PROC = Path("/proc")
-_GONE_S = 5.0
+_KILL_TIMEOUT_S = 5.0
 """How long to wait after SIGKILL. Only a process in uninterruptible sleep takes longer."""
 
 
 @dataclass(frozen=True, slots=True)
-class Identity:
+class ProcessIdentity:
     """A PID made unique by its start time (clock ticks since boot) and the boot ID."""
 
     pid: int
@@ -49,31 +49,31 @@ def is_zombie(pid: int) -> bool:
     return _text(_PROC / str(pid) / "stat").rpartition(")")[2].split()[:1] == ["Z"]
 
 
-def is_alive(who: Identity) -> bool:
+def is_alive(who: ProcessIdentity) -> bool:
     """Return whether this exact process is still running."""
     return who.boot == boot_id() and start_ticks(who.pid) == who.ticks and not is_zombie(who.pid)
 
 
-def marked(prefix: str) -> Iterator[int]:
+def find_by_marker(prefix: str) -> Iterator[int]:
     """Yield other processes whose marker starts with *prefix*, skipping unreadable ones."""
     wanted = f"{MARKER}={prefix}".encode()
     for entry in _PROC.iterdir():
-        if entry.name.isdigit() and int(entry.name) != os.getpid() and _carries(entry / "environ", wanted):
+        if entry.name.isdigit() and int(entry.name) != os.getpid() and _has_marker(entry / "environ", wanted):
             yield int(entry.name)
 
 
-def kill_once(prefix: str, known: Collection[Identity] = ()) -> set[int]:
+def kill_once(prefix: str, known: Collection[ProcessIdentity] = ()) -> set[int]:
     """Send SIGKILL to processes with the marker *prefix* and to *known* ones.
 
     Returns their PIDs without waiting for them to exit.
     """
-    found = {pid for pid in marked(prefix) if _kill(pid, prefix)}
+    found = {pid for pid in find_by_marker(prefix) if _kill(pid, prefix)}
     return found | {who.pid for who in known if is_alive(who) and _kill_known(who)}
 
 
-def kill_all(prefix: str, known: Collection[Identity] = ()) -> int:
+def kill_all(prefix: str, known: Collection[ProcessIdentity] = ()) -> int:
     """Repeat `kill_once` until no process remains or it times out. Returns the number killed."""
-    deadline = time.monotonic() + _GONE_S
+    deadline = time.monotonic() + _KILL_TIMEOUT_S
     killed: set[int] = set()
     while True:
         found = kill_once(prefix, known)
@@ -86,12 +86,12 @@ def kill_all(prefix: str, known: Collection[Identity] = ()) -> int:
 def _kill(pid: int, prefix: str) -> bool:
     """Kill a process if it has the marker. Opening the pidfd before the check guards against PID reuse."""
     with _handle(pid) as fd:
-        if fd is None or not _carries(_PROC / str(pid) / "environ", f"{MARKER}={prefix}".encode()):
+        if fd is None or not _has_marker(_PROC / str(pid) / "environ", f"{MARKER}={prefix}".encode()):
             return False
         return _signal(fd)
 
 
-def _kill_known(who: Identity) -> bool:
+def _kill_known(who: ProcessIdentity) -> bool:
     with _handle(who.pid) as fd:
         return fd is not None and is_alive(who) and _signal(fd)
 
@@ -117,7 +117,7 @@ def _signal(fd: int) -> bool:
     return True
 
 
-def _carries(environ: Path, wanted: bytes) -> bool:
+def _has_marker(environ: Path, wanted: bytes) -> bool:
     try:
         return any(item.startswith(wanted) for item in environ.read_bytes().split(b"\0"))
     except OSError:

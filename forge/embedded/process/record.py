@@ -13,13 +13,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from forge.embedded.process import procfs
-from forge.embedded.process.spec import Phase, Status, plain
+from forge.embedded.process.spec import Phase, Status, to_json
 
 _FILE = "record.json"
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class ProcessRecord:
     """A process's last status and mount root, with the writer's scope and boot ID."""
 
     status: Status
@@ -28,60 +28,65 @@ class Record:
     boot: str
 
 
-def write(folder: Path, record: Record) -> None:
+def write(folder: Path, record: ProcessRecord) -> None:
     """Atomically replace a process's record. Raises OSError."""
-    place = folder / record.status.id
+    location = folder / record.status.id
     kept = {"root": record.root, "scope": record.scope, "boot": record.boot}
-    text = json.dumps({"status": plain(record.status), **kept})
-    fresh = place / f"{_FILE}.new"
+    text = json.dumps({"status": to_json(record.status), **kept})
+    fresh = location / f"{_FILE}.new"
     fresh.touch(mode=0o600)
     fresh.write_text(text, encoding="utf-8")
-    fresh.replace(place / _FILE)
+    fresh.replace(location / _FILE)
 
 
-def load(folder: Path) -> Iterator[Record]:
+def load(folder: Path) -> Iterator[ProcessRecord]:
     """Yield all readable records in ID order. A missing directory yields none."""
     try:
         places = sorted(folder.iterdir())
     except FileNotFoundError:
         return
-    for place in places:
-        record = _read(place / _FILE)
-        if record is not None and record.status.id == place.name:
+    for location in places:
+        record = _read(location / _FILE)
+        if record is not None and record.status.id == location.name:
             yield record
 
 
-def after_death(status: Status) -> Status:
+def orphaned_status(status: Status) -> Status:
     """Adjust a status for a dead supervisor: running and starting processes become BROKEN."""
     if status.phase not in (Phase.RUNNING, Phase.STARTING):
         return replace(status, pid=None, ticks=None, ports=())
     return replace(
-        status, phase=Phase.BROKEN, pid=None, ticks=None, ports=(), detail="its supervisor ended without it"
+        status,
+        phase=Phase.BROKEN,
+        pid=None,
+        ticks=None,
+        ports=(),
+        detail="its supervisor exited unexpectedly",
     )
 
 
-def recover(folder: Path, scope: str) -> list[Record]:
+def recover(folder: Path, scope: str) -> list[ProcessRecord]:
     """Kill a dead supervisor's processes and return its records.
 
     Call this only at start-up, with exclusive use of the directory.
     """
     records = list(load(folder))
     own = [record for record in records if record.scope == scope]
-    known = [procfs.Identity(s.pid, s.ticks, r.boot) for r in own if (s := r.status).pid and s.ticks]
+    known = [procfs.ProcessIdentity(s.pid, s.ticks, r.boot) for r in own if (s := r.status).pid and s.ticks]
     procfs.kill_all(f"{scope}/", known)
     kept = {record.status.id for record in records}
-    for place in folder.iterdir():
-        if place.name not in kept:
-            shutil.rmtree(place, ignore_errors=True)
-    found = [replace(record, status=after_death(record.status), scope=scope) for record in records]
+    for location in folder.iterdir():
+        if location.name not in kept:
+            shutil.rmtree(location, ignore_errors=True)
+    found = [replace(record, status=orphaned_status(record.status), scope=scope) for record in records]
     for record in found:
         write(folder, record)
     return found
 
 
-def _read(file: Path) -> Record | None:
+def _read(file: Path) -> ProcessRecord | None:
     try:
         raw = json.loads(file.read_text(encoding="utf-8"))
-        return Record(Status.parse(raw["status"]), raw["root"], raw["scope"], raw["boot"])
+        return ProcessRecord(Status.parse(raw["status"]), raw["root"], raw["scope"], raw["boot"])
     except (OSError, ValueError, KeyError, TypeError):
         return None

@@ -21,7 +21,7 @@ _ACCEPTS = 64
 """Connections accepted per loop iteration, so that a burst cannot starve other work."""
 
 _DIAL_S = 5.0
-_NO_ROOM_S = 0.1
+_ACCEPT_PAUSE_S = 0.1
 """The pause after running out of descriptors, which keeps accept from spinning."""
 
 _RESET = struct.pack("ii", 1, 0)
@@ -29,7 +29,7 @@ _RESET = struct.pack("ii", 1, 0)
 Address = tuple[str, int]
 
 
-class Relay:
+class TcpRelay:
     """Relay TCP from the *listen* addresses. All must bind, except *optional* ones that the host lacks."""
 
     def __init__(
@@ -41,7 +41,7 @@ class Relay:
         self._listeners: list[socket.socket] = []
         self._endpoints: tuple[Address, ...] = ()
         self._turn = 0
-        self._links: set[_Link] = set()
+        self._links: set[_Connection] = set()
 
     @property
     def listening(self) -> tuple[Address, ...]:
@@ -85,11 +85,11 @@ class Relay:
                     self._pause(listener)
                     return
                 continue  # the client has already disconnected
-            if not self._pass_on(client):
+            if not self._connect(client):
                 self._pause(listener)
                 return
 
-    def _pass_on(self, client: socket.socket) -> bool:
+    def _connect(self, client: socket.socket) -> bool:
         """Connect a client to the next endpoint. Without a free descriptor, reset it and return False."""
         self._turn += 1
         endpoint = self._endpoints[self._turn % len(self._endpoints)]
@@ -99,12 +99,12 @@ class Relay:
             _reset(client)
             client.close()
             return False
-        self._links.add(_Link(self._loop, client, server, endpoint, self._links.discard))
+        self._links.add(_Connection(self._loop, client, server, endpoint, self._links.discard))
         return True
 
     def _pause(self, listener: socket.socket) -> None:
         self._loop.remove_reader(listener)
-        self._loop.call_later(_NO_ROOM_S, self._resume, listener)
+        self._loop.call_later(_ACCEPT_PAUSE_S, self._resume, listener)
 
     def _resume(self, listener: socket.socket) -> None:
         if listener in self._listeners:
@@ -144,7 +144,7 @@ def _open_all(listen: Sequence[Address], optional: frozenset[str]) -> list[socke
     return opened
 
 
-class _Link:
+class _Connection:
     """A client socket paired with its upstream socket."""
 
     def __init__(
@@ -153,7 +153,7 @@ class _Link:
         client: socket.socket,
         server: socket.socket,
         endpoint: Address,
-        ended: Callable[[_Link], None],
+        ended: Callable[[_Connection], None],
     ) -> None:
         self._loop = loop
         self._client = client
@@ -167,7 +167,7 @@ class _Link:
         self._deadline = loop.call_later(_DIAL_S, self.reset)
         code = server.connect_ex(endpoint)
         if code in (0, errno.EINPROGRESS):
-            loop.add_writer(server, self._dialled)
+            loop.add_writer(server, self._on_connected)
         else:
             loop.call_soon(self.reset)
 
@@ -177,14 +177,14 @@ class _Link:
             _reset(end)
         self._close()
 
-    def _dialled(self) -> None:
+    def _on_connected(self) -> None:
         self._deadline.cancel()
         self._loop.remove_writer(self._server)
         if self._server.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self.reset()
             return
-        _Flow(self._loop, self._client, self._server, self._finished, self.reset)
-        _Flow(self._loop, self._server, self._client, self._finished, self.reset)
+        _Pump(self._loop, self._client, self._server, self._finished, self.reset)
+        _Pump(self._loop, self._server, self._client, self._finished, self.reset)
 
     def _finished(self) -> None:
         self._flowing -= 1
@@ -203,7 +203,7 @@ class _Link:
         self._ended(self)
 
 
-class _Flow:
+class _Pump:
     """One direction of a connection. Reading pauses until the previous buffer is sent."""
 
     __slots__ = ("_broken", "_finished", "_loop", "_pending", "_sink", "_source")

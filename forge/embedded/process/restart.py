@@ -8,7 +8,7 @@ from __future__ import annotations
 from forge.embedded.process.spec import Backoff, Phase, Restart
 
 
-def restarts(policy: Restart, exit_code: int) -> bool:
+def should_restart(policy: Restart, exit_code: int) -> bool:
     """Return whether the policy restarts a process after this exit code."""
     match policy:
         case Restart.NO:
@@ -19,12 +19,12 @@ def restarts(policy: Restart, exit_code: int) -> bool:
             return True
 
 
-def ended(exit_code: int) -> Phase:
+def final_phase(exit_code: int) -> Phase:
     """Return the phase of a process that will not be restarted."""
     return Phase.COMPLETED if exit_code == 0 else Phase.FAILED
 
 
-def in_a_row(before: int, ran_s: float, backoff: Backoff) -> int:
+def count_quick_exits(before: int, ran_s: float, backoff: Backoff) -> int:
     """Update the count of consecutive short runs after a run of *ran_s* seconds."""
     return 0 if ran_s >= backoff.stable_s else before + 1
 

@@ -58,7 +58,9 @@ def start(
     """Start *argv*, searching the PATH in *env*. Raises OperationFailed, leaving nothing running."""
     program = find_program(argv[0], env, cwd) if argv else None
     if program is None:
-        raise _refused(name, f"there is no program {argv[0]!r} on its PATH" if argv else "its argv is empty")
+        raise _start_error(
+            name, f"program {argv[0]!r} was not found on its PATH" if argv else "its argv is empty"
+        )
     ends: list[int] = []
     try:
         ends += os.pipe()
@@ -68,7 +70,7 @@ def start(
     except (OSError, ValueError) as error:  # ValueError: a NUL byte in argv or env
         for fd in ends:
             os.close(fd)
-        raise _refused(name, str(error)) from error
+        raise _start_error(name, str(error)) from error
     stdout, stdout_of_child, stderr, stderr_of_child = ends
     for fd in (stdout_of_child, stderr_of_child):
         os.close(fd)
@@ -135,11 +137,11 @@ def _exit_descriptor(popen: subprocess.Popen[bytes]) -> int:
     return reader
 
 
-def _refused(name: str, why: str) -> OperationFailed:
+def _start_error(name: str, why: str) -> OperationFailed:
     return OperationFailed(
         "FG0503",
         f"cannot start {name!r}",
         why=why,
-        hint="check the process of its image, and its args",
+        hint="check the image's `process` and the container's `args`",
         changed=False,
     )

@@ -157,6 +157,6 @@ class Status:
         return cls(**own)
 
 
-def plain(value: ProcessSpec | Status) -> dict[str, Any]:
+def to_json(value: ProcessSpec | Status) -> dict[str, Any]:
     """Convert to JSON-compatible data. A spec includes its environment, so never log or store it."""
     return asdict(value)

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from forge.embedded.process import logs, mounts, procfs, record, restart, spawn
-from forge.embedded.process.relay import Relay
+from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.spec import Phase, ProcessSpec, Publish, Status
 from forge.errors import OperationFailed
 
@@ -29,7 +29,7 @@ _LAST_READS = 32
 """The most reads from a pipe after exit: 2 MiB, twice the largest unprivileged pipe buffer."""
 
 _REOPEN_S = 1.0
-_GONE_S = 10.0
+_KILL_TIMEOUT_S = 10.0
 """How long to wait after SIGKILL before reporting that the stop failed."""
 
 NOT_STARTED = 127
@@ -37,7 +37,7 @@ NOT_STARTED = 127
 
 
 @dataclass(frozen=True, slots=True)
-class Command:
+class ResolvedCommand:
     """A command's argv, environment and working directory after mount rewriting."""
 
     argv: tuple[str, ...]
@@ -45,7 +45,7 @@ class Command:
     cwd: str
 
 
-class Supervised:
+class SupervisedProcess:
     """A process with its relays, log and restart timer.
 
     `spec` may be replaced only while it is not running. *changed* receives every new status.
@@ -67,18 +67,18 @@ class Supervised:
         self._timer: asyncio.TimerHandle | None = None
         self._reopen: asyncio.TimerHandle | None = None
         self._quick_exits = 0
-        self._trouble = ""
+        self._port_error = ""
         self._stopping = False
         self._ended = asyncio.Event()
         self._ended.set()
         self._running_since = 0.0
 
-    def command(self, argv: Sequence[str]) -> Command:
+    def command(self, argv: Sequence[str]) -> ResolvedCommand:
         """Resolve *argv* with this process's environment and mounts."""
         follow = mounts.rewriter(self.spec.root, [m.target for m in self.spec.mounts])
         env = {**self.spec.base, **{key: follow(value) for key, value in self.spec.env.items()}}
         cwd = follow(self.spec.cwd) if self.spec.cwd else self.spec.root
-        return Command(tuple(follow(word) for word in argv), env, cwd)
+        return ResolvedCommand(tuple(follow(word) for word in argv), env, cwd)
 
     def start(self) -> None:
         """Start the process unless it is running. Raises OperationFailed, leaving nothing running."""
@@ -87,7 +87,7 @@ class Supervised:
         self._cancel_timer()
         self._stopping = False
         self._quick_exits = 0
-        self._trouble = ""
+        self._port_error = ""
         mounts.materialise(self.spec.root, self.spec.mounts)
         try:
             self._open_ports()
@@ -112,12 +112,12 @@ class Supervised:
             self._child.signal(signal.SIGTERM)
         self._timer = self._loop.call_later(grace_s, self._child.kill_group)
         try:
-            async with asyncio.timeout(grace_s + _GONE_S):
+            async with asyncio.timeout(grace_s + _KILL_TIMEOUT_S):
                 await self._ended.wait()
                 while procfs.kill_once(self._marker):  # noqa: ASYNC110 - non-child processes must be polled
                     await asyncio.sleep(0.005)
         except TimeoutError as error:
-            why = f"process {self.status.pid} is still there {_GONE_S:g} s after SIGKILL"
+            why = f"process {self.status.pid} is still running {_KILL_TIMEOUT_S:g} s after SIGKILL"
             raise OperationFailed(
                 "FG0511", f"cannot stop {self.spec.name!r}", why=why, changed=True
             ) from error
@@ -130,26 +130,26 @@ class Supervised:
         self._log.close()
 
     def _spawn(self) -> None:
-        todo = self.command(self.spec.argv)
-        env = {**todo.env, procfs.MARKER: self._marker}
-        child = spawn.start(self.spec.name, todo.argv, env, todo.cwd, self.spec.groups)
+        command = self.command(self.spec.argv)
+        env = {**command.env, procfs.MARKER: self._marker}
+        child = spawn.start(self.spec.name, command.argv, env, command.cwd, self.spec.groups)
         self._child = child
         self._ended.clear()
         self._running_since = time.monotonic()
         for stream, fd in ((logs.STDOUT, child.stdout), (logs.STDERR, child.stderr)):
-            self._loop.add_reader(fd, self._said, stream, fd)
-        self._loop.add_reader(child.exited, self._exited)
+            self._loop.add_reader(fd, self._log_output, stream, fd)
+        self._loop.add_reader(child.exited, self._on_exit)
         self._set(
             phase=Phase.RUNNING,
             pid=child.pid,
             ticks=procfs.start_ticks(child.pid),
             run=self.status.run + 1,
             started_at=time.time(),
-            detail=self._trouble,
+            detail=self._port_error,
             ports=tuple(a for relay in self._relays for a in relay.listening),
         )
 
-    def _said(self, stream: bytes, fd: int) -> bool:
+    def _log_output(self, stream: bytes, fd: int) -> bool:
         """Log one buffer of output. Returns False at EOF or if no data is ready."""
         try:
             data = os.read(fd, _READ)
@@ -163,7 +163,7 @@ class Supervised:
         self._log.write(self.status.run, stream, data, time.time())
         return True
 
-    def _exited(self) -> None:
+    def _on_exit(self) -> None:
         child = self._child
         if child is None:
             return
@@ -178,30 +178,30 @@ class Supervised:
         for stream, fd in ((logs.STDOUT, child.stdout), (logs.STDERR, child.stderr)):
             self._drain(stream, fd)
         self._log.end_run(self.status.run, time.time())
-        self._after(code, time.monotonic() - self._running_since, "")
+        self._apply_policy(code, time.monotonic() - self._running_since, "")
 
     def _drain(self, stream: bytes, fd: int) -> None:
         for _ in range(_LAST_READS):
-            if not self._said(stream, fd):
+            if not self._log_output(stream, fd):
                 break
         self._loop.remove_reader(fd)
         os.close(fd)
 
-    def _after(self, code: int, ran_s: float, detail: str) -> None:
+    def _apply_policy(self, code: int, ran_s: float, detail: str) -> None:
         """Record an exit and apply the restart policy."""
         over = {"pid": None, "ticks": None, "exit_code": code, "ended_at": time.time(), "detail": detail}
         if self._stopping:
             self._set(phase=Phase.STOPPED, **over)
-        elif not restart.restarts(self.spec.restart, code):
-            self._set(phase=restart.ended(code), **over)
+        elif not restart.should_restart(self.spec.restart, code):
+            self._set(phase=restart.final_phase(code), **over)
         else:
-            self._quick_exits = restart.in_a_row(self._quick_exits, ran_s, self.spec.backoff)
+            self._quick_exits = restart.count_quick_exits(self._quick_exits, ran_s, self.spec.backoff)
             wait_s = restart.delay_s(self._quick_exits, self.spec.backoff)
-            said = detail or f"exited with {code}"
-            self._set(phase=Phase.STARTING, **{**over, "detail": f"{said}, starts again in {wait_s:g} s"})
-            self._timer = self._loop.call_later(wait_s, self._again)
+            message = detail or f"exited with {code}"
+            self._set(phase=Phase.STARTING, **{**over, "detail": f"{message}, restarting in {wait_s:g} s"})
+            self._timer = self._loop.call_later(wait_s, self._restart)
 
-    def _again(self) -> None:
+    def _restart(self) -> None:
         self._timer = None
         self.status = replace(self.status, restarts=self.status.restarts + 1)
         try:
@@ -212,10 +212,10 @@ class Supervised:
         except OperationFailed as failure:
             self._close_ports()
             self._log.write(self.status.run, logs.STDERR, f"[{failure.why}]\n".encode(), time.time())
-            self._after(NOT_STARTED, 0.0, failure.why)
+            self._apply_policy(NOT_STARTED, 0.0, failure.why)
 
-    def _relay(self, publish: Publish) -> Relay:
-        return Relay(self._loop, [(address, publish.port) for address in publish.listen], publish.optional)
+    def _relay(self, publish: Publish) -> TcpRelay:
+        return TcpRelay(self._loop, [(address, publish.port) for address in publish.listen], publish.optional)
 
     def _endpoints(self, publish: Publish) -> list[tuple[str, int]]:
         return [(self.spec.address or "127.0.0.1", publish.container)]
@@ -236,16 +236,16 @@ class Supervised:
     def _reopen_ports(self) -> None:
         """Reopen ports for a restart. A failure is reported and retried without blocking the restart."""
         self._reopen = None
-        self._trouble = ""
+        self._port_error = ""
         try:
             self._open_ports()
         except OperationFailed as failure:
-            self._trouble = f"not published: {failure.why}"
+            self._port_error = f"not published: {failure.why}"
             self._reopen = self._loop.call_later(_REOPEN_S, self._retry_ports)
 
     def _retry_ports(self) -> None:
         self._reopen_ports()
-        self._set(detail=self._trouble, ports=tuple(a for relay in self._relays for a in relay.listening))
+        self._set(detail=self._port_error, ports=tuple(a for relay in self._relays for a in relay.listening))
 
     def _close_ports(self) -> None:
         if self._reopen is not None:
@@ -264,6 +264,6 @@ class Supervised:
         self.status = replace(self.status, **changes)
         with contextlib.suppress(OSError):  # a full disk must not stop the process; reads use memory
             record.write(
-                self._folder, record.Record(self.status, self.spec.root, self._scope, procfs.boot_id())
+                self._folder, record.ProcessRecord(self.status, self.spec.root, self._scope, procfs.boot_id())
             )
         self._changed(self.status)

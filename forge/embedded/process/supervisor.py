@@ -16,7 +16,7 @@ from pathlib import Path
 
 from forge.embedded.process import mounts, procfs, record
 from forge.embedded.process.spec import Phase, ProcessSpec, Status
-from forge.embedded.process.supervised import Command, Supervised
+from forge.embedded.process.supervised import ResolvedCommand, SupervisedProcess
 from forge.errors import OperationFailed
 
 
@@ -27,8 +27,8 @@ class Supervisor:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._folder = folder
         self._scope = scope
-        self._live: dict[str, Supervised] = {}
-        self._left = {r.status.name: r for r in record.recover(folder, scope)}
+        self._live: dict[str, SupervisedProcess] = {}
+        self._recovered = {r.status.name: r for r in record.recover(folder, scope)}
         self._watchers: list[Callable[[Status], None]] = []
 
     def subscribe(self, watcher: Callable[[Status], None]) -> Callable[[], None]:
@@ -39,11 +39,11 @@ class Supervisor:
     def status(self, name: str) -> Status | None:
         if name in self._live:
             return self._live[name].status
-        return self._left[name].status if name in self._left else None
+        return self._recovered[name].status if name in self._recovered else None
 
     def statuses(self) -> list[Status]:
         """List all statuses, sorted by name."""
-        return [s for name in sorted({*self._live, *self._left}) if (s := self.status(name))]
+        return [s for name in sorted({*self._live, *self._recovered}) if (s := self.status(name))]
 
     def log_folder(self, name: str) -> Path | None:
         """Return the log directory of the current instance."""
@@ -68,7 +68,7 @@ class Supervisor:
         )
         try:
             (self._folder / status.id).mkdir(mode=0o700)
-            record.write(self._folder, record.Record(status, spec.root, self._scope, procfs.boot_id()))
+            record.write(self._folder, record.ProcessRecord(status, spec.root, self._scope, procfs.boot_id()))
             return self._begin(spec, status)
         except (OperationFailed, OSError):
             self._clear(status.id, spec.root)
@@ -81,75 +81,75 @@ class Supervisor:
         the same ports. Raises OperationFailed if the process is unknown or cannot start.
         """
         if name in self._live:
-            one = self._live[name]
+            process = self._live[name]
             if (
                 spec is not None
-                and one.status.phase is not Phase.RUNNING
-                and one.spec.publish == spec.publish
+                and process.status.phase is not Phase.RUNNING
+                and process.spec.publish == spec.publish
             ):
-                one.spec = spec
-            one.start()
-            return one.status
-        left = self._left.get(name)
-        if left is None or spec is None:
-            raise unknown(name)
-        status = self._begin(spec, left.status)
-        del self._left[name]
+                process.spec = spec
+            process.start()
+            return process.status
+        recovered = self._recovered.get(name)
+        if recovered is None or spec is None:
+            raise unknown_process(name)
+        status = self._begin(spec, recovered.status)
+        del self._recovered[name]
         return status
 
     async def stop(self, name: str, grace_s: float) -> None:
         """Stop a process with SIGTERM, then SIGKILL after *grace_s*, keeping its record and logs."""
         if name in self._live:
             await self._live[name].stop(grace_s)
-        elif name not in self._left:
-            raise unknown(name)
-        elif self._left[name].status.phase is Phase.BROKEN:
-            left = self._left[name]
-            stopped = replace(left.status, phase=Phase.STOPPED, detail="")
-            self._left[name] = replace(left, status=stopped)
-            record.write(self._folder, self._left[name])
+        elif name not in self._recovered:
+            raise unknown_process(name)
+        elif self._recovered[name].status.phase is Phase.BROKEN:
+            recovered = self._recovered[name]
+            stopped = replace(recovered.status, phase=Phase.STOPPED, detail="")
+            self._recovered[name] = replace(recovered, status=stopped)
+            record.write(self._folder, self._recovered[name])
 
     async def remove(self, name: str, grace_s: float) -> None:
         """Stop a process and delete its files and logs. Succeeds if the name is unknown."""
         if name in self._live:
-            one = self._live[name]
-            await one.stop(grace_s)
-            one.close()
-            self._clear(one.status.id, one.spec.root)
+            process = self._live[name]
+            await process.stop(grace_s)
+            process.close()
+            self._clear(process.status.id, process.spec.root)
             del self._live[name]
-        elif name in self._left:
-            left = self._left.pop(name)
-            self._clear(left.status.id, left.root)
+        elif name in self._recovered:
+            recovered = self._recovered.pop(name)
+            self._clear(recovered.status.id, recovered.root)
 
-    def command(self, name: str, argv: Sequence[str]) -> Command:
+    def command(self, name: str, argv: Sequence[str]) -> ResolvedCommand:
         """Resolve *argv* with a process's environment and mounts. Raises OperationFailed if it is unknown."""
         if name not in self._live:
-            raise unknown(name)
+            raise unknown_process(name)
         return self._live[name].command(argv)
 
     async def close(self) -> None:
         """Stop all processes with their own grace periods, keeping their records."""
         async with asyncio.TaskGroup() as group:
-            for one in self._live.values():
-                group.create_task(_end(one))
+            for process in self._live.values():
+                group.create_task(_end(process))
 
     def _begin(self, spec: ProcessSpec, status: Status) -> Status:
-        one = Supervised(spec, status, self._folder, self._scope, self._tell)
+        process = SupervisedProcess(spec, status, self._folder, self._scope, self._notify)
         try:
-            one.start()
+            process.start()
         except OperationFailed:
-            one.close()
+            process.close()
             raise
-        self._live[spec.name] = one
-        return one.status
+        self._live[spec.name] = process
+        return process.status
 
-    def _tell(self, status: Status) -> None:
+    def _notify(self, status: Status) -> None:
         """Notify watchers on the next loop iteration, so that a failing one affects nothing else."""
         loop = asyncio.get_running_loop()
         for watcher in tuple(self._watchers):
-            loop.call_soon(self._tell_one, watcher, status)
+            loop.call_soon(self._notify_one, watcher, status)
 
-    def _tell_one(self, watcher: Callable[[Status], None], status: Status) -> None:
+    def _notify_one(self, watcher: Callable[[Status], None], status: Status) -> None:
         if watcher in self._watchers:
             watcher(status)
 
@@ -160,17 +160,17 @@ class Supervisor:
         shutil.rmtree(self._folder / identity, ignore_errors=True)
 
 
-async def _end(one: Supervised) -> None:
+async def _end(process: SupervisedProcess) -> None:
     with contextlib.suppress(OperationFailed):
-        await one.stop(one.spec.grace_s)
-    one.close()
+        await process.stop(process.spec.grace_s)
+    process.close()
 
 
-def unknown(name: str) -> OperationFailed:
+def unknown_process(name: str) -> OperationFailed:
     return OperationFailed(
         "FG0510",
-        f"the supervisor knows no process {name!r}",
-        why="it was removed, or its supervisor ended and took its settings along",
-        hint="run `praxis-forge up`, which makes it again",
+        f"the supervisor has no process named {name!r}",
+        why="it was removed, or its configuration was lost when the supervisor exited",
+        hint="run `praxis-forge up` to recreate it",
         changed=False,
     )

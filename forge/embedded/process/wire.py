@@ -27,7 +27,7 @@ MAX_LINE = 8 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Files:
+class SupervisorPaths:
     """Paths in the daemon's directory, which has mode 0700."""
 
     folder: Path
@@ -55,23 +55,23 @@ class Files:
         return self.folder / "services"
 
 
-def listen(files: Files) -> socket.socket:
+def listen(files: SupervisorPaths) -> socket.socket:
     """Open the daemon's socket, replacing a stale one. Raises OSError."""
     files.socket.unlink(missing_ok=True)
     server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    with _short(files.socket) as path:
+    with _short_path(files.socket) as path:
         server.bind(path)
     files.socket.chmod(0o600)
     server.listen(64)
     return server
 
 
-def connect(files: Files, timeout_s: float) -> socket.socket | None:
+def connect(files: SupervisorPaths, timeout_s: float) -> socket.socket | None:
     """Connect to the daemon, or return None if none is listening."""
     peer = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     peer.settimeout(timeout_s)
     try:
-        with _short(files.socket) as path:
+        with _short_path(files.socket) as path:
             peer.connect(path)
     except (FileNotFoundError, ConnectionRefusedError, NotADirectoryError):
         peer.close()
@@ -82,7 +82,7 @@ def connect(files: Files, timeout_s: float) -> socket.socket | None:
     return peer
 
 
-def listener_pid(files: Files) -> int | None:
+def listener_pid(files: SupervisorPaths) -> int | None:
     """Return the listening daemon's PID, even if it is hung, or None."""
     peer = connect(files, 1.0)
     if peer is None:
@@ -97,13 +97,13 @@ def peer_of(peer: socket.socket) -> tuple[int, int]:
     return int(pid), int(uid)
 
 
-def failure(error: ForgeError) -> dict[str, Any]:
+def encode_error(error: ForgeError) -> dict[str, Any]:
     """Encode an error for a response."""
     kept = ("code", "what", "why", "hint", "changed", "detail")
     return {"kind": type(error).__name__, **{name: getattr(error, name) for name in kept}}
 
 
-def raised(raw: dict[str, Any]) -> ForgeError:
+def decode_error(raw: dict[str, Any]) -> ForgeError:
     """Decode the output of `encode_error`."""
     kind = NotOurs if raw["kind"] == "NotOurs" else OperationFailed
     return kind(
@@ -117,7 +117,7 @@ def raised(raw: dict[str, Any]) -> ForgeError:
 
 
 @contextlib.contextmanager
-def _short(path: Path) -> Iterator[str]:
+def _short_path(path: Path) -> Iterator[str]:
     folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
     try:
         yield f"/proc/self/fd/{folder}/{path.name}"

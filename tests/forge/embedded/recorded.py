@@ -25,7 +25,7 @@ from forge.embedded.api.schema.model import JSON, Schema
 from forge.embedded.api.schema.prune import prune
 from forge.embedded.api.schema.structural import SchemaInvalid, parse
 from forge.embedded.api.schema.validate import validate
-from forge.embedded.api.ssa.apply import Applied, ApplyRejected, Write, apply, track_update
+from forge.embedded.api.ssa.apply import ApplyRejected, ApplyResult, WriteContext, apply, track_update
 from forge.embedded.api.ssa.reset import reset_fields
 
 FOLDER = Path(__file__).parents[4] / "shared" / "data" / "kubernetes-oracle"
@@ -159,17 +159,17 @@ def _read(text: str) -> Any:
         return None
 
 
-def _write(request: JSON, schema: Schema, subresource: str, has_status: bool, now: str) -> Write:
+def _write(request: JSON, schema: Schema, subresource: str, has_status: bool, now: str) -> WriteContext:
     query = request.get("query") or {}
     query = dict(query) if isinstance(query, list) else query
     agent = request.get("headers", {}).get("User-Agent", "").partition("/")[0]
     manager = query.get("fieldManager") or agent
     parts = request["path"].split("/")
     reset = reset_fields(subresource, has_status=has_status)
-    return Write(manager, schema, f"{parts[2]}/{parts[3]}", now, subresource, reset)
+    return WriteContext(manager, schema, f"{parts[2]}/{parts[3]}", now, subresource, reset)
 
 
-def _create(request: JSON, live: JSON | None, body: Any, write: Write, has_status: bool) -> Any:
+def _create(request: JSON, live: JSON | None, body: Any, write: WriteContext, has_status: bool) -> Any:
     if not isinstance(body, dict) or not isinstance(body.get("metadata", {}), dict):
         return None
     obj, _ = prune(body, write.schema)
@@ -178,7 +178,7 @@ def _create(request: JSON, live: JSON | None, body: Any, write: Write, has_statu
     return _stored(None, default(obj, write.schema), write)
 
 
-def _put(request: JSON, live: JSON | None, body: Any, write: Write, has_status: bool) -> Any:
+def _put(request: JSON, live: JSON | None, body: Any, write: WriteContext, has_status: bool) -> Any:
     if live is None or not isinstance(body, dict):
         return None
     obj, _ = prune(body, write.schema)
@@ -189,7 +189,7 @@ def _put(request: JSON, live: JSON | None, body: Any, write: Write, has_status: 
     return _stored(live, default(_kept(live, obj, write, has_status), write.schema), write)
 
 
-def _patch(request: JSON, live: JSON | None, body: Any, write: Write, has_status: bool) -> Any:
+def _patch(request: JSON, live: JSON | None, body: Any, write: WriteContext, has_status: bool) -> Any:
     kind = request["headers"]["Content-Type"].partition(";")[0]
     query = dict(request.get("query") or {})
     try:
@@ -209,11 +209,11 @@ def _patch(request: JSON, live: JSON | None, body: Any, write: Write, has_status
     return _stored(live, default(_kept(live, obj, write, has_status), write.schema), write)
 
 
-def _apply(live: JSON | None, body: Any, write: Write, has_status: bool, force: bool) -> Any:
+def _apply(live: JSON | None, body: Any, write: WriteContext, has_status: bool, force: bool) -> Any:
     if not isinstance(body, dict):
         return None
     found = apply(live, body, write, force=force)
-    if not isinstance(found, Applied):
+    if not isinstance(found, ApplyResult):
         causes = sorted((c.field, c.message) for c in found.causes)
         return (409, found.message, causes)
     obj = _kept(live or {}, found.object, write, has_status)
@@ -223,7 +223,7 @@ def _apply(live: JSON | None, body: Any, write: Write, has_status: bool, force: 
     return _shown(obj, obj["metadata"].get("managedFields"))
 
 
-def _kept(live: JSON, obj: JSON, write: Write, has_status: bool) -> JSON:
+def _kept(live: JSON, obj: JSON, write: WriteContext, has_status: bool) -> JSON:
     """What a subresource does not take is as it was."""
     if not has_status:
         return obj
@@ -235,7 +235,7 @@ def _kept(live: JSON, obj: JSON, write: Write, has_status: bool) -> JSON:
     return kept
 
 
-def _stored(live: JSON | None, obj: JSON, write: Write) -> Any:
+def _stored(live: JSON | None, obj: JSON, write: WriteContext) -> Any:
     if wrong := validate(obj, write.schema, live):
         return (422, sorted((c.reason, c.field, c.message) for c in wrong))
     entries = track_update(live, obj, write)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from forge.embedded import command
-from forge.embedded.daemon import POD_CIDR, SERVICE_CIDR, Settings
+from forge.embedded.daemon import POD_CIDR, SERVICE_CIDR, ClusterSettings
 
 NEEDED = ["--name", "lab", "--dir", "/x"]
 
@@ -15,14 +15,14 @@ NEEDED = ["--name", "lab", "--dir", "/x"]
 @pytest.mark.parametrize(
     ("flags", "expected"),
     [
-        pytest.param([], Settings("lab", Path("/x")), id="what it is without flags"),
+        pytest.param([], ClusterSettings("lab", Path("/x")), id="what it is without flags"),
         pytest.param(
             [
                 *("--listen", "172.18.0.2:6443", "--pod-cidr", "127.9.0.0/18", "--images", "/i.json"),
                 *("--service-cidr", "127.9.64.0/18", "--lb-pool", "127.9.200.1-127.9.200.9,127.9.201.0/28"),
                 *("--lb-interface", "eth0"),
             ],
-            Settings(
+            ClusterSettings(
                 "lab", Path("/x"), "172.18.0.2", 6443, "127.9.0.0/18", "127.9.64.0/18",
                 "127.9.200.1-127.9.200.9,127.9.201.0/28", Path("/i.json"), True, "eth0",
             ),
@@ -30,12 +30,12 @@ NEEDED = ["--name", "lab", "--dir", "/x"]
         ),
         pytest.param(
             ["--listen", ":0", "--api-only"],
-            Settings("lab", Path("/x"), "127.0.0.1", 0, POD_CIDR, SERVICE_CIDR, node=False),
+            ClusterSettings("lab", Path("/x"), "127.0.0.1", 0, POD_CIDR, SERVICE_CIDR, node=False),
             id="an API alone, on any port",
         ),
     ],
 )  # fmt: skip
-def test_flags_become_settings(flags: list[str], expected: Settings) -> None:
+def test_flags_become_settings(flags: list[str], expected: ClusterSettings) -> None:
     assert command.parse([*NEEDED, *flags]) == expected
 
 

@@ -243,7 +243,7 @@ class TestAfterACrash:
                 thread.join(DEADLINE_S)
         lab.clean(lab.owner)
         assert list(state_dir.iterdir()) == []
-        assert list(procfs.marked(lab.owner.environment_id)) == []
+        assert list(procfs.find_by_marker(lab.owner.environment_id)) == []
         assert not listens(free_port)
 
     def test_a_killed_service_comes_back_by_its_policy(self, lab: Lab, program: Programs) -> None:

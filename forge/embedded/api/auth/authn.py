@@ -10,16 +10,16 @@ from collections.abc import Mapping
 from typing import Any
 
 from forge.embedded.api import status
-from forge.embedded.api.auth.rbac import Authorizer, Question, refuse
-from forge.embedded.api.auth.tokens import ISSUER, Claims, Signer
+from forge.embedded.api.auth.rbac import AccessRequest, Authorizer, forbidden_error
+from forge.embedded.api.auth.tokens import ISSUER, TokenClaims, TokenSigner
 from forge.embedded.api.cluster import ANONYMOUS, Cluster, User
-from forge.embedded.api.machinery.values import Key, dig
+from forge.embedded.api.machinery.values import ObjectKey, dig
 
 CREDENTIAL = "authentication.kubernetes.io/credential-id"
 _PLURALS = {"Pod": "pods", "Secret": "secrets"}
 
 
-def by_certificate(subject: Any, der: bytes) -> User:
+def user_from_certificate(subject: Any, der: bytes) -> User:
     """Map a verified client certificate to a user: CN is the name and each O is a group."""
     parts = [pair for group in subject for pair in group]
     name = next((value for field, value in parts if field == "commonName"), "")
@@ -29,13 +29,13 @@ def by_certificate(subject: Any, der: bytes) -> User:
     return User(name, (*groups, "system:authenticated"), extra=extra)
 
 
-class TokenReader:
+class TokenAuthenticator:
     """Authenticate service account tokens whose account and bound object still exist."""
 
-    def __init__(self, cluster: Cluster, signer: Signer) -> None:
+    def __init__(self, cluster: Cluster, signer: TokenSigner) -> None:
         self._cluster = cluster
         self._signer = signer
-        self._claims: dict[str, Claims] = {}
+        self._claims: dict[str, TokenClaims] = {}
 
     def user(self, token: str, audiences: tuple[str, ...] = (ISSUER,)) -> User | None:
         """Return the token's user, or None unless the token is valid for one of *audiences*."""
@@ -54,7 +54,7 @@ class TokenReader:
             extra.append(("authentication.kubernetes.io/pod-uid", (claims.bound[2],)))
         return User(account, groups, claims.uid, tuple(extra))
 
-    def claims(self, token: str) -> Claims | None:
+    def claims(self, token: str) -> TokenClaims | None:
         """Return a valid token's claims. Only the signature check is cached."""
         claims = self._claims.get(token)
         if claims is None:
@@ -64,9 +64,9 @@ class TokenReader:
             if len(self._claims) > 1000:
                 self._claims.clear()
             self._claims[token] = claims
-        return claims if self._stands(claims) else None
+        return claims if self._is_valid(claims) else None
 
-    def _stands(self, claims: Claims) -> bool:
+    def _is_valid(self, claims: TokenClaims) -> bool:
         if claims.expires_at <= self._cluster.clock().timestamp():
             return False
         if self._uid("serviceaccounts", claims.namespace, claims.account) != claims.uid:
@@ -77,11 +77,11 @@ class TokenReader:
         return self._uid(_PLURALS[kind], claims.namespace, name) == uid
 
     def _uid(self, resource: str, namespace: str, name: str) -> str:
-        found = self._cluster.store.get(Key(resource, namespace, name))
+        found = self._cluster.store.get(ObjectKey(resource, namespace, name))
         return str(dig(found.object, "metadata", "uid")) if found else ""
 
 
-def authenticate(reader: TokenReader, certificate_user: User | None, authorization: str) -> User:
+def authenticate(reader: TokenAuthenticator, certificate_user: User | None, authorization: str) -> User:
     """Authenticate a request. Raises 401 for an invalid token."""
     if certificate_user is not None:
         return certificate_user
@@ -102,13 +102,15 @@ def impersonate(
     name = headers.get("Impersonate-User", "")
     if not name:
         if groups:
-            shown = " ".join(f"{{Group  {g}    }}" for g in groups)
-            said = f'Internal Server Error: "{path}": requested [{shown}] without impersonating a user\n'
-            raise status.ApiError(500, "", said, text=True)
+            rendered = " ".join(f"{{Group  {g}    }}" for g in groups)
+            message = (
+                f'Internal Server Error: "{path}": requested [{rendered}] without impersonating a user\n'
+            )
+            raise status.ApiError(500, "", message, text=True)
         return user
-    _allow(authorizer, user, "users", name)
+    _authorize_impersonation(authorizer, user, "users", name)
     for group in groups:
-        _allow(authorizer, user, "groups", group)
+        _authorize_impersonation(authorizer, user, "groups", group)
     given = list(groups)
     if name.startswith("system:serviceaccount:") and not groups:
         given = ["system:serviceaccounts", f"system:serviceaccounts:{name.split(':')[2]}"]
@@ -117,7 +119,7 @@ def impersonate(
     return User(name, tuple(given))
 
 
-def _allow(authorizer: Authorizer, user: User, resource: str, name: str) -> None:
-    asked = Question("impersonate", "", resource, name=name)
-    if not authorizer.decide(user, asked).allowed:
-        raise refuse(user, asked)
+def _authorize_impersonation(authorizer: Authorizer, user: User, resource: str, name: str) -> None:
+    opts = AccessRequest("impersonate", "", resource, name=name)
+    if not authorizer.decide(user, opts).allowed:
+        raise forbidden_error(user, opts)

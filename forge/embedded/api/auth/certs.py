@@ -24,7 +24,7 @@ _LIFETIME = timedelta(days=3650)
 
 
 @dataclass(frozen=True, slots=True)
-class Identity:
+class KeyPair:
     """Paths of a PEM certificate and its key."""
 
     certificate: Path
@@ -36,27 +36,27 @@ class Certificates:
     """The cluster's PKI. `ca` is the path of the CA certificate."""
 
     ca: Path
-    server: Identity
-    admin: Identity
+    server: KeyPair
+    admin: KeyPair
     token_key: ec.EllipticCurvePrivateKey
 
 
 def ensure(folder: Path, hosts: tuple[str, ...], now: datetime) -> Certificates:
     """Load the certificates in *folder*, creating missing ones. *hosts* are the server's SANs."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    ca, ca_key = _authority(folder, now)
-    server = _leaf(folder, "server", ca, ca_key, now, common_name="kube-apiserver", hosts=hosts)
-    admin = _leaf(
+    ca, ca_key = _ensure_ca(folder, now)
+    server = _ensure_leaf(folder, "server", ca, ca_key, now, common_name="kube-apiserver", hosts=hosts)
+    admin = _ensure_leaf(
         folder, "admin", ca, ca_key, now, common_name="kubernetes-admin", organization="system:masters"
     )
     return Certificates(folder / "ca.crt", server, admin, _token_key(folder))
 
 
-def _authority(folder: Path, now: datetime) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
+def _ensure_ca(folder: Path, now: datetime) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     certificate, key = folder / "ca.crt", folder / "ca.key"
     if certificate.exists() and key.exists():
-        return x509.load_pem_x509_certificate(certificate.read_bytes()), _loaded(key)
-    made = ec.generate_private_key(ec.SECP256R1())
+        return x509.load_pem_x509_certificate(certificate.read_bytes()), _load_key(key)
+    result = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "kubernetes")])
     usage = x509.KeyUsage(
         digital_signature=True, key_cert_sign=True, crl_sign=False, key_encipherment=True,
@@ -64,18 +64,18 @@ def _authority(folder: Path, now: datetime) -> tuple[x509.Certificate, ec.Ellipt
         decipher_only=False,
     )  # fmt: skip
     built = (
-        _builder(name, name, made.public_key(), now)
+        _builder(name, name, result.public_key(), now)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(usage, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(made.public_key()), critical=False)
-        .sign(made, hashes.SHA256())
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(result.public_key()), critical=False)
+        .sign(result, hashes.SHA256())
     )
-    _write(key, _pem(made))
+    _write(key, _pem(result))
     _write(certificate, built.public_bytes(serialization.Encoding.PEM))
-    return built, made
+    return built, result
 
 
-def _leaf(
+def _ensure_leaf(
     folder: Path,
     name: str,
     ca: x509.Certificate,
@@ -85,8 +85,8 @@ def _leaf(
     common_name: str,
     organization: str = "",
     hosts: tuple[str, ...] = (),
-) -> Identity:
-    identity = Identity(folder / f"{name}.crt", folder / f"{name}.key")
+) -> KeyPair:
+    identity = KeyPair(folder / f"{name}.crt", folder / f"{name}.key")
     if identity.certificate.exists() and identity.key.exists() and _covers(identity.certificate, hosts):
         return identity
     key = ec.generate_private_key(ec.SECP256R1())
@@ -148,13 +148,13 @@ def _token_key(folder: Path) -> ec.EllipticCurvePrivateKey:
     path = folder / "sa.key"
     if path.exists():
         with contextlib.suppress(TypeError):  # replace a non-EC key written by an earlier version
-            return _loaded(path)
+            return _load_key(path)
     key = ec.generate_private_key(ec.SECP256R1())
     _write(path, _pem(key))
     return key
 
 
-def _loaded(path: Path) -> ec.EllipticCurvePrivateKey:
+def _load_key(path: Path) -> ec.EllipticCurvePrivateKey:
     loaded = serialization.load_pem_private_key(path.read_bytes(), None)
     if not isinstance(loaded, ec.EllipticCurvePrivateKey):
         raise TypeError(f"{path} is no key of ours")

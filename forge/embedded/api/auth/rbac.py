@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster, User
-from forge.embedded.api.machinery.values import Event, Json, Key, dig
-from forge.embedded.api.storage.store import Store
+from forge.embedded.api.machinery.values import Event, Json, ObjectKey, dig
+from forge.embedded.api.storage.store import ObjectStore
 
 _GROUP = "rbac.authorization.k8s.io"
 ROLES = f"roles.{_GROUP}"
@@ -22,7 +22,7 @@ _WATCHED = {ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS}
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class AccessRequest:
     """The action to authorize: a non-resource `path`, or a `resource` such as `pods/log`."""
 
     verb: str
@@ -34,7 +34,7 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
-class Decision:
+class AccessDecision:
     """An authorization result. `reason` names the binding that allowed the request."""
 
     allowed: bool
@@ -56,22 +56,22 @@ class _Grant:
 class Authorizer:
     """Authorize requests against the current roles and bindings in the store."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: ObjectStore) -> None:
         self._store = store
         self._grants: dict[str, list[_Grant]] | None = None
-        store.subscribe(self._heard)
+        store.subscribe(self._on_event)
 
-    def _heard(self, event: Event) -> None:
+    def _on_event(self, event: Event) -> None:
         if event.record.key.resource in _WATCHED:
             self._grants = None
 
-    def decide(self, user: User, asked: Question) -> Decision:
+    def decide(self, user: User, access: AccessRequest) -> AccessDecision:
         if user.is_admin:
-            return Decision(allowed=True)
-        for grant in self.grants(user, asked.namespace):
-            if any(allows(rule, asked) for rule in grant.rules):
-                return Decision(allowed=True, reason=_reason(grant))
-        return Decision(allowed=False)
+            return AccessDecision(allowed=True)
+        for grant in self.grants(user, access.namespace):
+            if any(allows(rule, access) for rule in grant.rules):
+                return AccessDecision(allowed=True, reason=_reason(grant))
+        return AccessDecision(allowed=False)
 
     def rules(self, user: User, namespace: str) -> list[Json]:
         """List the rules that apply to *user* in *namespace*, cluster-wide rules first."""
@@ -99,18 +99,22 @@ class Authorizer:
                 self._add(index, record.object, record.key)
         return index
 
-    def _add(self, index: dict[str, list[_Grant]], binding: Json, key: Key) -> None:
+    def _add(self, index: dict[str, list[_Grant]], binding: Json, key: ObjectKey) -> None:
         ref = binding.get("roleRef") or {}
         rules = tuple(self.role_rules(ref, key.namespace))
         for subject in binding.get("subjects") or []:
-            name, said = _subject(subject, key.namespace)
-            grant = _Grant(key.name, key.namespace, ref.get("name", ""), ref.get("kind", ""), said, rules)
+            name, message = _subject(subject, key.namespace)
+            grant = _Grant(key.name, key.namespace, ref.get("name", ""), ref.get("kind", ""), message, rules)
             index.setdefault(name, []).append(grant)
 
     def role_rules(self, ref: Json, namespace: str) -> list[Json]:
         """Return the rules of the referenced role, or [] if it does not exist."""
         name = ref.get("name", "")
-        key = Key(ROLES, namespace, name) if ref.get("kind") == "Role" else Key(CLUSTER_ROLES, "", name)
+        key = (
+            ObjectKey(ROLES, namespace, name)
+            if ref.get("kind") == "Role"
+            else ObjectKey(CLUSTER_ROLES, "", name)
+        )
         found = self._store.get(key)
         return list(dig(found.object, "rules") or []) if found else []
 
@@ -119,8 +123,8 @@ def _subject(subject: Json, namespace: str) -> tuple[str, str]:
     """Return a subject's index key and its display form."""
     kind, name = subject.get("kind", ""), subject.get("name", "")
     if kind == "ServiceAccount":
-        place = subject.get("namespace") or namespace
-        return f"User:system:serviceaccount:{place}:{name}", f'ServiceAccount "{name}/{place}"'
+        location = subject.get("namespace") or namespace
+        return f"User:system:serviceaccount:{location}:{name}", f'ServiceAccount "{name}/{location}"'
     return f"{kind}:{name}", f'{kind} "{name}"'
 
 
@@ -130,20 +134,20 @@ def _reason(grant: _Grant) -> str:
     return f'RBAC: allowed by {binding} of {grant.role_kind} "{grant.role}" to {grant.subject}'
 
 
-def allows(rule: Json, asked: Question) -> bool:
+def allows(rule: Json, access: AccessRequest) -> bool:
     """Return whether a policy rule allows the action."""
     verbs = rule.get("verbs") or []
-    if asked.verb not in verbs and "*" not in verbs:
+    if access.verb not in verbs and "*" not in verbs:
         return False
-    if asked.path:
-        return any(_path_matches(p, asked.path) for p in rule.get("nonResourceURLs") or [])
+    if access.path:
+        return any(_path_matches(p, access.path) for p in rule.get("nonResourceURLs") or [])
     groups = rule.get("apiGroups") or []
-    if asked.group not in groups and "*" not in groups:
+    if access.group not in groups and "*" not in groups:
         return False
-    if not _resource_matches(rule.get("resources") or [], asked.resource):
+    if not _resource_matches(rule.get("resources") or [], access.resource):
         return False
     named = rule.get("resourceNames") or []
-    return not named or asked.name in named
+    return not named or access.name in named
 
 
 def _path_matches(pattern: str, path: str) -> bool:
@@ -152,36 +156,36 @@ def _path_matches(pattern: str, path: str) -> bool:
     return path.startswith(pattern[:-1]) if pattern.endswith("*") else path == pattern
 
 
-def _resource_matches(resources: list[str], asked: str) -> bool:
-    if "*" in resources or asked in resources:
+def _resource_matches(resources: list[str], access: str) -> bool:
+    if "*" in resources or access in resources:
         return True
-    _, slash, sub = asked.partition("/")
+    _, slash, sub = access.partition("/")
     return bool(slash) and f"*/{sub}" in resources
 
 
-def refuse(user: User, asked: Question) -> status.ApiError:
+def forbidden_error(user: User, access: AccessRequest) -> status.ApiError:
     """Build the 403 for a denied request."""
-    if asked.path:
-        return status.forbidden_path(user.name, asked.verb, asked.path)
-    place = f'in the namespace "{asked.namespace}"' if asked.namespace else "at the cluster scope"
+    if access.path:
+        return status.forbidden_path(user.name, access.verb, access.path)
+    location = f'in the namespace "{access.namespace}"' if access.namespace else "at the cluster scope"
     why = (
-        f"User {status.quote(user.name)} cannot {asked.verb} resource {status.quote(asked.resource)} "
-        f"in API group {status.quote(asked.group)} {place}"
+        f"User {status.quote(user.name)} cannot {access.verb} resource {status.quote(access.resource)} "
+        f"in API group {status.quote(access.group)} {location}"
     )
-    return status.forbidden(asked.group, asked.resource.split("/")[0], asked.name, why)
+    return status.forbidden(access.group, access.resource.split("/")[0], access.name, why)
 
 
-def covered(rules: list[Json], wanted: Json) -> bool:
+def covers(rules: list[Json], wanted: Json) -> bool:
     """Return whether *rules* together grant everything that the rule *wanted* grants."""
     for verb in wanted.get("verbs") or []:
         for path in wanted.get("nonResourceURLs") or []:
-            if not any(allows(r, Question(verb, path=path)) for r in rules):
+            if not any(allows(r, AccessRequest(verb, path=path)) for r in rules):
                 return False
         for group in wanted.get("apiGroups") or []:
             for resource in wanted.get("resources") or []:
                 for name in wanted.get("resourceNames") or [""]:
-                    asked = Question(verb, group, resource, name=name)
-                    if not any(allows(r, asked) for r in rules):
+                    access = AccessRequest(verb, group, resource, name=name)
+                    if not any(allows(r, access) for r in rules):
                         return False
     return True
 
@@ -203,21 +207,21 @@ def check_escalation(
         ref = document.get("roleRef") or {}
         wanted, right, named = authorizer.role_rules(ref, namespace), "bind", ref.get("name", "")
         plural_asked = "roles" if ref.get("kind") == "Role" else "clusterroles"
-        if authorizer.decide(user, Question(right, _GROUP, plural_asked, namespace, named)).allowed:
+        if authorizer.decide(user, AccessRequest(right, _GROUP, plural_asked, namespace, named)).allowed:
             return
     if (
         right == "escalate"
-        and authorizer.decide(user, Question(right, _GROUP, plural, namespace, named)).allowed
+        and authorizer.decide(user, AccessRequest(right, _GROUP, plural, namespace, named)).allowed
     ):
         return
-    held = authorizer.rules(user, namespace)
-    lacking = [rule for rule in wanted if not covered(held, rule)]
+    current = authorizer.rules(user, namespace)
+    lacking = [rule for rule in wanted if not covers(current, rule)]
     if lacking:
         groups = " ".join(status.quote(g) for g in user.groups)
-        shown = "\n".join(_go_rule(rule) for rule in lacking)
+        rendered = "\n".join(_go_rule(rule) for rule in lacking)
         why = (
             f"user {status.quote(user.name)} (groups=[{groups}]) is attempting to grant RBAC permissions "
-            f"not currently held:\n{shown}"
+            f"not currently held:\n{rendered}"
         )
         raise status.forbidden(_GROUP, plural, document["metadata"].get("name", ""), why)
 
@@ -228,8 +232,8 @@ def _go_rule(rule: Json) -> str:
         ("nonResourceURLs", "NonResourceURLs"), ("verbs", "Verbs"),
     )  # fmt: skip
     parts = [
-        f"{said}:[{' '.join(status.quote(v) for v in rule[field])}]"
-        for field, said in names
+        f"{message}:[{' '.join(status.quote(v) for v in rule[field])}]"
+        for field, message in names
         if rule.get(field)
     ]
     return "{" + ", ".join(parts) + "}"

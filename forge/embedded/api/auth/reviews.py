@@ -7,39 +7,39 @@ from datetime import timedelta
 from typing import Any
 
 from forge.embedded.api import status
-from forge.embedded.api.auth.authn import TokenReader
-from forge.embedded.api.auth.rbac import Authorizer, Decision, Question
-from forge.embedded.api.auth.tokens import ISSUER, Claims, Signer
+from forge.embedded.api.auth.authn import TokenAuthenticator
+from forge.embedded.api.auth.rbac import AccessDecision, AccessRequest, Authorizer
+from forge.embedded.api.auth.tokens import ISSUER, TokenClaims, TokenSigner
 from forge.embedded.api.cluster import Cluster, User
-from forge.embedded.api.machinery.values import Json, Key, dig
+from forge.embedded.api.machinery.values import Json, ObjectKey, dig
 from forge.embedded.api.schema.model import Cause
 
 _DEFAULT_LIFETIME_S = 3600
-_SHORTEST_S = 600
+_MIN_LIFETIME_S = 600
 
 
 @dataclass(frozen=True, slots=True)
-class Judges:
+class AuthServices:
     """The cluster's authorizer, token authenticator and token signer."""
 
     authorizer: Authorizer
-    reader: TokenReader
-    signer: Signer
+    reader: TokenAuthenticator
+    signer: TokenSigner
 
 
-def answer(cluster: Cluster, judges: Judges, user: User, kind: str, document: Json) -> Json:
+def evaluate(cluster: Cluster, auth: AuthServices, user: User, kind: str, document: Json) -> Json:
     """Evaluate a review and return it with its status. Raises 422."""
     document.setdefault("metadata", {}).setdefault("creationTimestamp", None)
     if kind == "SelfSubjectReview":
         document["metadata"]["creationTimestamp"] = cluster.now()
     if kind == "TokenReview":
-        return document | {"status": _token_review(judges.reader, document)}
+        return document | {"status": _token_review(auth.reader, document)}
     if kind == "SelfSubjectReview":
         return document | {"status": {"userInfo": user_info(user)}}
     if kind == "SelfSubjectRulesReview":
-        return document | {"spec": {}, "status": _rules_review(judges.authorizer, user, document)}
+        return document | {"spec": {}, "status": _rules_review(auth.authorizer, user, document)}
     subject = user if kind == "SelfSubjectAccessReview" else _subject(document)
-    decision = _access(judges.authorizer, subject, document)
+    decision = _access(auth.authorizer, subject, document)
     found: Json = {"allowed": decision.allowed}
     if decision.reason:
         found["reason"] = decision.reason
@@ -62,21 +62,21 @@ def _subject(document: Json) -> User:
     return User(spec.get("user", ""), tuple(spec.get("groups") or ()), spec.get("uid", ""))
 
 
-def _access(authorizer: Authorizer, user: User, document: Json) -> Decision:
+def _access(authorizer: Authorizer, user: User, document: Json) -> AccessDecision:
     spec = document.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     _check(resource, path)
     if resource is None:
         path = path or {}
-        return authorizer.decide(user, Question(path.get("verb", ""), path=path.get("path", "")))
+        return authorizer.decide(user, AccessRequest(path.get("verb", ""), path=path.get("path", "")))
     name = resource.get("resource", "")
     if resource.get("subresource"):
         name = f"{name}/{resource['subresource']}"
-    asked = Question(
+    access = AccessRequest(
         resource.get("verb", ""), resource.get("group", ""), name, resource.get("namespace", ""),
         resource.get("name", ""),
     )  # fmt: skip
-    return authorizer.decide(user, asked)
+    return authorizer.decide(user, access)
 
 
 def _check(resource: Any, path: Any) -> None:
@@ -84,8 +84,8 @@ def _check(resource: Any, path: Any) -> None:
         why = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
         cause = Cause("spec.resourceAttributes", "FieldValueInvalid", f'Invalid value: "null": {why}')
     elif resource is not None and path is not None:
-        shown = f"Path:{status.quote(path.get('path', ''))}, Verb:{status.quote(path.get('verb', ''))}"
-        value = f"authorization.NonResourceAttributes{{{shown}}}"
+        rendered = f"Path:{status.quote(path.get('path', ''))}, Verb:{status.quote(path.get('verb', ''))}"
+        value = f"authorization.NonResourceAttributes{{{rendered}}}"
         why = f"Invalid value: {value}: cannot be specified in combination with resourceAttributes"
         cause = Cause("spec.nonResourceAttributes", "FieldValueInvalid", why)
     else:
@@ -105,7 +105,7 @@ def _rules_review(authorizer: Authorizer, user: User, document: Json) -> Json:
     return {"resourceRules": found, "nonResourceRules": plain, "incomplete": False}
 
 
-def _token_review(reader: TokenReader, document: Json) -> Json:
+def _token_review(reader: TokenAuthenticator, document: Json) -> Json:
     spec = document.get("spec") or {}
     audiences = tuple(spec.get("audiences") or (ISSUER,))
     token = spec.get("token", "")
@@ -117,24 +117,26 @@ def _token_review(reader: TokenReader, document: Json) -> Json:
     return {"authenticated": True, "user": user_info(user), "audiences": shared}
 
 
-def request_token(cluster: Cluster, signer: Signer, namespace: str, name: str, document: Json) -> Json:
+def request_token(cluster: Cluster, signer: TokenSigner, namespace: str, name: str, document: Json) -> Json:
     """Issue a token for a ServiceAccount. Raises 404 or 422."""
-    account = cluster.store.get(Key("serviceaccounts", namespace, name))
+    account = cluster.store.get(ObjectKey("serviceaccounts", namespace, name))
     if account is None:
         raise status.not_found("", "serviceaccounts", name)
     spec = document.get("spec") or {}
     lifetime_s = spec.get("expirationSeconds") or _DEFAULT_LIFETIME_S
-    if lifetime_s < _SHORTEST_S:
-        cause = status.wrong(
+    if lifetime_s < _MIN_LIFETIME_S:
+        cause = status.field_invalid(
             "spec.expirationSeconds", lifetime_s, "may not specify a duration less than 10 minutes"
         )
         raise status.invalid("authentication.k8s.io", "TokenRequest", "", [cause])
-    bound = _bound(cluster, namespace, spec.get("boundObjectRef"))
+    bound = _bound_object(cluster, namespace, spec.get("boundObjectRef"))
     audiences = list(spec.get("audiences") or [ISSUER])
     now = cluster.clock()
     expires = now + timedelta(seconds=lifetime_s)
     uid = account.object["metadata"]["uid"]
-    claims = Claims(namespace, name, uid, tuple(audiences), int(expires.timestamp()), cluster.uid(), bound)
+    claims = TokenClaims(
+        namespace, name, uid, tuple(audiences), int(expires.timestamp()), cluster.uid(), bound
+    )
     return {
         "kind": "TokenRequest",
         "apiVersion": "authentication.k8s.io/v1",
@@ -151,15 +153,15 @@ def request_token(cluster: Cluster, signer: Signer, namespace: str, name: str, d
     }
 
 
-def _bound(cluster: Cluster, namespace: str, ref: Json | None) -> tuple[str, str, str] | None:
+def _bound_object(cluster: Cluster, namespace: str, ref: Json | None) -> tuple[str, str, str] | None:
     if not ref:
         return None
     kind, name = ref.get("kind", ""), ref.get("name", "")
     plural = {"Pod": "pods", "Secret": "secrets", "Node": "nodes"}.get(kind)
     if plural is None:
-        cause = status.wrong("spec.boundObjectRef.kind", kind, "cannot bind a token to this kind")
+        cause = status.field_invalid("spec.boundObjectRef.kind", kind, "cannot bind a token to this kind")
         raise status.invalid("authentication.k8s.io", "TokenRequest", "", [cause])
-    found = cluster.store.get(Key(plural, "" if kind == "Node" else namespace, name))
+    found = cluster.store.get(ObjectKey(plural, "" if kind == "Node" else namespace, name))
     if found is None:
         raise status.not_found("", plural, name)
     uid = str(found.object["metadata"]["uid"])

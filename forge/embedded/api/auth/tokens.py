@@ -23,7 +23,7 @@ _SIZE = 32  # bytes in a P-256 integer
 
 
 @dataclass(frozen=True, slots=True)
-class Claims:
+class TokenClaims:
     """JWT claims. `expires_at` is in Unix seconds; `bound` is the bound object's kind, name and UID."""
 
     namespace: str
@@ -35,7 +35,7 @@ class Claims:
     bound: tuple[str, str, str] | None = None
 
 
-class Signer:
+class TokenSigner:
     """Sign and verify tokens with one key."""
 
     def __init__(self, key: ec.EllipticCurvePrivateKey) -> None:
@@ -45,14 +45,14 @@ class Signer:
         )
         self.key_id = _encode(hashlib.sha256(der).digest())
 
-    def sign(self, claims: Claims, issued_at: int) -> str:
+    def sign(self, claims: TokenClaims, issued_at: int) -> str:
         header = {"alg": ALGORITHM, "kid": self.key_id}
         text = f"{_encode_json(header)}.{_encode_json(_payload(claims, issued_at))}"
         numbers = utils.decode_dss_signature(self._key.sign(text.encode(), ec.ECDSA(hashes.SHA256())))
         # RFC 7518, section 3.4: R and S concatenated, not ASN.1.
         return f"{text}.{_encode(b''.join(n.to_bytes(_SIZE) for n in numbers))}"
 
-    def read(self, token: str) -> Claims | None:
+    def read(self, token: str) -> TokenClaims | None:
         """Return the claims if the signature is valid, otherwise None. Does not check expiry."""
         text, _, signature = token.rpartition(".")
         try:
@@ -75,7 +75,7 @@ class Signer:
         return {"keys": [key | {"x": _number(numbers.x), "y": _number(numbers.y)}]}
 
 
-def _payload(claims: Claims, issued_at: int) -> Json:
+def _payload(claims: TokenClaims, issued_at: int) -> Json:
     inner: Json = {"namespace": claims.namespace}
     if claims.bound is not None:
         kind, name, uid = claims.bound
@@ -93,14 +93,14 @@ def _payload(claims: Claims, issued_at: int) -> Json:
     }
 
 
-def _claims(payload: Any) -> Claims | None:
+def _claims(payload: Any) -> TokenClaims | None:
     inner = payload.get("kubernetes.io")
     bound = None
     for kind in ("pod", "secret", "node"):
         if kind in inner:
             bound = (kind.capitalize(), inner[kind]["name"], inner[kind]["uid"])
     account = inner["serviceaccount"]
-    return Claims(
+    return TokenClaims(
         inner["namespace"], account["name"], account["uid"], tuple(payload["aud"]), payload["exp"],
         payload["jti"], bound,
     )  # fmt: skip

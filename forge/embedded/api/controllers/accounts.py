@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from forge.embedded.api.auth.rbac import CLUSTER_ROLES
-from forge.embedded.api.auth.reviews import Judges
-from forge.embedded.api.auth.tokens import ISSUER, Claims
+from forge.embedded.api.auth.reviews import AuthServices
+from forge.embedded.api.auth.tokens import ISSUER, TokenClaims
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.local import LocalClient
 from forge.embedded.api.machinery import selectors
-from forge.embedded.api.machinery.values import Event, Json, Key, Record, dig
+from forge.embedded.api.machinery.values import Event, Json, ObjectKey, Record, dig
 
 _TOKEN_TYPE = "kubernetes.io/service-account-token"  # noqa: S105 - a Secret type, not a password
 _NAME = "kubernetes.io/service-account.name"
@@ -20,18 +20,18 @@ _UID = "kubernetes.io/service-account.uid"
 _FOREVER = 2**53
 
 
-def _encoded(text: str) -> str:
+def _base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
 @dataclass(slots=True)
-class TokenFiller:
+class TokenSecretController:
     """Populate service account token Secrets. A token is valid while its Secret and account exist."""
 
     cluster: Cluster
-    judges: Judges
+    auth: AuthServices
     name: str = "token-filler"
-    settle_s: float = 0.0
+    debounce_s: float = 0.0
 
     def wants(self, event: Event) -> bool:
         return event.record.key.resource in ("secrets", "serviceaccounts")
@@ -45,31 +45,31 @@ class TokenFiller:
     def _fill(self, record: Record) -> None:
         meta = record.object["metadata"]
         account = str((meta.get("annotations") or {}).get(_NAME))
-        found = self.cluster.store.get(Key("serviceaccounts", record.key.namespace, account))
+        found = self.cluster.store.get(ObjectKey("serviceaccounts", record.key.namespace, account))
         if found is None:
             return
         uid = found.object["metadata"]["uid"]
         bound = ("Secret", record.key.name, meta["uid"])
-        claims = Claims(
+        claims = TokenClaims(
             record.key.namespace, account, uid, (ISSUER,), _FOREVER, self.cluster.uid(), bound
         )  # fmt: skip
-        token = self.judges.signer.sign(claims, int(self.cluster.clock().timestamp()))
+        token = self.auth.signer.sign(claims, int(self.cluster.clock().timestamp()))
         data = {"ca.crt": self.cluster.ca_pem, "namespace": record.key.namespace, "token": token}
         client = LocalClient(self.cluster, "kube-controller-manager")
         patch: Json = {
             "metadata": {"annotations": {_UID: uid}},
-            "data": {key: _encoded(value) for key, value in data.items()},
+            "data": {key: _base64(value) for key, value in data.items()},
         }
         client.patch(client.resource("secrets"), record.key.name, patch, record.key.namespace)
 
 
 @dataclass(slots=True)
-class Aggregator:
+class RoleAggregationController:
     """Keep the rules of aggregated ClusterRoles up to date."""
 
     cluster: Cluster
     name: str = "clusterrole-aggregator"
-    settle_s: float = 0.0
+    debounce_s: float = 0.0
 
     def wants(self, event: Event) -> bool:
         return event.record.key.resource == CLUSTER_ROLES

@@ -127,10 +127,10 @@ _BINDINGS = {
 def ensure(cluster: Cluster) -> None:
     """Create all missing bootstrap objects."""
     _ensure_roles(LocalClient(cluster, _MANAGER))
-    keep(cluster)
+    ensure_system_objects(cluster)
 
 
-def keep(cluster: Cluster) -> None:
+def ensure_system_objects(cluster: Cluster) -> None:
     """Recreate missing system namespaces and the `kubernetes` Service. Roles return only on restart."""
     client = LocalClient(cluster, _MANAGER)
     namespaces = client.resource("namespaces")
@@ -142,12 +142,12 @@ def keep(cluster: Cluster) -> None:
 
 
 @dataclass(slots=True)
-class Keeper:
+class BootstrapController:
     """Recreate system namespaces and the `kubernetes` Service when they are deleted."""
 
     cluster: Cluster
     name: str = "bootstrap-keeper"
-    settle_s: float = 0.0
+    debounce_s: float = 0.0
 
     def wants(self, event: Event) -> bool:
         key = event.record.key
@@ -155,7 +155,7 @@ class Keeper:
         return own and event.type == DELETED
 
     def step(self) -> float | None:
-        keep(self.cluster)
+        ensure_system_objects(self.cluster)
         return None
 
 
@@ -163,17 +163,17 @@ def _ensure_roles(client: LocalClient) -> None:
     roles, bindings = client.resource("clusterroles", _RBAC), client.resource("clusterrolebindings", _RBAC)
     for name, rules in _roles().items():
         if client.get(roles, name) is None:
-            client.create(roles, _labelled("ClusterRole", name) | {"rules": rules})
+            client.create(roles, _rbac_object("ClusterRole", name) | {"rules": rules})
     for name, groups in _BINDINGS.items():
         if client.get(bindings, name) is None:
             subjects = [{"kind": "Group", "apiGroup": _RBAC, "name": group} for group in groups]
             ref = {"apiGroup": _RBAC, "kind": "ClusterRole", "name": name}
             client.create(
-                bindings, _labelled("ClusterRoleBinding", name) | {"subjects": subjects, "roleRef": ref}
+                bindings, _rbac_object("ClusterRoleBinding", name) | {"subjects": subjects, "roleRef": ref}
             )
 
 
-def _labelled(kind: str, name: str) -> Json:
+def _rbac_object(kind: str, name: str) -> Json:
     labels = {"kubernetes.io/bootstrapping": "rbac-defaults"}
     meta = {
         "name": name,

@@ -9,7 +9,7 @@ from collections.abc import Container
 from dataclasses import dataclass
 
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.machinery.values import Event, Json, Key, dig
+from forge.embedded.api.machinery.values import Event, Json, ObjectKey, dig
 from forge.embedded.api.operations import custom_resources, deletes, writes
 from forge.embedded.api.operations.deletes import CLEANUP, DeleteOptions
 from forge.embedded.api.operations.options import WriteOptions
@@ -21,12 +21,12 @@ _MANAGER = WriteOptions(manager="kube-apiserver", manager_given=True)
 
 
 @dataclass(slots=True)
-class Establisher:
+class CrdController:
     """Reconcile CRD conditions, accepted names and the resource registry."""
 
     cluster: Cluster
     name: str = "crd-establisher"
-    settle_s: float = 0.0
+    debounce_s: float = 0.0
     # CRDs found on the first pass were served before a restart, so they keep their watch history.
     _resuming: bool = True
 
@@ -35,29 +35,29 @@ class Establisher:
         return key.resource == STORAGE or (event.type == "DELETED" and self._terminating(key.resource))
 
     def _terminating(self, storage: str) -> bool:
-        found = self.cluster.store.get(Key(STORAGE, "", storage))
+        found = self.cluster.store.get(ObjectKey(STORAGE, "", storage))
         return found is not None and bool(dig(found.object, "metadata", "deletionTimestamp"))
 
     def step(self) -> float | None:
         records = self.cluster.store.records(STORAGE)
         records.sort(key=lambda r: (dig(r.object, "metadata", "creationTimestamp") or "", r.key.name))
         for record in records:
-            self._settle(record.key)
+            self._reconcile(record.key)
         for record in self.cluster.store.records(STORAGE):
-            self._serve(record.object)
+            self._register(record.object)
         self._resuming = False
         present = {r.key.name for r in self.cluster.store.records(STORAGE)}
         for name in {r.custom.definition for r in self.cluster.registry if r.custom} - present:
-            self._withdraw(name)
+            self._unregister(name)
         return None
 
-    def _withdraw(self, name: str) -> None:
+    def _unregister(self, name: str) -> None:
         self.cluster.registry.put_custom(name, ())
-        self.cluster.began.pop(name, None)
+        self.cluster.first_served.pop(name, None)
         self.cluster.definition_marks.pop(name, None)
         self.cluster.hub.close(name)
 
-    def _settle(self, key: Key) -> None:
+    def _reconcile(self, key: ObjectKey) -> None:
         """Accept or reject a CRD's names, or finalize it if it is being deleted."""
         for _ in ("names", "established"):
             found = self.cluster.store.get(key)
@@ -70,7 +70,7 @@ class Establisher:
             others = [r.object for r in self.cluster.store.records(STORAGE) if r.key != key]
             self._write_status(key, self._status(document, name_conflicts(document, others)))
 
-    def _write_status(self, key: Key, wanted: Json) -> None:
+    def _write_status(self, key: ObjectKey, wanted: Json) -> None:
         writes.update(
             self.cluster, DEFINITIONS, key, lambda o: o | {"status": wanted}, _MANAGER, subresource="status"
         )
@@ -80,15 +80,15 @@ class Establisher:
         accepted = ("NamesAccepted", "True", "NoConflicts", "no conflicts found")
         for reason, message in conflicts.values():
             accepted = ("NamesAccepted", "False", reason, message)
-        names = _free_names(document["spec"]["names"], conflicts, before)
-        established = ("Established", *_established(before, refused=bool(conflicts)))
-        conditions = [self._made(before, *accepted), self._made(before, *established)]
+        names = _accepted_names(document["spec"]["names"], conflicts, before)
+        established = ("Established", *_established_condition(before, refused=bool(conflicts)))
+        conditions = [self._build_condition(before, *accepted), self._build_condition(before, *established)]
         kinds = {"NamesAccepted", "Established"}
         conditions += [c for c in before.get("conditions") or [] if c["type"] not in kinds]
         stored = list(before.get("storedVersions") or [])
         return {"conditions": conditions, "acceptedNames": names, "storedVersions": stored}
 
-    def _made(self, before: Json, kind: str, value: str, reason: str, message: str) -> Json:
+    def _build_condition(self, before: Json, kind: str, value: str, reason: str, message: str) -> Json:
         old = next((c for c in before.get("conditions") or [] if c["type"] == kind), None)
         same = old is not None and old["status"] == value
         when = old["lastTransitionTime"] if same and old else self.cluster.now()
@@ -100,7 +100,7 @@ class Establisher:
             "message": message,
         }
 
-    def _serve(self, document: Json) -> None:
+    def _register(self, document: Json) -> None:
         """Register the versions of an established CRD if it has changed."""
         name = document["metadata"]["name"]
         if _condition(document.get("status") or {}, "Established") != "True":
@@ -118,7 +118,7 @@ class Establisher:
         }
         self.cluster.registry.put_custom(name, custom_resources.resources_of(document))
         if not self._resuming:
-            self.cluster.began.setdefault(name, self.cluster.store.version)
+            self.cluster.first_served.setdefault(name, self.cluster.store.version)
         self.cluster.definition_marks[name] = mark
         if gone:
             self.cluster.hub.close(name)
@@ -126,17 +126,17 @@ class Establisher:
     def _delete_objects(self, document: Json) -> None:
         """Delete a terminating CRD's custom resources, then the CRD itself."""
         name = document["metadata"]["name"]
-        self._serve(document)
+        self._register(document)
         resource = self.cluster.registry.stored(name)
         if resource is not None:
             for record in self.cluster.store.records(name):
                 deletes.delete(self.cluster, resource, record.key, DeleteOptions())
         if self.cluster.store.records(name):
-            self._say_in_progress(Key(STORAGE, "", name))
+            self._mark_deleting(ObjectKey(STORAGE, "", name))
         else:
-            self._let_go(name)
+            self._remove_finalizer(name)
 
-    def _say_in_progress(self, key: Key) -> None:
+    def _mark_deleting(self, key: ObjectKey) -> None:
         found = self.cluster.store.get(key)
         if found is None:
             return
@@ -147,32 +147,32 @@ class Establisher:
                 condition["message"] = "CustomResource deletion is in progress"
         self._write_status(key, wanted)
 
-    def _let_go(self, name: str) -> None:
+    def _remove_finalizer(self, name: str) -> None:
         """Remove the cleanup finalizer, and the CRD too if no other finalizer remains."""
-        key = Key(STORAGE, "", name)
+        key = ObjectKey(STORAGE, "", name)
         found = self.cluster.store.get(key)
         if found is None:
             return
         kept = found.copy()
         left = [f for f in kept["metadata"].get("finalizers") or [] if f != CLEANUP]
         if not left:
-            self._withdraw(name)
+            self._unregister(name)
             self.cluster.store.remove(key)
         elif left != kept["metadata"]["finalizers"]:
             kept["metadata"]["finalizers"] = left
             self.cluster.store.put(key, kept)
 
 
-def _established(before: Json, *, refused: bool) -> tuple[str, str, str]:
+def _established_condition(before: Json, *, refused: bool) -> tuple[str, str, str]:
     """Return the Established condition's status, reason and message. Once true, it stays true."""
-    said = "the initial names have been accepted"
+    message = "the initial names have been accepted"
     if _condition(before, "Established") == "True":
-        return "True", "InitialNamesAccepted", said
+        return "True", "InitialNamesAccepted", message
     if refused:
         return "False", "NotAccepted", "not all names are accepted"
     if _condition(before, "NamesAccepted") != "True":
-        return "False", "Installing", said
-    return "True", "InitialNamesAccepted", said
+        return "False", "Installing", message
+    return "True", "InitialNamesAccepted", message
 
 
 def _condition(status_: Json, kind: str) -> str:
@@ -182,7 +182,7 @@ def _condition(status_: Json, kind: str) -> str:
 def name_conflicts(document: Json, others: list[Json]) -> dict[str, tuple[str, str]]:
     """Map each name field that conflicts with another CRD in the group to a reason and message."""
     names, group = document["spec"]["names"], document["spec"]["group"]
-    taken, kinds = _taken(group, others)
+    taken, kinds = _names_in_use(group, others)
     checks = [
         ("plural", [names["plural"]], taken, "PluralConflict"),
         ("singular", [names.get("singular", "")], taken, "SingularConflict"),
@@ -198,7 +198,7 @@ def name_conflicts(document: Json, others: list[Json]) -> dict[str, tuple[str, s
     return found
 
 
-def _free_names(wanted: Json, refused: Container[str], before: Json) -> Json:
+def _accepted_names(wanted: Json, refused: Container[str], before: Json) -> Json:
     """Compute acceptedNames, keeping the previous value of each conflicting name."""
     old = before.get("acceptedNames") or {}
     accepted = {name: value for name, value in wanted.items() if value and name not in refused}
@@ -206,7 +206,7 @@ def _free_names(wanted: Json, refused: Container[str], before: Json) -> Json:
     return {"plural": "", "kind": ""} | accepted | kept
 
 
-def _taken(group: str, others: list[Json]) -> tuple[set[str], set[str]]:
+def _names_in_use(group: str, others: list[Json]) -> tuple[set[str], set[str]]:
     """Return the resource names and kinds already in use in *group*."""
     names, kinds = set(), set()
     for other in others:

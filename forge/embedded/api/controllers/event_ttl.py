@@ -10,16 +10,16 @@ from forge.embedded.api.machinery.values import Event, dig
 from forge.embedded.api.tables.printers import parse_time
 
 LIFETIME = timedelta(hours=1)
-_AGAIN_S = 300.0
+_INTERVAL_S = 300.0
 
 
 @dataclass(slots=True)
-class Sweeper:
+class EventTtlController:
     """Delete expired Events every five minutes."""
 
     cluster: Cluster
     name: str = "event-sweeper"
-    settle_s: float = 0.0
+    debounce_s: float = 0.0
 
     def wants(self, event: Event) -> bool:  # noqa: ARG002 - required by the Controller protocol
         return False
@@ -29,7 +29,7 @@ class Sweeper:
         for record in self.cluster.store.records("events"):
             seen = dig(record.object, "series", "lastObservedTime") or record.object.get("lastTimestamp")
             at = parse_time(seen or dig(record.object, "metadata", "creationTimestamp"))
-            made = parse_time(dig(record.object, "metadata", "creationTimestamp"))
-            if at is not None and made is not None and max(at, made) < oldest:
+            result = parse_time(dig(record.object, "metadata", "creationTimestamp"))
+            if at is not None and result is not None and max(at, result) < oldest:
                 self.cluster.store.remove(record.key)
-        return _AGAIN_S
+        return _INTERVAL_S

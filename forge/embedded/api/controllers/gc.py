@@ -14,26 +14,26 @@ from typing import Any
 
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.local import LocalClient
-from forge.embedded.api.machinery.values import Event, Json, Key, Record, dig
+from forge.embedded.api.machinery.values import Event, Json, ObjectKey, Record, dig
 from forge.embedded.api.operations import deletes
 from forge.embedded.api.operations.deletes import FOREGROUND, ORPHAN, DeleteOptions
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.status import ApiError
 
 # Debounce bursts of events, such as a namespace deletion or a rollout.
-_SETTLE_S = 0.3
+_DEBOUNCE_S = 0.3
 # A missing owner may be about to be created, so wait this long before collecting its dependents.
-_ABSENCE_S = 2.0
+_MISSING_OWNER_GRACE_S = 2.0
 
 
 @dataclass(slots=True)
-class Collector:
+class GarbageCollector:
     """Delete objects whose owners are gone, and finalize owners that wait for dependents."""
 
     cluster: Cluster
     name: str = "garbage-collector"
-    settle_s: float = _SETTLE_S
-    _missing: dict[tuple[Key, str], float] = field(default_factory=dict)
+    debounce_s: float = _DEBOUNCE_S
+    _missing: dict[tuple[ObjectKey, str], float] = field(default_factory=dict)
 
     def wants(self, event: Event) -> bool:
         if event.type == "DELETED":
@@ -44,80 +44,82 @@ class Collector:
         )
 
     def step(self) -> float | None:
-        world = _World(self.cluster)
-        for record in world.waiting:
-            self._finish(world, record)
-        soonest = [self._collect(world, record) for record in world.owned]
+        graph = _OwnerGraph(self.cluster)
+        for record in graph.waiting:
+            self._finalize_owner(graph, record)
+        soonest = [self._collect(graph, record) for record in graph.owned]
         self._missing = {k: at for k, at in self._missing.items() if self.cluster.store.get(k[0]) is not None}
         waits = [wait for wait in soonest if wait is not None]
         return min(waits) if waits else None
 
-    def _finish(self, world: _World, record: Record) -> None:
+    def _finalize_owner(self, graph: _OwnerGraph, record: Record) -> None:
         """Process an owner's orphan or foreground finalizer."""
         finalizers = record.object["metadata"].get("finalizers") or []
-        dependents = world.dependents(record)
+        dependents = graph.dependents(record)
         if ORPHAN in finalizers:
             for dependent in dependents:
-                self._orphan(world, dependent, record)
-            self._release(world, record, ORPHAN)
+                self._orphan(graph, dependent, record)
+            self._release(graph, record, ORPHAN)
         elif FOREGROUND in finalizers:
             blocking = [d for d in dependents if _blocks(d.object, _uid(record.object))]
             for dependent in dependents:
-                self._delete(world, dependent, "Foreground")
+                self._delete(graph, dependent, "Foreground")
             if not blocking:
-                self._release(world, record, FOREGROUND)
+                self._release(graph, record, FOREGROUND)
 
-    def _collect(self, world: _World, record: Record) -> float | None:
+    def _collect(self, graph: _OwnerGraph, record: Record) -> float | None:
         """Delete a dependent that has no owner left, or return the seconds to wait before deciding."""
         if dig(record.object, "metadata", "deletionTimestamp"):
             return None
         references = record.object["metadata"].get("ownerReferences") or []
-        states = [world.state(record, reference) for reference in references]
+        states = [graph.state(record, reference) for reference in references]
         if any(state in ("present", "unknown") for state in states):
-            self._drop_gone(world, record, references, states)
+            self._drop_dangling(graph, record, references, states)
             return None
         if "waiting" in states:
-            self._delete(world, record, "Foreground")
+            self._delete(graph, record, "Foreground")
             return None
-        wait = self._absence(record)
+        wait = self._remaining_grace(record)
         if wait > 0:
             return wait
-        self._delete(world, record, "Background")
+        self._delete(graph, record, "Background")
         return None
 
-    def _absence(self, record: Record) -> float:
+    def _remaining_grace(self, record: Record) -> float:
         """Return the remaining grace period for missing owners, or 0 if an owner's deletion was observed."""
         now = self.cluster.clock().timestamp()
         uid = _uid(record.object)
         since = self._missing.setdefault((record.key, uid), now)
-        return 0.0 if self.cluster.was_deleted(record.object) else since + _ABSENCE_S - now
+        return 0.0 if self.cluster.owner_was_deleted(record.object) else since + _MISSING_OWNER_GRACE_S - now
 
-    def _drop_gone(self, world: _World, record: Record, references: list[Json], states: list[str]) -> None:
+    def _drop_dangling(
+        self, graph: _OwnerGraph, record: Record, references: list[Json], states: list[str]
+    ) -> None:
         """Remove dangling owner references from an object that still has an owner."""
         if "absent" not in states or "present" not in states:
             return
         kept = [r for r, state in zip(references, states, strict=True) if state != "absent"]
-        self._patch(world, record, {"ownerReferences": kept})
+        self._patch(graph, record, {"ownerReferences": kept})
 
-    def _orphan(self, world: _World, dependent: Record, owner: Record) -> None:
+    def _orphan(self, graph: _OwnerGraph, dependent: Record, owner: Record) -> None:
         uid = _uid(owner.object)
         kept = [r for r in dependent.object["metadata"]["ownerReferences"] if r.get("uid") != uid]
-        self._patch(world, dependent, {"ownerReferences": kept or None})
+        self._patch(graph, dependent, {"ownerReferences": kept or None})
 
-    def _release(self, world: _World, record: Record, finalizer: str) -> None:
+    def _release(self, graph: _OwnerGraph, record: Record, finalizer: str) -> None:
         current = self.cluster.store.get(record.key)
         if current is not None:
             left = [f for f in current.object["metadata"].get("finalizers") or [] if f != finalizer]
-            self._patch(world, current, {"finalizers": left or None})
+            self._patch(graph, current, {"finalizers": left or None})
 
-    def _patch(self, world: _World, record: Record, metadata: Json) -> None:
-        resource = world.resource(record.key)
+    def _patch(self, graph: _OwnerGraph, record: Record, metadata: Json) -> None:
+        resource = graph.resource(record.key)
         if resource is not None and self.cluster.store.get(record.key) is not None:
             client = LocalClient(self.cluster, "kube-controller-manager")
             client.patch(resource, record.key.name, {"metadata": metadata}, record.key.namespace)
 
-    def _delete(self, world: _World, record: Record, policy: str) -> None:
-        resource = world.resource(record.key)
+    def _delete(self, graph: _OwnerGraph, record: Record, policy: str) -> None:
+        resource = graph.resource(record.key)
         current = self.cluster.store.get(record.key)
         if resource is None or current is None or dig(current.object, "metadata", "deletionTimestamp"):
             return
@@ -129,7 +131,7 @@ class Collector:
             return
 
 
-class _World:
+class _OwnerGraph:
     """A snapshot of all objects by UID and their owner relationships."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -155,7 +157,7 @@ class _World:
     def dependents(self, owner: Record) -> list[Record]:
         return self._dependents.get(_uid(owner.object), [])
 
-    def resource(self, key: Key) -> Resource | None:
+    def resource(self, key: ObjectKey) -> Resource | None:
         return self._cluster.registry.stored(key.resource)
 
     def state(self, record: Record, reference: Json) -> str:

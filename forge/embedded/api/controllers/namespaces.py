@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.local import LocalClient
-from forge.embedded.api.machinery.values import Event, Json, Key, dig
+from forge.embedded.api.machinery.values import Event, Json, ObjectKey, dig
 from forge.embedded.api.operations import deletes
 from forge.embedded.api.operations.deletes import DeleteOptions
 
@@ -18,7 +18,7 @@ _DESCRIPTION = (
     "distributions of Kubernetes clusters."
 )
 # (type, status, reason, message) of the conditions that never fail here.
-_GOOD = (
+_SUCCESS_CONDITIONS = (
     (
         "NamespaceDeletionDiscoveryFailure",
         "False",
@@ -41,12 +41,12 @@ _GOOD = (
 
 
 @dataclass(slots=True)
-class Furnisher:
+class NamespaceDefaultsController:
     """Create the default ServiceAccount and root CA ConfigMap in every active namespace."""
 
     cluster: Cluster
     name: str = "namespace-furnisher"
-    settle_s: float = 0.0
+    debounce_s: float = 0.0
     _accounts: LocalClient = field(init=False)
     _certificates: LocalClient = field(init=False)
 
@@ -63,15 +63,15 @@ class Furnisher:
     def step(self) -> float | None:
         for record in self.cluster.store.records("namespaces"):
             if not dig(record.object, "metadata", "deletionTimestamp"):
-                self._furnish(record.key.name)
+                self._create_defaults(record.key.name)
         return None
 
-    def _furnish(self, namespace: str) -> None:
+    def _create_defaults(self, namespace: str) -> None:
         store = self.cluster.store
-        if store.get(Key("serviceaccounts", namespace, "default")) is None:
+        if store.get(ObjectKey("serviceaccounts", namespace, "default")) is None:
             account: Json = {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": "default"}}
             self._accounts.create(self._accounts.resource("serviceaccounts"), account, namespace)
-        if store.get(Key("configmaps", namespace, ROOT_CA)) is None:
+        if store.get(ObjectKey("configmaps", namespace, ROOT_CA)) is None:
             meta = {"name": ROOT_CA, "annotations": {"kubernetes.io/description": _DESCRIPTION}}
             document: Json = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": meta}
             document["data"] = {"ca.crt": self.cluster.ca_pem}
@@ -79,12 +79,12 @@ class Furnisher:
 
 
 @dataclass(slots=True)
-class Terminator:
+class NamespaceDeletionController:
     """Empty terminating namespaces, report what remains, and finalize them."""
 
     cluster: Cluster
     name: str = "namespace-terminator"
-    settle_s: float = 0.0
+    debounce_s: float = 0.0
     _client: LocalClient = field(init=False)
 
     def __post_init__(self) -> None:
@@ -93,8 +93,8 @@ class Terminator:
     def wants(self, event: Event) -> bool:
         if event.record.key.resource == "namespaces":
             return True
-        place = self.cluster.store.get(Key("namespaces", "", event.record.key.namespace))
-        return place is not None and bool(dig(place.object, "metadata", "deletionTimestamp"))
+        namespace = self.cluster.store.get(ObjectKey("namespaces", "", event.record.key.namespace))
+        return namespace is not None and bool(dig(namespace.object, "metadata", "deletionTimestamp"))
 
     def step(self) -> float | None:
         for record in self.cluster.store.records("namespaces"):
@@ -126,7 +126,7 @@ class Terminator:
                 if found is not None:
                     left.append(
                         {
-                            "resource": status.qualified(resource.plural, resource.group),
+                            "resource": status.qualified_name(resource.plural, resource.group),
                             "object": found.object,
                         }
                     )
@@ -134,20 +134,23 @@ class Terminator:
 
     def _conditions(self, document: Json, left: list[Json]) -> list[Json]:
         before = {c["type"]: c for c in dig(document, "status", "conditions") or []}
-        wanted = [*_GOOD, ("NamespaceContentRemaining", "True", "SomeResourcesRemain", _remaining(left))]
+        wanted = [
+            *_SUCCESS_CONDITIONS,
+            ("NamespaceContentRemaining", "True", "SomeResourcesRemain", _remaining(left)),
+        ]
         if any(o["object"]["metadata"].get("finalizers") for o in left):
-            said = _finalizers(left)
-            wanted.append(("NamespaceFinalizersRemaining", "True", "SomeFinalizersRemain", said))
+            message = _finalizers(left)
+            wanted.append(("NamespaceFinalizersRemaining", "True", "SomeFinalizersRemain", message))
         else:
-            said = "All content-preserving finalizers finished"
-            wanted.append(("NamespaceFinalizersRemaining", "False", "ContentHasNoFinalizers", said))
+            message = "All content-preserving finalizers finished"
+            wanted.append(("NamespaceFinalizersRemaining", "False", "ContentHasNoFinalizers", message))
         return [self._condition(before.get(kind), kind, *rest) for kind, *rest in wanted]
 
     def _condition(self, before: Json | None, kind: str, value: str, reason: str, message: str) -> Json:
-        made = {"type": kind, "status": value, "reason": reason, "message": message}
+        result = {"type": kind, "status": value, "reason": reason, "message": message}
         same = before is not None and before["status"] == value
-        made["lastTransitionTime"] = before["lastTransitionTime"] if same and before else self.cluster.now()
-        return made
+        result["lastTransitionTime"] = before["lastTransitionTime"] if same and before else self.cluster.now()
+        return result
 
 
 def _remaining(left: list[Json]) -> str:
@@ -169,7 +172,7 @@ def _finalizers(left: list[Json]) -> str:
 
 def finalize(cluster: Cluster, name: str, finalizers: list[str]) -> None:
     """Set a namespace's finalizers, and remove it if it is terminating and none remain."""
-    key = Key("namespaces", "", name)
+    key = ObjectKey("namespaces", "", name)
     found = cluster.store.get(key)
     if found is None:
         return

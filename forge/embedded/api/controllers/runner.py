@@ -16,14 +16,14 @@ from forge.embedded.api.machinery.values import Event
 from forge.embedded.api.status import ApiError
 
 log = logging.getLogger("forge.embedded.api.controllers")  # a stable name: it appears in the JSON log
-_PAUSE_S = 1.0
+_RETRY_S = 1.0
 
 
 class Controller(Protocol):
     """A reconciler. `name` appears in logs; `debounce_s` delays a step so that events are batched."""
 
     name: str
-    settle_s: float
+    debounce_s: float
 
     def wants(self, event: Event) -> bool:
         """Return whether *event* should trigger a reconcile."""
@@ -34,31 +34,31 @@ class Controller(Protocol):
         ...
 
 
-class Loop:
+class ControllerLoop:
     """Run one controller whenever a relevant event arrives or its requeue delay ends."""
 
     def __init__(self, cluster: Cluster, controller: Controller) -> None:
         self._controller = controller
-        self._bell = asyncio.Event()
-        self._bell.set()
-        cluster.store.subscribe(self._heard)
+        self._wakeup = asyncio.Event()
+        self._wakeup.set()
+        cluster.store.subscribe(self._on_event)
 
-    def _heard(self, event: Event) -> None:
-        if not self._bell.is_set() and self._controller.wants(event):
-            self._bell.set()
+    def _on_event(self, event: Event) -> None:
+        if not self._wakeup.is_set() and self._controller.wants(event):
+            self._wakeup.set()
 
     async def run(self) -> None:
-        again: float | None = None
+        requeue_s: float | None = None
         while True:
             try:
-                async with asyncio.timeout(again):
-                    await self._bell.wait()
+                async with asyncio.timeout(requeue_s):
+                    await self._wakeup.wait()
             except TimeoutError:
                 pass
-            if self._controller.settle_s:
-                await asyncio.sleep(self._controller.settle_s)
-            self._bell.clear()
-            again = self._step()
+            if self._controller.debounce_s:
+                await asyncio.sleep(self._controller.debounce_s)
+            self._wakeup.clear()
+            requeue_s = self._step()
 
     def _step(self) -> float | None:
         try:
@@ -69,11 +69,11 @@ class Loop:
             )
         except Exception:
             log.exception("controller failed", extra={"controller": self._controller.name})
-        return _PAUSE_S
+        return _RETRY_S
 
 
 async def run(cluster: Cluster, controllers: Sequence[Controller]) -> None:
-    loops = [Loop(cluster, controller) for controller in controllers]
+    loops = [ControllerLoop(cluster, controller) for controller in controllers]
     async with asyncio.TaskGroup() as group:
         for loop in loops:
             group.create_task(loop.run())

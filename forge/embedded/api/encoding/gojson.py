@@ -7,7 +7,7 @@ from typing import Any
 
 from forge.embedded.api.machinery import depth
 
-_AFTER = {
+_GO_CONTEXTS = {
     "Expecting value": "looking for beginning of value",
     "Expecting ':' delimiter": "after object key",
     "Expecting property name enclosed in double quotes": "looking for beginning of object key string",
@@ -19,10 +19,10 @@ _AFTER = {
 }
 
 
-class Doubled(dict[str, Any]):
+class DuplicateKeyDict(dict[str, Any]):
     """A JSON object whose source repeated the keys in `duplicates`."""
 
-    keys_twice: tuple[str, ...] = ()
+    duplicates: tuple[str, ...] = ()
 
 
 def _pairs(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -31,8 +31,8 @@ def _pairs(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         return found
     seen: set[str] = set()
     twice = [k for k, _ in pairs if k in seen or seen.add(k)]  # type: ignore[func-returns-value]
-    doubled = Doubled(found)
-    doubled.keys_twice = tuple(dict.fromkeys(twice))
+    doubled = DuplicateKeyDict(found)
+    doubled.duplicates = tuple(dict.fromkeys(twice))
     return doubled
 
 
@@ -48,47 +48,49 @@ def parse(text: str) -> Any:
     try:
         value = _decoder.decode(text)
     except RecursionError:
-        raise GoError(depth.SAID) from None
+        raise JsonSyntaxError(depth.MESSAGE) from None
     except json.JSONDecodeError as error:
-        raise GoError(_say(error, text)) from None
+        raise JsonSyntaxError(_go_message(error, text)) from None
     except ValueError as error:
-        raise GoError(f"invalid character {str(error)[:1]!r} looking for beginning of value") from None
+        raise JsonSyntaxError(
+            f"invalid character {str(error)[:1]!r} looking for beginning of value"
+        ) from None
     if depth.may_be_exceeded(text) and depth.is_exceeded(value):
-        raise GoError(depth.SAID)
+        raise JsonSyntaxError(depth.MESSAGE)
     return value
 
 
-class GoError(ValueError):
+class JsonSyntaxError(ValueError):
     """Invalid JSON, with Go's error message."""
 
 
-def _say(error: json.JSONDecodeError, text: str) -> str:
-    place = error.pos
-    while place < len(text) and text[place] in " \t\r\n":
-        place += 1
-    if place >= len(text) or error.msg.startswith("Unterminated string"):
+def _go_message(error: json.JSONDecodeError, text: str) -> str:
+    position = error.pos
+    while position < len(text) and text[position] in " \t\r\n":
+        position += 1
+    if position >= len(text) or error.msg.startswith("Unterminated string"):
         return "unexpected end of JSON input"
-    where = _AFTER.get(error.msg.removesuffix(" at"), "")
+    where = _GO_CONTEXTS.get(error.msg.removesuffix(" at"), "")
     if error.msg == "Expecting ',' delimiter":
-        where = "after object key:value pair" if _in_object(text, place) else "after array element"
+        where = "after object key:value pair" if _in_object(text, position) else "after array element"
     elif error.msg == "Expecting value":
-        place, where = _literal(text, place, where)
-        if place >= len(text):
+        position, where = _literal(text, position, where)
+        if position >= len(text):
             return "unexpected end of JSON input"
-    return f"invalid character {_letter(text[place])} {where}".rstrip()
+    return f"invalid character {_quote_char(text[position])} {where}".rstrip()
 
 
-def _literal(text: str, place: int, where: str) -> tuple[int, str]:
+def _literal(text: str, position: int, where: str) -> tuple[int, str]:
     """Locate the error in a broken literal: Go reads `nope` as `null` with a bad second letter."""
     for word in ("null", "true", "false"):
-        if text[place] == word[0]:
+        if text[position] == word[0]:
             for offset, letter in enumerate(word):
-                if text[place + offset : place + offset + 1] != letter:
-                    return place + offset, f"in literal {word} (expecting '{letter}')"
-    return place, where
+                if text[position + offset : position + offset + 1] != letter:
+                    return position + offset, f"in literal {word} (expecting '{letter}')"
+    return position, where
 
 
-def _letter(letter: str) -> str:
+def _quote_char(letter: str) -> str:
     escaped = {"'": "'\\''", '"': "'\"'"}.get(letter)
     return escaped or "'" + json.dumps(letter, ensure_ascii=False)[1:-1] + "'"
 
@@ -109,15 +111,15 @@ def _in_object(text: str, end: int) -> bool:
     return bool(stack) and stack[-1] == "{"
 
 
-def doubled_paths(value: Any, path: str = "") -> list[str]:
+def duplicate_paths(value: Any, path: str = "") -> list[str]:
     """List the dotted paths of all duplicate keys, outermost first."""
     found: list[str] = []
     if isinstance(value, dict):
-        if isinstance(value, Doubled):
-            found += [f"{path}.{key}" if path else key for key in value.keys_twice]
+        if isinstance(value, DuplicateKeyDict):
+            found += [f"{path}.{key}" if path else key for key in value.duplicates]
         for key, item in value.items():
-            found += doubled_paths(item, f"{path}.{key}" if path else key)
+            found += duplicate_paths(item, f"{path}.{key}" if path else key)
     elif isinstance(value, list):
         for index, item in enumerate(value):
-            found += doubled_paths(item, f"{path}[{index}]")
+            found += duplicate_paths(item, f"{path}[{index}]")
     return found

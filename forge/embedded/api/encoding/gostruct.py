@@ -29,7 +29,7 @@ class GoTypeError(ValueError):
     """A value does not match its struct field's type. The message is Go's."""
 
 
-class _Reading:
+class _DecodeState:
     """The decoder's current position and the unknown fields found so far."""
 
     __slots__ = ("fields", "struct", "unknown")
@@ -39,17 +39,19 @@ class _Reading:
         self.fields: list[str] = []
         self.struct = struct
 
-    def refuse(self, value: Any, go_type: str) -> GoTypeError:
-        said = json_type(value)
-        if said == "number" and go_type in _INTEGERS:
-            said = f"number {value}"
+    def type_error(self, value: Any, go_type: str) -> GoTypeError:
+        message = json_type(value)
+        if message == "number" and go_type in _INTEGERS:
+            message = f"number {value}"
         if not self.fields:
-            return GoTypeError(f"json: cannot unmarshal {said} into Go value of type {go_type}")
-        place = f"{self.struct}.{'.'.join(self.fields)}"
-        return GoTypeError(f"json: cannot unmarshal {said} into Go struct field {place} of type {go_type}")
+            return GoTypeError(f"json: cannot unmarshal {message} into Go value of type {go_type}")
+        location = f"{self.struct}.{'.'.join(self.fields)}"
+        return GoTypeError(
+            f"json: cannot unmarshal {message} into Go struct field {location} of type {go_type}"
+        )
 
 
-Read = Callable[[Any, _Reading, str], Any]
+Decoder = Callable[[Any, _DecodeState, str], Any]
 
 
 def read(name: str, document: Json) -> tuple[Json, list[str]]:
@@ -57,14 +59,14 @@ def read(name: str, document: Json) -> tuple[Json, list[str]]:
 
     Returns the normalized document and the paths of unknown fields. Raises GoTypeError.
     """
-    reading = _Reading(name.rsplit(".", 1)[-1])
-    found: Json = _struct(name)(document, reading, "")
-    return found, reading.unknown
+    state = _DecodeState(name.rsplit(".", 1)[-1])
+    found: Json = _struct(name)(document, state, "")
+    return found, state.unknown
 
 
 def empty(name: str) -> Json:
     """Return the JSON for the zero value of the struct *name*."""
-    return _written(_members(name), {})
+    return _marshal(_members(name), {})
 
 
 def json_type(value: Any) -> str:
@@ -78,84 +80,84 @@ def json_type(value: Any) -> str:
     return "null"
 
 
-def go_name(written: str) -> str:
+def go_name(go_type: str) -> str:
     """Format a type expression as Go prints it, such as `[]v1.Container`."""
     for prefix in ("*", "[]", "map[string]"):
-        if written.startswith(prefix):
-            return ("" if prefix == "*" else prefix) + go_name(written[len(prefix) :])
-    return ".".join(written.split(".")[-2:]) if "." in written else {"byte": "uint8"}.get(written, written)
+        if go_type.startswith(prefix):
+            return ("" if prefix == "*" else prefix) + go_name(go_type[len(prefix) :])
+    return ".".join(go_type.split(".")[-2:]) if "." in go_type else {"byte": "uint8"}.get(go_type, go_type)
 
 
 @cache
-def _reader(written: str) -> Read:
-    written = written.removeprefix("*")
-    if written == "[]byte":
+def _reader(go_type: str) -> Decoder:
+    go_type = go_type.removeprefix("*")
+    if go_type == "[]byte":
         return _bytes
-    if written.startswith("[]"):
-        return _list(written)
-    if written.startswith("map[string]"):
-        return _map(written)
-    if written in _SCALARS:
-        return _scalar(written)
-    return _SPECIAL.get(written) or _struct(written)
+    if go_type.startswith("[]"):
+        return _list(go_type)
+    if go_type.startswith("map[string]"):
+        return _map(go_type)
+    if go_type in _SCALARS:
+        return _scalar(go_type)
+    return _SPECIAL.get(go_type) or _struct(go_type)
 
 
-def _scalar(written: str) -> Read:
-    zero = _zero(written)
+def _scalar(go_type: str) -> Decoder:
+    zero = _zero(go_type)
 
-    def scalar(value: Any, reading: _Reading, _path: str) -> Any:
+    def scalar(value: Any, state: _DecodeState, _path: str) -> Any:
         if value is None:
             return zero
         kind = json_type(value)
-        if written == "string" and kind == "string":
+        if go_type == "string" and kind == "string":
             return value
-        if written == "bool" and kind == "bool":
+        if go_type == "bool" and kind == "bool":
             return value
-        if written == "float64" and kind == "number":
+        if go_type == "float64" and kind == "number":
             return value
-        if written in _INTEGERS and kind == "number" and isinstance(value, int):
+        if go_type in _INTEGERS and kind == "number" and isinstance(value, int):
             return value
-        raise reading.refuse(value, written)
+        raise state.type_error(value, go_type)
 
     return scalar
 
 
-def _bytes(value: Any, reading: _Reading, _path: str) -> Any:
+def _bytes(value: Any, state: _DecodeState, _path: str) -> Any:
     if value is None:
         return None
     if not isinstance(value, str):
-        raise reading.refuse(value, "[]uint8")
+        raise state.type_error(value, "[]uint8")
     try:
         base64.b64decode(value, validate=True)
     except (binascii.Error, ValueError):
         bad = re.search(r"[^A-Za-z0-9+/=\r\n]", value)
-        place = bad.start() if bad else len(value)
-        raise GoTypeError(f"illegal base64 data at input byte {place}") from None
+        location = bad.start() if bad else len(value)
+        raise GoTypeError(f"illegal base64 data at input byte {location}") from None
     return value
 
 
-def _list(written: str) -> Read:
-    inner = written[2:]
+def _list(go_type: str) -> Decoder:
+    inner = go_type[2:]
 
-    def items(value: Any, reading: _Reading, path: str) -> Any:
+    def items(value: Any, state: _DecodeState, path: str) -> Any:
         if value is None:
             return None
         if not isinstance(value, list):
-            raise reading.refuse(value, go_name(written))
-        return [_reader(inner)(item, reading, f"{path}[{index}]") for index, item in enumerate(value)]
+            raise state.type_error(value, go_name(go_type))
+        return [_reader(inner)(item, state, f"{path}[{index}]") for index, item in enumerate(value)]
 
     return items
 
 
-def _map(written: str) -> Read:
-    inner = written[len("map[string]") :]
+def _map(go_type: str) -> Decoder:
+    inner = go_type[len("map[string]") :]
 
-    def members(value: Any, reading: _Reading, path: str) -> Any:
+    def members(value: Any, state: _DecodeState, path: str) -> Any:
         if value is None:
             return None
         if not isinstance(value, dict):
-            raise reading.refuse(value, go_name(written))
-        return {key: _reader(inner)(item, reading, f"{path}.{key}") for key, item in value.items()}
+            raise state.type_error(value, go_name(go_type))
+        return {key: _reader(inner)(item, state, f"{path}.{key}") for key, item in value.items()}
 
     return members
 
@@ -166,69 +168,69 @@ def _members(name: str) -> dict[str, tuple[str, bool]]:
     return {e["n"]: (e["t"], bool(e.get("o")) and _may_omit(e["t"])) for e in data.fields_of(name)}
 
 
-def _may_omit(written: str) -> bool:
-    return written.startswith(("*", "[]", "map[")) or written in _SCALARS
+def _may_omit(go_type: str) -> bool:
+    return go_type.startswith(("*", "[]", "map[")) or go_type in _SCALARS
 
 
-def _struct(name: str) -> Read:
+def _struct(name: str) -> Decoder:
     short = name.rsplit(".", 1)[-1]
 
-    def struct(value: Any, reading: _Reading, path: str) -> Any:
+    def struct(value: Any, state: _DecodeState, path: str) -> Any:
         if value is None:
             value = {}
         if not isinstance(value, dict):
-            raise reading.refuse(value, go_name(name))
+            raise state.type_error(value, go_name(name))
         members = _members(name)
-        outer, reading.struct = reading.struct, short
+        outer, state.struct = state.struct, short
         given: dict[str, Any] = {}
         for key, item in value.items():
             where = f"{path}.{key}" if path else key
             if key not in members:
-                reading.unknown.append(where)
+                state.unknown.append(where)
             elif item is not None or not members[key][0].startswith("*"):
-                reading.fields.append(key)
-                given[key] = _reader(members[key][0])(item, reading, where)
-                reading.fields.pop()
-        reading.struct = outer
-        return _written(members, given)
+                state.fields.append(key)
+                given[key] = _reader(members[key][0])(item, state, where)
+                state.fields.pop()
+        state.struct = outer
+        return _marshal(members, given)
 
     return struct
 
 
-def _written(members: dict[str, tuple[str, bool]], given: dict[str, Any]) -> Json:
+def _marshal(members: dict[str, tuple[str, bool]], given: dict[str, Any]) -> Json:
     """Serialize fields in struct order, honouring omitempty."""
     found = {}
-    for key, (written, omit) in members.items():
+    for key, (go_type, omit) in members.items():
         if key in given:
             value = given[key]
-            if omit and (value is None or (not written.startswith("*") and not value)):
+            if omit and (value is None or (not go_type.startswith("*") and not value)):
                 continue
             found[key] = value
         elif not omit:
-            found[key] = _zero(written)
+            found[key] = _zero(go_type)
     return found
 
 
-def _zero(written: str) -> Any:
-    if written == "string":
+def _zero(go_type: str) -> Any:
+    if go_type == "string":
         return ""
-    if written == "bool":
+    if go_type == "bool":
         return False
-    if written in _INTEGERS or written == "float64":
+    if go_type in _INTEGERS or go_type == "float64":
         return 0
-    if written.startswith(("*", "[]", "map[")):
+    if go_type.startswith(("*", "[]", "map[")):
         return None
-    if written in _SPECIAL:
-        return "0" if written.endswith("Quantity") else 0 if written.endswith("IntOrString") else None
-    return _written(_members(written), {})
+    if go_type in _SPECIAL:
+        return "0" if go_type.endswith("Quantity") else 0 if go_type.endswith("IntOrString") else None
+    return _marshal(_members(go_type), {})
 
 
-def _time(pattern: re.Pattern[str], layout: str) -> Read:
-    def time(value: Any, reading: _Reading, _path: str) -> Any:
+def _time(pattern: re.Pattern[str], layout: str) -> Decoder:
+    def time(value: Any, state: _DecodeState, _path: str) -> Any:
         if value is None:
             return None
         if not isinstance(value, str):
-            raise reading.refuse(value, "string")
+            raise state.type_error(value, "string")
         if not pattern.fullmatch(value):
             raise GoTypeError(_time_error(value, layout))
         return value
@@ -242,50 +244,50 @@ def _time_error(value: str, layout: str) -> str:
     return f'parsing time "{value}" as "{layout}": cannot parse "{rest}" as "{wanted}"'
 
 
-def _quantity(value: Any, reading: _Reading, _path: str) -> Any:
+def _quantity(value: Any, state: _DecodeState, _path: str) -> Any:
     if value is None:
         return "0"
     if isinstance(value, bool) or not isinstance(value, (str, int, float)):
-        raise reading.refuse(value, "string")
+        raise state.type_error(value, "string")
     try:
         return quantity.canonical(str(value))
     except ValueError as error:
         raise GoTypeError(str(error)) from None
 
 
-def _int_or_string(value: Any, reading: _Reading, _path: str) -> Any:
+def _int_or_string(value: Any, state: _DecodeState, _path: str) -> Any:
     if value is None:
         return 0
     if isinstance(value, bool) or not isinstance(value, (str, int)):
-        raise reading.refuse(value, "int32" if isinstance(value, float) else "string")
+        raise state.type_error(value, "int32" if isinstance(value, float) else "string")
     return value
 
 
-def _anything(value: Any, _reading: _Reading, _path: str) -> Any:
+def _anything(value: Any, _reading: _DecodeState, _path: str) -> Any:
     return value
 
 
-def _props_or_list(value: Any, reading: _Reading, path: str) -> Any:
+def _props_or_list(value: Any, state: _DecodeState, path: str) -> Any:
     """Decode a JSONSchemaProps or a list of them. Like Go, treat anything else as null."""
     if isinstance(value, list):
-        return _list(f"[]{_PROPS}")(value, reading, path)
-    return _struct(_PROPS)(value, reading, path) if isinstance(value, dict) else None
+        return _list(f"[]{_PROPS}")(value, state, path)
+    return _struct(_PROPS)(value, state, path) if isinstance(value, dict) else None
 
 
-def _props_or_bool(value: Any, reading: _Reading, path: str) -> Any:
+def _props_or_bool(value: Any, state: _DecodeState, path: str) -> Any:
     if not isinstance(value, (dict, bool)):
         raise GoTypeError("boolean or JSON schema expected")
-    return _struct(_PROPS)(value, reading, path) if isinstance(value, dict) else value
+    return _struct(_PROPS)(value, state, path) if isinstance(value, dict) else value
 
 
-def _props_or_strings(value: Any, reading: _Reading, path: str) -> Any:
+def _props_or_strings(value: Any, state: _DecodeState, path: str) -> Any:
     if isinstance(value, list):
-        return _list("[]string")(value, reading, path)
-    return _struct(_PROPS)(value, reading, path) if isinstance(value, dict) else None
+        return _list("[]string")(value, state, path)
+    return _struct(_PROPS)(value, state, path) if isinstance(value, dict) else None
 
 
 _MACHINERY = "io.k8s.apimachinery.pkg"
-_SPECIAL: dict[str, Read] = {
+_SPECIAL: dict[str, Decoder] = {
     f"{data.META}.Time": _time(_TIME, "2006-01-02T15:04:05Z07:00"),
     f"{data.META}.MicroTime": _time(_MICRO_TIME, "2006-01-02T15:04:05.000000Z07:00"),
     f"{data.META}.Duration": _anything,

@@ -68,17 +68,17 @@ def parse(text: str) -> Any:
         value = next(iter(yaml.load_all(text, _Loader)), None)
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
-        raise YamlError(f"yaml: line {line}: {_say(error.problem or str(error))}") from None
+        raise YamlError(f"yaml: line {line}: {_go_message(error.problem or str(error))}") from None
     except RecursionError:
-        raise YamlError(f"yaml: {depth.SAID}") from None
+        raise YamlError(f"yaml: {depth.MESSAGE}") from None
     except (yaml.YAMLError, ValueError) as error:
         raise YamlError(f"yaml: {(str(error).splitlines() or [''])[0]}") from None
     if depth.is_exceeded(value):
-        raise YamlError(f"yaml: {depth.SAID}")
+        raise YamlError(f"yaml: {depth.MESSAGE}")
     return value
 
 
-def _say(problem: str) -> str:
+def _go_message(problem: str) -> str:
     if problem.startswith("expected ',' or ']'"):
         return "did not find expected ',' or ']'"
     if problem.startswith("expected ',' or '}'"):
@@ -90,7 +90,7 @@ def _say(problem: str) -> str:
     return problem
 
 
-def doubled_keys(text: str) -> list[str]:
+def duplicate_keys(text: str) -> list[str]:
     """Report duplicate keys as go-yaml's strict mode does."""
     try:
         root = yaml.compose(text, _Loader)

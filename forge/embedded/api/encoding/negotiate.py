@@ -20,7 +20,7 @@ TRANSFORMS = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ResponseFormat:
     """A negotiated media type. `kind` and `version` name an optional meta.k8s.io transform, such as Table."""
 
     media: str = JSON
@@ -29,20 +29,20 @@ class Answer:
 
 
 @dataclass(frozen=True, slots=True)
-class Clause:
+class MediaRange:
     """One media range of an Accept header."""
 
     media: str
     parameters: dict[str, str]
 
 
-def clauses(accept: str) -> list[Clause]:
+def parse_accept(accept: str) -> list[MediaRange]:
     """Parse an Accept header, highest quality first."""
-    found: list[tuple[float, int, Clause]] = []
+    found: list[tuple[float, int, MediaRange]] = []
     for order, part in enumerate(accept.split(",")):
         media, *raw = (p.strip() for p in part.split(";"))
         parameters = dict(p.split("=", 1) for p in raw if "=" in p)
-        found.append((-_quality(parameters.pop("q", "1")), order, Clause(media.lower(), parameters)))
+        found.append((-_quality(parameters.pop("q", "1")), order, MediaRange(media.lower(), parameters)))
     return [clause for _, _, clause in sorted(found, key=lambda f: f[:2])]
 
 
@@ -54,18 +54,18 @@ def _quality(text: str) -> float:
 
 
 @lru_cache(maxsize=512)
-def answer(accept: str) -> Answer:
+def response_format(accept: str) -> ResponseFormat:
     """Choose the best supported response format. Raises 406 if there is none."""
     if not accept.strip():
-        return Answer()
-    for clause in clauses(accept):
+        return ResponseFormat()
+    for clause in parse_accept(accept):
         chosen = _choose(clause)
         if chosen is not None:
             return chosen
     raise status.not_acceptable(OFFERED)
 
 
-def _choose(clause: Clause) -> Answer | None:
+def _choose(clause: MediaRange) -> ResponseFormat | None:
     media = {"*/*": JSON, "application/*": JSON, JSON: JSON, YAML: YAML, "application/yml": YAML}.get(
         clause.media
     )
@@ -73,10 +73,10 @@ def _choose(clause: Clause) -> Answer | None:
         return None
     kind = clause.parameters.get("as", "")
     if not kind:
-        return Answer(media)
+        return ResponseFormat(media)
     version = clause.parameters.get("v", "")
     if kind in TRANSFORMS and clause.parameters.get("g") == "meta.k8s.io" and version in ("v1", "v1beta1"):
-        return Answer(media, kind, version)
+        return ResponseFormat(media, kind, version)
     return None
 
 
@@ -84,7 +84,7 @@ def _choose(clause: Clause) -> Answer | None:
 def error_media(accept: str) -> str:
     """Choose the media type of an error response, falling back to JSON."""
     try:
-        return answer(accept).media
+        return response_format(accept).media
     except status.ApiError:
         return JSON
 

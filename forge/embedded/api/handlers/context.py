@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from forge.embedded.api import status
-from forge.embedded.api.auth.reviews import Judges
+from forge.embedded.api.auth.reviews import AuthServices
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.handlers import bodies
-from forge.embedded.api.handlers.messages import Ask, Reply, Stream
-from forge.embedded.api.machinery.values import Json, Key, Record
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, StreamingResponse
+from forge.embedded.api.machinery.values import Json, ObjectKey, Record
 from forge.embedded.api.operations import documents, strategy
 from forge.embedded.api.resources import Resource
 
@@ -18,36 +18,42 @@ from forge.embedded.api.resources import Resource
 class PodLogHandler(Protocol):
     """The handler for `GET pods/NAME/log`, provided by the kubelet."""
 
-    def __call__(self, ask: Ask, resource: Resource, record: Record, now: float) -> Reply | Stream:
+    def __call__(
+        self, request: ApiRequest, resource: Resource, record: Record, now: float
+    ) -> ApiResponse | StreamingResponse:
         """Serve a pod's log. *now* is in Unix seconds. Raises ApiError."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
-class Served:
+class RequestContext:
     """An authorized request with its cluster and resolved resource."""
 
     cluster: Cluster
-    judges: Judges
-    ask: Ask
+    auth: AuthServices
+    request: ApiRequest
     resource: Resource
     logs: PodLogHandler | None
 
     @property
-    def key(self) -> Key:
-        target = self.ask.target
-        return Key(self.resource.storage, target.namespace if self.resource.namespaced else "", target.name)
+    def key(self) -> ObjectKey:
+        target = self.request.target
+        return ObjectKey(
+            self.resource.storage, target.namespace if self.resource.namespaced else "", target.name
+        )
 
 
-def check_place(document: Json, key: Key, resource: Resource) -> None:
+def check_identity(document: Json, key: ObjectKey, resource: Resource) -> None:
     """Raise 400 unless the body's name and namespace match the URL."""
     meta = document.setdefault("metadata", {})
     if not meta.get("name"):
-        said = f"the name of the object ({key.name} based on URL) was undeterminable: name must be provided"
-        raise status.bad_request(said)
+        message = (
+            f"the name of the object ({key.name} based on URL) was undeterminable: name must be provided"
+        )
+        raise status.bad_request(message)
     if meta["name"] != key.name:
-        said = f"the name of the object ({meta['name']}) does not match the name on the URL ({key.name})"
-        raise status.bad_request(said)
+        message = f"the name of the object ({meta['name']}) does not match the name on the URL ({key.name})"
+        raise status.bad_request(message)
     check_namespace(document, key.namespace, resource)
 
 
@@ -64,35 +70,35 @@ def check_namespace(document: Json, namespace: str, resource: Resource) -> None:
         meta["namespace"] = namespace
 
 
-def shape(body: bodies.Body, resource: Resource) -> None:
+def prune_and_default(body: bodies.DecodedBody, resource: Resource) -> None:
     """Drop unknown fields and apply defaults."""
     if resource.custom is not None:
-        body.document, unknown = documents.shaped(body.document, resource.custom.schema)
-        body.odd += [f"unknown field {status.quote(path)}" for path in unknown]
+        body.document, unknown = documents.prune_and_default(body.document, resource.custom.schema)
+        body.strict_errors += [f"unknown field {status.quote(path)}" for path in unknown]
     strategy.of(resource).default(body.document)
 
 
-def check_uid(served: Served, document: Json) -> None:
+def check_uid(context: RequestContext, document: Json) -> None:
     """Treat a UID in a PUT body as a precondition. Raises 409."""
-    stored = served.cluster.store.get(served.key)
+    stored = context.cluster.store.get(context.key)
     given = document["metadata"].get("uid")
     if stored is None or not given:
         return
     uid = stored.object["metadata"]["uid"]
     if given != uid:
-        resource, key = served.resource, served.key
+        resource, key = context.resource, context.key
         group = f"{resource.group}/" if resource.custom else ""
-        place = f"/registry/{group}{resource.plural}/{key.namespace + '/' if key.namespace else ''}{key.name}"
+        location = f"/registry/{group}{resource.plural}/{key.path.removeprefix('/')}"
         why = (
-            f"StorageError: invalid object, Code: 4, Key: {place}, ResourceVersion: 0, AdditionalErrorMsg: "
+            f"StorageError: invalid object, Code: 4, Key: {location}, ResourceVersion: 0, AdditionalErrorMsg: "
             f"Precondition failed: UID in precondition: {given}, UID in object meta: {uid}"
         )
         raise status.conflict(resource.group, resource.plural, key.name, why)
 
 
-def check_crd_active(served: Served) -> None:
-    custom = served.resource.custom
+def check_crd_active(context: RequestContext) -> None:
+    custom = context.resource.custom
     if custom is not None and custom.terminating:
-        details = {"group": served.resource.group, "kind": served.resource.plural}
+        details = {"group": context.resource.group, "kind": context.resource.plural}
         message = "create not allowed while custom resource definition is terminating"
         raise status.ApiError(405, "MethodNotAllowed", message, details)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from forge.embedded.api.handlers.health import CHECKS
 from forge.embedded.api.machinery.values import Json
-from forge.embedded.api.registry import Registry
+from forge.embedded.api.registry import ResourceRegistry
 from forge.embedded.api.resources import Resource, Subresource, storage_hash
 
 AGGREGATED_VERSIONS = ("v2", "v2beta1")
@@ -24,7 +24,7 @@ def api_versions(address: str) -> Json:
     }
 
 
-def group_list(registry: Registry) -> Json:
+def group_list(registry: ResourceRegistry) -> Json:
     """Build the response to GET /apis."""
     return {
         "kind": "APIGroupList",
@@ -33,19 +33,19 @@ def group_list(registry: Registry) -> Json:
     }
 
 
-def group(registry: Registry, name: str) -> Json | None:
+def group(registry: ResourceRegistry, name: str) -> Json | None:
     """Build the response to GET /apis/GROUP, or None for an unknown group."""
     if name not in registry.groups():
         return None
     return {"kind": "APIGroup", "apiVersion": "v1", **_group(registry, name)}
 
 
-def _group(registry: Registry, name: str) -> Json:
+def _group(registry: ResourceRegistry, name: str) -> Json:
     versions = [{"groupVersion": f"{name}/{v}", "version": v} for v in registry.versions(name)]
     return {"name": name, "versions": versions, "preferredVersion": versions[0]}
 
 
-def resource_list(registry: Registry, group_: str, version: str) -> Json | None:
+def resource_list(registry: ResourceRegistry, group_: str, version: str) -> Json | None:
     """Build the response to GET /api/v1 or /apis/GROUP/VERSION, or None for an unknown version."""
     found = registry.resources(group_, version)
     if not found:
@@ -71,10 +71,10 @@ def _entries(resource: Resource) -> list[Json]:
         entry["categories"] = list(resource.categories)
     if resource.verbs != ("create",):
         entry["storageVersionHash"] = _hash(resource)
-    return [entry, *(_sub_entry(resource, s) for s in _ordered(resource))]
+    return [entry, *(_sub_entry(resource, s) for s in _sorted_subresources(resource))]
 
 
-def _ordered(resource: Resource) -> list[Subresource]:
+def _sorted_subresources(resource: Resource) -> list[Subresource]:
     """Sort built-in subresources by name. A CRD's stay in the order status, scale."""
     found = list(resource.subresources)
     return found if resource.custom else sorted(found, key=lambda s: s.name)
@@ -101,7 +101,7 @@ def _singular(resource: Resource) -> str:
     return resource.singular or resource.kind.lower()
 
 
-def aggregated(registry: Registry, version: str, *, core: bool) -> Json:
+def aggregated_document(registry: ResourceRegistry, version: str, *, core: bool) -> Json:
     """Build aggregated discovery for the core group (GET /api) or all named groups (GET /apis)."""
     groups = [""] if core else registry.groups()
     return {
@@ -112,7 +112,7 @@ def aggregated(registry: Registry, version: str, *, core: bool) -> Json:
     }
 
 
-def _aggregated_group(registry: Registry, name: str) -> Json:
+def _aggregated_group(registry: ResourceRegistry, name: str) -> Json:
     meta: Json = {"name": name} if name else {}
     meta["creationTimestamp"] = None
     versions = [
@@ -151,12 +151,12 @@ def _aggregated_resource(resource: Resource) -> Json:
             "responseKind": _response_kind(resource, s.kind, s.group, s.version),
             "verbs": list(s.verbs),
         }
-        for s in _ordered(resource)
+        for s in _sorted_subresources(resource)
     ]
     return entry | ({"subresources": subs} if subs else {})
 
 
-def root_paths(registry: Registry) -> Json:
+def root_paths(registry: ResourceRegistry) -> Json:
     """Build the response to GET /, which lists the non-resource paths."""
     paths = {
         "/.well-known/openid-configuration",

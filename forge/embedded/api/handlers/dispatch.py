@@ -12,79 +12,79 @@ from functools import lru_cache
 
 from forge.embedded.api import status
 from forge.embedded.api.auth import authn, rbac
-from forge.embedded.api.auth.reviews import Judges
+from forge.embedded.api.auth.reviews import AuthServices
 from forge.embedded.api.cluster import Cluster, User
 from forge.embedded.api.handlers import messages, nonresource, verbs
-from forge.embedded.api.handlers.context import PodLogHandler, Served
-from forge.embedded.api.handlers.messages import Ask, Reply, Stream
-from forge.embedded.api.handlers.paths import Target
+from forge.embedded.api.handlers.context import PodLogHandler, RequestContext
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, StreamingResponse
+from forge.embedded.api.handlers.paths import RequestInfo
 from forge.embedded.api.operations import options
 from forge.embedded.api.resources import Resource
 
 
 @dataclass(slots=True)
-class Service:
+class Dispatcher:
     """The request pipeline of one cluster, independent of the HTTP server."""
 
     cluster: Cluster
-    judges: Judges
+    auth: AuthServices
     logs: PodLogHandler | None = None  # set by the node, if there is one
 
     def user(
         self, certificate_user: User | None, headers: Mapping[str, str], groups: list[str], path: str
     ) -> User:
         """Authenticate and impersonate. *groups* holds the Impersonate-Group values. Raises 401 or 403."""
-        user = authn.authenticate(self.judges.reader, certificate_user, headers.get("Authorization", ""))
+        user = authn.authenticate(self.auth.reader, certificate_user, headers.get("Authorization", ""))
         if "Impersonate-User" in headers or groups:
-            return authn.impersonate(self.judges.authorizer, user, headers, groups, path)
+            return authn.impersonate(self.auth.authorizer, user, headers, groups, path)
         return user
 
-    def answer(self, ask: Ask) -> Reply | Stream:
+    def handle(self, request: ApiRequest) -> ApiResponse | StreamingResponse:
         """Handle a request, converting ApiError into an error response."""
         try:
-            return self._answer(ask)
+            return self._route(request)
         except status.ApiError as error:
-            return messages.refusal(error, ask.accept)
+            return messages.error_response(error, request.accept)
 
-    def _answer(self, ask: Ask) -> Reply | Stream:
-        target = ask.target
+    def _route(self, request: ApiRequest) -> ApiResponse | StreamingResponse:
+        target = request.target
         if not target.is_resource:
-            self._authorize_path(ask)
-            return nonresource.answer(self.cluster, self.judges, ask)
-        verb = _verb(ask)
-        self._authorize(ask, verb)
-        options.check_timeout(ask.query)
+            self._authorize_path(request)
+            return nonresource.handle(self.cluster, self.auth, request)
+        verb = _verb(request)
+        self._authorize(request, verb)
+        options.check_timeout(request.query)
         resource = self._find(target)
-        _check_verb(ask, resource, verb)
-        ask.target = replace(target, verb=verb)
-        reply = verbs.serve(Served(self.cluster, self.judges, ask, resource, self.logs), verb)
+        _check_verb(request, resource, verb)
+        request.target = replace(target, verb=verb)
+        reply = verbs.serve(RequestContext(self.cluster, self.auth, request, resource, self.logs), verb)
         if resource.custom is not None and resource.custom.warning:
             reply.warnings.append(resource.custom.warning)
         return reply
 
-    def _authorize_path(self, ask: Ask) -> None:
-        verb = {"get": "get", "head": "get", "post": "post"}.get(ask.target.verb, ask.target.verb)
-        question = rbac.Question(verb, path=ask.target.path)
-        if not self.judges.authorizer.decide(ask.user, question).allowed:
-            raise rbac.refuse(ask.user, question)
+    def _authorize_path(self, request: ApiRequest) -> None:
+        verb = {"get": "get", "head": "get", "post": "post"}.get(request.target.verb, request.target.verb)
+        access = rbac.AccessRequest(verb, path=request.target.path)
+        if not self.auth.authorizer.decide(request.user, access).allowed:
+            raise rbac.forbidden_error(request.user, access)
 
-    def _authorize(self, ask: Ask, verb: str) -> None:
-        if ask.user.is_admin:
+    def _authorize(self, request: ApiRequest, verb: str) -> None:
+        if request.user.is_admin:
             return
-        target = ask.target
+        target = request.target
         resource = f"{target.resource}/{target.subresource}" if target.subresource else target.resource
-        question = rbac.Question(verb, target.group, resource, target.namespace, target.name)
-        if not self.judges.authorizer.decide(ask.user, question).allowed:
-            raise rbac.refuse(ask.user, question)
+        access = rbac.AccessRequest(verb, target.group, resource, target.namespace, target.name)
+        if not self.auth.authorizer.decide(request.user, access).allowed:
+            raise rbac.forbidden_error(request.user, access)
 
-    def _find(self, target: Target) -> Resource:
+    def _find(self, target: RequestInfo) -> Resource:
         registry = self.cluster.registry
         found = registry.find(target.group, target.version, target.resource)
         fits = found is not None and (
             found.namespaced or not target.namespace or target.resource == "namespaces"
         )
         if found is None or not fits:
-            raise _unknown(registry.is_builtin_version(target.group, target.version))
+            raise _not_found(registry.is_builtin_version(target.group, target.version))
         return found
 
 
@@ -94,7 +94,7 @@ _POD_SUBRESOURCES = (
 )  # fmt: skip
 
 
-def _unknown(builtin: bool) -> status.ApiError:
+def _not_found(builtin: bool) -> status.ApiError:
     return status.no_such_resource() if builtin else status.no_such_page()
 
 
@@ -103,16 +103,16 @@ def _watches(value: str | None) -> bool:
     return value is not None and value.lower() not in ("false", "0")
 
 
-def _verb(ask: Ask) -> str:
+def _verb(request: ApiRequest) -> str:
     """Return the request's verb, treating a list with `?watch` as a watch."""
-    if ask.target.verb == "list" and _watches(ask.query.get("watch")):
+    if request.target.verb == "list" and _watches(request.query.get("watch")):
         return "watch"
-    return ask.target.verb
+    return request.target.verb
 
 
-def _check_verb(ask: Ask, resource: Resource, verb: str) -> None:
+def _check_verb(request: ApiRequest, resource: Resource, verb: str) -> None:
     """Raise 404 or 405 if the resource does not support the subresource or verb."""
-    target = ask.target
+    target = request.target
     custom = resource.custom is not None
     if target.subresource:
         sub = resource.subresource(target.subresource)
@@ -123,14 +123,14 @@ def _check_verb(ask: Ask, resource: Resource, verb: str) -> None:
                 else status.no_such_resource(_missing(resource, target.subresource))
             )
         if verb not in sub.verbs:
-            raise _refused(resource, verb)
+            raise _method_not_allowed(resource, verb)
         return
     if custom and resource.namespaced and not target.namespace and verb not in ("list", "watch"):
         raise status.no_such_page()
     if target.rest:
         raise status.no_such_resource()
     if verb not in resource.verbs and not (verb in ("update", "patch") and custom):
-        raise _refused(resource, verb)
+        raise _method_not_allowed(resource, verb)
     if custom:
         return
     needs_name = verb in ("update", "patch", "get", "delete")
@@ -146,7 +146,7 @@ def _missing(resource: Resource, name: str) -> str:
     return f"pods/{name}" if resource.storage == "pods" and name in _POD_SUBRESOURCES else ""
 
 
-def _refused(resource: Resource, verb: str) -> status.ApiError:
+def _method_not_allowed(resource: Resource, verb: str) -> status.ApiError:
     if resource.custom is None:
         return status.method_not_allowed()
     return status.method_not_allowed(resource.group, resource.plural, verb)

@@ -12,7 +12,7 @@ CHECKS: dict[str, tuple[str, ...]] = {
 }
 
 
-def answer(endpoint: str, part: str, query: Mapping[str, str]) -> str | None:
+def render(endpoint: str, part: str, query: Mapping[str, str]) -> str | None:
     """Render a health endpoint or one of its checks. Returns None for an unknown check."""
     checks = CHECKS[endpoint]
     if part:

@@ -10,7 +10,7 @@ from forge.embedded.api import status
 from forge.embedded.api.cluster import User
 from forge.embedded.api.encoding import goyaml, negotiate
 from forge.embedded.api.encoding.negotiate import YAML
-from forge.embedded.api.handlers.paths import Target
+from forge.embedded.api.handlers.paths import RequestInfo
 from forge.embedded.api.machinery.values import Json, encode
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.storage.watch import Watcher
@@ -19,11 +19,11 @@ TEXT = "text/plain; charset=utf-8"
 
 
 @dataclass(slots=True)
-class Ask:
+class ApiRequest:
     """An authenticated request with its complete body. `query` holds the last value of each parameter."""
 
     method: str
-    target: Target
+    target: RequestInfo
     query: Mapping[str, str]
     headers: Mapping[str, str]
     user: User
@@ -39,7 +39,7 @@ class Ask:
 
 
 @dataclass(slots=True)
-class Reply:
+class ApiResponse:
     """A buffered response. Each entry of `warnings` becomes a Warning header."""
 
     body: bytes
@@ -50,7 +50,7 @@ class Reply:
 
 
 @dataclass(slots=True)
-class Stream:
+class StreamingResponse:
     """A streaming response that ends on timeout, client disconnect or hub shutdown."""
 
     watcher: Watcher
@@ -62,27 +62,27 @@ class Stream:
     warnings: list[str] = field(default_factory=list)
 
 
-def written(document: Any, media: str) -> bytes:
+def serialize(document: Any, media: str) -> bytes:
     """Serialize *document* as JSON or YAML."""
     if media != YAML:
         return encode(document)
     return goyaml.write(document)
 
 
-def reply(document: Json, accept: str, code: int = 200) -> Reply:
+def reply(document: Json, accept: str, code: int = 200) -> ApiResponse:
     """Build a response in the negotiated format. Raises 406."""
-    media = negotiate.answer(accept).media
-    return Reply(written(document, media), code, media)
+    media = negotiate.response_format(accept).media
+    return ApiResponse(serialize(document, media), code, media)
 
 
-def refusal(error: status.ApiError, accept: str) -> Reply:
+def error_response(error: status.ApiError, accept: str) -> ApiResponse:
     headers = {"Retry-After": str(error.retry_after)} if error.retry_after else {}
     if error.text:
         headers["X-Content-Type-Options"] = "nosniff"
-        return Reply(error.message.encode(), error.code, TEXT, headers=headers)
+        return ApiResponse(error.message.encode(), error.code, TEXT, headers=headers)
     media = negotiate.error_media(accept)
-    return Reply(written(error.status(), media), error.code, media, headers=headers)
+    return ApiResponse(serialize(error.status(), media), error.code, media, headers=headers)
 
 
-def text(body: str, code: int = 200) -> Reply:
-    return Reply(body.encode(), code, TEXT)
+def text(body: str, code: int = 200) -> ApiResponse:
+    return ApiResponse(body.encode(), code, TEXT)

@@ -7,17 +7,17 @@ from collections.abc import Callable
 from functools import cache
 
 from forge.embedded.api import status
-from forge.embedded.api.auth.reviews import Judges
+from forge.embedded.api.auth.reviews import AuthServices
 from forge.embedded.api.auth.tokens import ALGORITHM, ISSUER
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.encoding import negotiate
 from forge.embedded.api.handlers import discovery, health, messages, openapi
-from forge.embedded.api.handlers.messages import Ask, Reply
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse
 from forge.embedded.api.machinery.values import Json, encode
 
 # The emulated Kubernetes version. The `+forge` suffix marks it as an emulation.
 GIT_VERSION = "v1.32.13+forge"
-Handler = Callable[[Cluster, Judges, Ask, list[str]], Reply | None]
+Handler = Callable[[Cluster, AuthServices, ApiRequest, list[str]], ApiResponse | None]
 
 
 @cache
@@ -38,78 +38,84 @@ def version() -> Json:
     }
 
 
-def answer(cluster: Cluster, judges: Judges, ask: Ask) -> Reply:
+def handle(cluster: Cluster, auth: AuthServices, request: ApiRequest) -> ApiResponse:
     """Route a non-resource request. Raises a plain-text 404."""
-    path = ask.target.path
+    path = request.target.path
     parts = path.strip("/").split("/")
     handler = _HANDLERS.get(parts[0])
-    found = handler(cluster, judges, ask, parts[1:]) if handler and "//" not in path else None
+    found = handler(cluster, auth, request, parts[1:]) if handler and "//" not in path else None
     if found is None:
         raise status.no_such_page()
     return found
 
 
-def _root(cluster: Cluster, _judges: Judges, ask: Ask, _rest: list[str]) -> Reply | None:
-    return messages.reply(discovery.root_paths(cluster.registry), ask.accept)
+def _root(cluster: Cluster, _auth: AuthServices, request: ApiRequest, _rest: list[str]) -> ApiResponse | None:
+    return messages.reply(discovery.root_paths(cluster.registry), request.accept)
 
 
-def _version(_cluster: Cluster, _judges: Judges, _ask: Ask, rest: list[str]) -> Reply | None:
-    return Reply(encode(version())) if not rest else None
+def _version(
+    _cluster: Cluster, _auth: AuthServices, _request: ApiRequest, rest: list[str]
+) -> ApiResponse | None:
+    return ApiResponse(encode(version())) if not rest else None
 
 
 def _health(endpoint: str) -> Handler:
-    def handler(_cluster: Cluster, _judges: Judges, ask: Ask, rest: list[str]) -> Reply | None:
-        found = health.answer(endpoint, "/".join(rest), ask.query)
+    def handler(
+        _cluster: Cluster, _auth: AuthServices, request: ApiRequest, rest: list[str]
+    ) -> ApiResponse | None:
+        found = health.render(endpoint, "/".join(rest), request.query)
         return messages.text(found) if found is not None else None
 
     return handler
 
 
-def _api(cluster: Cluster, _judges: Judges, ask: Ask, rest: list[str]) -> Reply | None:
+def _api(cluster: Cluster, _auth: AuthServices, request: ApiRequest, rest: list[str]) -> ApiResponse | None:
     if not rest:
-        return _aggregated(cluster, ask, core=True) or messages.reply(
-            discovery.api_versions(cluster.address), ask.accept
+        return _aggregated_discovery(cluster, request, core=True) or messages.reply(
+            discovery.api_versions(cluster.address), request.accept
         )
     if rest == ["v1"]:
-        return _listed(discovery.resource_list(cluster.registry, "", "v1"), ask)
+        return _optional_response(discovery.resource_list(cluster.registry, "", "v1"), request)
     raise status.no_such_resource()
 
 
-def _apis(cluster: Cluster, _judges: Judges, ask: Ask, rest: list[str]) -> Reply | None:
+def _apis(cluster: Cluster, _auth: AuthServices, request: ApiRequest, rest: list[str]) -> ApiResponse | None:
     registry = cluster.registry
     if not rest:
-        found = _aggregated(cluster, ask, core=False)
-        return found or messages.reply(discovery.group_list(registry), ask.accept)
+        found = _aggregated_discovery(cluster, request, core=False)
+        return found or messages.reply(discovery.group_list(registry), request.accept)
     if len(rest) == 1:
-        return _listed(discovery.group(registry, rest[0]), ask)
-    listed = _listed(discovery.resource_list(registry, rest[0], rest[1]), ask)
+        return _optional_response(discovery.group(registry, rest[0]), request)
+    listed = _optional_response(discovery.resource_list(registry, rest[0], rest[1]), request)
     if listed is None and any(registry.is_builtin_version(rest[0], v) for v in registry.versions(rest[0])):
         raise status.no_such_resource()
     return listed
 
 
-def _listed(found: Json | None, ask: Ask) -> Reply | None:
-    return messages.reply(found, ask.accept) if found is not None else None
+def _optional_response(found: Json | None, request: ApiRequest) -> ApiResponse | None:
+    return messages.reply(found, request.accept) if found is not None else None
 
 
-def _aggregated(cluster: Cluster, ask: Ask, *, core: bool) -> Reply | None:
+def _aggregated_discovery(cluster: Cluster, request: ApiRequest, *, core: bool) -> ApiResponse | None:
     """Return aggregated discovery if the Accept header prefers it."""
-    for clause in negotiate.clauses(ask.accept) if ask.accept else []:
+    for clause in negotiate.parse_accept(request.accept) if request.accept else []:
         if clause.media not in (negotiate.JSON, "*/*", "application/*"):
             continue
         kind, version_ = clause.parameters.get("as"), clause.parameters.get("v", "")
         if kind is None:
             return None
         if kind == "APIGroupDiscoveryList" and version_ in discovery.AGGREGATED_VERSIONS:
-            found = discovery.aggregated(cluster.registry, version_, core=core)
-            return Reply(encode(found), media=discovery.aggregated_type(version_))
+            found = discovery.aggregated_document(cluster.registry, version_, core=core)
+            return ApiResponse(encode(found), media=discovery.aggregated_type(version_))
     return None
 
 
-def _well_known(cluster: Cluster, _judges: Judges, _ask: Ask, rest: list[str]) -> Reply | None:
+def _well_known(
+    cluster: Cluster, _auth: AuthServices, _request: ApiRequest, rest: list[str]
+) -> ApiResponse | None:
     if rest != ["openid-configuration"]:
         return None
-    return Reply(
+    return ApiResponse(
         encode(
             {
                 "issuer": ISSUER,
@@ -122,22 +128,28 @@ def _well_known(cluster: Cluster, _judges: Judges, _ask: Ask, rest: list[str]) -
     )
 
 
-def _openid(_cluster: Cluster, judges: Judges, ask: Ask, rest: list[str]) -> Reply | None:
+def _openid(
+    _cluster: Cluster, auth: AuthServices, request: ApiRequest, rest: list[str]
+) -> ApiResponse | None:
     if rest != ["v1", "jwks"]:
         return None
     media = "application/jwk-set+json"
-    taken = {c.media for c in negotiate.clauses(ask.accept)} if ask.accept else {"*/*"}
+    taken = {c.media for c in negotiate.parse_accept(request.accept)} if request.accept else {"*/*"}
     if not taken & {media, "*/*", "application/*"}:
         message = f"406: Not Acceptable\n\nAvailable representations: {media}"
         raise status.ApiError(406, "NotAcceptable", message, {})
-    return Reply(encode(judges.signer.key_set()), media=media)
+    return ApiResponse(encode(auth.signer.key_set()), media=media)
 
 
-def _openapi(cluster: Cluster, _judges: Judges, ask: Ask, rest: list[str]) -> Reply | None:
-    return openapi.answer(cluster, ask, rest)
+def _openapi(
+    cluster: Cluster, _auth: AuthServices, request: ApiRequest, rest: list[str]
+) -> ApiResponse | None:
+    return openapi.handle(cluster, request, rest)
 
 
-def _metrics(cluster: Cluster, _judges: Judges, _ask: Ask, rest: list[str]) -> Reply | None:
+def _metrics(
+    cluster: Cluster, _auth: AuthServices, _request: ApiRequest, rest: list[str]
+) -> ApiResponse | None:
     if rest:
         return None
     lines = [
@@ -149,7 +161,9 @@ def _metrics(cluster: Cluster, _judges: Judges, _ask: Ask, rest: list[str]) -> R
         f"apiserver_registered_watchers {cluster.hub.count()}",
         "",
     ]
-    return Reply("\n".join(lines).encode(), media="text/plain; version=0.0.4; charset=utf-8; escaping=values")
+    return ApiResponse(
+        "\n".join(lines).encode(), media="text/plain; version=0.0.4; charset=utf-8; escaping=values"
+    )
 
 
 _HANDLERS: dict[str, Handler] = {

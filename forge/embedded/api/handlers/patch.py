@@ -9,17 +9,17 @@ from forge.embedded.api.auth import rbac
 from forge.embedded.api.encoding import gojson, gostruct, goyaml
 from forge.embedded.api.handlers import bodies, responses
 from forge.embedded.api.handlers.context import (
-    Served,
+    RequestContext,
     check_crd_active,
+    check_identity,
     check_namespace,
-    check_place,
-    shape,
+    prune_and_default,
 )
-from forge.embedded.api.handlers.messages import Reply
+from forge.embedded.api.handlers.messages import ApiResponse
 from forge.embedded.api.machinery.values import Json, Record, dig
 from forge.embedded.api.operations import documents, options, strategy, writes
 from forge.embedded.api.operations.options import WriteOptions
-from forge.embedded.api.schema.causes import in_go_plain
+from forge.embedded.api.schema.causes import go_str
 from forge.embedded.api.schema.model import Cause
 
 JSON_PATCH = "application/json-patch+json"
@@ -29,10 +29,10 @@ APPLY_PATCH = "application/apply-patch+yaml"
 _CUSTOM = (JSON_PATCH, MERGE_PATCH, APPLY_PATCH)
 
 
-def media_of(served: Served) -> str:
+def media_of(context: RequestContext) -> str:
     """Return the patch's media type. Raises 415 if the resource does not support it."""
-    media = served.ask.headers.get("Content-Type", "").split(";")[0].strip().lower()
-    if served.resource.custom is not None:
+    media = context.request.headers.get("Content-Type", "").split(";")[0].strip().lower()
+    if context.resource.custom is not None:
         if media not in _CUSTOM:
             raise status.unsupported_media_type(_CUSTOM)
     elif media not in (*_CUSTOM, STRATEGIC_PATCH):
@@ -40,40 +40,42 @@ def media_of(served: Served) -> str:
     return media
 
 
-def patch_options(served: Served, media: str) -> WriteOptions:
+def patch_options(context: RequestContext, media: str) -> WriteOptions:
     """Parse PatchOptions. Raises 422 for `force` without apply, or apply without a field manager."""
-    query = served.ask.query
-    asked = options.write_options(query, served.ask.agent, "PatchOptions", patching=True)
+    query = context.request.query
+    opts = options.write_options(query, context.request.agent, "PatchOptions", patching=True)
     causes = []
     if media == APPLY_PATCH:
-        if not asked.manager_given:
-            causes.append(status.missing("fieldManager", "is required for apply patch"))
+        if not opts.manager_given:
+            causes.append(status.field_required("fieldManager", "is required for apply patch"))
     elif "force" in query:
-        causes.append(status.denied("force", "may not be specified for non-apply patch"))
+        causes.append(status.field_forbidden("force", "may not be specified for non-apply patch"))
     if causes:
         raise status.invalid("meta.k8s.io", "PatchOptions", "", causes)
-    return asked
+    return opts
 
 
-def patch(served: Served, subresource: str = "") -> Reply:
-    ask, resource = served.ask, served.resource
-    if not served.key.name:
+def patch(context: RequestContext, subresource: str = "") -> ApiResponse:
+    request, resource = context.request, context.resource
+    if not context.key.name:
         raise status.bad_request("name must be provided")
-    form = responses.wanted(ask, resource)
-    media = media_of(served)
-    asked = patch_options(served, media)
+    form = responses.negotiate_format(request, resource)
+    media = media_of(context)
+    opts = patch_options(context, media)
     warnings: list[str] = []
     if media == APPLY_PATCH:
-        record, code = _apply(served, asked, subresource, warnings)
+        record, code = _apply(context, opts, subresource, warnings)
     else:
-        value = decode(ask.body, media)
-        change = _Change(served, media, value, asked, warnings)
+        value = decode(request.body, media)
+        change = _Patcher(context, media, value, opts, warnings)
         record, code = (
-            writes.update(served.cluster, resource, served.key, change, asked, subresource=subresource),
+            writes.update(context.cluster, resource, context.key, change, opts, subresource=subresource),
             200,
         )
-    rbac.check_escalation(served.cluster, served.judges.authorizer, ask.user, resource.storage, record.object)
-    reply = responses.one(served.cluster, ask, resource, record, form, code)
+    rbac.check_escalation(
+        context.cluster, context.auth.authorizer, request.user, resource.storage, record.object
+    )
+    reply = responses.render_record(context.cluster, request, resource, record, form, code)
     warnings += strategy.of(resource).warn(record.object)
     reply.warnings += warnings
     return reply
@@ -84,146 +86,150 @@ def decode(body: bytes, media: str) -> Any:
     text = body.decode("utf-8", "replace")
     try:
         return goyaml.parse(text) if media == APPLY_PATCH else gojson.parse(text)
-    except gojson.GoError as error:
+    except gojson.JsonSyntaxError as error:
         raise status.bad_request(f"error decoding patch: {error}") from None
     except goyaml.YamlError as error:
         raise status.bad_request(f"error decoding YAML: error converting YAML to JSON: {error}") from None
 
 
-class _Change:
+class _Patcher:
     """The callback for `writes.update` that applies a patch and validates the result."""
 
     def __init__(
-        self, served: Served, media: str, value: Any, asked: WriteOptions, warnings: list[str]
+        self, context: RequestContext, media: str, value: Any, opts: WriteOptions, warnings: list[str]
     ) -> None:
-        self._served = served
+        self._context = context
         self._media = media
         self._value = value
-        self._asked = asked
+        self._options = opts
         self._warnings = warnings
 
     def __call__(self, document: Json) -> Json:
-        served = self._served
-        patched = documents.patched(document, self._value, self._media, served.resource)
-        body = self._typed(patched)
-        check_place(body.document, served.key, served.resource)
-        shape(body, served.resource)
-        self._warnings += self._settle(body.odd, patched)
+        context = self._context
+        patched = documents.apply_patch(document, self._value, self._media, context.resource)
+        body = self._normalize(patched)
+        check_identity(body.document, context.key, context.resource)
+        prune_and_default(body, context.resource)
+        self._warnings += self._apply_field_validation(body.strict_errors, patched)
         return body.document
 
-    def _typed(self, patched: Json) -> bodies.Body:
-        wanted = bodies.expected(self._served.resource)
-        if not wanted.custom and not patched.get("kind") and not patched.get("apiVersion"):
+    def _normalize(self, patched: Json) -> bodies.DecodedBody:
+        expected = bodies.expected_kind(self._context.resource)
+        if not expected.custom and not patched.get("kind") and not patched.get("apiVersion"):
             # A built-in object keeps its type even if the patch removed kind and apiVersion.
-            patched = {"kind": wanted.kind, "apiVersion": wanted.api_version} | patched
-        causes = bodies.causes_of_kind(patched, wanted)
+            patched = {"kind": expected.kind, "apiVersion": expected.api_version} | patched
+        causes = bodies.validate_type_meta(patched, expected)
         if causes:
             name = str(dig(patched, "metadata", "name") or "")
-            raise status.invalid(wanted.group, str(patched.get("kind", "")), name, causes)
-        odd = [f"duplicate field {status.quote(p)}" for p in gojson.doubled_paths(self._value)]
-        odd += documents.odd_operations(self._value, self._media)
+            raise status.invalid(expected.group, str(patched.get("kind", "")), name, causes)
+        strict_errors = [f"duplicate field {status.quote(p)}" for p in gojson.duplicate_paths(self._value)]
+        strict_errors += documents.unknown_patch_fields(self._value, self._media)
         try:
-            return bodies.typed(patched, wanted, odd)
+            return bodies.normalize(patched, expected, strict_errors)
         except status.ApiError as error:
-            said = error.message.partition(f"cannot be handled as a {wanted.kind}: ")[2]
-            raise self._unusable(patched, said) from None
+            message = error.message.partition(f"cannot be handled as a {expected.kind}: ")[2]
+            raise self._invalid_patch(patched, message) from None
 
-    def _settle(self, odd: list[str], patched: Json) -> list[str]:
-        if self._asked.validation == "Strict" and odd:
-            raise self._unusable(patched, f"strict decoding error: {', '.join(odd)}")
-        return odd if self._asked.validation == "Warn" else []
+    def _apply_field_validation(self, strict_errors: list[str], patched: Json) -> list[str]:
+        if self._options.validation == "Strict" and strict_errors:
+            raise self._invalid_patch(patched, f"strict decoding error: {', '.join(strict_errors)}")
+        return strict_errors if self._options.validation == "Warn" else []
 
-    def _unusable(self, patched: Json, said: str) -> status.ApiError:
+    def _invalid_patch(self, patched: Json, reason: str) -> status.ApiError:
         """Build the 422 that quotes the whole patched object."""
-        text = documents.go_json(patched, custom=self._served.resource.custom is not None)
-        message = f"Invalid value: {status.quote(text)}: {said}"
+        text = documents.go_json(patched, custom=self._context.resource.custom is not None)
+        message = f"Invalid value: {status.quote(text)}: {reason}"
         return status.invalid("", "", "", [Cause("patch", "FieldValueInvalid", message)])
 
 
-def _apply(served: Served, asked: WriteOptions, subresource: str, _warnings: list[str]) -> tuple[Record, int]:
+def _apply(
+    context: RequestContext, opts: WriteOptions, subresource: str, _warnings: list[str]
+) -> tuple[Record, int]:
     """Run a server-side apply. Returns the record and the HTTP status, 201 if it was created."""
-    value = decode(served.ask.body, APPLY_PATCH)
-    resource, key, cluster = served.resource, served.key, served.cluster
-    applied = _applied(value, served)
+    value = decode(context.request.body, APPLY_PATCH)
+    resource, key, cluster = context.resource, context.key, context.cluster
+    applied = _applied_configuration(value, context)
     stored = cluster.store.get(key)
     if stored is None:
         if subresource:
             raise status.not_found(resource.group, resource.plural, key.name)
-        check_crd_active(served)
-        _refuse_uid(applied, served)
-        document = documents.applied(cluster, resource, None, applied, asked, subresource)
-        body = bodies.typed(document, bodies.expected(resource), [])
-        nulls = _nulls(body.document, served)
+        check_crd_active(context)
+        _refuse_uid(applied, context)
+        document = documents.server_side_apply(cluster, resource, None, applied, opts, subresource)
+        body = bodies.normalize(document, bodies.expected_kind(resource), [])
+        nulls = _nulls(body.document, context)
         check_namespace(body.document, key.namespace, resource)
-        shape(body, resource)
+        prune_and_default(body, resource)
         body.document["metadata"].pop("resourceVersion", None)
-        _refuse(nulls, served)
-        record = writes.create(cluster, resource, key.namespace, body.document, asked, tracked=True)
+        _refuse(nulls, context)
+        record = writes.create(cluster, resource, key.namespace, body.document, opts, tracked=True)
         return record, 201
 
     def change(document: Json) -> Json:
         given = dig(applied, "metadata", "resourceVersion")
-        merged = documents.applied(cluster, resource, document, applied, asked, subresource)
+        merged = documents.server_side_apply(cluster, resource, document, applied, opts, subresource)
         if given:
             merged["metadata"]["resourceVersion"] = given
-        body = bodies.typed(merged, bodies.expected(resource), [])
-        nulls = _nulls(body.document, served)
-        shape(body, resource)
-        _refuse(nulls, served)
+        body = bodies.normalize(merged, bodies.expected_kind(resource), [])
+        nulls = _nulls(body.document, context)
+        prune_and_default(body, resource)
+        _refuse(nulls, context)
         return body.document
 
-    return writes.update(cluster, resource, key, change, asked, subresource=subresource, tracked=True), 200
+    return writes.update(cluster, resource, key, change, opts, subresource=subresource, tracked=True), 200
 
 
-def _refuse_uid(applied: Json, served: Served) -> None:
+def _refuse_uid(applied: Json, context: RequestContext) -> None:
     """Reject an apply that specifies a UID for an object that does not exist."""
     uid = dig(applied, "metadata", "uid")
     if uid:
-        cause = status.wrong("metadata.uid", uid, "field is immutable")
-        raise status.invalid(served.resource.group, served.resource.kind, served.key.name, [cause, cause])
+        cause = status.field_invalid("metadata.uid", uid, "field is immutable")
+        raise status.invalid(context.resource.group, context.resource.kind, context.key.name, [cause, cause])
 
 
-def _nulls(document: Json, served: Served) -> list[Cause]:
+def _nulls(document: Json, context: RequestContext) -> list[Cause]:
     """Find nulls in non-nullable fields. Other writes drop them, but an apply is rejected."""
-    custom = served.resource.custom
+    custom = context.resource.custom
     if custom is None:
         return []
-    found = documents.faults(document, custom.schema, None)
+    found = documents.validate_object(document, custom.schema, None)
     return [c for c in found if c.message.startswith('Invalid value: "null"')]
 
 
-def _refuse(causes: list[Cause], served: Served) -> None:
+def _refuse(causes: list[Cause], context: RequestContext) -> None:
     if causes:
-        raise status.invalid(served.resource.group, served.resource.kind, served.key.name, causes)
+        raise status.invalid(context.resource.group, context.resource.kind, context.key.name, causes)
 
 
-def _applied(value: Any, served: Served) -> Json:
+def _applied_configuration(value: Any, context: RequestContext) -> Json:
     """Check that the applied configuration matches the URL's kind, name and namespace. Raises 400."""
     if value is not None and not isinstance(value, dict):
         kind = gostruct.json_type(value)
-        said = f"json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"
-        raise status.bad_request(f"error decoding YAML: error unmarshaling JSON: while decoding JSON: {said}")
-    resource, key = served.resource, served.key
-    wanted = bodies.expected(resource)
+        message = f"json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"
+        raise status.bad_request(
+            f"error decoding YAML: error unmarshaling JSON: while decoding JSON: {message}"
+        )
+    resource, key = context.resource, context.key
+    expected = bodies.expected_kind(resource)
     document: Json = dict(value or {})
     version, kind = str(document.get("apiVersion") or ""), str(document.get("kind") or "")
-    if version != wanted.api_version or kind != wanted.kind:
-        shown = version if "/" in version else f"/{version}"
-        raise status.bad_request(f"invalid object type: {shown}, Kind={kind}")
+    if version != expected.api_version or kind != expected.kind:
+        rendered = version if "/" in version else f"/{version}"
+        raise status.bad_request(f"invalid object type: {rendered}, Kind={kind}")
     meta = document.get("metadata") or {}
     if not isinstance(meta, dict):
-        shown = version if "/" in version else f"/{version}"
-        said = f".metadata: expected map, got &{{{in_go_plain(meta)}}}"
-        raise status.internal(f"failed to create typed patch object (/; {shown}, Kind={kind}): {said}")
+        rendered = version if "/" in version else f"/{version}"
+        message = f".metadata: expected map, got &{{{go_str(meta)}}}"
+        raise status.internal(f"failed to create typed patch object (/; {rendered}, Kind={kind}): {message}")
     given = dict(meta)
     if given.get("managedFields") is not None:
         raise status.bad_request("metadata.managedFields must be nil")
     given.setdefault("name", key.name)
     if given["name"] != key.name:
-        said = f"the name of the object ({given['name']}) does not match the name on the URL ({key.name})"
-        raise status.bad_request(said)
+        message = f"the name of the object ({given['name']}) does not match the name on the URL ({key.name})"
+        raise status.bad_request(message)
     if given.get("namespace") not in (None, "", key.namespace) and resource.namespaced:
-        said = "the namespace of the provided object does not match the namespace sent on the request"
-        raise status.bad_request(said)
+        message = "the namespace of the provided object does not match the namespace sent on the request"
+        raise status.bad_request(message)
     document["metadata"] = given
     return document

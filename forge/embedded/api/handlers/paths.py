@@ -17,7 +17,7 @@ _VERBS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class RequestInfo:
     """A parsed request path, like kube-apiserver's RequestInfo.
 
     verb: the RBAC verb.
@@ -40,10 +40,10 @@ class Target:
 
 
 @lru_cache(maxsize=4096)
-def parse(method: str, raw_path: str) -> Target:
+def parse(method: str, raw_path: str) -> RequestInfo:
     """Parse *raw_path*, which is percent-encoded and has no query string."""
     path = unquote(raw_path)
-    plain = Target(method.lower(), path)
+    plain = RequestInfo(method.lower(), path)
     segments = path.strip("/").split("/")
     if "//" in path or len(segments) < 3:
         return plain
@@ -56,18 +56,18 @@ def parse(method: str, raw_path: str) -> Target:
     return _resource(method, path, group, version, rest)
 
 
-def _resource(method: str, path: str, group: str, version: str, rest: list[str]) -> Target:
+def _resource(method: str, path: str, group: str, version: str, rest: list[str]) -> RequestInfo:
     watching = rest[0] == "watch" and len(rest) > 1
     if watching:
         rest = rest[1:]
-    namespace, rest = _namespaced(rest)
+    namespace, rest = _split_namespace(rest)
     resource, name, subresource, *more = [*rest, "", ""][: max(3, len(rest))]
     verb = _VERBS.get(method, "")
     if not name:
         verb = {"get": "list", "delete": "deletecollection"}.get(verb, verb)
     if watching:
         verb = "watch"
-    return Target(
+    return RequestInfo(
         verb=verb,
         path=path,
         is_resource=True,
@@ -82,7 +82,7 @@ def _resource(method: str, path: str, group: str, version: str, rest: list[str])
     )
 
 
-def _namespaced(rest: list[str]) -> tuple[str, list[str]]:
+def _split_namespace(rest: list[str]) -> tuple[str, list[str]]:
     """Split off a `namespaces/NAME/` prefix, unless the path addresses the Namespace itself."""
     if rest[0] != "namespaces" or len(rest) < 3 or rest[2] in ("status", "finalize"):
         namespace = rest[1] if rest[0] == "namespaces" and len(rest) > 1 else ""

@@ -10,10 +10,10 @@ import msgspec
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.encoding import negotiate
-from forge.embedded.api.encoding.negotiate import JSON, Answer
-from forge.embedded.api.handlers.messages import Ask, Reply, written
+from forge.embedded.api.encoding.negotiate import JSON, ResponseFormat
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, serialize
 from forge.embedded.api.machinery.values import Json, Record, encode
-from forge.embedded.api.operations.reads import Page
+from forge.embedded.api.operations.reads import ListPage
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.tables import table
 from forge.embedded.api.tables.printers import Column
@@ -21,12 +21,12 @@ from forge.embedded.api.tables.printers import Column
 BUILTIN_OFFERED = "application/json, application/yaml, application/vnd.kubernetes.protobuf"
 
 
-def wanted(ask: Ask, resource: Resource) -> Answer:
+def negotiate_format(request: ApiRequest, resource: Resource) -> ResponseFormat:
     """Negotiate the response format. Raises 406, whose message differs for built-in and custom kinds."""
     try:
-        return negotiate.answer(ask.accept)
+        return negotiate.response_format(request.accept)
     except status.ApiError:
-        if resource.custom is not None or _mentions_offered(ask.accept):
+        if resource.custom is not None or _mentions_offered(request.accept):
             raise
         message = f"406: Not Acceptable\n\nAvailable representations: {BUILTIN_OFFERED}"
         raise status.ApiError(406, "NotAcceptable", message, {}) from None
@@ -34,38 +34,53 @@ def wanted(ask: Ask, resource: Resource) -> Answer:
 
 def _mentions_offered(accept: str) -> bool:
     """Return whether a supported media type is listed, ignoring its parameters."""
-    return any(c.media in (*negotiate.OFFERED, "*/*", "application/*") for c in negotiate.clauses(accept))
+    return any(
+        c.media in (*negotiate.OFFERED, "*/*", "application/*") for c in negotiate.parse_accept(accept)
+    )
 
 
-def one(
-    cluster: Cluster, ask: Ask, resource: Resource, record: Record, form: Answer, code: int = 200
-) -> Reply:
+def render_record(
+    cluster: Cluster,
+    request: ApiRequest,
+    resource: Resource,
+    record: Record,
+    form: ResponseFormat,
+    code: int = 200,
+) -> ApiResponse:
     """Render one stored object."""
     if not form.kind and form.media == JSON:
-        return Reply(record.body, code)
-    return document(cluster, ask, record.object, table.columns_of(resource), form, code)
+        return ApiResponse(record.body, code)
+    return render_document(cluster, request, record.object, table.columns_of(resource), form, code)
 
 
-def document(cluster: Cluster, ask: Ask, found: Json, shown: Any, form: Answer, code: int = 200) -> Reply:
+def render_document(
+    cluster: Cluster, request: ApiRequest, found: Json, columns: Any, form: ResponseFormat, code: int = 200
+) -> ApiResponse:
     """Render one document, using the given columns if a Table was requested."""
     if form.kind == "Table":
-        include = ask.query.get("includeObject", "")
+        include = request.query.get("includeObject", "")
         table.check_include(include)
         meta = {"resourceVersion": found["metadata"].get("resourceVersion", "")}
-        made = table.table(shown, [found], cluster.clock(), version=form.version, include=include, meta=meta)
-        return Reply(written(made, form.media), code, form.media)
+        result = table.table(
+            columns, [found], cluster.clock(), version=form.version, include=include, meta=meta
+        )
+        return ApiResponse(serialize(result, form.media), code, form.media)
     if form.kind == "PartialObjectMetadata":
-        return Reply(written(table.partial(found, form.version), form.media), code, form.media)
+        return ApiResponse(serialize(table.partial(found, form.version), form.media), code, form.media)
     if form.kind == "PartialObjectMetadataList":
         raise status.internal("content is not a list")
-    return Reply(written(found, form.media), code, form.media)
+    return ApiResponse(serialize(found, form.media), code, form.media)
 
 
-def page(cluster: Cluster, ask: Ask, resource: Resource, found: Page, form: Answer) -> Reply:
+def render_page(
+    cluster: Cluster, request: ApiRequest, resource: Resource, found: ListPage, form: ResponseFormat
+) -> ApiResponse:
     """Render one page of a list."""
     meta = _meta(resource, found)
     if form.kind == "Table":
-        return Reply(_table_page(cluster, ask, resource, found, form, _plain_meta(meta)), media=form.media)
+        return ApiResponse(
+            _table_page(cluster, request, resource, found, form, _plain_meta(meta)), media=form.media
+        )
     if form.kind == "PartialObjectMetadata":
         go_type = (
             "*unstructured.UnstructuredList"
@@ -77,25 +92,25 @@ def page(cluster: Cluster, ask: Ask, resource: Resource, found: Page, form: Answ
     if form.kind == "PartialObjectMetadataList":
         items = [table.partial(r.object, form.version) for r in found.records]
         head = {"kind": "PartialObjectMetadataList", "apiVersion": f"meta.k8s.io/{form.version}"}
-        return Reply(
-            written(head | {"metadata": _plain_meta(meta), "items": items}, form.media), media=form.media
+        return ApiResponse(
+            serialize(head | {"metadata": _plain_meta(meta), "items": items}, form.media), media=form.media
         )
-    body = _whole(resource, found, meta)
+    body = _encode_list(resource, found, meta)
     if form.media != JSON:
-        return Reply(written(msgspec.json.decode(body), form.media), media=form.media)
-    return Reply(body)
+        return ApiResponse(serialize(msgspec.json.decode(body), form.media), media=form.media)
+    return ApiResponse(body)
 
 
 def _go_package(resource: Resource) -> str:
     return resource.group.split(".")[0] or "core"
 
 
-def _meta(resource: Resource, found: Page) -> Json:
+def _meta(resource: Resource, found: ListPage) -> Json:
     """Build ListMeta. Custom resource lists always include `continue`."""
     meta: Json = {"resourceVersion": str(found.version)}
-    if found.proceed or resource.custom is not None:
-        meta["continue"] = found.proceed
-    if found.remaining is not None and found.proceed:
+    if found.continue_token or resource.custom is not None:
+        meta["continue"] = found.continue_token
+    if found.remaining is not None and found.continue_token:
         meta["remainingItemCount"] = found.remaining
     return meta
 
@@ -105,14 +120,19 @@ def _plain_meta(meta: Json) -> Json:
 
 
 def _table_page(
-    cluster: Cluster, ask: Ask, resource: Resource, found: Page, form: Answer, meta: Json
+    cluster: Cluster,
+    request: ApiRequest,
+    resource: Resource,
+    found: ListPage,
+    form: ResponseFormat,
+    meta: Json,
 ) -> bytes:
-    include = ask.query.get("includeObject", "")
+    include = request.query.get("includeObject", "")
     table.check_include(include)
-    shown: tuple[Column, ...] = tuple(table.columns_of(resource))
+    columns: tuple[Column, ...] = tuple(table.columns_of(resource))
     objects = [r.object for r in found.records]
-    made = table.table(shown, objects, cluster.clock(), version=form.version, include=include, meta=meta)
-    return written(made, form.media)
+    result = table.table(columns, objects, cluster.clock(), version=form.version, include=include, meta=meta)
+    return serialize(result, form.media)
 
 
 @lru_cache(maxsize=256)
@@ -120,7 +140,7 @@ def _item_prefix(kind: str, api_version: str) -> bytes:
     return encode({"kind": kind, "apiVersion": api_version})[:-1] + b","
 
 
-def _whole(resource: Resource, found: Page, meta: Json) -> bytes:
+def _encode_list(resource: Resource, found: ListPage, meta: Json) -> bytes:
     """Build a list by joining the stored JSON, without decoding it."""
     head = encode({"kind": resource.lists, "apiVersion": resource.api_version, "metadata": meta})
     return head[:-1] + b',"items":[' + b",".join(_items(resource, found.records)) + b"]}"

@@ -8,15 +8,15 @@ from forge.embedded.api import status
 from forge.embedded.api.encoding import gostruct, negotiate
 from forge.embedded.api.handlers import bodies, patch, responses
 from forge.embedded.api.handlers.context import (
-    Served,
+    RequestContext,
     check_uid,
 )
-from forge.embedded.api.handlers.messages import Reply
+from forge.embedded.api.handlers.messages import ApiResponse
 from forge.embedded.api.machinery.values import Json, Record
 from forge.embedded.api.operations import documents, options, reads, scale_conversion, writes
 from forge.embedded.api.operations.options import WriteOptions
 
-_SCALE = bodies.Expected("autoscaling", "v1", "Scale")
+_SCALE = bodies.ExpectedKind("autoscaling", "v1", "Scale")
 _SCALE_APPLY = (
     "failed to create manager for existing fields: failed to convert live object "
     "(/; autoscaling/v1, Kind=Scale) to proper version: "
@@ -24,62 +24,62 @@ _SCALE_APPLY = (
 )
 
 
-def serve(served: Served, verb: str) -> Reply:
+def serve(context: RequestContext, verb: str) -> ApiResponse:
     """Handle GET, PUT or PATCH of a Scale."""
-    form = responses.wanted(served.ask, served.resource)
+    form = responses.negotiate_format(context.request, context.resource)
     if verb == "patch":
-        record = _patch(served)
+        record = _patch(context)
     elif verb == "update":
-        record = _put(served)
+        record = _put(context)
     else:
-        record = reads.get(served.cluster, served.resource, served.key)
-    found = scale_conversion.scale_of(record.object, served.resource)
-    return responses.document(served.cluster, served.ask, found, scale_conversion.COLUMNS, form)
+        record = reads.get(context.cluster, context.resource, context.key)
+    found = scale_conversion.scale_of(record.object, context.resource)
+    return responses.render_document(context.cluster, context.request, found, scale_conversion.COLUMNS, form)
 
 
-def _put(served: Served) -> Record:
-    ask = served.ask
-    asked = options.write_options(ask.query, ask.agent, "UpdateOptions")
-    wanted = bodies.Expected("autoscaling", "v1", "Scale")
-    media = negotiate.body_media(ask.headers.get("Content-Type", ""))
+def _put(context: RequestContext) -> Record:
+    request = context.request
+    opts = options.write_options(request.query, request.agent, "UpdateOptions")
+    expected = bodies.ExpectedKind("autoscaling", "v1", "Scale")
+    media = negotiate.body_media(request.headers.get("Content-Type", ""))
     try:
-        body = bodies.read(ask.body, media, wanted)
+        body = bodies.read(request.body, media, expected)
     except status.ApiError as error:
-        if served.resource.custom is None or "no kind" not in error.message:
+        if context.resource.custom is None or "no kind" not in error.message:
             raise
         scheme = "pkg/apiserver/customresource_handler.go:725"
-        said = f'no kind is registered for the type v1.Scale in scheme "{scheme}"'
-        raise status.bad_request(said) from None
-    scale_conversion.check(body.document, served.key.name, served.resource)
-    check_uid(served, body.document)
+        message = f'no kind is registered for the type v1.Scale in scheme "{scheme}"'
+        raise status.bad_request(message) from None
+    scale_conversion.check(body.document, context.key.name, context.resource)
+    check_uid(context, body.document)
     return writes.update(
-        served.cluster,
-        served.resource,
-        served.key,
-        lambda document: scale_conversion.apply_to(document, body.document, served.resource),
-        asked,
+        context.cluster,
+        context.resource,
+        context.key,
+        lambda document: scale_conversion.apply_to(document, body.document, context.resource),
+        opts,
         subresource="scale",
     )
 
 
-def _patch(served: Served) -> Record:
+def _patch(context: RequestContext) -> Record:
     """Patch the Scale and write the result to the parent object."""
-    media = patch.media_of(served)
-    asked = patch.patch_options(served, media)
-    value = patch.decode(served.ask.body, media)
-    record = reads.get(served.cluster, served.resource, served.key)
+    media = patch.media_of(context)
+    opts = patch.patch_options(context, media)
+    value = patch.decode(context.request.body, media)
+    record = reads.get(context.cluster, context.resource, context.key)
     if media == patch.APPLY_PATCH:
-        if served.resource.custom is not None:
+        if context.resource.custom is not None:
             raise status.internal(_SCALE_APPLY)
-        return _apply(served, value, asked, record)
-    before = scale_conversion.scale_of(record.object, served.resource)
-    after = bodies.typed(_body(documents.patched(before, value, media, None)), _SCALE, []).document
-    scale_conversion.check(after, served.key.name, served.resource)
+        return _apply(context, value, opts, record)
+    before = scale_conversion.scale_of(record.object, context.resource)
+    after = bodies.normalize(_body(documents.apply_patch(before, value, media, None)), _SCALE, []).document
+    scale_conversion.check(after, context.key.name, context.resource)
 
     def change(document: Json) -> Json:
-        return scale_conversion.apply_to(document, after, served.resource)
+        return scale_conversion.apply_to(document, after, context.resource)
 
-    return writes.update(served.cluster, served.resource, served.key, change, asked, subresource="scale")
+    return writes.update(context.cluster, context.resource, context.key, change, opts, subresource="scale")
 
 
 def _body(value: Any) -> Json:
@@ -89,22 +89,22 @@ def _body(value: Any) -> Json:
     return {"kind": _SCALE.kind, "apiVersion": _SCALE.api_version} | value
 
 
-def _apply(served: Served, value: Any, asked: WriteOptions, _record: Record) -> Record:
+def _apply(context: RequestContext, value: Any, opts: WriteOptions, _record: Record) -> Record:
     """Apply a Scale, taking ownership of the parent's `spec.replicas`."""
-    resource = served.resource
-    body = bodies.typed(_body(value), _SCALE, [])
-    scale_conversion.check(body.document, served.key.name, resource)
+    resource = context.resource
+    body = bodies.normalize(_body(value), _SCALE, [])
+    scale_conversion.check(body.document, context.key.name, resource)
     replicas = body.document["spec"].get("replicas", 0)
     applied: Json = {
         "apiVersion": resource.api_version,
         "kind": resource.kind,
-        "metadata": {"name": served.key.name, "namespace": served.key.namespace},
+        "metadata": {"name": context.key.name, "namespace": context.key.namespace},
         "spec": {"replicas": replicas},
     }
 
     def change(document: Json) -> Json:
-        return documents.applied(served.cluster, resource, document, applied, asked, "scale")
+        return documents.server_side_apply(context.cluster, resource, document, applied, opts, "scale")
 
     return writes.update(
-        served.cluster, resource, served.key, change, asked, subresource="scale", tracked=True
+        context.cluster, resource, context.key, change, opts, subresource="scale", tracked=True
     )

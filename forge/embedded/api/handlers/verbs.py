@@ -7,118 +7,118 @@ from forge.embedded.api.auth import rbac
 from forge.embedded.api.encoding import gostruct, negotiate
 from forge.embedded.api.handlers import bodies, create, messages, patch, responses, scale, watch
 from forge.embedded.api.handlers.context import (
-    Served,
-    check_place,
+    RequestContext,
+    check_identity,
     check_uid,
-    shape,
+    prune_and_default,
 )
-from forge.embedded.api.handlers.messages import Reply, Stream
+from forge.embedded.api.handlers.messages import ApiResponse, StreamingResponse
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.openapi import data
 from forge.embedded.api.operations import deletes, options, reads, strategy, writes
 
 
-def serve(served: Served, verb: str) -> Reply | Stream:
+def serve(context: RequestContext, verb: str) -> ApiResponse | StreamingResponse:
     """Call the handler for *verb*. Raises ApiError."""
-    target = served.ask.target
-    if target.subresource and served.resource.verbs != ("create",):
-        return _subresource(served, verb)
+    target = context.request.target
+    if target.subresource and context.resource.verbs != ("create",):
+        return _subresource(context, verb)
     if verb in ("list", "watch"):
-        return _list(served, watching=verb == "watch")
+        return _list(context, watching=verb == "watch")
     if verb == "get":
-        return _get(served)
+        return _get(context)
     if verb == "create":
-        return create.create(served)
+        return create.create(context)
     if verb == "update":
-        return _update(served)
+        return _update(context)
     if verb == "patch":
-        return patch.patch(served)
+        return patch.patch(context)
     if verb == "delete":
-        return _delete(served)
-    return _delete_collection(served)
+        return _delete(context)
+    return _delete_collection(context)
 
 
-def _subresource(served: Served, verb: str) -> Reply | Stream:
-    name = served.ask.target.subresource
+def _subresource(context: RequestContext, verb: str) -> ApiResponse | StreamingResponse:
+    name = context.request.target.subresource
     if name == "scale":
-        return scale.serve(served, verb)
+        return scale.serve(context, verb)
     if name == "token":
-        return create.token(served)
+        return create.token(context)
     if name == "log":
-        return _log(served)
+        return _log(context)
     if verb == "get":
-        return _get(served)
+        return _get(context)
     if verb == "patch":
-        return patch.patch(served, name)
-    return _update(served, name)
+        return patch.patch(context, name)
+    return _update(context, name)
 
 
-def _log(served: Served) -> Reply | Stream:
-    record = reads.get(served.cluster, served.resource, served.key)
-    if served.logs is None:
-        raise status.bad_request("logs are served by a node, and this cluster has none")
-    return served.logs(served.ask, served.resource, record, served.cluster.clock().timestamp())
+def _log(context: RequestContext) -> ApiResponse | StreamingResponse:
+    record = reads.get(context.cluster, context.resource, context.key)
+    if context.logs is None:
+        raise status.bad_request("pod logs are unavailable: the cluster was started with --api-only")
+    return context.logs(context.request, context.resource, record, context.cluster.clock().timestamp())
 
 
-def _list(served: Served, *, watching: bool) -> Reply | Stream:
-    ask, resource = served.ask, served.resource
-    form = responses.wanted(ask, resource)
-    asked = options.list_options(ask.query)
+def _list(context: RequestContext, *, watching: bool) -> ApiResponse | StreamingResponse:
+    request, resource = context.request, context.resource
+    form = responses.negotiate_format(request, resource)
+    opts = options.list_options(request.query)
     if watching:
-        return watch.open_watch(served, form, asked)
-    namespace = ask.target.namespace if resource.namespaced else ""
-    page = reads.list_page(served.cluster, resource, namespace, asked)
-    return responses.page(served.cluster, ask, resource, page, form)
+        return watch.open_watch(context, form, opts)
+    namespace = request.target.namespace if resource.namespaced else ""
+    page = reads.list_page(context.cluster, resource, namespace, opts)
+    return responses.render_page(context.cluster, request, resource, page, form)
 
 
-def _get(served: Served) -> Reply:
-    form = responses.wanted(served.ask, served.resource)
-    options.version(served.ask.query.get("resourceVersion"))
-    record = reads.get(served.cluster, served.resource, served.key)
-    return responses.one(served.cluster, served.ask, served.resource, record, form)
+def _get(context: RequestContext) -> ApiResponse:
+    form = responses.negotiate_format(context.request, context.resource)
+    options.parse_version(context.request.query.get("resourceVersion"))
+    record = reads.get(context.cluster, context.resource, context.key)
+    return responses.render_record(context.cluster, context.request, context.resource, record, form)
 
 
-def _update(served: Served, subresource: str = "") -> Reply:
-    ask, resource = served.ask, served.resource
-    form = responses.wanted(ask, resource)
-    if not served.key.name:
+def _update(context: RequestContext, subresource: str = "") -> ApiResponse:
+    request, resource = context.request, context.resource
+    form = responses.negotiate_format(request, resource)
+    if not context.key.name:
         raise status.bad_request("name must be provided")
-    asked = options.write_options(ask.query, ask.agent, "UpdateOptions")
-    wanted = bodies.expected(resource)
-    body = bodies.read(ask.body, negotiate.body_media(ask.headers.get("Content-Type", "")), wanted)
-    check_place(body.document, served.key, resource)
-    shape(body, resource)
-    warnings = bodies.settle_odd(body.odd, asked.validation, wanted)
+    opts = options.write_options(request.query, request.agent, "UpdateOptions")
+    expected = bodies.expected_kind(resource)
+    body = bodies.read(request.body, negotiate.body_media(request.headers.get("Content-Type", "")), expected)
+    check_identity(body.document, context.key, resource)
+    prune_and_default(body, resource)
+    warnings = bodies.apply_field_validation(body.strict_errors, opts.validation, expected)
     warnings += strategy.of(resource).warn(body.document)
-    check_uid(served, body.document)
+    check_uid(context, body.document)
     rules = strategy.of(resource)
-    if rules.create_on_update and served.cluster.store.get(served.key) is None:
-        record = writes.create(served.cluster, resource, served.key.namespace, body.document, asked)
-        return responses.one(served.cluster, ask, resource, record, form, 201)
+    if rules.create_on_update and context.cluster.store.get(context.key) is None:
+        record = writes.create(context.cluster, resource, context.key.namespace, body.document, opts)
+        return responses.render_record(context.cluster, request, resource, record, form, 201)
     record = writes.update(
-        served.cluster, resource, served.key, lambda _: body.document, asked, subresource=subresource
+        context.cluster, resource, context.key, lambda _: body.document, opts, subresource=subresource
     )
-    if not asked.dry_run:
+    if not opts.dry_run:
         rbac.check_escalation(
-            served.cluster, served.judges.authorizer, ask.user, resource.storage, record.object
+            context.cluster, context.auth.authorizer, request.user, resource.storage, record.object
         )
-    reply = responses.one(served.cluster, ask, resource, record, form)
+    reply = responses.render_record(context.cluster, request, resource, record, form)
     reply.warnings += warnings
     return reply
 
 
-def delete_body(served: Served) -> Json | None:
+def delete_body(context: RequestContext) -> Json | None:
     """Decode DeleteOptions from the body, if there is one. Raises 415 or 500."""
-    ask = served.ask
-    if not ask.body:
+    request = context.request
+    if not request.body:
         return None
-    media = negotiate.body_media(ask.headers.get("Content-Type", ""))
-    wanted = bodies.Expected("meta.k8s.io", "v1", "DeleteOptions")
+    media = negotiate.body_media(request.headers.get("Content-Type", ""))
+    expected = bodies.ExpectedKind("meta.k8s.io", "v1", "DeleteOptions")
     try:
-        value, _ = bodies.raw_value(ask.body, media, wanted)
+        value, _ = bodies.raw_value(request.body, media, expected)
     except status.ApiError as error:
-        said = error.message.partition("): ")[2].rpartition(" (")[0]
-        raise status.internal(said or error.message) from None
+        message = error.message.partition("): ")[2].rpartition(" (")[0]
+        raise status.internal(message or error.message) from None
     try:
         document, _ = gostruct.read(f"{data.META}.DeleteOptions", value)
     except gostruct.GoTypeError as error:
@@ -131,15 +131,15 @@ def delete_body(served: Served) -> Json | None:
     return document
 
 
-def _delete(served: Served) -> Reply:
-    ask, resource = served.ask, served.resource
-    form = responses.wanted(ask, resource)
-    asked = deletes.delete_options(delete_body(served), ask.query)
-    done = deletes.delete(served.cluster, resource, served.key, asked)
-    if not done.gone or strategy.of(resource).object_answer:
-        return responses.one(served.cluster, ask, resource, done.record, form)
+def _delete(context: RequestContext) -> ApiResponse:
+    request, resource = context.request, context.resource
+    form = responses.negotiate_format(request, resource)
+    opts = deletes.delete_options(delete_body(context), request.query)
+    done = deletes.delete(context.cluster, resource, context.key, opts)
+    if not done.gone or strategy.of(resource).return_deleted_object:
+        return responses.render_record(context.cluster, request, resource, done.record, form)
     uid = done.record.object["metadata"].get("uid", "")
-    details = {"name": served.key.name, "group": resource.group, "kind": resource.plural, "uid": uid}
+    details = {"name": context.key.name, "group": resource.group, "kind": resource.plural, "uid": uid}
     body = {
         "kind": "Status",
         "apiVersion": "v1",
@@ -147,14 +147,14 @@ def _delete(served: Served) -> Reply:
         "status": "Success",
         "details": {k: v for k, v in details.items() if v},
     }
-    return Reply(messages.written(body, form.media), media=form.media)
+    return ApiResponse(messages.serialize(body, form.media), media=form.media)
 
 
-def _delete_collection(served: Served) -> Reply:
-    ask, resource = served.ask, served.resource
-    form = responses.wanted(ask, resource)
-    chosen = options.list_options(ask.query)
-    asked = deletes.delete_options(delete_body(served), ask.query)
-    namespace = ask.target.namespace if resource.namespaced else ""
-    page = deletes.delete_collection(served.cluster, resource, namespace, asked, chosen)
-    return responses.page(served.cluster, ask, resource, page, form)
+def _delete_collection(context: RequestContext) -> ApiResponse:
+    request, resource = context.request, context.resource
+    form = responses.negotiate_format(request, resource)
+    chosen = options.list_options(request.query)
+    opts = deletes.delete_options(delete_body(context), request.query)
+    namespace = request.target.namespace if resource.namespaced else ""
+    page = deletes.delete_collection(context.cluster, resource, namespace, opts, chosen)
+    return responses.render_page(context.cluster, request, resource, page, form)

@@ -11,14 +11,14 @@ import base64
 from collections.abc import Hashable
 
 from forge.embedded.api import status
-from forge.embedded.api.encoding.negotiate import Answer
-from forge.embedded.api.handlers.context import Served
-from forge.embedded.api.handlers.messages import Stream
+from forge.embedded.api.encoding.negotiate import ResponseFormat
+from forge.embedded.api.handlers.context import RequestContext
+from forge.embedded.api.handlers.messages import StreamingResponse
 from forge.embedded.api.machinery.values import ADDED, Json, Record, encode
 from forge.embedded.api.operations import options, reads, views
 from forge.embedded.api.operations.options import ListOptions
 from forge.embedded.api.resources import Resource
-from forge.embedded.api.storage.watch import Shape, Watcher
+from forge.embedded.api.storage.watch import EventEncoder, Watcher
 from forge.embedded.api.tables import table
 
 # Without a timeout, kube-apiserver ends a watch after 30 to 60 minutes.
@@ -27,10 +27,10 @@ BLUEPRINT = "kubernetes.io/initial-events-list-blueprint"
 INITIAL_END = "k8s.io/initial-events-end"
 
 
-class ViewShape:
+class ConvertingEncoder:
     """An event encoder that first converts each object to the version of *resource*."""
 
-    def __init__(self, resource: Resource, inner: Shape) -> None:
+    def __init__(self, resource: Resource, inner: EventEncoder) -> None:
         self._resource = resource
         self._inner = inner
 
@@ -42,72 +42,77 @@ class ViewShape:
         return self._inner.frame(type_, views.view(record, self._resource))
 
 
-def open_watch(served: Served, form: Answer, asked: ListOptions) -> Stream:
+def open_watch(context: RequestContext, form: ResponseFormat, opts: ListOptions) -> StreamingResponse:
     """Queue a watcher's initial events and register it with the hub. Raises 400 for a bad selector."""
-    cluster, resource, ask = served.cluster, served.resource, served.ask
-    if asked.send_initial:
+    cluster, resource, request = context.cluster, context.resource, context.request
+    if opts.send_initial:
         # Like Kubernetes 1.32, ignore Table and metadata transforms for a WatchList.
-        form = Answer(form.media)
-    namespace = ask.target.namespace if resource.namespaced else ""
-    matches = reads.matcher(resource, named(asked, ask.target.name))
-    shape = _shape(served, form)
-    watcher = Watcher(shape, matches)
-    frame = bookmark(served.resource, cluster.store.version, initial=True)
-    if _starts_whole(asked):
-        _queue_all(served, namespace, watcher, matches, shape)
-        wants_end = asked.bookmarks and (asked.send_initial or asked.send_initial is None)
+        form = ResponseFormat(form.media)
+    namespace = request.target.namespace if resource.namespaced else ""
+    matches = reads.matcher(resource, select_name(opts, request.target.name))
+    encoder = _encoder(context, form)
+    watcher = Watcher(encoder, matches)
+    frame = bookmark(context.resource, cluster.store.version, initial=True)
+    if _sends_initial_events(opts):
+        _queue_all(context, namespace, watcher, matches, encoder)
+        wants_end = opts.bookmarks and (opts.send_initial or opts.send_initial is None)
         if wants_end:
             watcher.push(frame)
-    elif asked.version < cluster.history_start(resource.storage):
+    elif opts.version < cluster.history_start(resource.storage):
         start = cluster.history_start(resource.storage)
-        watcher.push(expired(f"too old resource version: {asked.version} ({start})"))
+        watcher.push(expired_event(f"too old resource version: {opts.version} ({start})"))
         watcher.close()
     else:
-        for event in cluster.store.since(resource.storage, asked.version):
+        for event in cluster.store.since(resource.storage, opts.version):
             if not namespace or event.record.key.namespace == namespace:
                 watcher.offer(event)
                 event.frames.clear()
-        if asked.send_initial:
+        if opts.send_initial:
             watcher.push(frame)
-    watcher.skip_until = max(0, asked.version)
+    watcher.skip_until = max(0, opts.version)
     if not watcher.closed:
         cluster.hub.add(resource.storage, namespace, watcher)
-    timeout_s = float(asked.timeout_s) or _DEFAULT_TIMEOUT_S
-    return Stream(watcher, resource, namespace, timeout_s, asked.bookmarks)
+    timeout_s = float(opts.timeout_s) or _DEFAULT_TIMEOUT_S
+    return StreamingResponse(watcher, resource, namespace, timeout_s, opts.bookmarks)
 
 
-def named(asked: ListOptions, name: str) -> ListOptions:
+def select_name(opts: ListOptions, name: str) -> ListOptions:
     """Turn a watch on a single object's path into a `metadata.name` field selector."""
     if not name:
-        return asked
-    fields = f"{asked.fields},metadata.name={name}" if asked.fields else f"metadata.name={name}"
-    return options.ListOptions(asked.labels, fields)
+        return opts
+    fields = f"{opts.fields},metadata.name={name}" if opts.fields else f"metadata.name={name}"
+    return options.ListOptions(opts.labels, fields)
 
 
-def _starts_whole(asked: ListOptions) -> bool:
-    if asked.send_initial is not None:
-        return asked.send_initial
-    return asked.version <= 0
+def _sends_initial_events(opts: ListOptions) -> bool:
+    if opts.send_initial is not None:
+        return opts.send_initial
+    return opts.version <= 0
 
 
 def _queue_all(
-    served: Served, namespace: str, watcher: Watcher, matches: reads.Matches | None, shape: Shape
+    context: RequestContext,
+    namespace: str,
+    watcher: Watcher,
+    matches: reads.Matches | None,
+    encoder: EventEncoder,
 ) -> None:
-    for record in served.cluster.store.records(served.resource.storage, namespace):
-        if matches is None or matches(views.view(record, served.resource).object):
-            watcher.push(shape.frame(ADDED, record))
+    for record in context.cluster.store.records(context.resource.storage, namespace):
+        if matches is None or matches(views.view(record, context.resource).object):
+            watcher.push(encoder.frame(ADDED, record))
 
 
-def _shape(served: Served, form: Answer) -> Shape:
+def _encoder(context: RequestContext, form: ResponseFormat) -> EventEncoder:
     if form.kind == "Table":
-        include = served.ask.query.get("includeObject", "")
+        include = context.request.query.get("includeObject", "")
         table.check_include(include)
-        return ViewShape(
-            served.resource, table.TableShape(served.resource, served.cluster.clock, form.version, include)
+        return ConvertingEncoder(
+            context.resource,
+            table.TableEncoder(context.resource, context.cluster.clock, form.version, include),
         )
     if form.kind:
-        return ViewShape(served.resource, table.PartialShape("", form.version))
-    return ViewShape(served.resource, table.PlainShape(""))
+        return ConvertingEncoder(context.resource, table.MetadataEncoder("", form.version))
+    return ConvertingEncoder(context.resource, table.ObjectEncoder(""))
 
 
 def bookmark(resource: Resource, version: int, *, initial: bool = False) -> bytes:
@@ -130,11 +135,11 @@ def _blueprint(resource: Resource) -> str:
     return base64.b64encode(encode(empty) + b"\n").decode()
 
 
-def expired(message: str) -> bytes:
+def expired_event(message: str) -> bytes:
     """Encode the 410 ERROR event that ends an expired watch."""
     return encode({"type": "ERROR", "object": status.expired(message).status()}) + b"\n"
 
 
-def dropped() -> bytes:
+def overflow_event() -> bytes:
     """Encode the ERROR event for a watcher that fell too far behind."""
-    return expired("too old resource version: the watcher did not keep up with the events")
+    return expired_event("too old resource version: the watcher did not keep up with the events")

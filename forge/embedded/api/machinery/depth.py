@@ -12,10 +12,10 @@ from typing import Any
 LEVELS = 1_000
 # PyYAML uses four frames per level. The rest is headroom for request handling.
 _FRAMES = 8_000
-SAID = "exceeded max depth"
+MESSAGE = "exceeded max depth"
 
 
-def make_room() -> None:
+def raise_recursion_limit() -> None:
     """Raise the recursion limit to fit LEVELS. Python frames do not consume the C stack."""
     sys.setrecursionlimit(max(sys.getrecursionlimit(), _FRAMES))
 
@@ -23,7 +23,7 @@ def make_room() -> None:
 def is_exceeded(value: Any) -> bool:
     """Return whether *value* is nested more than LEVELS deep."""
     level, depth = [value], 0
-    while level := [inner for outer in level for inner in _inside(outer)]:
+    while level := [inner for outer in level for inner in _children(outer)]:
         depth += 1
         if depth > LEVELS:
             return True
@@ -35,7 +35,7 @@ def may_be_exceeded(text: str) -> bool:
     return text.count("{") + text.count("[") > LEVELS
 
 
-def _inside(value: Any) -> Any:
+def _children(value: Any) -> Any:
     if isinstance(value, dict):
         return value.values()
     return value if isinstance(value, list) else ()

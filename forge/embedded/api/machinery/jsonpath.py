@@ -31,13 +31,13 @@ class Step:
 @lru_cache(maxsize=1024)
 def parse(path: str) -> tuple[Step, ...] | None:
     """The steps of *path*; None when it is no such path."""
-    steps, place = [], 0
-    while place < len(path):
-        found = _STEP.match(path, place)
+    steps, location = [], 0
+    while location < len(path):
+        found = _STEP.match(path, location)
         if found is None:
             return None
         steps.append(_step(found))
-        place = found.end()
+        location = found.end()
     return tuple(steps)
 
 

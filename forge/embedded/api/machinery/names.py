@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-Rule = Callable[[str], list[str]]
+NameValidator = Callable[[str], list[str]]
 
 _LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"
@@ -18,32 +18,32 @@ _LABEL_VALUE = rf"({_QUALIFIED})?"
 _CONFIG_KEY = r"[-._a-zA-Z0-9]+"
 
 
-def _regex(said: str, pattern: str, *examples: str) -> str:
-    shown = ",  or ".join(f"'{e}'" for e in examples)
-    return f"{said} (e.g. {shown}, regex used for validation is '{pattern}')"
+def _regex(message: str, pattern: str, *examples: str) -> str:
+    rendered = ",  or ".join(f"'{e}'" for e in examples)
+    return f"{message} (e.g. {rendered}, regex used for validation is '{pattern}')"
 
 
-_SUBDOMAIN_SAID = _regex(
+_SUBDOMAIN_ERROR = _regex(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', "
     "and must start and end with an alphanumeric character",
     _SUBDOMAIN,
     "example.com",
 )
-_LABEL_SAID = _regex(
+_LABEL_ERROR = _regex(
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', "
     "and must start and end with an alphanumeric character",
     _LABEL,
     "my-name",
     "123-abc",
 )
-_DNS1035_SAID = _regex(
+_DNS1035_ERROR = _regex(
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', "
     "start with an alphabetic character, and end with an alphanumeric character",
     _DNS1035,
     "my-name",
     "abc-123",
 )
-_PART_SAID = _regex(
+_PART_ERROR = _regex(
     "must consist of alphanumeric characters, '-', '_' or '.', "
     "and must start and end with an alphanumeric character",
     _QUALIFIED,
@@ -51,7 +51,7 @@ _PART_SAID = _regex(
     "my.name",
     "123-abc",
 )
-_VALUE_SAID = _regex(
+_VALUE_ERROR = _regex(
     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', "
     "and must start and end with an alphanumeric character",
     _LABEL_VALUE,
@@ -59,7 +59,7 @@ _VALUE_SAID = _regex(
     "my_value",
     "12345",
 )
-_KEY_SAID = _regex(
+_KEY_ERROR = _regex(
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
     _CONFIG_KEY,
     "key.name",
@@ -74,21 +74,21 @@ def _at_most(value: str, limit: int) -> list[str]:
 
 def subdomain(value: str) -> list[str]:
     """Validate an RFC 1123 subdomain of at most 253 characters."""
-    wrong = [] if re.fullmatch(_SUBDOMAIN, value) else [_SUBDOMAIN_SAID]
-    return _at_most(value, 253) + wrong
+    errors = [] if re.fullmatch(_SUBDOMAIN, value) else [_SUBDOMAIN_ERROR]
+    return _at_most(value, 253) + errors
 
 
 def label(value: str) -> list[str]:
     """Validate an RFC 1123 label of at most 63 characters."""
-    wrong = _at_most(value, 63)
+    errors = _at_most(value, 63)
     if not re.fullmatch(_LABEL, value):
-        wrong.append("must not contain dots" if re.fullmatch(_SUBDOMAIN, value) else _LABEL_SAID)
-    return wrong
+        errors.append("must not contain dots" if re.fullmatch(_SUBDOMAIN, value) else _LABEL_ERROR)
+    return errors
 
 
 def service(value: str) -> list[str]:
     """Validate a Service name, which must be a DNS-1035 label."""
-    return _at_most(value, 63) + ([] if re.fullmatch(_DNS1035, value) else [_DNS1035_SAID])
+    return _at_most(value, 63) + ([] if re.fullmatch(_DNS1035, value) else [_DNS1035_ERROR])
 
 
 def path_segment(value: str) -> list[str]:
@@ -98,47 +98,47 @@ def path_segment(value: str) -> list[str]:
     return [f"may not contain '{c}'" for c in "/%" if c in value]
 
 
-def qualified(value: str) -> list[str]:
+def qualified_name(value: str) -> list[str]:
     """Validate a `[prefix/]name`, as used by label keys and finalizers."""
     prefix, slash, name = value.rpartition("/")
     if "/" in prefix:
         optional = "with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
-        return [f"a qualified name {_PART_SAID} {optional}"]
-    wrong: list[str] = []
+        return [f"a qualified name {_PART_ERROR} {optional}"]
+    errors: list[str] = []
     if slash:
-        wrong += (
+        errors += (
             [f"prefix part {w}" for w in subdomain(prefix)] if prefix else ["prefix part must be non-empty"]
         )
     if not name:
-        wrong.append("name part must be non-empty")
-    wrong += [f"name part {w}" for w in _at_most(name, 63)]
+        errors.append("name part must be non-empty")
+    errors += [f"name part {w}" for w in _at_most(name, 63)]
     if not re.fullmatch(_QUALIFIED, name):
-        wrong.append(f"name part {_PART_SAID}")
-    return wrong
+        errors.append(f"name part {_PART_ERROR}")
+    return errors
 
 
 def label_value(value: str) -> list[str]:
-    return _at_most(value, 63) + ([] if re.fullmatch(_LABEL_VALUE, value) else [_VALUE_SAID])
+    return _at_most(value, 63) + ([] if re.fullmatch(_LABEL_VALUE, value) else [_VALUE_ERROR])
 
 
 def config_key(value: str) -> list[str]:
     """Validate a ConfigMap or Secret key, which may become a file name."""
-    wrong = _at_most(value, 253)
+    errors = _at_most(value, 253)
     if not re.fullmatch(_CONFIG_KEY, value):
-        wrong.append(_KEY_SAID)
+        errors.append(_KEY_ERROR)
     elif value in (".", ".."):
-        wrong.append(f"must not be '{value}'")
+        errors.append(f"must not be '{value}'")
     elif value.startswith(".."):
-        wrong.append("must not start with '..'")
-    return wrong
+        errors.append("must not start with '..'")
+    return errors
 
 
-def prefix_of(value: str) -> str:
+def mask_trailing_dash(value: str) -> str:
     """Mask the trailing dash of a generateName so that it passes name validation."""
     return value[:-2] + "a" if len(value) > 1 and value.endswith("-") else value
 
 
-NAME_RULES: dict[str, Rule] = {
+NAME_RULES: dict[str, NameValidator] = {
     "Namespace": label,
     "Service": service,
     "Role": path_segment,
@@ -148,7 +148,7 @@ NAME_RULES: dict[str, Rule] = {
 }
 
 
-def rule_for(kind: str, group: str) -> Rule:
+def rule_for(kind: str, group: str) -> NameValidator:
     """Return the name validator for a kind. Custom resources always use subdomain names."""
     builtin = group in ("", "rbac.authorization.k8s.io")
     return NAME_RULES.get(kind, subdomain) if builtin else subdomain

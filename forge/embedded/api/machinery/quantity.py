@@ -19,8 +19,8 @@ BINARY: Final = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 BAD_FORM: Final = (
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 )
-FINEST: Final = -9
-LARGEST_EXPONENT: Final = 400  # larger exponents are meaningless and expensive to compute
+MIN_EXPONENT: Final = -9
+MAX_EXPONENT: Final = 400  # larger exponents are meaningless and expensive to compute
 
 
 class BadQuantity(ValueError):
@@ -54,7 +54,7 @@ def _split(text: str) -> tuple[Fraction, str]:
     if not NUMBER.match(number):
         raise BadQuantity("unable to parse numeric part of quantity")
     factor, family = _factor(suffix)
-    return _rounded(Fraction(number) * factor), family
+    return _round_up(Fraction(number) * factor), family
 
 
 def _factor(suffix: str) -> tuple[Fraction, str]:
@@ -62,7 +62,7 @@ def _factor(suffix: str) -> tuple[Fraction, str]:
         return Fraction(2 ** BINARY[suffix]), "binary"
     if suffix in DECIMAL:
         return _power(DECIMAL[suffix]), "decimal"
-    if (found := EXPONENT.match(suffix)) and abs(int(found[1])) <= LARGEST_EXPONENT:
+    if (found := EXPONENT.match(suffix)) and abs(int(found[1])) <= MAX_EXPONENT:
         return _power(int(found[1])), "exponent"
     raise BadQuantity("unable to parse quantity's suffix")
 
@@ -71,10 +71,10 @@ def _power(exponent: int) -> Fraction:
     return Fraction(10) ** exponent
 
 
-def _rounded(value: Fraction) -> Fraction:
+def _round_up(value: Fraction) -> Fraction:
     """Round away from zero to the nearest nano unit."""
-    scaled = abs(value) * 10**-FINEST
-    up = Fraction(ceil(scaled), 10**-FINEST)
+    scaled = abs(value) * 10**-MIN_EXPONENT
+    up = Fraction(ceil(scaled), 10**-MIN_EXPONENT)
     return up if value >= 0 else -up
 
 

@@ -51,11 +51,11 @@ class Requirement:
             case "!":
                 return value is None
             case "gt" | "lt":
-                return _ordered(value, self.values[0], self.operator)
+                return _compare(value, self.values[0], self.operator)
 
 
 @dataclass(frozen=True, slots=True)
-class Labels:
+class LabelSelector:
     """A conjunction of label requirements. An empty selector matches everything."""
 
     requirements: tuple[Requirement, ...] = ()
@@ -66,7 +66,7 @@ class Labels:
 
 
 @dataclass(frozen=True, slots=True)
-class Term:
+class FieldTerm:
     """A field selector term: `field=value` if `equal`, otherwise `field!=value`."""
 
     field: str
@@ -74,18 +74,18 @@ class Term:
     equal: bool = True
 
 
-def _ordered(value: str | None, bound: str, operator: str) -> bool:
+def _compare(value: str | None, bound: str, operator: str) -> bool:
     if value is None or not INTEGER.match(value):
         return False
     return int(value) > int(bound) if operator == "gt" else int(value) < int(bound)
 
 
-def parse_labels(text: str) -> Labels:
+def parse_labels(text: str) -> LabelSelector:
     """Parse a `labelSelector` query parameter. Raises BadSelector."""
-    return Labels(tuple(_Reader(text).requirements()))
+    return LabelSelector(tuple(_LabelParser(text).requirements()))
 
 
-def label_selector(spec: Mapping[str, Any] | None) -> Labels:
+def label_selector(spec: Mapping[str, Any] | None) -> LabelSelector:
     """Convert a LabelSelector object. Raises BadSelector for an unknown operator."""
     given = spec or {}
     found = [Requirement(k, "in", (v,)) for k, v in sorted((given.get("matchLabels") or {}).items())]
@@ -94,7 +94,7 @@ def label_selector(spec: Mapping[str, Any] | None) -> Labels:
         if operator is None:
             raise BadSelector(f'"{entry.get("operator", "")}" is not a valid label selector operator')
         found.append(Requirement(entry.get("key", ""), operator, tuple(sorted(entry.get("values") or ()))))
-    return Labels(tuple(found))
+    return LabelSelector(tuple(found))
 
 
 def tokens(text: str) -> Iterator[str]:
@@ -119,7 +119,7 @@ def _symbol(text: str, at: int) -> str:
     return text[at : at + 2] if text[at : at + 2] in SYMBOLS else text[at]
 
 
-class _Reader:
+class _LabelParser:
     """A label selector parser with one token of look-ahead."""
 
     def __init__(self, text: str) -> None:
@@ -140,8 +140,8 @@ class _Reader:
                 raise BadSelector(f"found '{self.peek()}', expected: !, identifier, or 'end of string'")
             try:
                 yield self.requirement()
-            except BadSelector as wrong:
-                raise BadSelector(f"unable to parse requirement: {wrong}") from None
+            except BadSelector as error:
+                raise BadSelector(f"unable to parse requirement: {error}") from None
             if not (then := self.take()):
                 return
             if then != ",":
@@ -154,8 +154,8 @@ class _Reader:
         if absent:
             self.take()
         key = self.identifier()
-        if wrong := names.qualified(key):
-            raise BadSelector(f'<nil>: Invalid value: "{key}": {"; ".join(wrong)}')
+        if error := names.qualified_name(key):
+            raise BadSelector(f'<nil>: Invalid value: "{key}": {"; ".join(error)}')
         if absent or self.peek() in ("", ","):
             return Requirement(key, "!" if absent else "exists")
         found = self.take()
@@ -163,7 +163,7 @@ class _Reader:
         if operator is None:
             raise BadSelector(f"found '{found}', expected: {OPERATORS}")
         values = self.values() if found in ("in", "notin") else (self.value(),)
-        return _checked(key, operator, values)
+        return _build_requirement(key, operator, values)
 
     def identifier(self) -> str:
         token = self.take()
@@ -183,9 +183,9 @@ class _Reader:
             return ("",)
         if not self.peek() or (_is_symbol(self.peek()) and self.peek() != ","):
             raise BadSelector(f"found '{self.peek()}', expected: ',', ')' or identifier")
-        return tuple(sorted(self.listed()))
+        return tuple(sorted(self.value_list()))
 
-    def listed(self) -> set[str]:
+    def value_list(self) -> set[str]:
         """Parse values up to the closing parenthesis. Adjacent commas yield an empty value."""
         found: set[str] = set()
         while True:
@@ -207,19 +207,19 @@ def _is_symbol(token: str) -> bool:
     return token[:1] in SPECIAL and bool(token)
 
 
-def _checked(key: str, operator: Operator, values: tuple[str, ...]) -> Requirement:
+def _build_requirement(key: str, operator: Operator, values: tuple[str, ...]) -> Requirement:
     for index, value in enumerate(values):
         if operator in ("gt", "lt") and not INTEGER.match(value):
             raise BadSelector(
                 f"values[{index}]: Invalid value: \"{value}\": for 'Gt', 'Lt' operators, the value must be"
                 " an integer"
             )
-        if wrong := names.label_value(value):
-            raise BadSelector(f'values[{index}][{key}]: Invalid value: "{value}": {"; ".join(wrong)}')
+        if error := names.label_value(value):
+            raise BadSelector(f'values[{index}][{key}]: Invalid value: "{value}": {"; ".join(error)}')
     return Requirement(key, operator, values)
 
 
-def parse_fields(text: str) -> tuple[Term, ...]:
+def parse_fields(text: str) -> tuple[FieldTerm, ...]:
     """Parse a `fieldSelector` query parameter. Raises BadSelector."""
     return tuple(_term(part, text) for part in _parts(text) if part)
 
@@ -237,15 +237,15 @@ def _parts(text: str) -> Iterator[str]:
     yield part
 
 
-def _term(part: str, text: str) -> Term:
+def _term(part: str, text: str) -> FieldTerm:
     at = next((i for i, char in enumerate(part) if char == "=" or part[i : i + 2] == "!="), -1)
     if at < 0:
         raise BadSelector(f"invalid selector: '{text}'; can't understand '{part}'")
     operator = next(o for o in ("!=", "==", "=") if part.startswith(o, at))
-    return Term(part[:at], _unescaped(part[at + len(operator) :], text), operator != "!=")
+    return FieldTerm(part[:at], _unescape(part[at + len(operator) :], text), operator != "!=")
 
 
-def _unescaped(value: str, text: str) -> str:
+def _unescape(value: str, text: str) -> str:
     plain, escaped = "", False
     for char in value:
         if escaped and char not in "\\,=":
@@ -259,6 +259,6 @@ def _unescaped(value: str, text: str) -> str:
     return plain
 
 
-def match_fields(terms: tuple[Term, ...], value_of: Callable[[str], str]) -> bool:
+def match_fields(terms: tuple[FieldTerm, ...], value_of: Callable[[str], str]) -> bool:
     """Return whether all *terms* match. *value_of* returns a field as a string, "" if unset."""
     return all((value_of(term.field) == term.value) is term.equal for term in terms)

@@ -20,7 +20,7 @@ encode = msgspec.json.encode
 _decode = msgspec.json.Decoder(dict[str, Any]).decode
 
 
-class Key(NamedTuple):
+class ObjectKey(NamedTuple):
     """An object's storage key. `resource` is `plural[.group]`; `namespace` is empty if cluster-scoped."""
 
     resource: str
@@ -38,7 +38,7 @@ class Record:
 
     __slots__ = ("_object", "body", "key", "version", "views")
 
-    def __init__(self, key: Key, version: int, body: bytes, document: Json | None = None) -> None:
+    def __init__(self, key: ObjectKey, version: int, body: bytes, document: Json | None = None) -> None:
         self.key = key
         self.version = version
         self.body = body
@@ -56,7 +56,7 @@ class Record:
         """Decode a copy that the caller may modify."""
         return _decode(self.body)
 
-    def cool(self) -> None:
+    def drop_cache(self) -> None:
         """Drop the decoded forms, so that history costs only the JSON bytes."""
         self._object = None
         self.views = None

@@ -13,7 +13,7 @@ from typing import Any, Final
 from forge.embedded.api.openapi.data import META, fields_of, full_name, types
 from forge.embedded.api.schema.model import ABSENT, Schema
 
-PLAIN: Final = {
+PRIMITIVES: Final = {
     "string": "string",
     "bool": "boolean",
     "float64": "number",
@@ -56,19 +56,19 @@ SPECIAL: Final[dict[str, Callable[[], Schema]]] = {
 }
 
 
-class Fields(Mapping[str, Schema]):
+class LazyProperties(Mapping[str, Schema]):
     """A struct's properties by JSON name, built lazily."""
 
-    __slots__ = ("_entries", "_made")
+    __slots__ = ("_cache", "_entries")
 
     def __init__(self, name: str) -> None:
         self._entries = {entry["n"]: entry for entry in fields_of(name)}
-        self._made: dict[str, Schema] = {}
+        self._cache: dict[str, Schema] = {}
 
     def __getitem__(self, key: str) -> Schema:
-        if key not in self._made:
-            self._made[key] = _field(self._entries[key])
-        return self._made[key]
+        if key not in self._cache:
+            self._cache[key] = _field(self._entries[key])
+        return self._cache[key]
 
     def __contains__(self, key: object) -> bool:
         return key in self._entries
@@ -96,7 +96,7 @@ def struct(name: str) -> Schema:
     package, short = name.split(".")[-2:]
     return Schema(
         type="object",
-        properties=Fields(name),
+        properties=LazyProperties(name),
         map_type="atomic" if types()[name].get("a") else "",
         go=f"{package}.{short}",
     )
@@ -110,7 +110,7 @@ def _field(entry: Mapping[str, Any]) -> Schema:
         # Without an explicit list type, field ownership follows the patch merge key.
         list_type, keys = ("map", (entry["mk"],)) if "mk" in entry else ("set", ())
     pointer = entry["t"].startswith(("*", "[]", "map["))
-    return _typed(
+    return _type_schema(
         entry["t"],
         list_type=list_type,
         list_keys=keys,
@@ -120,23 +120,23 @@ def _field(entry: Mapping[str, Any]) -> Schema:
         merge_key=entry.get("mk", ""),
         retain="retainKeys" in strategy,
         # Go's `omitempty` never omits a non-pointer struct.
-        omit=bool(entry.get("o")) and (pointer or entry["t"] in PLAIN),
+        omit=bool(entry.get("o")) and (pointer or entry["t"] in PRIMITIVES),
     )
 
 
-def _typed(written: str, **known: Any) -> Schema:
+def _type_schema(go_type: str, **known: Any) -> Schema:
     """Build the Schema of a type expression such as `[]*io.k8s.api.core.v1.Container`."""
-    written = written.removeprefix("*")
-    if written == "[]byte":
+    go_type = go_type.removeprefix("*")
+    if go_type == "[]byte":
         return replace(Schema(type="string", go="[]uint8", raw={"format": "byte"}), **known)
-    if written.startswith("[]"):
-        inner = _typed(written[2:])
+    if go_type.startswith("[]"):
+        inner = _type_schema(go_type[2:])
         return replace(Schema(type="array", items=inner, go=f"[]{inner.go}"), **known)
-    if written.startswith("map[string]"):
-        inner = _typed(written[11:])
+    if go_type.startswith("map[string]"):
+        inner = _type_schema(go_type[11:])
         return replace(Schema(type="object", additional=inner, go=f"map[string]{inner.go}"), **known)
-    if written in PLAIN:
-        return replace(Schema(type=PLAIN[written], go=written), **known)
-    made = SPECIAL[written]() if written in SPECIAL else struct(written)
+    if go_type in PRIMITIVES:
+        return replace(Schema(type=PRIMITIVES[go_type], go=go_type), **known)
+    result = SPECIAL[go_type]() if go_type in SPECIAL else struct(go_type)
     given = {k: v for k, v in known.items() if k != "map_type" or v}
-    return replace(made, **given)
+    return replace(result, **given)

@@ -13,7 +13,7 @@ RUNTIME: Final = "io.k8s.apimachinery.pkg.runtime.RawExtension"
 QUANTITY: Final = "io.k8s.apimachinery.pkg.api.resource.Quantity"
 INT_OR_STRING: Final = "io.k8s.apimachinery.pkg.util.intstr.IntOrString"
 EXTENSIONS: Final = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1"
-PLAIN: Final[dict[str, JSON]] = {
+PRIMITIVES: Final[dict[str, JSON]] = {
     "string": {"type": "string"},
     "bool": {"type": "boolean"},
     "int": {"type": "integer", "format": "int32"},
@@ -62,7 +62,7 @@ def kind_of(group: str, version: str, kind: str) -> JSON:
     return {"group": group, "kind": kind, "version": version}
 
 
-def reached(names: Iterable[str]) -> list[str]:
+def reachable_types(names: Iterable[str]) -> list[str]:
     """Return the packaged types reachable from *names*, sorted."""
     waiting, seen = list(names), set[str]()
     while waiting:
@@ -81,58 +81,62 @@ def component(name: str, kinds: list[JSON]) -> JSON:
     described: JSON = {"description": text[""]} if text.get("") else {}
     if name in SPECIAL:
         return {**described, **SPECIAL[name]}
-    made: JSON = {**described, "type": "object"}
+    result: JSON = {**described, "type": "object"}
     entries = fields_of(name)
     if needed := [e["n"] for e in entries if e.get("r")]:
-        made["required"] = needed
-    properties = {e["n"]: _property(e, _said(name, e["n"])) for e in sorted(entries, key=lambda e: e["n"])}
+        result["required"] = needed
+    properties = {
+        e["n"]: _property(e, _description(name, e["n"])) for e in sorted(entries, key=lambda e: e["n"])
+    }
     if properties:
-        made["properties"] = properties
+        result["properties"] = properties
     if kinds:
-        made["x-kubernetes-group-version-kind"] = kinds
+        result["x-kubernetes-group-version-kind"] = kinds
     if types()[name].get("a"):
-        made["x-kubernetes-map-type"] = "atomic"
-    return made
+        result["x-kubernetes-map-type"] = "atomic"
+    return result
 
 
-def _said(name: str, field: str) -> str:
+def _description(name: str, field: str) -> str:
     """Look up a field's description, searching inlined structs too."""
     found = docs().get(name, {}).get(field)
     if found is not None:
         return found
     inlined = (e["t"].removeprefix("*") for e in types()[name]["f"] if e.get("i"))
-    return next((said for inner in inlined if (said := _said(inner, field))), "")
+    return next((description for inner in inlined if (description := _description(inner, field))), "")
 
 
-def _property(entry: Mapping[str, Any], said: str) -> JSON:
-    made: JSON = {"description": said} if said else {}
-    shape = _typed(entry["t"], zero=not entry.get("o"))
-    if "$ref" in shape and said:
+def _property(entry: Mapping[str, Any], description: str) -> JSON:
+    result: JSON = {"description": description} if description else {}
+    shape = _type_schema(entry["t"], zero=not entry.get("o"))
+    if "$ref" in shape and description:
         shape = {"allOf": [shape]}
-    made.update(shape)
+    result.update(shape)
     if "d" in entry:
-        made["default"] = entry["d"]
+        result["default"] = entry["d"]
     if values := entry.get("e"):
-        (made["items"] if made.get("type") == "array" else made)["enum"] = values
-    return made | dict(_extensions(entry))
+        (result["items"] if result.get("type") == "array" else result)["enum"] = values
+    return result | dict(_extensions(entry))
 
 
-def _typed(written: str, *, zero: bool) -> JSON:
+def _type_schema(go_type: str, *, zero: bool) -> JSON:
     """Build the schema of a type expression. With *zero*, its zero value becomes the default."""
-    if written == "[]byte":
+    if go_type == "[]byte":
         return {"type": "string", "format": "byte"}
-    if written.startswith("*"):
-        inner = written[1:]
-        return _typed(inner, zero=False) if inner in PLAIN or inner in SPECIAL else reference(inner)
-    if written.startswith("[]"):
-        return {"type": "array", "items": _typed(written[2:], zero=True)}
-    if written.startswith("map[string]"):
-        return {"type": "object", "additionalProperties": _typed(written[11:], zero=True)}
-    if written in PLAIN:
-        return {**PLAIN[written], "default": ZERO.get(written, 0)} if zero else dict(PLAIN[written])
-    if written in SPECIAL:
-        return reference(written)
-    return {"default": {}, "allOf": [reference(written)]}
+    if go_type.startswith("*"):
+        inner = go_type[1:]
+        return (
+            _type_schema(inner, zero=False) if inner in PRIMITIVES or inner in SPECIAL else reference(inner)
+        )
+    if go_type.startswith("[]"):
+        return {"type": "array", "items": _type_schema(go_type[2:], zero=True)}
+    if go_type.startswith("map[string]"):
+        return {"type": "object", "additionalProperties": _type_schema(go_type[11:], zero=True)}
+    if go_type in PRIMITIVES:
+        return {**PRIMITIVES[go_type], "default": ZERO.get(go_type, 0)} if zero else dict(PRIMITIVES[go_type])
+    if go_type in SPECIAL:
+        return reference(go_type)
+    return {"default": {}, "allOf": [reference(go_type)]}
 
 
 def _extensions(entry: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
@@ -148,8 +152,8 @@ def _extensions(entry: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
         yield "x-kubernetes-patch-strategy", entry["s"]
 
 
-def _leaf(written: str) -> str:
-    return written.rpartition("]")[2].removeprefix("*")
+def _leaf(go_type: str) -> str:
+    return go_type.rpartition("]")[2].removeprefix("*")
 
 
 def custom_name(group: str, version: str, kind: str) -> str:
@@ -167,21 +171,21 @@ def custom(
         "kind": {"description": type_meta["kind"], "type": "string"},
         "metadata": {"description": OBJECT_DOC, "allOf": [reference(f"{META}.ObjectMeta")]},
     }
-    body: JSON = _published(openapi)
+    body: JSON = _publish(openapi)
     body["properties"] = {**(body.get("properties") or {}), **known}
     body["x-kubernetes-group-version-kind"] = [kind_of(group, version, kind)]
     body["x-kubernetes-selectable-fields"] = [{"fieldPath": path.removeprefix(".")} for path in selectable]
     return body
 
 
-def _published(level: Any) -> Any:
+def _publish(level: Any) -> Any:
     """Copy a CRD schema for publishing, expanding int-or-string into `anyOf`."""
     if isinstance(level, Mapping):
-        made = {k: _published(v) if k != "default" else v for k, v in level.items()}
-        if made.get("x-kubernetes-int-or-string") is True:
-            made.setdefault("anyOf", [{"type": "integer"}, {"type": "string"}])
-        return made
-    return [_published(v) for v in level] if isinstance(level, list) else level
+        result = {k: _publish(v) if k != "default" else v for k, v in level.items()}
+        if result.get("x-kubernetes-int-or-string") is True:
+            result.setdefault("anyOf", [{"type": "integer"}, {"type": "string"}])
+        return result
+    return [_publish(v) for v in level] if isinstance(level, list) else level
 
 
 def custom_list(group: str, version: str, kind: str, list_kind: str, plural: str) -> JSON:

@@ -12,10 +12,10 @@ from typing import Final
 from forge.embedded.api.openapi import components
 from forge.embedded.api.openapi.components import component, custom, custom_list, custom_name
 from forge.embedded.api.openapi.data import META, full_name
-from forge.embedded.api.openapi.operations import Paths, Served, Sub, group_path
+from forge.embedded.api.openapi.operations import PathBuilder, ResourceSpec, SubresourceSpec, group_path
 from forge.embedded.api.schema.model import JSON
 
-__all__ = ["Served", "Sub", "document"]
+__all__ = ["ResourceSpec", "SubresourceSpec", "document"]
 
 SECURITY: Final = {
     "BearerToken": {
@@ -27,19 +27,21 @@ SECURITY: Final = {
 }
 
 
-def document(group: str, version: str, resources: Iterable[Served], *, release: str = "v1.32.0") -> JSON:
+def document(
+    group: str, version: str, resources: Iterable[ResourceSpec], *, release: str = "v1.32.0"
+) -> JSON:
     """Build the document for *resources*. The core group is ""."""
     served = sorted(resources, key=lambda r: r.plural)
     prefix = f"/apis/{group}/{version}" if group else f"/api/{version}"
     paths: JSON = {}
     for resource in served:
-        paths.update(Paths(group, version, prefix, resource).all())
-    made_here = any(r.is_custom for r in served)
+        paths.update(PathBuilder(group, version, prefix, resource).all())
+    is_custom = any(r.is_custom for r in served)
     parts: JSON = {"schemas": dict(sorted(schemas(group, version, served)))}
-    if not made_here:
+    if not is_custom:
         paths[f"{prefix}/"] = group_path(group, version)
         parts["securitySchemes"] = SECURITY
-    title = "Kubernetes CRD Swagger" if made_here else "Kubernetes"
+    title = "Kubernetes CRD Swagger" if is_custom else "Kubernetes"
     return {
         "openapi": "3.0.0",
         "info": {"title": title, "version": release},
@@ -48,7 +50,7 @@ def document(group: str, version: str, resources: Iterable[Served], *, release: 
     }
 
 
-def schemas(group: str, version: str, served: list[Served]) -> Iterator[tuple[str, JSON]]:
+def schemas(group: str, version: str, served: list[ResourceSpec]) -> Iterator[tuple[str, JSON]]:
     """Yield the name and schema of every component that the document references."""
     kinds: dict[str, list[JSON]] = {}
     common = ["DeleteOptions", "Patch", "Status", "ObjectMeta", "ListMeta"]
@@ -61,7 +63,7 @@ def schemas(group: str, version: str, served: list[Served]) -> Iterator[tuple[st
         kinds[f"{META}.{kind}"] = [components.kind_of(g, v, kind) for g, v in sorted(entries)]
     for resource in served:
         for sub in resource.subresources:
-            _named(names, kinds, sub.group, sub.version, sub.kind)
+            _add_kind(names, kinds, sub.group, sub.version, sub.kind)
         if resource.openapi is not None:
             yield (
                 custom_name(group, version, resource.kind),
@@ -73,12 +75,12 @@ def schemas(group: str, version: str, served: list[Served]) -> Iterator[tuple[st
             )
             continue
         for kind in (resource.kind, resource.list_kind):
-            _named(names, kinds, group, version, kind)
-    for name in components.reached(names):
+            _add_kind(names, kinds, group, version, kind)
+    for name in components.reachable_types(names):
         yield name, component(name, kinds.get(name, []))
 
 
-def _named(names: set[str], kinds: dict[str, list[JSON]], group: str, version: str, kind: str) -> None:
+def _add_kind(names: set[str], kinds: dict[str, list[JSON]], group: str, version: str, kind: str) -> None:
     name = full_name(group, version, kind)
     if name:
         names.add(name)

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from forge.embedded.api.openapi.gosource import Declared, Member, Package, package
+from forge.embedded.api.openapi.gosource import GoField, GoPackage, GoType, package
 
 API: Final = "k8s.io/api"
 META: Final = "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -63,18 +63,29 @@ SPECIAL: Final = {
     f"{EXTENSIONS}.JSONSchemaPropsOrBool",
     f"{EXTENSIONS}.JSONSchemaPropsOrStringArray",
 }
-PLAIN: Final = {"string", "bool", "int32", "int64", "uint32", "uint64", "float64", "byte", "int", "uint8"}
+PRIMITIVES: Final = {
+    "string",
+    "bool",
+    "int32",
+    "int64",
+    "uint32",
+    "uint64",
+    "float64",
+    "byte",
+    "int",
+    "uint8",
+}
 WRAPPED: Final = re.compile(r"^(\[\]|\*|map\[[\w.]+\])")
 
 
-class Source:
+class GoSources:
     """Go packages loaded lazily from several source roots."""
 
     def __init__(self, roots: Iterable[Path]) -> None:
         self.roots = tuple(roots)
-        self.packages: dict[str, Package] = {}
+        self.packages: dict[str, GoPackage] = {}
 
-    def package(self, path: str) -> Package:
+    def package(self, path: str) -> GoPackage:
         """Load a package from the first root that has it. Raises SystemExit if none does."""
         if path not in self.packages:
             root = next((r for r in self.roots if (r / path).is_dir()), None)
@@ -83,28 +94,28 @@ class Source:
             self.packages[path] = package(root, path)
         return self.packages[path]
 
-    def declared(self, full: str) -> Declared:
+    def declaration(self, full: str) -> GoType:
         """Look up the declaration of `path.Name`."""
         path, name = full.rsplit(".", 1)
         return self.package(path).types[name]
 
 
-def expand(source: Source, written: str, near: Declared) -> str:
+def expand(source: GoSources, go_type: str, near: GoType) -> str:
     """Qualify a type expression and resolve its aliases, as in `[]*k8s.io/api/core/v1.Container`."""
-    if wrapped := WRAPPED.match(written):
-        inner = expand(source, written[wrapped.end() :], near)
+    if wrapped := WRAPPED.match(go_type):
+        inner = expand(source, go_type[wrapped.end() :], near)
         return ("map[string]" if wrapped[1].startswith("map") else wrapped[1]) + inner
-    if written in PLAIN:
-        return written
-    local, _, name = written.rpartition(".")
+    if go_type in PRIMITIVES:
+        return go_type
+    local, _, name = go_type.rpartition(".")
     path = near.imports.get(local, local) if local else near.package
     if path == "k8s.io/apimachinery/pkg/types" or (path == "types" and name == "UID"):
         return "string"
     full = f"{path}.{name}"
     if full in SPECIAL:
         return full
-    declared = source.declared(full)
-    return expand(source, declared.alias, declared) if declared.alias else full
+    declaration = source.declaration(full)
+    return expand(source, declaration.alias, declaration) if declaration.alias else full
 
 
 def leaf(full: str) -> str:
@@ -114,22 +125,22 @@ def leaf(full: str) -> str:
     return full
 
 
-def reached(source: Source, roots: Mapping[str, str]) -> Iterator[Declared]:
+def reachable_types(source: GoSources, roots: Mapping[str, str]) -> Iterator[GoType]:
     """Yield each struct reachable from *roots* (type names by package) and their List types once."""
     waiting = [f"{path}.{name}" for path, names in roots.items() for name in names.split()]
     waiting += [f"{name}List" for name in waiting if f"{name}List".rsplit(".", 1)[1] in _types(source, name)]
     seen = set(waiting)
     while waiting:
-        declared = source.declared(waiting.pop(0))
-        yield declared
-        for member in declared.members:
-            inner = leaf(expand(source, member.type, declared))
-            if inner not in seen and inner not in PLAIN and inner not in SPECIAL:
+        declaration = source.declaration(waiting.pop(0))
+        yield declaration
+        for member in declaration.members:
+            inner = leaf(expand(source, member.type, declaration))
+            if inner not in seen and inner not in PRIMITIVES and inner not in SPECIAL:
                 seen.add(inner)
                 waiting.append(inner)
 
 
-def _types(source: Source, full: str) -> set[str]:
+def _types(source: GoSources, full: str) -> set[str]:
     return set(source.package(full.rsplit(".", 1)[0]).types)
 
 
@@ -143,21 +154,21 @@ def markers(comment: tuple[str, ...]) -> dict[str, list[str]]:
     return found
 
 
-def shape(source: Source, declared: Declared) -> dict[str, Any]:
+def type_entry(source: GoSources, declaration: GoType) -> dict[str, Any]:
     """Build a type's entry: `f` lists its fields, and `a` marks it atomic."""
     entry: dict[str, Any] = {
-        "f": [_field(source, declared, m) for m in declared.members if m.tags.get("json") != "-"]
+        "f": [_field(source, declaration, m) for m in declaration.members if m.tags.get("json") != "-"]
     }
-    marked = markers(declared.comment)
+    marked = markers(declaration.comment)
     if "atomic" in marked.get("structType", []) + marked.get("mapType", []):
         entry["a"] = 1
     return entry
 
 
-def _field(source: Source, declared: Declared, member: Member) -> dict[str, Any]:
+def _field(source: GoSources, declaration: GoType, member: GoField) -> dict[str, Any]:
     name, *options = member.tags.get("json", member.name).split(",")
     marked = markers(member.comment)
-    full = expand(source, member.type, declared)
+    full = expand(source, member.type, declaration)
     entry: dict[str, Any] = {"n": name, "t": full}
     if "inline" in options:
         entry["i"] = 1
@@ -178,7 +189,7 @@ def _field(source: Source, declared: Declared, member: Member) -> dict[str, Any]
         entry["mk"] = member.tags["patchMergeKey"]
     if default := marked.get("default", [""])[0]:
         entry["d"] = _constant(default)
-    if values := _enumerated(source, declared, member):
+    if values := _enum_values(source, declaration, member):
         entry["e"] = values
     return entry
 
@@ -190,12 +201,12 @@ def _constant(text: str) -> Any:
         return text
 
 
-def _enumerated(source: Source, declared: Declared, member: Member) -> list[str]:
+def _enum_values(source: GoSources, declaration: GoType, member: GoField) -> list[str]:
     """Return the sorted values of a `+enum` type."""
     bare = leaf(member.type)
     local, _, name = bare.rpartition(".")
-    path = declared.imports.get(local, local) if local else declared.package
-    if bare in PLAIN or path == "types" or not path.startswith("k8s.io/api/"):
+    path = declaration.imports.get(local, local) if local else declaration.package
+    if bare in PRIMITIVES or path == "types" or not path.startswith("k8s.io/api/"):
         return []
     found = source.package(path)
     if name not in found.types or "enum" not in markers(found.types[name].comment):
@@ -222,28 +233,30 @@ def description(comment: tuple[str, ...]) -> str:
     return text.strip("\n").strip(" ")
 
 
-def friendly(full: str) -> str:
+def openapi_name(full: str) -> str:
     """Convert `k8s.io/api/core/v1.Pod` to its OpenAPI name, `io.k8s.api.core.v1.Pod`."""
     domain, _, rest = full.partition("/")
     return ".".join(reversed(domain.split("."))) + "." + rest.replace("/", ".")
 
 
 def build(
-    source: Source, roots: Mapping[str, str], special: Iterable[str]
+    source: GoSources, roots: Mapping[str, str], special: Iterable[str]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return type definitions and descriptions by OpenAPI name. *special* types get only a description."""
     shapes, docs = {}, {}
-    for declared in reached(source, roots):
-        name = friendly(f"{declared.package}.{declared.name}")
-        shapes[name] = shape(source, declared)
+    for declaration in reachable_types(source, roots):
+        name = openapi_name(f"{declaration.package}.{declaration.name}")
+        shapes[name] = type_entry(source, declaration)
         for entry in shapes[name]["f"]:
             inner = leaf(entry["t"])
-            entry["t"] = entry["t"].removesuffix(inner) + (inner if inner in PLAIN else friendly(inner))
-        fields = {m.tags.get("json", "").split(",")[0]: description(m.comment) for m in declared.members}
-        docs[name] = {"": description(declared.comment), **{k: v for k, v in fields.items() if k and v}}
+            entry["t"] = entry["t"].removesuffix(inner) + (
+                inner if inner in PRIMITIVES else openapi_name(inner)
+            )
+        fields = {m.tags.get("json", "").split(",")[0]: description(m.comment) for m in declaration.members}
+        docs[name] = {"": description(declaration.comment), **{k: v for k, v in fields.items() if k and v}}
     for full in special:
-        declared = source.declared(full)
-        docs[friendly(full)] = {"": description(declared.comment)}
+        declaration = source.declaration(full)
+        docs[openapi_name(full)] = {"": description(declaration.comment)}
     return dict(sorted(shapes.items())), dict(sorted(docs.items()))
 
 
@@ -259,7 +272,7 @@ def main(argv: list[str]) -> int:
     if not argv:
         sys.stderr.write(f"{__doc__}\n")
         return 2
-    shapes, docs = build(Source(map(Path, argv)), ROOTS, SPECIAL)
+    shapes, docs = build(GoSources(map(Path, argv)), ROOTS, SPECIAL)
     here = Path(__file__).parent
     for name, value in (("types.json.gz", shapes), ("docs.json.gz", docs)):
         sys.stdout.write(f"{name}: {len(value)} types, {write(here / name, value)} bytes\n")

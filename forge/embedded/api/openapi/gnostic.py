@@ -25,7 +25,7 @@ def document(head: JSON) -> bytes:
 
 def definitions(schemas: Mapping[str, JSON]) -> bytes:
     """Encode *schemas* as a `definitions` fragment."""
-    return _message(9, b"".join(_named(1, name, _schema(schema)) for name, schema in schemas.items()))
+    return _message(9, b"".join(_named_message(1, name, _schema(schema)) for name, schema in schemas.items()))
 
 
 def _schema(schema: Mapping[str, Any]) -> bytes:
@@ -35,7 +35,7 @@ def _schema(schema: Mapping[str, Any]) -> bytes:
 def _members(schema: Mapping[str, Any]) -> Iterator[bytes]:
     for word, value in schema.items():
         if word.startswith("x-"):
-            yield _named(31, word, _any(value))
+            yield _named_message(31, word, _any(value))
         elif word in _SCALARS:
             number, write = _SCALARS[word]
             yield write(number, value)
@@ -50,10 +50,10 @@ def _members(schema: Mapping[str, Any]) -> Iterator[bytes]:
         elif word == "items":
             yield _message(23, _message(1, _schema(value)))
         elif word == "properties":
-            yield _message(25, b"".join(_named(1, name, _schema(one)) for name, one in value.items()))
+            yield _message(25, b"".join(_named_message(1, name, _schema(one)) for name, one in value.items()))
 
 
-def _named(number: int, name: str, value: bytes) -> bytes:
+def _named_message(number: int, name: str, value: bytes) -> bytes:
     """Encode a name and message pair."""
     return _message(number, _text(1, name) + _message(2, value))
 
@@ -84,12 +84,12 @@ def _number(number: int, value: float) -> bytes:
 
 
 def _varint(value: int) -> bytes:
-    made = bytearray()
+    result = bytearray()
     while value > 0x7F:
-        made.append(value & 0x7F | 0x80)
+        result.append(value & 0x7F | 0x80)
         value >>= 7
-    made.append(value)
-    return bytes(made)
+    result.append(value)
+    return bytes(result)
 
 
 _SCALARS: Final[dict[str, tuple[int, Callable[[int, Any], bytes]]]] = {

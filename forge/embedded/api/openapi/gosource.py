@@ -21,7 +21,7 @@ IMPORT: Final = re.compile(r'^\s*(?:import )?(?:(\w+) )?"(k8s\.io/[^"]+)"')
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class GoField:
     """A Go struct field. `name` is empty for an embedded struct."""
 
     name: str
@@ -31,48 +31,48 @@ class Member:
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class GoType:
     """A Go type declaration. `alias` is empty for a struct; `imports` maps local names to packages."""
 
     package: str
     name: str
     alias: str
     comment: tuple[str, ...]
-    members: tuple[Member, ...]
+    members: tuple[GoField, ...]
     imports: dict[str, str]
 
 
 @dataclass(slots=True)
-class Package:
+class GoPackage:
     """A Go package's types by name, and its string constants by type."""
 
     path: str
-    types: dict[str, Declared] = field(default_factory=dict)
+    types: dict[str, GoType] = field(default_factory=dict)
     constants: dict[str, list[str]] = field(default_factory=dict)
 
 
-def package(root: Path, path: str) -> Package:
+def package(root: Path, path: str) -> GoPackage:
     """Parse the package *path*, such as `k8s.io/api/core/v1`, under *root*. Raises FileNotFoundError."""
-    found = Package(path)
+    found = GoPackage(path)
     for file in sorted((root / path).iterdir()):
         if file.suffix == ".go" and not re.search(r"(_test|^zz_.*|\.pb|_doc_generated)\.go$", file.name):
             _file(file.read_text(encoding="utf-8"), found)
     return found
 
 
-def _file(text: str, found: Package) -> None:
+def _file(text: str, found: GoPackage) -> None:
     lines = text.splitlines()
     imports = dict(_imports(lines))
     comment: list[str] = []
     for at, line in enumerate(lines):
         if line.startswith("//"):
-            comment.append(_bare(line))
+            comment.append(_comment_text(line))
         elif struct := STRUCT.match(line):
             members = () if struct[2] else tuple(_members(lines, at + 1))
             name = struct[1]
-            found.types[name] = Declared(found.path, name, "", tuple(comment), members, imports)
+            found.types[name] = GoType(found.path, name, "", tuple(comment), members, imports)
         elif alias := ALIAS.match(line):
-            found.types[alias[1]] = Declared(found.path, alias[1], alias[2], tuple(comment), (), imports)
+            found.types[alias[1]] = GoType(found.path, alias[1], alias[2], tuple(comment), (), imports)
         elif constant := CONSTANT.match(line):
             found.constants.setdefault(constant[1], []).append(constant[2])
         if not line.startswith("//"):
@@ -85,19 +85,19 @@ def _imports(lines: list[str]) -> Iterator[tuple[str, str]]:
             yield found[1] or found[2].rsplit("/", 1)[-1], found[2]
 
 
-def _members(lines: list[str], at: int) -> Iterator[Member]:
+def _members(lines: list[str], at: int) -> Iterator[GoField]:
     comment: list[str] = []
     while lines[at] != "}":
         line = lines[at].strip()
         at += 1
         if line.startswith("//"):
-            comment.append(_bare(line))
+            comment.append(_comment_text(line))
             continue
         if found := MEMBER.match(lines[at - 1]):
             tags = dict(TAG.findall(found[3]))
-            yield Member(found[1] or "", found[2], tags, tuple(comment))
+            yield GoField(found[1] or "", found[2], tags, tuple(comment))
         comment = []
 
 
-def _bare(line: str) -> str:
+def _comment_text(line: str) -> str:
     return line[2:].removeprefix(" ")

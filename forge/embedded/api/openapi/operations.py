@@ -10,15 +10,15 @@ from forge.embedded.api.openapi.components import custom_name, reference
 from forge.embedded.api.openapi.data import META, docs, full_name
 from forge.embedded.api.schema.model import JSON
 
-LISTING: Final = (
+LIST_PARAMETERS: Final = (
     "allowWatchBookmarks", "continue", "fieldSelector", "labelSelector", "limit", "resourceVersion",
     "resourceVersionMatch", "sendInitialEvents", "timeoutSeconds", "watch",
 )  # fmt: skip
-DELETING: Final = (
+DELETE_PARAMETERS: Final = (
     "dryRun", "gracePeriodSeconds", "ignoreStoreReadErrorWithClusterBreakingPotential", "orphanDependents",
     "propagationPolicy",
 )  # fmt: skip
-WRITING: Final = ("dryRun", "fieldManager", "fieldValidation")
+WRITE_PARAMETERS: Final = ("dryRun", "fieldManager", "fieldValidation")
 TYPES: Final = {
     "allowWatchBookmarks": "boolean", "sendInitialEvents": "boolean", "watch": "boolean", "force": "boolean",
     "orphanDependents": "boolean", "ignoreStoreReadErrorWithClusterBreakingPotential": "boolean",
@@ -45,11 +45,11 @@ OPTIONS: Final = {
     "post": "CreateOptions", "put": "UpdateOptions", "patch": "PatchOptions", "delete": "DeleteOptions",
     "get": "GetOptions",
 }  # fmt: skip
-SAID: Final = {200: "OK", 201: "Created", 202: "Accepted"}
+STATUS_TEXT: Final = {200: "OK", 201: "Created", 202: "Accepted"}
 
 
 @dataclass(frozen=True, slots=True)
-class Sub:
+class SubresourceSpec:
     """The name, kind and verbs of a subresource."""
 
     name: str
@@ -60,7 +60,7 @@ class Sub:
 
 
 @dataclass(frozen=True, slots=True)
-class Served:
+class ResourceSpec:
     """A resource to document. `openapi` and `selectable` are set only for custom resources."""
 
     plural: str
@@ -68,7 +68,7 @@ class Served:
     list_kind: str
     namespaced: bool
     verbs: tuple[str, ...]
-    subresources: tuple[Sub, ...] = ()
+    subresources: tuple[SubresourceSpec, ...] = ()
     openapi: Mapping[str, Any] | None = None
     selectable: tuple[str, ...] = ()
 
@@ -79,31 +79,31 @@ class Served:
 
 def group_path(group: str, version: str) -> JSON:
     """Build the path item for the group's discovery endpoint."""
-    tag, stem = _named_after((group or "core").split(".")[0], version)
-    answer = {"description": "OK", "content": _content(BUILTIN, f"{META}.APIResourceList")}
+    tag, stem = _tag_and_stem((group or "core").split(".")[0], version)
+    response = {"description": "OK", "content": _content(BUILTIN, f"{META}.APIResourceList")}
     operation = {
         "tags": [tag],
         "description": "get available resources",
         "operationId": f"get{stem}APIResources",
-        "responses": {"200": answer, "401": {"description": "Unauthorized"}},
+        "responses": {"200": response, "401": {"description": "Unauthorized"}},
     }
     return {"get": operation}
 
 
-def _named_after(domain: str, version: str) -> tuple[str, str]:
+def _tag_and_stem(domain: str, version: str) -> tuple[str, str]:
     """Return the tag and operationId stem, such as `demo_v1` and `DemoV1`."""
     words = domain.replace("-", ".").split(".")
     tag = words[0] + "".join(w.capitalize() for w in words[1:])
     return f"{tag}_{version}", "".join(w.capitalize() for w in words) + version.capitalize()
 
 
-class Paths:
+class PathBuilder:
     """Build the path items of one resource."""
 
-    def __init__(self, group: str, version: str, prefix: str, resource: Served) -> None:
+    def __init__(self, group: str, version: str, prefix: str, resource: ResourceSpec) -> None:
         self.group, self.version, self.prefix, self.resource = group, version, prefix, resource
         domain = (group or "core").split(".")[0] if not resource.is_custom else group
-        self.tag, self.stem = _named_after(domain, version)
+        self.tag, self.stem = _tag_and_stem(domain, version)
 
     def all(self) -> Iterator[tuple[str, JSON]]:
         """Yield each path with its path item."""
@@ -111,7 +111,7 @@ class Paths:
         collection = f"{self.prefix}{scope}/{self.resource.plural}"
         yield collection, self._collection()
         if self.resource.namespaced and "list" in self.resource.verbs:
-            yield f"{self.prefix}/{self.resource.plural}", self._everywhere()
+            yield f"{self.prefix}/{self.resource.plural}", self._all_namespaces()
         if "get" in self.resource.verbs or "delete" in self.resource.verbs:
             yield f"{collection}/{{name}}", self._object()
         for sub in self.resource.subresources:
@@ -121,12 +121,12 @@ class Paths:
         kind, scope = self.resource.kind, self._scope()
         item: JSON = {}
         if "list" in self.resource.verbs:
-            item["get"] = self._list(f"list{self.stem}{scope}{kind}", LISTING)
+            item["get"] = self._list(f"list{self.stem}{scope}{kind}", LIST_PARAMETERS)
         if "create" in self.resource.verbs:
             item["post"] = self._write("post", f"create a {kind}", f"create{self.stem}{scope}{kind}", 202)
         if "deletecollection" in self.resource.verbs:
             item["delete"] = self._delete_all()
-        return {**item, "parameters": [*self._place(named=False), _query("pretty")]}
+        return {**item, "parameters": [*self._path_parameters(named=False), _query("pretty")]}
 
     def _delete_all(self) -> JSON:
         kind, custom = self.resource.kind, self.resource.is_custom
@@ -134,14 +134,16 @@ class Paths:
             "deletecollection",
             f"delete collection of {kind}",
             f"delete{self.stem}Collection{self._scope()}{kind}",
-            LISTING if custom else tuple(sorted({*LISTING, *DELETING} - {"allowWatchBookmarks", "watch"})),
+            LIST_PARAMETERS
+            if custom
+            else tuple(sorted({*LIST_PARAMETERS, *DELETE_PARAMETERS} - {"allowWatchBookmarks", "watch"})),
             {200: f"{META}.Status"},
             body=None if custom else f"{META}.DeleteOptions",
         )
 
-    def _everywhere(self) -> JSON:
+    def _all_namespaces(self) -> JSON:
         operation = self._list(f"list{self.stem}{self.resource.kind}ForAllNamespaces", ())
-        return {"get": operation, "parameters": [_query(n) for n in sorted((*LISTING, "pretty"))]}
+        return {"get": operation, "parameters": [_query(n) for n in sorted((*LIST_PARAMETERS, "pretty"))]}
 
     def _object(self) -> JSON:
         kind, scope, verbs = self.resource.kind, self._scope(), self.resource.verbs
@@ -154,14 +156,14 @@ class Paths:
             )
         if "delete" in verbs:
             item["delete"] = self._operation(
-                "delete", f"delete a {kind}", f"delete{self.stem}{scope}{kind}", DELETING,
+                "delete", f"delete a {kind}", f"delete{self.stem}{scope}{kind}", DELETE_PARAMETERS,
                 {200: f"{META}.Status", 202: f"{META}.Status"}, body=f"{META}.DeleteOptions",
             )  # fmt: skip
         if "patch" in verbs:
             item["patch"] = self._patch(f"partially update the specified {kind}", f"{scope}{kind}")
-        return {**item, "parameters": [*self._place(named=True), _query("pretty")]}
+        return {**item, "parameters": [*self._path_parameters(named=True), _query("pretty")]}
 
-    def _subresource(self, sub: Sub) -> JSON:
+    def _subresource(self, sub: SubresourceSpec) -> JSON:
         kind, scope = self.resource.kind, self._scope()
         about, name = f"{sub.name} of the specified {kind}", f"{scope}{kind}{sub.name.capitalize()}"
         of = self._schema(sub.group, sub.version, sub.kind)
@@ -174,7 +176,7 @@ class Paths:
             item["put"] = self._write("put", f"replace {about}", f"replace{self.stem}{name}", of=of)
         if "patch" in sub.verbs:
             item["patch"] = self._patch(f"partially update {about}", name, of)
-        return {**item, "parameters": [*self._place(named=True), _query("pretty")]}
+        return {**item, "parameters": [*self._path_parameters(named=True), _query("pretty")]}
 
     def _list(self, identifier: str, named: tuple[str, ...]) -> JSON:
         words = "list objects" if self.resource.is_custom else "list or watch objects"
@@ -185,22 +187,22 @@ class Paths:
 
     def _read(self, about: str, identifier: str, of: str = "") -> JSON:
         named = ("resourceVersion",) if self.resource.is_custom else ()
-        return self._operation("get", about, identifier, named, {200: of or self._own()})
+        return self._operation("get", about, identifier, named, {200: of or self._own_schema()})
 
     def _write(self, action: str, about: str, identifier: str, last: int = 201, of: str = "") -> JSON:
-        name = of or self._own()
-        answers = {code: name for code in SAID if code <= last}
-        return self._operation(action, about, identifier, WRITING, answers, body=name, needed=True)
+        name = of or self._own_schema()
+        responses = {code: name for code in STATUS_TEXT if code <= last}
+        return self._operation(action, about, identifier, WRITE_PARAMETERS, responses, body=name, needed=True)
 
     def _patch(self, about: str, name: str, of: str = "") -> JSON:
         media = PATCHES[:3] if self.resource.is_custom else PATCHES
-        answers = (200,) if self.resource.is_custom else (200, 201)
-        made = self._operation(
-            "patch", about, f"patch{self.stem}{name}", (*WRITING, "force"),
-            {code: of or self._own() for code in answers}, body=f"{META}.Patch", needed=True,
+        responses = (200,) if self.resource.is_custom else (200, 201)
+        result = self._operation(
+            "patch", about, f"patch{self.stem}{name}", (*WRITE_PARAMETERS, "force"),
+            {code: of or self._own_schema() for code in responses}, body=f"{META}.Patch", needed=True,
         )  # fmt: skip
-        made["requestBody"]["content"] = {m: {"schema": reference(f"{META}.Patch")} for m in media}
-        return made
+        result["requestBody"]["content"] = {m: {"schema": reference(f"{META}.Patch")} for m in media}
+        return result
 
     def _operation(
         self,
@@ -208,34 +210,34 @@ class Paths:
         about: str,
         identifier: str,
         named: tuple[str, ...],
-        answers: Mapping[int, str],
+        responses: Mapping[int, str],
         *,
         body: str | None = None,
         needed: bool = False,
         stream: bool = False,
     ) -> JSON:
         media = PLAIN if self.resource.is_custom else (STREAM if stream else BUILTIN)
-        made: JSON = {"tags": [self.tag], "description": about, "operationId": identifier}
+        result: JSON = {"tags": [self.tag], "description": about, "operationId": identifier}
         if named:
-            made["parameters"] = [_query(n, OPTIONS.get(action, "ListOptions")) for n in named]
+            result["parameters"] = [_query(n, OPTIONS.get(action, "ListOptions")) for n in named]
         if body:
             accepted = PLAIN if self.resource.is_custom else ("*/*",)
-            made["requestBody"] = {
+            result["requestBody"] = {
                 "content": _content(accepted, body),
                 **({"required": True} if needed else {}),
             }
-        made["responses"] = {
+        result["responses"] = {
             **{
-                str(code): {"description": SAID[code], "content": _content(media, of)}
-                for code, of in answers.items()
+                str(code): {"description": STATUS_TEXT[code], "content": _content(media, of)}
+                for code, of in responses.items()
             },
             "401": {"description": "Unauthorized"},
         }
-        made["x-kubernetes-action"] = action
+        result["x-kubernetes-action"] = action
         kind = {"group": self.group, "version": self.version, "kind": self.resource.kind}
-        return {**made, "x-kubernetes-group-version-kind": kind}
+        return {**result, "x-kubernetes-group-version-kind": kind}
 
-    def _own(self) -> str:
+    def _own_schema(self) -> str:
         return self._schema(self.group, self.version, self.resource.kind)
 
     def _schema(self, group: str, version: str, kind: str) -> str:
@@ -246,7 +248,7 @@ class Paths:
     def _scope(self) -> str:
         return "Namespaced" if self.resource.namespaced else ""
 
-    def _place(self, *, named: bool) -> Iterator[JSON]:
+    def _path_parameters(self, *, named: bool) -> Iterator[JSON]:
         if named:
             yield _in_path("name", f"name of the {self.resource.kind}")
         if self.resource.namespaced:
@@ -257,18 +259,18 @@ def _content(media: Iterable[str], name: str) -> JSON:
     return {kind: {"schema": reference(name)} for kind in media}
 
 
-def _in_path(name: str, said: str) -> JSON:
+def _in_path(name: str, description: str) -> JSON:
     schema = {"type": "string", "uniqueItems": True}
-    return {"name": name, "in": "path", "description": said, "required": True, "schema": schema}
+    return {"name": name, "in": "path", "description": description, "required": True, "schema": schema}
 
 
 def _query(name: str, options: str = "ListOptions") -> JSON:
     schema = {"type": TYPES.get(name, "string"), "uniqueItems": True}
-    return {"name": name, "in": "query", "description": _said(name, options), "schema": schema}
+    return {"name": name, "in": "query", "description": _description(name, options), "schema": schema}
 
 
-def _said(name: str, options: str) -> str:
+def _description(name: str, options: str) -> str:
     if name == "pretty":
         return PRETTY
     known = (options, "ListOptions", "DeleteOptions", "PatchOptions")
-    return next((said for o in known if (said := docs()[f"{META}.{o}"].get(name))), "")
+    return next((description for o in known if (description := docs()[f"{META}.{o}"].get(name))), "")

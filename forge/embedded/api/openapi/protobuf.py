@@ -15,13 +15,13 @@ from functools import cache
 from typing import Any, Final
 
 from forge.embedded.api.openapi.data import META, full_name, types
-from forge.embedded.api.openapi.wire import BadWire, double, fields, signed
+from forge.embedded.api.openapi.wire import WireFormatError, double, fields, to_signed
 from forge.embedded.api.schema.model import JSON
 
 MAGIC: Final = b"k8s\x00"
 MEDIA: Final = "application/vnd.kubernetes.protobuf"
-NOT_OURS: Final = "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
-DEEPEST: Final = 100
+BAD_MAGIC: Final = "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
+MAX_DEPTH: Final = 100
 ZERO: Final[tuple[Any, ...]] = ("", 0, 0.0, False, None)
 Values = list[int | bytes]
 
@@ -33,16 +33,16 @@ class ProtobufRejected(ValueError):
 def decode(body: bytes, *, group: str = "", version: str = "", kind: str = "") -> JSON:
     """Decode *body*, with *group*, *version* and *kind* as defaults for its type. Raises ProtobufRejected."""
     if not body.startswith(MAGIC):
-        raise ProtobufRejected(NOT_OURS)
+        raise ProtobufRejected(BAD_MAGIC)
     try:
-        return _unwrapped(body[len(MAGIC) :], group, version, kind)
-    except BadWire as wrong:
-        raise ProtobufRejected(str(wrong)) from None
-    except (UnicodeDecodeError, OverflowError, RecursionError) as wrong:
-        raise ProtobufRejected(f"proto: {wrong}") from None
+        return _unwrap(body[len(MAGIC) :], group, version, kind)
+    except WireFormatError as error:
+        raise ProtobufRejected(str(error)) from None
+    except (UnicodeDecodeError, OverflowError, RecursionError) as error:
+        raise ProtobufRejected(f"proto: {error}") from None
 
 
-def _unwrapped(message: bytes, group: str, version: str, kind: str) -> JSON:
+def _unwrap(message: bytes, group: str, version: str, kind: str) -> JSON:
     unknown = fields(message)
     meta = fields(_bytes(unknown.get(1)))
     api_version, named = _text(meta.get(1)), _text(meta.get(2))
@@ -57,62 +57,62 @@ def _unwrapped(message: bytes, group: str, version: str, kind: str) -> JSON:
 
 
 def _struct(message: bytes, name: str, depth: int) -> JSON:
-    if depth > DEEPEST:
+    if depth > MAX_DEPTH:
         raise ProtobufRejected("proto: nested too deeply")
     found = fields(message)
-    made: JSON = {}
+    result: JSON = {}
     for entry in types()[name]["f"]:
         values = found.get(entry.get("p", 0))
         if not values:
             continue
         if entry.get("i"):
-            made.update(_struct(_bytes(values), entry["t"].removeprefix("*"), depth + 1))
+            result.update(_struct(_bytes(values), entry["t"].removeprefix("*"), depth + 1))
             continue
         value = _field(values, entry["t"], depth)
         if not (entry.get("o") and _is_zero(value, entry["t"])):
-            made[entry["n"]] = value
-    return made
+            result[entry["n"]] = value
+    return result
 
 
-def _is_zero(value: Any, written: str) -> bool:
+def _is_zero(value: Any, go_type: str) -> bool:
     """Return whether omitempty drops the value. A non-nil pointer is always kept."""
-    if written.startswith("*"):
+    if go_type.startswith("*"):
         return False
-    return value in ZERO or value == [] or (value == {} and written.startswith("map["))
+    return value in ZERO or value == [] or (value == {} and go_type.startswith("map["))
 
 
-def _field(values: Values, written: str, depth: int) -> Any:
-    written = written.removeprefix("*")
-    if written == "[]byte":
+def _field(values: Values, go_type: str, depth: int) -> Any:
+    go_type = go_type.removeprefix("*")
+    if go_type == "[]byte":
         return base64.b64encode(_bytes(values)).decode()
-    if written.startswith("[]"):
-        return [_one(value, written[2:], depth) for value in values]
-    if written.startswith("map[string]"):
-        return _map(values, written[len("map[string]") :], depth)
-    return _one(values[-1], written, depth)
+    if go_type.startswith("[]"):
+        return [_one(value, go_type[2:], depth) for value in values]
+    if go_type.startswith("map[string]"):
+        return _map(values, go_type[len("map[string]") :], depth)
+    return _one(values[-1], go_type, depth)
 
 
 def _map(values: Values, inner: str, depth: int) -> JSON:
-    made = {}
+    result = {}
     for entry in values:
         pair = fields(entry if isinstance(entry, bytes) else b"")
         key, value = _text(pair.get(1)), pair.get(2) or [b""]
         if inner.startswith("[]") and inner != "[]byte":
             # A list in a map is wrapped in a message, with its items in field 1.
-            made[key] = _field(fields(_bytes(value)).get(1, []), inner, depth)
+            result[key] = _field(fields(_bytes(value)).get(1, []), inner, depth)
         else:
-            made[key] = _field(value, inner, depth)
-    return made
+            result[key] = _field(value, inner, depth)
+    return result
 
 
-def _one(value: int | bytes, written: str, depth: int) -> Any:
-    written = written.removeprefix("*")
-    if read := SCALARS.get(written):
+def _one(value: int | bytes, go_type: str, depth: int) -> Any:
+    go_type = go_type.removeprefix("*")
+    if read := SCALARS.get(go_type):
         return read(value)
     message = value if isinstance(value, bytes) else b""
-    if special := _specials().get(written):
+    if special := _specials().get(go_type):
         return special(fields(message))
-    return _struct(message, written, depth + 1)
+    return _struct(message, go_type, depth + 1)
 
 
 def _int(value: int | bytes) -> int:
@@ -122,9 +122,9 @@ def _int(value: int | bytes) -> int:
 SCALARS: Final[Mapping[str, Callable[[int | bytes], Any]]] = {
     "string": lambda v: v.decode() if isinstance(v, bytes) else "",
     "bool": lambda v: bool(_int(v)),
-    "int": lambda v: signed(_int(v)),
-    "int32": lambda v: signed(_int(v), 32),
-    "int64": lambda v: signed(_int(v)),
+    "int": lambda v: to_signed(_int(v)),
+    "int32": lambda v: to_signed(_int(v), 32),
+    "int64": lambda v: to_signed(_int(v)),
     "uint32": lambda v: _int(v) & 0xFFFF_FFFF,
     "uint64": _int,
     "float64": lambda v: double(_int(v)),
@@ -139,7 +139,7 @@ def _specials() -> dict[str, Callable[[dict[int, Values]], Any]]:
     return {
         f"{META}.Time": lambda m: _time(m, micros=False),
         f"{META}.MicroTime": lambda m: _time(m, micros=True),
-        f"{META}.Duration": lambda m: _duration(signed(_int((m.get(1) or [0])[-1]))),
+        f"{META}.Duration": lambda m: _duration(to_signed(_int((m.get(1) or [0])[-1]))),
         f"{META}.FieldsV1": lambda m: _raw(m, {}),
         "io.k8s.apimachinery.pkg.api.resource.Quantity": lambda m: _text(m.get(1)),
         "io.k8s.apimachinery.pkg.util.intstr.IntOrString": _int_or_string,
@@ -151,7 +151,7 @@ def _time(message: dict[int, Values], *, micros: bool) -> str | None:
     """Decode a timestamp to RFC 3339. An empty message is Go's zero time and yields None."""
     if not message:
         return None
-    seconds, nanos = (signed(_int((message.get(n) or [0])[-1])) for n in (1, 2))
+    seconds, nanos = (to_signed(_int((message.get(n) or [0])[-1])) for n in (1, 2))
     at = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds)
     text = at.strftime("%Y-%m-%dT%H:%M:%S")
     return f"{text}.{nanos // 1000:06d}Z" if micros else f"{text}Z"
@@ -172,7 +172,7 @@ def _duration(nanos: int) -> str:
 def _int_or_string(message: dict[int, Values]) -> int | str:
     if _int((message.get(1) or [0])[-1]) == 1:
         return _text(message.get(3))
-    return signed(_int((message.get(2) or [0])[-1]), 32)
+    return to_signed(_int((message.get(2) or [0])[-1]), 32)
 
 
 def _raw(message: dict[int, Values], empty: Any) -> Any:
@@ -180,7 +180,7 @@ def _raw(message: dict[int, Values], empty: Any) -> Any:
     try:
         return json.loads(raw) if raw else empty
     except ValueError:
-        raise ProtobufRejected("proto: embedded object is no JSON") from None
+        raise ProtobufRejected("proto: embedded object is not valid JSON") from None
 
 
 def _bytes(values: Values | None) -> bytes:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from forge.embedded.api.openapi import document
 from forge.embedded.api.openapi.components import INT_OR_STRING, QUANTITY, REF
-from forge.embedded.api.openapi.operations import Served
+from forge.embedded.api.openapi.operations import ResourceSpec
 from forge.embedded.api.schema.model import JSON
 
 _REF: Final = "#/definitions/"
@@ -35,30 +35,30 @@ def head() -> JSON:
     return dict(_HEAD)
 
 
-def definitions(served: Iterable[tuple[str, str, Iterable[Served]]]) -> JSON:
+def definitions(served: Iterable[tuple[str, str, Iterable[ResourceSpec]]]) -> JSON:
     """Build the definitions for each (group, version, resources), keyed by name."""
     found: JSON = {}
     for group, version, resources in served:
         for name, schema in document.schemas(group, version, list(resources)):
-            made = found.setdefault(name, _SPECIAL.get(name) or converted(schema))
+            result = found.setdefault(name, _SPECIAL.get(name) or to_v2(schema))
             for kind in schema.get(_KIND, ()):
-                if kind not in made[_KIND]:
-                    made[_KIND].append(kind)
+                if kind not in result[_KIND]:
+                    result[_KIND].append(kind)
     return found
 
 
-def converted(schema: Mapping[str, Any]) -> JSON:
+def to_v2(schema: Mapping[str, Any]) -> JSON:
     """Convert an OpenAPI v3 schema to v2."""
     if schema.get("nullable"):
         # v2 cannot express null, so a nullable value must stay unconstrained.
-        return _kept(schema, ("description",))
+        return _pick(schema, ("description",))
     free = next((word for word in _FREE if schema.get(word) is True), None)
     if free is not None:
-        return _kept(schema, ("description", free, _KIND))
+        return _pick(schema, ("description", free, _KIND))
     return dict(_members(schema))
 
 
-def _kept(schema: Mapping[str, Any], words: Iterable[str]) -> JSON:
+def _pick(schema: Mapping[str, Any], words: Iterable[str]) -> JSON:
     return {word: schema[word] for word in words if word in schema}
 
 
@@ -74,8 +74,8 @@ def _members(schema: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
         elif word == "$ref":
             yield "$ref", _REF + value.removeprefix(REF)
         elif word in _BRANCHES:
-            yield word, {name: converted(inner) for name, inner in value.items()}
+            yield word, {name: to_v2(inner) for name, inner in value.items()}
         elif word in ("items", "additionalProperties") and isinstance(value, Mapping):
-            yield word, converted(value)
+            yield word, to_v2(value)
         elif word != "additionalProperties" or isinstance(value, bool):
             yield word, value

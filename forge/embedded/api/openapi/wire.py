@@ -13,10 +13,10 @@ VARINT: Final = 0
 FIXED64: Final = 1
 BYTES: Final = 2
 FIXED32: Final = 5
-LONGEST_VARINT: Final = 10
+MAX_VARINT_BYTES: Final = 10
 
 
-class BadWire(ValueError):
+class WireFormatError(ValueError):
     """Malformed protobuf data."""
 
 
@@ -27,35 +27,35 @@ def entries(message: bytes) -> Iterator[tuple[int, int | bytes]]:
         key, at = varint(message, at)
         number, kind = key >> 3, key & 7
         if number == 0:
-            raise BadWire("proto: illegal tag 0")
+            raise WireFormatError("proto: illegal tag 0")
         if kind == VARINT:
             value, at = varint(message, at)
             yield number, value
         elif kind in (FIXED64, FIXED32):
             size = 8 if kind == FIXED64 else 4
-            yield number, int.from_bytes(_cut(message, at, size), "little")
+            yield number, int.from_bytes(_read_bytes(message, at, size), "little")
             at += size
         elif kind == BYTES:
             size, at = varint(message, at)
-            yield number, _cut(message, at, size)
+            yield number, _read_bytes(message, at, size)
             at += size
         else:
-            raise BadWire(f"proto: illegal wireType {kind}")
+            raise WireFormatError(f"proto: illegal wireType {kind}")
 
 
 def varint(message: bytes, at: int) -> tuple[int, int]:
     """Read the varint at offset *at* and return it with the next offset. Raises WireFormatError."""
     value = shift = 0
-    for index in range(at, min(at + LONGEST_VARINT, len(message))):
+    for index in range(at, min(at + MAX_VARINT_BYTES, len(message))):
         byte = message[index]
         value |= (byte & 0x7F) << shift
         if byte < 0x80:
             return value & 0xFFFF_FFFF_FFFF_FFFF, index + 1
         shift += 7
-    raise BadWire("unexpected EOF")
+    raise WireFormatError("unexpected EOF")
 
 
-def signed(value: int, bits: int = 64) -> int:
+def to_signed(value: int, bits: int = 64) -> int:
     """Interpret *value* as two's complement. Negative int32 values are also sent as 64 bits."""
     value &= (1 << bits) - 1
     return value - (1 << bits) if value >> (bits - 1) else value
@@ -74,7 +74,7 @@ def fields(message: bytes) -> dict[int, list[int | bytes]]:
     return found
 
 
-def _cut(message: bytes, at: int, size: int) -> bytes:
+def _read_bytes(message: bytes, at: int, size: int) -> bytes:
     if at + size > len(message):
-        raise BadWire("unexpected EOF")
+        raise WireFormatError("unexpected EOF")
     return message[at : at + size]

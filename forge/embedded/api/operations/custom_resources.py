@@ -70,8 +70,8 @@ def _custom(definition: Json, spec: Json, version: Json, storage: str) -> Custom
 def _warning(spec: Json, version: Json) -> str:
     if not version.get("deprecated"):
         return ""
-    said = f"{spec['group']}/{version['name']} {spec['names']['kind']} is deprecated"
-    return version.get("deprecationWarning") or said
+    message = f"{spec['group']}/{version['name']} {spec['names']['kind']} is deprecated"
+    return version.get("deprecationWarning") or message
 
 
 def _columns(declared: Sequence[Json]) -> tuple[Column, ...]:
@@ -83,7 +83,7 @@ def _columns(declared: Sequence[Json]) -> tuple[Column, ...]:
             description="ObjectMeta#creationTimestamp",
         )
         return (name_column(), plain)
-    made = [
+    result = [
         Column(
             c["name"],
             _cell(c["jsonPath"], c["type"]),
@@ -95,7 +95,7 @@ def _columns(declared: Sequence[Json]) -> tuple[Column, ...]:
         )
         for c in declared
     ]
-    return (name_column(), *made)
+    return (name_column(), *result)
 
 
 def _cell(path: str, kind: str) -> Cell:

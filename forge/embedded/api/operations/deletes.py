@@ -13,7 +13,7 @@ from typing import Any
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.machinery.values import Json, Key, Record, dig, encode
+from forge.embedded.api.machinery.values import Json, ObjectKey, Record, dig, encode
 from forge.embedded.api.operations import options, reads, strategy, views
 from forge.embedded.api.operations.options import ListOptions, Query
 from forge.embedded.api.resources import Resource
@@ -22,7 +22,7 @@ from forge.embedded.api.schema.model import Cause
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
 _POLICIES = ("Foreground", "Background", "Orphan")
-_KEPT_NAMESPACES = ("default", "kube-system", "kube-public")
+_PROTECTED_NAMESPACES = ("default", "kube-system", "kube-public")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class DeleteOptions:
 
 
 @dataclass(frozen=True, slots=True)
-class Deleted:
+class DeleteResult:
     """The object's last state, and whether it was removed (`gone`) or only marked for deletion."""
 
     record: Record
@@ -50,9 +50,9 @@ def delete_options(body: Json | None, query: Query) -> DeleteOptions:
     if body is None:
         for name in ("propagationPolicy", "orphanDependents"):
             if name in query:
-                given[name] = query[name] if name == "propagationPolicy" else options.truth(query, name)
+                given[name] = query[name] if name == "propagationPolicy" else options.parse_bool(query, name)
         if "gracePeriodSeconds" in query:
-            given["gracePeriodSeconds"] = options.number(query, "gracePeriodSeconds")
+            given["gracePeriodSeconds"] = options.parse_int(query, "gracePeriodSeconds")
     if "dryRun" in query:
         given["dryRun"] = [query["dryRun"]]
     causes = _causes(given)
@@ -74,9 +74,9 @@ def _causes(given: Json) -> list[Cause]:
     causes = []
     if policy is not None and orphan is not None:
         why = "orphanDependents and deletionPropagation cannot be both set"
-        causes.append(status.wrong(field, policy, why))
+        causes.append(status.field_invalid(field, policy, why))
     if policy is not None and policy not in _POLICIES:
-        causes.append(status.unsupported(field, policy, (*_POLICIES, "nil")))
+        causes.append(status.field_not_supported(field, policy, (*_POLICIES, "nil")))
     return causes + options.dry_run_causes(list(given.get("dryRun") or []))
 
 
@@ -87,46 +87,46 @@ def _policy(given: Json) -> str:
     return str(given.get("propagationPolicy") or "")
 
 
-def delete(cluster: Cluster, resource: Resource, key: Key, asked: DeleteOptions) -> Deleted:
+def delete(cluster: Cluster, resource: Resource, key: ObjectKey, opts: DeleteOptions) -> DeleteResult:
     """Delete an object or mark it for deletion. Raises 404 or 409."""
     stored = cluster.store.get(key)
     if stored is None:
         raise status.not_found(resource.group, resource.plural, key.name)
-    _check(resource, stored, asked)
-    if resource.storage == "namespaces" and key.name in _KEPT_NAMESPACES:
+    _check_preconditions(resource, stored, opts)
+    if resource.storage == "namespaces" and key.name in _PROTECTED_NAMESPACES:
         raise status.forbidden("", "namespaces", key.name, "this namespace may not be deleted")
     document = stored.copy()
-    if not _mark(cluster, resource, document, asked):
-        if not asked.dry_run:
+    if not _mark(cluster, resource, document, opts):
+        if not opts.dry_run:
             cluster.store.remove(key)
-        return Deleted(views.view(_last(cluster, resource, stored), resource), gone=True)
-    if asked.dry_run or document == stored.object:
+        return DeleteResult(views.view(_final_state(cluster, resource, stored), resource), gone=True)
+    if opts.dry_run or document == stored.object:
         shadow = (
             stored if document == stored.object else Record(key, stored.version, encode(document), document)
         )
-        return Deleted(views.view(shadow, resource), gone=False)
-    return Deleted(views.view(cluster.store.put(key, document), resource), gone=False)
+        return DeleteResult(views.view(shadow, resource), gone=False)
+    return DeleteResult(views.view(cluster.store.put(key, document), resource), gone=False)
 
 
-def _last(cluster: Cluster, resource: Resource, stored: Record) -> Record:
+def _final_state(cluster: Cluster, resource: Resource, stored: Record) -> Record:
     """Return a removed object's final state, with a zero grace period if its kind has one."""
     if strategy.of(resource).graceful is None:
         return stored
     document = stored.copy()
-    _stamp(cluster, document["metadata"], 0)
+    _set_deletion_timestamp(cluster, document["metadata"], 0)
     return Record(stored.key, stored.version, encode(document), document)
 
 
-def _check(resource: Resource, stored: Record, asked: DeleteOptions) -> None:
+def _check_preconditions(resource: Resource, stored: Record, opts: DeleteOptions) -> None:
     uid, version = dig(stored.object, "metadata", "uid"), str(stored.version)
-    if asked.uid and asked.uid != uid:
+    if opts.uid and opts.uid != uid:
         why = (
-            f"the UID in the precondition ({asked.uid}) does not match the UID in record ({uid}). "
+            f"the UID in the precondition ({opts.uid}) does not match the UID in record ({uid}). "
             "The object might have been deleted and then recreated"
         )
-    elif asked.version and asked.version != version:
+    elif opts.version and opts.version != version:
         why = (
-            f"the ResourceVersion in the precondition ({asked.version}) does not match the ResourceVersion "
+            f"the ResourceVersion in the precondition ({opts.version}) does not match the ResourceVersion "
             f"in record ({version}). The object might have been modified"
         )
     else:
@@ -134,7 +134,7 @@ def _check(resource: Resource, stored: Record, asked: DeleteOptions) -> None:
     raise status.conflict(resource.group, resource.kind, stored.key.name, why)
 
 
-def _mark(cluster: Cluster, resource: Resource, document: Json, asked: DeleteOptions) -> bool:
+def _mark(cluster: Cluster, resource: Resource, document: Json, opts: DeleteOptions) -> bool:
     """Mark *document* for deletion. Returns False if it can be removed immediately."""
     if resource.storage == "namespaces":
         return _mark_namespace(cluster, document)
@@ -142,33 +142,33 @@ def _mark(cluster: Cluster, resource: Resource, document: Json, asked: DeleteOpt
         return _mark_definition(cluster, document)
     rules = strategy.of(resource)
     meta = document["metadata"]
-    finalizers = _finalizers(meta.get("finalizers") or [], asked.policy)
+    finalizers = _finalizers(meta.get("finalizers") or [], opts.policy)
     if finalizers:
         meta["finalizers"] = finalizers
     else:
         meta.pop("finalizers", None)
-    grace_s = _grace(rules, document, asked)
+    grace_s = _grace(rules, document, opts)
     if not finalizers and grace_s == 0:
         return False
-    _stamp(cluster, meta, grace_s)
+    _set_deletion_timestamp(cluster, meta, grace_s)
     return True
 
 
-def _grace(rules: strategy.Strategy, document: Json, asked: DeleteOptions) -> int:
+def _grace(rules: strategy.Strategy, document: Json, opts: DeleteOptions) -> int:
     """Return the grace period in seconds. A repeated delete can only shorten it."""
     if rules.graceful is None:
         return 0
     own = rules.graceful(document)
     if own is None:
         return 0
-    grace_s = own if asked.grace_s is None else max(0, asked.grace_s)
+    grace_s = own if opts.grace_s is None else max(0, opts.grace_s)
     current = document["metadata"].get("deletionGracePeriodSeconds")
     if document["metadata"].get("deletionTimestamp") and current is not None and current:
-        grace_s = current if asked.grace_s is None else min(current, grace_s)
+        grace_s = current if opts.grace_s is None else min(current, grace_s)
     return grace_s
 
 
-def _stamp(cluster: Cluster, meta: Json, grace_s: int) -> None:
+def _set_deletion_timestamp(cluster: Cluster, meta: Json, grace_s: int) -> None:
     if meta.get("deletionTimestamp") and meta.get("deletionGracePeriodSeconds") == grace_s:
         return
     first = not meta.get("deletionTimestamp")
@@ -196,7 +196,7 @@ def _mark_namespace(cluster: Cluster, document: Json) -> bool:
     return bool(dig(document, "spec", "finalizers") or meta.get("finalizers"))
 
 
-_GOING = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
+_TERMINATING_MESSAGE = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
 CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
 
 
@@ -213,7 +213,7 @@ def _mark_definition(cluster: Cluster, document: Json) -> bool:
                 "status": "True",
                 "lastTransitionTime": cluster.now(),
                 "reason": "InstanceDeletionPending",
-                "message": _GOING,
+                "message": _TERMINATING_MESSAGE,
             }
         )
         document["status"]["conditions"] = conditions
@@ -221,10 +221,10 @@ def _mark_definition(cluster: Cluster, document: Json) -> bool:
 
 
 def delete_collection(
-    cluster: Cluster, resource: Resource, namespace: str, asked: DeleteOptions, chosen: ListOptions
-) -> reads.Page:
+    cluster: Cluster, resource: Resource, namespace: str, opts: DeleteOptions, chosen: ListOptions
+) -> reads.ListPage:
     """Delete the objects that match *chosen* and return them as a list."""
     page = reads.list_page(cluster, resource, namespace, chosen)
     for record in page.records:
-        delete(cluster, resource, record.key, asked)
+        delete(cluster, resource, record.key, opts)
     return page

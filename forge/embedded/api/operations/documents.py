@@ -54,7 +54,7 @@ def schema_causes(openapi: Json, path: str) -> list[Cause]:
     return []
 
 
-def shaped(document: Json, schema: Schema) -> tuple[Json, list[str]]:
+def prune_and_default(document: Json, schema: Schema) -> tuple[Json, list[str]]:
     """Prune and default *document*. Returns the result and the pruned paths."""
     meta = document.get("metadata")
     pruned, unknown = pruning.prune(document, schema)
@@ -64,12 +64,12 @@ def shaped(document: Json, schema: Schema) -> tuple[Json, list[str]]:
     return filled, unknown
 
 
-def faults(document: Json, schema: Schema, old: Json | None) -> list[Cause]:
+def validate_object(document: Json, schema: Schema, old: Json | None) -> list[Cause]:
     """Validate *document* against *schema*, as an update of *old* if given."""
     return validate.validate(document, schema, old)
 
 
-def patched(document: Json, patch: Any, media: str, resource: Resource | None) -> Json:
+def apply_patch(document: Json, patch: Any, media: str, resource: Resource | None) -> Json:
     """Return the patched document. Without *resource*, a strategic patch acts as a merge patch."""
     try:
         if media == "application/json-patch+json":
@@ -81,15 +81,17 @@ def patched(document: Json, patch: Any, media: str, resource: Resource | None) -
         raise status.ApiError(error.code, error.reason, error.message, error.details) from None
 
 
-def odd_operations(patch: Any, media: str) -> list[str]:
+def unknown_patch_fields(patch: Any, media: str) -> list[str]:
     """Report unknown fields in JSON Patch operations."""
     return json_patch.unknown_fields(patch) if media == "application/json-patch+json" else []
 
 
-def _write(cluster: Cluster, resource: Resource, asked: WriteOptions, subresource: str) -> ssa.Write:
+def _write_context(
+    cluster: Cluster, resource: Resource, opts: WriteOptions, subresource: str
+) -> ssa.WriteContext:
     has_status = strategy.of(resource).has_status
-    return ssa.Write(
-        asked.manager,
+    return ssa.WriteContext(
+        opts.manager,
         schema_of(resource),
         resource.api_version,
         cluster.now(),
@@ -98,19 +100,19 @@ def _write(cluster: Cluster, resource: Resource, asked: WriteOptions, subresourc
     )
 
 
-def track(
+def update_managed_fields(
     cluster: Cluster,
     resource: Resource,
     old: Json | None,
     new: Json,
-    asked: WriteOptions,
+    opts: WriteOptions,
     subresource: str = "",
 ) -> None:
     """Update the managedFields of *new* for a write that is not an apply."""
-    write = _write(cluster, resource, asked, subresource)
+    write = _write_context(cluster, resource, opts, subresource)
     old = _served_entries(cluster, resource, old)
     new["metadata"] = (_served_entries(cluster, resource, new) or new)["metadata"]
-    entries = ssa.track_update(old, new, write, blank=blank(resource))
+    entries = ssa.track_update(old, new, write, blank=zero_object(resource))
     if entries:
         new["metadata"]["managedFields"] = entries
     else:
@@ -132,28 +134,28 @@ def _served_entries(cluster: Cluster, resource: Resource, old: Json | None) -> J
     return old if len(kept) == len(entries) else old | {"metadata": old["metadata"] | {"managedFields": kept}}
 
 
-def blank(resource: Resource) -> Json:
+def zero_object(resource: Resource) -> Json:
     """Return the baseline for a new object's managedFields: the zero struct of a built-in kind."""
     if resource.custom is not None:
         return {}
     return gostruct.empty(data.full_name(resource.group, resource.version, resource.kind))
 
 
-def applied(
+def server_side_apply(
     cluster: Cluster,
     resource: Resource,
     live: Json | None,
     wanted: Json,
-    asked: WriteOptions,
+    opts: WriteOptions,
     subresource: str,
 ) -> Json:
     """Return the result of a server-side apply. Raises ApiError, 409 for field conflicts."""
-    write = _write(cluster, resource, asked, subresource)
+    write = _write_context(cluster, resource, opts, subresource)
     try:
-        outcome = ssa.apply(live, wanted, write, force=asked.force)
+        outcome = ssa.apply(live, wanted, write, force=opts.force)
     except ssa.ApplyRejected as error:
         raise status.ApiError(error.code, "", error.message) from None
-    if isinstance(outcome, ssa.Conflicts):
+    if isinstance(outcome, ssa.ApplyConflicts):
         found = [cause.as_json() for cause in outcome.causes]
         raise status.ApiError(409, "Conflict", outcome.message, {"causes": found})
     return outcome.object
@@ -191,12 +193,12 @@ def go_json(document: Json, *, custom: bool) -> str:
 
 def openapi(group: str, version: str, resources: list[Resource]) -> Json:
     """Build the OpenAPI v3 document of a group version."""
-    return openapi_document.document(group, version, [_served(r) for r in resources])
+    return openapi_document.document(group, version, [_resource_spec(r) for r in resources])
 
 
 def openapi_v2(groups: Iterable[tuple[str, str, list[Resource]]]) -> Json:
     """Build the OpenAPI v2 definitions for each (group, version, resources)."""
-    return swagger.definitions((g, v, [_served(r) for r in resources]) for g, v, resources in groups)
+    return swagger.definitions((g, v, [_resource_spec(r) for r in resources]) for g, v, resources in groups)
 
 
 def swagger_json(definitions: Json) -> bytes:
@@ -209,15 +211,15 @@ def swagger_protobuf(definitions: Json) -> bytes:
     return gnostic.document(swagger.head()) + gnostic.definitions(definitions)
 
 
-def _served(resource: Resource) -> openapi_document.Served:
+def _resource_spec(resource: Resource) -> openapi_document.ResourceSpec:
     subresources = tuple(
-        openapi_document.Sub(
+        openapi_document.SubresourceSpec(
             s.name, s.kind, s.group or resource.group, s.version or resource.version, s.verbs
         )
         for s in resource.subresources
     )
     custom = resource.custom
-    return openapi_document.Served(
+    return openapi_document.ResourceSpec(
         resource.plural,
         resource.kind,
         resource.lists,

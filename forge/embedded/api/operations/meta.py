@@ -20,7 +20,7 @@ _SYSTEM_FIELDS = (
 )  # fmt: skip
 
 
-def fill(cluster: Cluster, document: Json, namespace: str) -> None:
+def initialize(cluster: Cluster, document: Json, namespace: str) -> None:
     """Set a new object's generated name, UID and timestamp, discarding client-supplied system fields."""
     meta = document["metadata"]
     for field in (*_SYSTEM_FIELDS[:5], "selfLink", "resourceVersion"):
@@ -33,10 +33,10 @@ def fill(cluster: Cluster, document: Json, namespace: str) -> None:
         meta.pop("namespace", None)
     meta["uid"] = cluster.uid()
     meta["creationTimestamp"] = cluster.now()
-    tidy(meta)
+    drop_empty(meta)
 
 
-def keep(new: Json, old: Json) -> None:
+def preserve_system_fields(new: Json, old: Json) -> None:
     """Copy server-managed metadata from *old* to *new*."""
     meta, before = new["metadata"], old["metadata"]
     for field in _SYSTEM_FIELDS:
@@ -47,16 +47,16 @@ def keep(new: Json, old: Json) -> None:
         else:
             meta.pop(field, None)
     meta.pop("selfLink", None)
-    tidy(meta)
+    drop_empty(meta)
 
 
-def tidy(meta: Json) -> None:
+def drop_empty(meta: Json) -> None:
     """Drop empty metadata fields, as kube-apiserver does."""
     for field in [f for f, value in meta.items() if value in (None, "", {}, [])]:
         del meta[field]
 
 
-def causes(meta: Json, kind: str, group: str) -> list[Cause]:
+def validate(meta: Json, kind: str, group: str) -> list[Cause]:
     """Validate an object's metadata."""
     rule = names.rule_for(kind, group)
     found = _name_causes(meta, rule)
@@ -67,41 +67,46 @@ def causes(meta: Json, kind: str, group: str) -> list[Cause]:
     return found
 
 
-def _name_causes(meta: Json, rule: names.Rule) -> list[Cause]:
+def _name_causes(meta: Json, rule: names.NameValidator) -> list[Cause]:
     name, prefix = meta.get("name", ""), meta.get("generateName", "")
     found: list[Cause] = []
     if prefix:
-        found += [status.wrong("metadata.generateName", prefix, w) for w in rule(names.prefix_of(prefix))]
+        found += [
+            status.field_invalid("metadata.generateName", prefix, w)
+            for w in rule(names.mask_trailing_dash(prefix))
+        ]
     if not name:
-        return [*found, status.missing("metadata.name", "name or generateName is required")]
-    return found + [status.wrong("metadata.name", name, w) for w in rule(name)]
+        return [*found, status.field_required("metadata.name", "name or generateName is required")]
+    return found + [status.field_invalid("metadata.name", name, w) for w in rule(name)]
 
 
 def _label_causes(labels: Json) -> list[Cause]:
     found = []
     for key, value in labels.items():
-        found += [status.wrong("metadata.labels", key, w) for w in names.qualified(key)]
-        found += [status.wrong("metadata.labels", value, w) for w in names.label_value(value)]
+        found += [status.field_invalid("metadata.labels", key, w) for w in names.qualified_name(key)]
+        found += [status.field_invalid("metadata.labels", value, w) for w in names.label_value(value)]
     return found
 
 
 def _annotation_causes(annotations: Json) -> list[Cause]:
     found = []
     for key in annotations:
-        found += [status.wrong("metadata.annotations", key, w) for w in names.qualified(key.lower())]
+        found += [
+            status.field_invalid("metadata.annotations", key, w) for w in names.qualified_name(key.lower())
+        ]
     size = sum(len(k.encode()) + len(v.encode()) for k, v in annotations.items())
     if size > _ANNOTATIONS_LIMIT:
-        found.append(status.too_long("metadata.annotations", _ANNOTATIONS_LIMIT))
+        found.append(status.field_too_long("metadata.annotations", _ANNOTATIONS_LIMIT))
     return found
 
 
 def _owner_causes(owners: list[Json]) -> list[Cause]:
     found = []
     for owner in owners:
-        for field, said in (("apiVersion", "version"), ("kind", "kind"), ("name", "name"), ("uid", "uid")):
+        for field, message in (("apiVersion", "version"), ("kind", "kind"), ("name", "name"), ("uid", "uid")):
             if not owner.get(field):
-                place = f"metadata.ownerReferences.{field}"
-                found.append(status.wrong(place, "", f"{said} must not be empty"))
+                location = f"metadata.ownerReferences.{field}"
+                found.append(status.field_invalid(location, "", f"{message} must not be empty"))
     controllers = [o for o in owners if o.get("controller")]
     if len(controllers) > 1:
         found.append(_two_controllers(owners, controllers))
@@ -110,9 +115,9 @@ def _owner_causes(owners: list[Json]) -> list[Cause]:
 
 def _two_controllers(owners: list[Json], controllers: list[Json]) -> Cause:
     pair = " and ".join(f"{o.get('kind', '')}/{o.get('name', '')}" for o in controllers[:2])
-    said = f'Only one reference can have Controller set to true. Found "true" in references for {pair}'
-    shown = ", ".join(_go_owner(o) for o in owners)
-    text = f"Invalid value: []v1.OwnerReference{{{shown}}}: {said}"
+    message = f'Only one reference can have Controller set to true. Found "true" in references for {pair}'
+    rendered = ", ".join(_go_owner(o) for o in owners)
+    text = f"Invalid value: []v1.OwnerReference{{{rendered}}}: {message}"
     return Cause("metadata.ownerReferences", "FieldValueInvalid", text)
 
 
@@ -137,20 +142,22 @@ def _finalizer_causes(finalizers: list[str], *, core: bool) -> list[Cause]:
     """Validate finalizer names. In the *core* group, unqualified names must be standard ones."""
     found = []
     for name in finalizers:
-        wrong = names.qualified(name)
-        found += [status.wrong("metadata.finalizers", name, w) for w in wrong]
-        if core and not wrong and "/" not in name and name not in _STANDARD_FINALIZERS:
+        error = names.qualified_name(name)
+        found += [status.field_invalid("metadata.finalizers", name, w) for w in error]
+        if core and not error and "/" not in name and name not in _STANDARD_FINALIZERS:
             why = "name is neither a standard finalizer name nor is it fully qualified"
-            found.append(status.wrong("metadata.finalizers", name, why))
+            found.append(status.field_invalid("metadata.finalizers", name, why))
     return found
 
 
-def update_causes(new: Json, old: Json) -> list[Cause]:
+def validate_update(new: Json, old: Json) -> list[Cause]:
     """Reject new finalizers on an object that is being deleted."""
     before, after = old.get("finalizers") or [], new.get("finalizers") or []
     added = sorted(set(after) - set(before))
     if old.get("deletionTimestamp") and added:
-        shown = status.shown(added)
-        why = f"no new finalizers can be added if the object is being deleted, found new finalizers {shown}"
-        return [status.denied("metadata.finalizers", why)]
+        rendered = status.format_value(added)
+        why = (
+            f"no new finalizers can be added if the object is being deleted, found new finalizers {rendered}"
+        )
+        return [status.field_forbidden("metadata.finalizers", why)]
     return []

@@ -39,7 +39,7 @@ class ListOptions:
     fields: str = ""
     watch: bool = False
     limit: int = 0
-    proceed: str = ""
+    continue_token: str = ""
     version: int = -1
     match: str = ""
     timeout_s: int = 0
@@ -47,13 +47,13 @@ class ListOptions:
     send_initial: bool | None = None
 
 
-def truth(query: Query, name: str) -> bool:
+def parse_bool(query: Query, name: str) -> bool:
     """Parse a query boolean like Kubernetes: any value except `false` and `0` is true."""
     value = query.get(name)
     return value is not None and value.lower() not in ("false", "0")
 
 
-def number(query: Query, name: str) -> int:
+def parse_int(query: Query, name: str) -> int:
     """Parse an integer parameter, 0 by default. Raises 400."""
     value = query.get(name) or "0"
     if not re.fullmatch(r"[+-]?\d+", value):
@@ -61,7 +61,7 @@ def number(query: Query, name: str) -> int:
     return int(value)
 
 
-def version(value: str | None) -> int:
+def parse_version(value: str | None) -> int:
     """Parse a resourceVersion, -1 if absent. Like kube-apiserver, raises 500 if it is not a number."""
     if not value:
         return -1
@@ -75,8 +75,8 @@ def check_timeout(query: Query) -> None:
     """Raise 400 unless the `timeout` parameter is a Go duration."""
     value = query.get("timeout")
     if value and not _DURATION.fullmatch(value):
-        said = f"time: invalid duration {status.quote(value)}"
-        raise status.bad_request(f"invalid timeout specified in the request URL - {said}")
+        message = f"time: invalid duration {status.quote(value)}"
+        raise status.bad_request(f"invalid timeout specified in the request URL - {message}")
 
 
 def write_options(query: Query, agent: str, kind: str, *, patching: bool = False) -> WriteOptions:
@@ -88,14 +88,14 @@ def write_options(query: Query, agent: str, kind: str, *, patching: bool = False
     validation = query.get("fieldValidation", "")
     if validation not in ("", "Ignore", "Warn", "Strict"):
         offered = ("", "Ignore", "Strict", "Warn")
-        causes.append(status.unsupported("fieldValidation", validation, offered))
+        causes.append(status.field_not_supported("fieldValidation", validation, offered))
     if causes:
         raise status.invalid("meta.k8s.io", kind, "", causes)
     return WriteOptions(
         dry_run="dryRun" in query,
         manager=manager or manager_of(agent),
         validation=validation or "Warn",
-        force=truth(query, "force") and patching,
+        force=parse_bool(query, "force") and patching,
         manager_given=bool(manager),
     )
 
@@ -107,40 +107,40 @@ def manager_of(agent: str) -> str:
 
 def manager_causes(manager: str) -> list[Cause]:
     if len(manager.encode()) > _MAX_MANAGER:
-        return [status.too_long("fieldManager", _MAX_MANAGER)]
-    for place, letter in enumerate(manager):
+        return [status.field_too_long("fieldManager", _MAX_MANAGER)]
+    for position, letter in enumerate(manager):
         if not letter.isprintable():
-            why = f"invalid character U+{ord(letter):04X} (at position {place})"
-            return [status.wrong("fieldManager", manager, why)]
+            why = f"invalid character U+{ord(letter):04X} (at position {position})"
+            return [status.field_invalid("fieldManager", manager, why)]
     return []
 
 
 def dry_run_causes(values: list[str]) -> list[Cause]:
     if values and any(v != "All" for v in values):
-        return [status.unsupported("dryRun", values, ("All",))]
+        return [status.field_not_supported("dryRun", values, ("All",))]
     return []
 
 
 def list_options(query: Query) -> ListOptions:
     """Parse and validate list options, leaving the selectors unparsed."""
-    timeout_s = number(query, "timeoutSeconds")
+    timeout_s = parse_int(query, "timeoutSeconds")
     found = ListOptions(
         labels=query.get("labelSelector", ""),
         fields=query.get("fieldSelector", ""),
-        watch=truth(query, "watch"),
-        limit=max(0, number(query, "limit")),
-        proceed=query.get("continue", ""),
+        watch=parse_bool(query, "watch"),
+        limit=max(0, parse_int(query, "limit")),
+        continue_token=query.get("continue", ""),
         match=query.get("resourceVersionMatch", ""),
         timeout_s=timeout_s,
-        bookmarks=truth(query, "allowWatchBookmarks"),
-        send_initial=truth(query, "sendInitialEvents") if "sendInitialEvents" in query else None,
+        bookmarks=parse_bool(query, "allowWatchBookmarks"),
+        send_initial=parse_bool(query, "sendInitialEvents") if "sendInitialEvents" in query else None,
     )
-    asked = query.get("resourceVersion", "")
-    causes = _watch_causes(found) if found.watch else _list_causes(found, asked)
+    version = query.get("resourceVersion", "")
+    causes = _watch_causes(found) if found.watch else _list_causes(found, version)
     if causes:
         raise status.invalid("meta.k8s.io", "ListOptions", "", causes)
     return ListOptions(
-        found.labels, found.fields, found.watch, found.limit, found.proceed, version(asked),
+        found.labels, found.fields, found.watch, found.limit, found.continue_token, parse_version(version),
         found.match, timeout_s, found.bookmarks, found.send_initial,
     )  # fmt: skip
 
@@ -151,33 +151,37 @@ _MATCH = "resourceVersionMatch"
 def _watch_causes(o: ListOptions) -> list[Cause]:
     if o.send_initial is None:
         why = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"
-        return [status.denied(_MATCH, why)] if o.match else []
+        return [status.field_forbidden(_MATCH, why)] if o.match else []
     causes = []
     if o.match != "NotOlderThan":
         why = "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan"
-        causes.append(status.denied(_MATCH, why))
+        causes.append(status.field_forbidden(_MATCH, why))
     if o.match not in ("", "NotOlderThan"):
-        causes.append(status.unsupported(_MATCH, o.match, ("NotOlderThan",)))
+        causes.append(status.field_not_supported(_MATCH, o.match, ("NotOlderThan",)))
     return causes
 
 
-def _list_causes(o: ListOptions, asked: str) -> list[Cause]:
+def _list_causes(o: ListOptions, version: str) -> list[Cause]:
     if o.send_initial is not None:
-        refused = status.denied("sendInitialEvents", "sendInitialEvents is forbidden for list")
-        return [*_match_causes(o, asked), refused]
-    return _match_causes(o, asked)
+        refused = status.field_forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list")
+        return [*_match_causes(o, version), refused]
+    return _match_causes(o, version)
 
 
-def _match_causes(o: ListOptions, asked: str) -> list[Cause]:
+def _match_causes(o: ListOptions, version: str) -> list[Cause]:
     if not o.match:
         return []
-    if not asked:
+    if not version:
         why = "resourceVersionMatch is forbidden unless resourceVersion is provided"
-        return [status.denied(_MATCH, why)]
-    if o.proceed:
-        return [status.denied(_MATCH, "resourceVersionMatch is forbidden when continue is provided")]
+        return [status.field_forbidden(_MATCH, why)]
+    if o.continue_token:
+        return [status.field_forbidden(_MATCH, "resourceVersionMatch is forbidden when continue is provided")]
     if o.match not in ("Exact", "NotOlderThan"):
-        return [status.unsupported(_MATCH, o.match, ("Exact", "NotOlderThan", ""))]
-    if o.match == "Exact" and asked == "0":
-        return [status.denied(_MATCH, 'resourceVersionMatch "exact" is forbidden for resourceVersion "0"')]
+        return [status.field_not_supported(_MATCH, o.match, ("Exact", "NotOlderThan", ""))]
+    if o.match == "Exact" and version == "0":
+        return [
+            status.field_forbidden(
+                _MATCH, 'resourceVersionMatch "exact" is forbidden for resourceVersion "0"'
+            )
+        ]
     return []

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.machinery.values import Json, Key, Record
+from forge.embedded.api.machinery.values import Json, ObjectKey, Record
 from forge.embedded.api.operations import documents, views
 from forge.embedded.api.operations.options import ListOptions
 from forge.embedded.api.resources import Resource
@@ -21,16 +21,16 @@ Matches = Callable[[Json], bool]
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class ListPage:
     """One page of a list at a resource version. `remaining` is None if the count is unknown."""
 
     records: list[Record]
     version: int
-    proceed: str = ""
+    continue_token: str = ""
     remaining: int | None = None
 
 
-def get(cluster: Cluster, resource: Resource, key: Key) -> Record:
+def get(cluster: Cluster, resource: Resource, key: ObjectKey) -> Record:
     """Get an object in the version of *resource*. Raises 404."""
     found = cluster.store.get(key)
     if found is None:
@@ -38,32 +38,32 @@ def get(cluster: Cluster, resource: Resource, key: Key) -> Record:
     return views.view(found, resource)
 
 
-def matcher(resource: Resource, asked: ListOptions) -> Matches | None:
+def matcher(resource: Resource, opts: ListOptions) -> Matches | None:
     """Combine the label and field selectors into a predicate, or None if both are empty. Raises 400."""
-    labels = documents.label_matcher(asked.labels) if asked.labels else None
-    fields = documents.field_matcher(resource, asked.fields) if asked.fields else None
+    labels = documents.label_matcher(opts.labels) if opts.labels else None
+    fields = documents.field_matcher(resource, opts.fields) if opts.fields else None
     if labels is None or fields is None:
         return labels or fields
     by_label, by_field = labels, fields
     return lambda document: by_label(document) and by_field(document)
 
 
-def list_page(cluster: Cluster, resource: Resource, namespace: str, asked: ListOptions) -> Page:
+def list_page(cluster: Cluster, resource: Resource, namespace: str, opts: ListOptions) -> ListPage:
     """List one page. Raises 400 for a bad selector or token, and 410 for a compacted version."""
-    matches = matcher(resource, asked)
-    if asked.proceed:
-        return _next_page(cluster, resource, namespace, asked, matches)
+    matches = matcher(resource, opts)
+    if opts.continue_token:
+        return _next_page(cluster, resource, namespace, opts, matches)
     version = cluster.store.version
-    if asked.match == "Exact" or (asked.limit and asked.version > 0 and asked.match == ""):
-        version = _retained(cluster, asked.version)
+    if opts.match == "Exact" or (opts.limit and opts.version > 0 and opts.match == ""):
+        version = _check_retained(cluster, opts.version)
         records = cluster.store.at(resource.storage, version, namespace)
     else:
         records = cluster.store.records(resource.storage, namespace)
-    limit = 0 if asked.version == 0 else asked.limit
-    return _cut(resource, records, version, limit, matches)
+    limit = 0 if opts.version == 0 else opts.limit
+    return _paginate(resource, records, version, limit, matches)
 
 
-def _retained(cluster: Cluster, version: int) -> int:
+def _check_retained(cluster: Cluster, version: int) -> int:
     if version > cluster.store.version:
         raise status.internal("etcdserver: mvcc: required revision is a future revision")
     if version < cluster.store.compacted:
@@ -71,9 +71,9 @@ def _retained(cluster: Cluster, version: int) -> int:
     return version
 
 
-def _cut(
+def _paginate(
     resource: Resource, records: list[Record], version: int, limit: int, matches: Matches | None
-) -> Page:
+) -> ListPage:
     seen: list[Record] = []
     for index, record in enumerate(records):
         viewed = views.view(record, resource)
@@ -83,27 +83,27 @@ def _cut(
         if len(seen) == limit and index + 1 < len(records):
             # With a selector, the number of remaining matches is unknown.
             remaining = len(records) - limit if matches is None else None
-            return Page(seen, version, token(version, record.key), remaining)
-    return Page(seen, version)
+            return ListPage(seen, version, encode_token(version, record.key), remaining)
+    return ListPage(seen, version)
 
 
-def token(version: int, last: Key) -> str:
+def encode_token(version: int, last: ObjectKey) -> str:
     """Encode a continue token that resumes after *last* at *version*."""
     text = json.dumps(
-        {"v": "meta.k8s.io/v1", "rv": version, "start": f"{_place(last)}\0"}, separators=(",", ":")
+        {"v": "meta.k8s.io/v1", "rv": version, "start": f"{_start_key(last)}\0"}, separators=(",", ":")
     )
     return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
 
 
-def _place(key: Key) -> str:
+def _start_key(key: ObjectKey) -> str:
     return key.path if key.namespace else key.name
 
 
 def _next_page(
-    cluster: Cluster, resource: Resource, namespace: str, asked: ListOptions, matches: Matches | None
-) -> Page:
-    version, start = _untoken(asked.proceed)
-    if asked.version > 0:
+    cluster: Cluster, resource: Resource, namespace: str, opts: ListOptions, matches: Matches | None
+) -> ListPage:
+    version, start = _decode_token(opts.continue_token)
+    if opts.version > 0:
         raise status.bad_request("specifying resource version is not allowed when using continue")
     store = cluster.store
     if version > 0 and version < store.compacted:
@@ -111,8 +111,8 @@ def _next_page(
     if version < 0:
         version = store.version
     start = start.rstrip("\0")
-    records = [r for r in store.at(resource.storage, version, namespace) if _place(r.key) > start]
-    return _cut(resource, records, version, asked.limit, matches)
+    records = [r for r in store.at(resource.storage, version, namespace) if _start_key(r.key) > start]
+    return _paginate(resource, records, version, opts.limit, matches)
 
 
 _TOO_OLD = (
@@ -129,7 +129,7 @@ def _token_at(version: int, start: str) -> str:
     return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
 
 
-def _untoken(text: str) -> tuple[int, str]:
+def _decode_token(text: str) -> tuple[int, str]:
     """Decode a continue token into a version (-1 for the latest) and start key. Raises 400."""
     try:
         raw = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
@@ -141,11 +141,11 @@ def _untoken(text: str) -> tuple[int, str]:
         found = json.loads(raw)
     except ValueError:
         letter = raw[:1].decode("latin-1")
-        said = f"invalid character '{letter}' looking for beginning of value"
-        raise status.bad_request(f"invalid continue token: continue key is not valid: {said}") from None
+        message = f"invalid character '{letter}' looking for beginning of value"
+        raise status.bad_request(f"invalid continue token: continue key is not valid: {message}") from None
     if not isinstance(found, dict) or found.get("v") != "meta.k8s.io/v1":
-        said = "server does not recognize this encoded version"
-        raise status.bad_request(f'invalid continue token: continue key is not valid: {said} ""')
+        message = "server does not recognize this encoded version"
+        raise status.bad_request(f'invalid continue token: continue key is not valid: {message} ""')
     version, start = found.get("rv"), found.get("start")
     if not isinstance(version, int) or version == 0 or not isinstance(start, str) or not start:
         raise status.bad_request("invalid continue token: continue key is not valid: incorrect encoded start")

@@ -36,9 +36,9 @@ def scale_of(document: Json, resource: Resource) -> Json:
     paths = paths_of(resource)
     wanted = jsonpath.find(document, paths.spec)
     if not wanted and resource.custom is not None:
-        said = f"the spec replicas field {status.quote(paths.spec)} does not exist"
+        message = f"the spec replicas field {status.quote(paths.spec)} does not exist"
         raise status.ApiError(
-            500, "InternalError", f"Internal error occurred: {said}", {"causes": [{"message": said}]}
+            500, "InternalError", f"Internal error occurred: {message}", {"causes": [{"message": message}]}
         )
     meta = document["metadata"]
     kept = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
@@ -72,13 +72,13 @@ def selector_text(selector: Json) -> str:
     parts = [f"{k}={v}" for k, v in (selector.get("matchLabels") or {}).items()]
     for e in selector.get("matchExpressions") or []:
         key, values = e["key"], ",".join(sorted(e.get("values") or []))
-        said = {
+        message = {
             "In": f"{key} in ({values})",
             "NotIn": f"{key} notin ({values})",
             "Exists": key,
             "DoesNotExist": f"!{key}",
         }
-        parts.append(said[e["operator"]])
+        parts.append(message[e["operator"]])
     return ",".join(sorted(parts))
 
 
@@ -93,13 +93,13 @@ def check(scale: Json, name: str, resource: Resource) -> None:
     if replicas >= 0:
         return
     if resource.custom is None:
-        cause = status.wrong("spec.replicas", replicas, "must be greater than or equal to 0")
+        cause = status.field_invalid("spec.replicas", replicas, "must be greater than or equal to 0")
         raise status.invalid("autoscaling", "Scale", name, [cause])
     field = paths_of(resource).spec
     wanted = field.removeprefix(".")
     causes = [
-        status.wrong(wanted, replicas, f"{wanted} in body should be greater than or equal to 0"),
-        status.wrong(field, replicas, "should be a non-negative integer"),
+        status.field_invalid(wanted, replicas, f"{wanted} in body should be greater than or equal to 0"),
+        status.field_invalid(field, replicas, "should be a non-negative integer"),
     ]
     raise status.invalid(resource.group, resource.kind, name, causes)
 
@@ -107,10 +107,10 @@ def check(scale: Json, name: str, resource: Resource) -> None:
 def apply_to(document: Json, scale: Json, resource: Resource) -> Json:
     """Copy the replicas and resourceVersion of *scale* into *document*, in place."""
     path = jsonpath.parse(paths_of(resource).spec) or ()
-    place: Any = document
+    parent: Any = document
     for step in path[:-1]:
-        place = place.setdefault(step.name, {})
-    place[path[-1].name] = dig(scale, "spec", "replicas") or 0
+        parent = parent.setdefault(step.name, {})
+    parent[path[-1].name] = dig(scale, "spec", "replicas") or 0
     given = (scale.get("metadata") or {}).get("resourceVersion")
     if given:
         document["metadata"]["resourceVersion"] = given

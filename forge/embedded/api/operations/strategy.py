@@ -17,7 +17,7 @@ from forge.embedded.api.schema.model import Cause, Schema
 from forge.embedded.api.schema.validate import validate as validate_schema
 
 
-def _nothing(document: Json) -> None:
+def _no_defaults(document: Json) -> None:
     """Apply no defaults."""
 
 
@@ -55,7 +55,7 @@ class Strategy:
     graceful: returns the object's grace period in seconds, or None to delete it immediately.
     """
 
-    default: Callable[[Json], None] = _nothing
+    default: Callable[[Json], None] = _no_defaults
     create: Callable[[Cluster, Json], None] = _no_create
     update: Callable[[Cluster, Json, Json], None] = _no_update
     validate: Callable[[Json], list[Cause]] = _no_causes
@@ -67,7 +67,7 @@ class Strategy:
     has_status: bool = False
     unconditional: bool = True
     create_on_update: bool = False
-    object_answer: bool = False
+    return_deleted_object: bool = False
     graceful: Callable[[Json], int | None] | None = None
 
 
@@ -105,7 +105,7 @@ def _custom_strategy(schema: Schema, *, has_status: bool) -> Strategy:
     )
 
 
-def counts(strategy: Strategy, new: Json, old: Json) -> bool:
+def bumps_generation(strategy: Strategy, new: Json, old: Json) -> bool:
     """Return whether the change increments metadata.generation."""
     if not strategy.generation:
         return False
@@ -122,12 +122,12 @@ def split_status(strategy: Strategy, new: Json, old: Json | None, subresource: s
         return
     if subresource == "status":
         for key in (set(new) | set(old or {})) - {"apiVersion", "kind", "metadata", "status"}:
-            _take(new, old or {}, key)
+            _copy_field(new, old or {}, key)
     elif subresource in ("", "scale"):
-        _take(new, old or {}, "status")
+        _copy_field(new, old or {}, "status")
 
 
-def _take(new: Json, old: Json, key: str) -> None:
+def _copy_field(new: Json, old: Json, key: str) -> None:
     if key in old:
         new[key] = old[key]
     else:

@@ -18,11 +18,11 @@ def view(record: Record, resource: Resource) -> Record:
     kept = record.views.get(resource.api_version) if record.views else None
     if kept is not None and kept[0] is resource:
         return kept[1]
-    made = _make(record, resource)
+    result = _make(record, resource)
     if record.views is None:
         record.views = {}
-    record.views[resource.api_version] = (resource, made)
-    return made
+    record.views[resource.api_version] = (resource, result)
+    return result
 
 
 def _make(record: Record, resource: Resource) -> Record:
@@ -39,7 +39,7 @@ def convert(document: Json, resource: Resource) -> Json:
         return events.to_events_group(document)
     document["apiVersion"] = resource.api_version
     if resource.custom is not None:
-        document, _ = documents.shaped(document, resource.custom.schema)
+        document, _ = documents.prune_and_default(document, resource.custom.schema)
     return document
 
 

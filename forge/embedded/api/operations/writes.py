@@ -11,7 +11,7 @@ from collections.abc import Callable
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery import depth
-from forge.embedded.api.machinery.values import Json, Key, Record, dig, encode
+from forge.embedded.api.machinery.values import Json, ObjectKey, Record, dig, encode
 from forge.embedded.api.operations import documents, meta, options, strategy, views
 from forge.embedded.api.operations.options import WriteOptions
 from forge.embedded.api.operations.strategy import Strategy
@@ -26,7 +26,7 @@ def create(
     resource: Resource,
     namespace: str,
     document: Json,
-    asked: WriteOptions,
+    opts: WriteOptions,
     *,
     tracked: bool = False,
 ) -> Record:
@@ -36,21 +36,21 @@ def create(
     """
     _check_depth(document)
     rules = strategy.of(resource)
-    if options.version(document["metadata"].get("resourceVersion")) > 0:
+    if options.parse_version(document["metadata"].get("resourceVersion")) > 0:
         raise status.internal("resourceVersion should not be set on objects to be created")
     admit(cluster, resource, namespace, document)
-    meta.fill(cluster, document, namespace)
+    meta.initialize(cluster, document, namespace)
     if not tracked:
-        documents.track(cluster, resource, None, document, asked)
+        documents.update_managed_fields(cluster, resource, None, document, opts)
     strategy.split_status(rules, document, None, "")
     if rules.generation:
         document["metadata"]["generation"] = 1
     rules.create(cluster, document)
-    _judge(resource, rules, document)
-    key = Key(resource.storage, namespace, document["metadata"]["name"])
-    _refuse_taken(cluster, resource, key)
+    _validate(resource, rules, document)
+    key = ObjectKey(resource.storage, namespace, document["metadata"]["name"])
+    _check_not_exists(cluster, resource, key)
     document = views.stored_form(document, resource)
-    if asked.dry_run:
+    if opts.dry_run:
         document["metadata"].pop("resourceVersion", None)
         return views.view(Record(key, 0, encode(document), document), resource)
     return views.view(cluster.store.put(key, document), resource)
@@ -59,11 +59,11 @@ def create(
 def _check_depth(document: Json) -> None:
     """Check the result's nesting, because a shallow patch can produce a deep object."""
     if depth.is_exceeded(document):
-        raise status.bad_request(depth.SAID)
+        raise status.bad_request(depth.MESSAGE)
 
 
-def _judge(resource: Resource, rules: Strategy, document: Json) -> None:
-    causes = meta.causes(document["metadata"], resource.kind, resource.group)
+def _validate(resource: Resource, rules: Strategy, document: Json) -> None:
+    causes = meta.validate(document["metadata"], resource.kind, resource.group)
     causes += rules.validate(document)
     if causes:
         name = document["metadata"].get("name", "")
@@ -72,18 +72,18 @@ def _judge(resource: Resource, rules: Strategy, document: Json) -> None:
         raise status.invalid(group, resource.kind, name, causes)
 
 
-def _refuse_taken(cluster: Cluster, resource: Resource, key: Key) -> None:
+def _check_not_exists(cluster: Cluster, resource: Resource, key: ObjectKey) -> None:
     found = cluster.store.get(key)
     if found is not None:
-        leaving = bool(dig(found.object, "metadata", "deletionTimestamp"))
-        raise status.already_exists(resource.group, resource.plural, key.name, leaving=leaving)
+        terminating = bool(dig(found.object, "metadata", "deletionTimestamp"))
+        raise status.already_exists(resource.group, resource.plural, key.name, terminating=terminating)
 
 
 def admit(cluster: Cluster, resource: Resource, namespace: str, document: Json) -> None:
     """Require the namespace to exist and not be terminating."""
     if not resource.namespaced:
         return
-    found = cluster.store.get(Key("namespaces", "", namespace))
+    found = cluster.store.get(ObjectKey("namespaces", "", namespace))
     if found is None:
         raise status.not_found("", "namespaces", namespace)
     if dig(found.object, "metadata", "deletionTimestamp"):
@@ -98,9 +98,9 @@ def admit(cluster: Cluster, resource: Resource, namespace: str, document: Json) 
 def update(
     cluster: Cluster,
     resource: Resource,
-    key: Key,
+    key: ObjectKey,
     change: Change,
-    asked: WriteOptions,
+    opts: WriteOptions,
     *,
     subresource: str = "",
     tracked: bool = False,
@@ -114,7 +114,7 @@ def update(
         raise status.not_found(resource.group, resource.plural, key.name)
     seen = views.view(stored, resource)
     new = change(seen.copy())
-    return replace(cluster, resource, stored, new, asked, subresource=subresource, tracked=tracked)
+    return replace(cluster, resource, stored, new, opts, subresource=subresource, tracked=tracked)
 
 
 def replace(
@@ -122,7 +122,7 @@ def replace(
     resource: Resource,
     stored: Record,
     new: Json,
-    asked: WriteOptions,
+    opts: WriteOptions,
     *,
     subresource: str = "",
     tracked: bool = False,
@@ -133,19 +133,19 @@ def replace(
     seen = views.view(stored, resource)
     old = seen.object
     _check_version(resource, rules, stored, new)
-    faults = _immutable(new, old)
-    meta.keep(new, old)
+    immutable_causes = _immutable(new, old)
+    meta.preserve_system_fields(new, old)
     if not tracked:
-        documents.track(cluster, resource, old, new, asked, subresource)
+        documents.update_managed_fields(cluster, resource, old, new, opts, subresource)
     if subresource == "status":
         _only_status(resource, new, old)
     strategy.split_status(rules, new, old, subresource)
     if subresource != "status":
         rules.update(cluster, new, old)
-    if subresource != "status" and strategy.counts(rules, new, old):
+    if subresource != "status" and strategy.bumps_generation(rules, new, old):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
-    _judge_update(resource, rules, new, old, faults, subresource)
-    return _settle(cluster, resource, stored, new, asked)
+    _validate_update(resource, rules, new, old, immutable_causes, subresource)
+    return _commit(cluster, resource, stored, new, opts)
 
 
 def _check_version(resource: Resource, rules: Strategy, stored: Record, new: Json) -> None:
@@ -186,7 +186,7 @@ def _go_time(value: object) -> str:
     text = str(value)
     if len(text) == 20 and text[10] == "T" and text.endswith("Z"):
         return f"{text[:10]} {text[11:19]} +0000 UTC"
-    return status.shown(value)
+    return status.format_value(value)
 
 
 def _only_status(resource: Resource, new: Json, old: Json) -> None:
@@ -198,41 +198,41 @@ def _only_status(resource: Resource, new: Json, old: Json) -> None:
             new["metadata"]["managedFields"] = fields
 
 
-def _judge_update(
+def _validate_update(
     resource: Resource,
     rules: Strategy,
     new: Json,
     old: Json,
-    faults: list[Cause],
+    immutable_causes: list[Cause],
     subresource: str,
 ) -> None:
-    changed = faults + meta.update_causes(new["metadata"], old["metadata"])
+    changed = immutable_causes + meta.validate_update(new["metadata"], old["metadata"])
     # kube-apiserver validates custom resource metadata twice and reports each error twice.
     causes = changed * (2 if resource.custom is not None else 1)
-    causes += meta.causes(new["metadata"], resource.kind, resource.group)
-    judge = rules.validate_status if subresource == "status" else rules.validate_update
-    causes += judge(new, old)
+    causes += meta.validate(new["metadata"], resource.kind, resource.group)
+    validator = rules.validate_status if subresource == "status" else rules.validate_update
+    causes += validator(new, old)
     if causes:
         name = new["metadata"].get("name", "")
         raise status.invalid(resource.group, resource.kind, name, causes)
 
 
-def _settle(cluster: Cluster, resource: Resource, stored: Record, new: Json, asked: WriteOptions) -> Record:
+def _commit(cluster: Cluster, resource: Resource, stored: Record, new: Json, opts: WriteOptions) -> Record:
     new["metadata"]["resourceVersion"] = str(stored.version)
     document = views.stored_form(new, resource)
     if same(document, stored.object):
         return views.view(stored, resource)
     key = stored.key
-    released = _released(document)
-    if asked.dry_run or released:
+    released = _is_finalized(document)
+    if opts.dry_run or released:
         shadow = Record(key, stored.version, encode(document), document)
-        if released and not asked.dry_run:
+        if released and not opts.dry_run:
             cluster.store.remove(key)
         return views.view(shadow, resource)
     return views.view(cluster.store.put(key, document), resource)
 
 
-def _released(document: Json) -> bool:
+def _is_finalized(document: Json) -> bool:
     """Return whether a terminating object has no finalizers or grace period left."""
     meta_ = document["metadata"]
     if not meta_.get("deletionTimestamp") or meta_.get("finalizers"):
@@ -251,9 +251,9 @@ def same(new: Json, old: Json) -> bool:
         return False
     if any(after.get(k) != before.get(k) for k in (set(after) | set(before)) - {"managedFields"}):
         return False
-    return _timeless(after.get("managedFields")) == _timeless(before.get("managedFields"))
+    return _without_times(after.get("managedFields")) == _without_times(before.get("managedFields"))
 
 
-def _timeless(fields: object) -> list[Json]:
+def _without_times(fields: object) -> list[Json]:
     entries = fields if isinstance(fields, list) else []
     return [{k: v for k, v in entry.items() if k != "time"} for entry in entries]

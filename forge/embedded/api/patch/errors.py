@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from forge.embedded.api.schema.causes import in_go_plain
+from forge.embedded.api.schema.causes import go_str
 from forge.embedded.api.schema.model import JSON, Cause
 
 
@@ -17,30 +17,30 @@ class PatchRejected(Exception):
         self.details = details
 
 
-def undecodable(detail: str) -> PatchRejected:
+def decode_error(detail: str) -> PatchRejected:
     """Build the 400 for a body that is not a patch."""
     return PatchRejected(f"error decoding patch: {detail}", 400, "BadRequest")
 
 
 def too_deep() -> PatchRejected:
     """Build the 400 for a patch or result that exceeds the nesting limit."""
-    return undecodable("exceeded max depth")
+    return decode_error("exceeded max depth")
 
 
-def inapplicable() -> PatchRejected:
+def apply_error() -> PatchRejected:
     """Build kube-apiserver's generic 422 for an operation that cannot be applied."""
     message = "the server rejected our request due to an error in our request"
     return PatchRejected(message, 422, "Invalid", {})
 
 
-def broken(detail: str) -> PatchRejected:
+def malformed_patch(detail: str) -> PatchRejected:
     """Build the 500 that kube-apiserver returns for a malformed strategic patch."""
     return PatchRejected(detail, 500)
 
 
-def unrestorable(patch: object, detail: str) -> PatchRejected:
+def type_error(patch: object, detail: str) -> PatchRejected:
     """Build the 422 for a patch result that no longer matches its Go type."""
-    message = f'Invalid value: "{in_go_plain(patch)}": {detail}'
+    message = f'Invalid value: "{go_str(patch)}": {detail}'
     cause = Cause("patch", "FieldValueInvalid", message)
     return PatchRejected(f' "" is invalid: patch: {message}', 422, "Invalid", {"causes": [cause.as_json()]})
 

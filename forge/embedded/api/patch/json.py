@@ -10,21 +10,21 @@ import copy
 from collections.abc import Callable
 from typing import Any, Final
 
-from forge.embedded.api.patch.errors import PatchRejected, inapplicable, json_kind, too_deep, undecodable
+from forge.embedded.api.patch.errors import PatchRejected, apply_error, decode_error, json_kind, too_deep
 from forge.embedded.api.schema.model import ABSENT, JSON
 
-MOST_OPERATIONS: Final = 10_000  # kube-apiserver's limit
-MOST_COPIED: Final = 3 * 1024 * 1024  # total bytes that `copy` may add; equals the request size limit
+MAX_OPERATIONS: Final = 10_000  # kube-apiserver's limit
+MAX_COPIED_BYTES: Final = 3 * 1024 * 1024  # total bytes that `copy` may add; equals the request size limit
 OP: Final = "handlers.jsonPatchOp"
 Container = dict[str, Any] | list[Any]
 
 
 def apply_json(doc: JSON, ops: Any) -> JSON:
     _decode(ops)
-    if len(ops) > MOST_OPERATIONS:
+    if len(ops) > MAX_OPERATIONS:
         raise PatchRejected(
             f"Request entity too large: The allowed maximum operations in a JSON patch is"
-            f" {MOST_OPERATIONS}, got {len(ops)}",
+            f" {MAX_OPERATIONS}, got {len(ops)}",
             413,
             "RequestEntityTooLarge",
         )
@@ -39,29 +39,29 @@ def _all(patched: JSON, ops: list[JSON]) -> JSON:
     for op in ops:
         act = OPERATIONS.get(op.get("op", ""))
         if act is None or not isinstance(op.get("path"), str):
-            raise inapplicable()
+            raise apply_error()
         copied += act(patched, op)
-        if copied > MOST_COPIED:
-            raise inapplicable()
+        if copied > MAX_COPIED_BYTES:
+            raise apply_error()
     return patched
 
 
 def _decode(ops: Any) -> None:
     if not isinstance(ops, list):
-        raise undecodable(f"json: cannot unmarshal {json_kind(ops)} into Go value of type []{OP}")
+        raise decode_error(f"json: cannot unmarshal {json_kind(ops)} into Go value of type []{OP}")
     for op in ops:
         if op is None:
             continue
         if not isinstance(op, dict):
-            raise undecodable(f"json: cannot unmarshal {json_kind(op)} into Go value of type {OP}")
+            raise decode_error(f"json: cannot unmarshal {json_kind(op)} into Go value of type {OP}")
         for key in ("op", "path", "from"):
             if not isinstance(op.get(key, ""), str):
                 kind = json_kind(op[key])
-                raise undecodable(
+                raise decode_error(
                     f"json: cannot unmarshal {kind} into Go struct field jsonPatchOp.{key} of type string"
                 )
     if None in ops:
-        raise inapplicable()
+        raise apply_error()
 
 
 def unknown_fields(ops: Any) -> list[str]:
@@ -76,13 +76,13 @@ def unknown_fields(ops: Any) -> list[str]:
 def _find(doc: Any, path: str) -> tuple[Container, str]:
     """(the container that holds the last step of *path*, that step). Raises PatchRejected without one."""
     if not path.startswith("/"):
-        raise inapplicable()
+        raise apply_error()
     *steps, last = (s.replace("~1", "/").replace("~0", "~") for s in path[1:].split("/"))
     at = doc
     for step in steps:
         at = _get(at, step)
     if not isinstance(at, (dict, list)):
-        raise inapplicable()
+        raise apply_error()
     return at, last
 
 
@@ -91,7 +91,7 @@ def _get(at: Any, step: str) -> Any:
         return at.get(step, ABSENT)
     if isinstance(at, list):
         return at[_index(step, len(at))]
-    raise inapplicable()
+    raise apply_error()
 
 
 def _index(step: str, length: int) -> int:
@@ -99,9 +99,9 @@ def _index(step: str, length: int) -> int:
     try:
         index = int(step)
     except ValueError:
-        raise inapplicable() from None
+        raise apply_error() from None
     if not -length <= index < length or not step.lstrip("-").isdigit():
-        raise inapplicable()
+        raise apply_error()
     return index % length
 
 
@@ -135,7 +135,7 @@ def _remove(doc: Any, op: JSON) -> int:
 def _take(at: Container, step: str) -> Any:
     if isinstance(at, dict):
         if step not in at:
-            raise inapplicable()
+            raise apply_error()
         return at.pop(step)
     return at.pop(_index(step, len(at)))
 
@@ -161,7 +161,7 @@ def _copy(doc: Any, op: JSON) -> int:
     at, step = _find(doc, op.get("from", ""))
     value = _get(at, step)
     if value is ABSENT:
-        raise inapplicable()
+        raise apply_error()
     to, last = _find(doc, op["path"])
     _insert(to, last, copy.deepcopy(value))
     return len(repr(value))
@@ -171,7 +171,7 @@ def _test(doc: Any, op: JSON) -> int:
     at, step = _find(doc, op["path"])
     found = _get(at, step)
     if not _equal(None if found is ABSENT else found, op.get("value")):
-        raise inapplicable()
+        raise apply_error()
     return 0
 
 

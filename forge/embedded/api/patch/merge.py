@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from forge.embedded.api.patch.errors import json_kind, too_deep, undecodable
+from forge.embedded.api.patch.errors import decode_error, json_kind, too_deep
 from forge.embedded.api.schema.model import JSON
 
 
 def apply_merge(doc: JSON, patch: Any) -> JSON:
     """Return *doc* with *patch* merged in. Raises PatchRejected if the patch is not an object."""
     if not isinstance(patch, dict):
-        raise undecodable(
+        raise decode_error(
             f"json: cannot unmarshal {json_kind(patch)} into Go value of type map[string]interface {{}}"
         )
     try:

@@ -8,53 +8,53 @@ from __future__ import annotations
 
 from typing import Any
 
-from forge.embedded.api.patch.errors import broken
-from forge.embedded.api.schema.causes import in_go_plain
+from forge.embedded.api.patch.errors import malformed_patch
+from forge.embedded.api.schema.causes import go_str
 
 
 def arrange(merged: list[Any], order: list[Any], live: list[Any], key: str) -> list[Any]:
     """Sort *merged* by the patch's *order* and the *live* order. *key* is "" for scalar lists."""
-    places, before = _places(order, key), _places(live, key)
-    named = [item for item in merged if _name(item, key) in places]
-    others = [item for item in merged if _name(item, key) not in places]
-    named.sort(key=lambda item: places[_name(item, key)])
-    others.sort(key=lambda item: before.get(_name(item, key), len(live)))
-    return _weave(others, named, before, key)
+    places, before = _positions(order, key), _positions(live, key)
+    named = [item for item in merged if _identity(item, key) in places]
+    others = [item for item in merged if _identity(item, key) not in places]
+    named.sort(key=lambda item: places[_identity(item, key)])
+    others.sort(key=lambda item: before.get(_identity(item, key), len(live)))
+    return _interleave(others, named, before, key)
 
 
-def _weave(others: list[Any], named: list[Any], before: dict[Any, int], key: str) -> list[Any]:
+def _interleave(others: list[Any], named: list[Any], before: dict[Any, int], key: str) -> list[Any]:
     woven = []
     while others and named:
-        left, right = before.get(_name(others[0], key)), before.get(_name(named[0], key))
+        left, right = before.get(_identity(others[0], key)), before.get(_identity(named[0], key))
         first = left is not None and right is not None and left < right
         woven.append((others if first else named).pop(0))
     return woven + others + named
 
 
-def _places(items: list[Any], key: str) -> dict[Any, int]:
+def _positions(items: list[Any], key: str) -> dict[Any, int]:
     places: dict[Any, int] = {}
     for index, item in enumerate(items):
-        places.setdefault(_name(item, key), index)
+        places.setdefault(_identity(item, key), index)
     return places
 
 
-def _name(item: Any, key: str) -> Any:
+def _identity(item: Any, key: str) -> Any:
     """Return an item's identity: its merge key value, or the item itself."""
     named = item.get(key) if key and isinstance(item, dict) else item
-    return named if isinstance(named, (str, int, float, bool, type(None))) else in_go_plain(named)
+    return named if isinstance(named, (str, int, float, bool, type(None))) else go_str(named)
 
 
-def order_fits(patch: list[Any], order: list[Any], key: str) -> None:
+def check_order(patch: list[Any], order: list[Any], key: str) -> None:
     """Raise PatchRejected unless the patch's items are a subsequence of *order*."""
     kept = [item for item in patch if not (isinstance(item, dict) and "$patch" in item)]
     if not kept or not order:
         return
-    waiting = [_name(item, key) for item in kept]
+    waiting = [_identity(item, key) for item in kept]
     for item in order:
-        if waiting and waiting[0] == _name(item, key):
+        if waiting and waiting[0] == _identity(item, key):
             waiting.pop(0)
     if waiting:
-        raise broken(
-            f"The order in patch list:\n{in_go_plain(patch)}\n doesn't match $setElementOrder list:\n"
-            f"{in_go_plain(order)}\n"
+        raise malformed_patch(
+            f"The order in patch list:\n{go_str(patch)}\n doesn't match $setElementOrder list:\n"
+            f"{go_str(order)}\n"
         )

@@ -13,10 +13,10 @@ from __future__ import annotations
 import copy
 from typing import Any, Final
 
-from forge.embedded.api.patch.errors import broken, json_kind, too_deep, undecodable
-from forge.embedded.api.patch.order import arrange, order_fits
+from forge.embedded.api.patch.errors import decode_error, json_kind, malformed_patch, too_deep
+from forge.embedded.api.patch.order import arrange, check_order
 from forge.embedded.api.patch.typecheck import check_types
-from forge.embedded.api.schema.causes import in_go_plain
+from forge.embedded.api.schema.causes import go_str
 from forge.embedded.api.schema.model import JSON, Schema
 
 DIRECTIVE: Final = "$patch"
@@ -32,7 +32,7 @@ def apply_strategic(doc: JSON, patch: Any, schema: Schema) -> JSON:
     Raises PatchRejected if the patch is malformed or the result does not match its Go type.
     """
     if not isinstance(patch, dict):
-        raise undecodable(
+        raise decode_error(
             f"json: cannot unmarshal {json_kind(patch)} into Go value of type map[string]interface {{}}"
         )
     try:
@@ -45,22 +45,22 @@ def apply_strategic(doc: JSON, patch: Any, schema: Schema) -> JSON:
 
 def _merge_map(live: JSON, patch: JSON, schema: Schema) -> JSON:
     if DIRECTIVE in patch:
-        return _directed(patch)
+        return _apply_map_directive(patch)
     _retain(live, patch)
-    _ordered(live, patch, schema)
+    _apply_element_order(live, patch, schema)
     for key, value in patch.items():
         _merge_key(live, key, value, schema)
     return live
 
 
-def _directed(patch: JSON) -> JSON:
+def _apply_map_directive(patch: JSON) -> JSON:
     directive = patch.pop(DIRECTIVE)
     if directive == "replace":
         return patch
     if directive == "delete":
         return {}
-    raise broken(
-        f"unknown patch type: {in_go_plain(directive)} in map: {in_go_plain({DIRECTIVE: directive, **patch})}"
+    raise malformed_patch(
+        f"unknown patch type: {go_str(directive)} in map: {go_str({DIRECTIVE: directive, **patch})}"
     )
 
 
@@ -70,27 +70,29 @@ def _retain(live: JSON, patch: JSON) -> None:
     kept = patch.pop(RETAIN)
     named = [k for k, v in patch.items() if v is not None and not k.startswith((ORDER, DELETE))]
     if not isinstance(kept, list) or any(k not in kept for k in named):
-        raise broken("invalid patch format of $retainKeys: the list does not hold every key of the patch")
+        raise malformed_patch(
+            "invalid patch format of $retainKeys: the list must include every key of the patch"
+        )
     for key in [k for k in live if k not in kept]:
         del live[key]
 
 
-def _ordered(live: JSON, patch: JSON, schema: Schema) -> None:
+def _apply_element_order(live: JSON, patch: JSON, schema: Schema) -> None:
     """Merge the lists that have a $setElementOrder, removing both list and directive from *patch*."""
     for marker in [k for k in patch if k.startswith(ORDER)]:
         order = patch.pop(marker)
         key = marker.removeprefix(ORDER)
         if not isinstance(order, list):
-            raise broken("invalid patch format of $setElementOrder list: no list")
+            raise malformed_patch("invalid patch format of $setElementOrder list: expected a list")
         before, change = live.get(key), patch.pop(key, None)
         below = schema.child(key) or UNTYPED
         if not isinstance(before, (list, type(None))) or not isinstance(change, (list, type(None))):
-            raise broken(f"invalid patch format: {key} is no list")
-        order_fits(change or [], order, below.merge_key)
+            raise malformed_patch(f"invalid patch format: {key} is not a list")
+        check_order(change or [], order, below.merge_key)
         if before is None and change is None:
             continue
         if before is None:
-            merged = _undirected(change)
+            merged = _strip_directives(change)
         else:
             merged = before if change is None else _merge_list(copy.copy(before), change, below)
         live[key] = arrange(merged, order, before or [], below.merge_key)
@@ -101,7 +103,7 @@ def _merge_key(live: JSON, key: str, value: Any, schema: Schema) -> None:
     if deleting:
         key = key.removeprefix(DELETE)
         if not isinstance(value, list):
-            raise broken("invalid patch format of $deleteFromPrimitiveList: no list")
+            raise malformed_patch("invalid patch format of $deleteFromPrimitiveList: expected a list")
         if isinstance(live.get(key), list):
             live[key] = [v for v in live[key] if v not in value]
         return
@@ -115,7 +117,7 @@ def _merge_key(live: JSON, key: str, value: Any, schema: Schema) -> None:
     elif isinstance(before, list) and isinstance(value, list):
         live[key] = _merge_list(before, value, below)
     else:
-        live[key] = _undirected(_without_nulls(value))
+        live[key] = _strip_directives(_without_nulls(value))
 
 
 def _merge_list(live: list[Any], patch: list[Any], schema: Schema) -> list[Any]:
@@ -136,23 +138,23 @@ def _scalar(items: tuple[Any, ...]) -> bool:
 def _merge_maps(live: list[Any], patch: list[Any], schema: Schema) -> list[Any]:
     key = schema.merge_key
     if not key:
-        raise broken(f"cannot merge lists without merge key for {schema.go}")
+        raise malformed_patch(f"cannot merge lists without merge key for {schema.go}")
     if not all(isinstance(item, dict) for item in (*live, *patch)):
-        raise broken("the elements of a list are not all of one type")
-    live, plain = _special(live, patch, key)
+        raise malformed_patch("list elements must all have the same type")
+    live, plain = _apply_list_directives(live, patch, key)
     merged = list(live)
     for item in plain:
         if key not in item:
-            raise broken(f"map: {in_go_plain(item)} does not contain declared merge key: {key}")
+            raise malformed_patch(f"map: {go_str(item)} does not contain declared merge key: {key}")
         at = next((i for i, m in enumerate(merged) if m.get(key) == item[key]), None)
         if at is None:
-            merged.append(_undirected(_without_nulls(item)))
+            merged.append(_strip_directives(_without_nulls(item)))
         else:
             merged[at] = _merge_map(dict(merged[at]), item, schema.items or UNTYPED)
     return arrange(merged, plain, live, key)
 
 
-def _special(live: list[JSON], patch: list[JSON], key: str) -> tuple[list[JSON], list[JSON]]:
+def _apply_list_directives(live: list[JSON], patch: list[JSON], key: str) -> tuple[list[JSON], list[JSON]]:
     """Apply a list's $patch directives. Returns the remaining live items and the ordinary patch items."""
     plain, replace = [], False
     for item in patch:
@@ -163,16 +165,16 @@ def _special(live: list[JSON], patch: list[JSON], key: str) -> tuple[list[JSON],
             replace = True
         elif directive == "delete":
             if key not in item:
-                raise broken(f"map: {in_go_plain(item)} does not contain declared merge key: {key}")
+                raise malformed_patch(f"map: {go_str(item)} does not contain declared merge key: {key}")
             live = [m for m in live if m.get(key) != item[key]]
         elif directive == "merge":
-            raise broken("merging lists cannot yet be specified in the patch")
+            raise malformed_patch("merging lists cannot yet be specified in the patch")
         else:
-            raise broken(f"unknown patch type: {in_go_plain(directive)} in map: {in_go_plain(item)}")
+            raise malformed_patch(f"unknown patch type: {go_str(directive)} in map: {go_str(item)}")
     return (plain, []) if replace else (live, plain)
 
 
-def _undirected(value: Any) -> Any:
+def _strip_directives(value: Any) -> Any:
     """Strip directives from a value that has no live counterpart.
 
     A map whose $patch is not `replace` becomes empty, and list items with a $patch are dropped.
@@ -181,12 +183,12 @@ def _undirected(value: Any) -> Any:
         if value.get(DIRECTIVE, "replace") != "replace":
             return {}
         return {
-            k: _undirected(v)
+            k: _strip_directives(v)
             for k, v in value.items()
             if k not in (DIRECTIVE, RETAIN) and not k.startswith((ORDER, DELETE))
         }
     if isinstance(value, list):
-        return [_undirected(v) for v in value if not (isinstance(v, dict) and DIRECTIVE in v)]
+        return [_strip_directives(v) for v in value if not (isinstance(v, dict) and DIRECTIVE in v)]
     return value
 
 

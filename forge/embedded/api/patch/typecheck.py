@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from forge.embedded.api.patch.errors import unrestorable
+from forge.embedded.api.patch.errors import type_error
 from forge.embedded.api.schema.model import Schema
 
 TYPES: Final = {"map": "map[string]interface {}", "slice": "[]interface {}"}
@@ -12,18 +12,18 @@ TYPES: Final = {"map": "map[string]interface {}", "slice": "[]interface {}"}
 
 def check_types(merged: Any, schema: Schema, patch: Any) -> None:
     """Raise PatchRejected, quoting *patch*, for the first type mismatch."""
-    if wrong := _complaint(merged, schema):
-        raise unrestorable(patch, wrong)
+    if error := _first_error(merged, schema):
+        raise type_error(patch, error)
 
 
-def _complaint(value: Any, schema: Schema) -> str:
+def _first_error(value: Any, schema: Schema) -> str:
     if value is None or schema.int_or_string:
         return ""
     if schema.type == "array":
         if not isinstance(value, list):
             return f"cannot restore slice from {_kind(value)}"
         items = schema.items or Schema()
-        return next((wrong for item in value if (wrong := _complaint(item, items))), "")
+        return next((error for item in value if (error := _first_error(item, items))), "")
     if schema.type == "object" and not schema.preserve:
         return _map(value, schema)
     return _scalar(value, schema)
@@ -35,7 +35,7 @@ def _map(value: Any, schema: Schema) -> str:
             return f"cannot restore map from {_kind(value)}"
         return f"cannot restore struct from: {_kind(value)}"
     known = ((value[key], below) for key in value if (below := schema.child(key)) is not None)
-    return next((wrong for item, below in known if (wrong := _complaint(item, below))), "")
+    return next((error for item, below in known if (error := _first_error(item, below))), "")
 
 
 def _scalar(value: Any, schema: Schema) -> str:

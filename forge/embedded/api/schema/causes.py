@@ -10,12 +10,12 @@ from forge.embedded.api.schema.model import Cause
 
 
 def invalid(field: str, value: Any, detail: str) -> Cause:
-    return Cause(field, "FieldValueInvalid", f"Invalid value: {shown(value)}: {detail}")
+    return Cause(field, "FieldValueInvalid", f"Invalid value: {format_value(value)}: {detail}")
 
 
 def wrong_type(field: str, value: Any, detail: str) -> Cause:
     """Build a cause for a value of the wrong type."""
-    return Cause(field, "FieldValueTypeInvalid", f"Invalid value: {shown(value)}: {detail}")
+    return Cause(field, "FieldValueTypeInvalid", f"Invalid value: {format_value(value)}: {detail}")
 
 
 def required(field: str, detail: str = "") -> Cause:
@@ -27,14 +27,16 @@ def forbidden(field: str, detail: str) -> Cause:
 
 
 def duplicate(field: str, value: Any) -> Cause:
-    return Cause(field, "FieldValueDuplicate", f"Duplicate value: {shown(value)}")
+    return Cause(field, "FieldValueDuplicate", f"Duplicate value: {format_value(value)}")
 
 
 def unsupported(field: str, value: Any, allowed: Iterable[str]) -> Cause:
     """Build a cause for a value outside *allowed*, which is listed in the given order."""
-    listed = ", ".join(_quoted(a) for a in allowed)
+    listed = ", ".join(_quote(a) for a in allowed)
     return Cause(
-        field, "FieldValueNotSupported", f"Unsupported value: {shown(value)}: supported values: {listed}"
+        field,
+        "FieldValueNotSupported",
+        f"Unsupported value: {format_value(value)}: supported values: {listed}",
     )
 
 
@@ -48,28 +50,28 @@ def too_many(field: str, actual: int, most: int) -> Cause:
     return Cause(field, "FieldValueTooMany", f"Too many: {actual}: must have at most {most} items")
 
 
-def shown(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a value for an error message: strings quoted, numbers bare, the rest in Go syntax."""
     if isinstance(value, str):
-        return _quoted(value)
+        return _quote(value)
     if value is None:
         return '"null"'
-    return in_go(value)
+    return go_repr(value)
 
 
-def in_go(value: Any) -> str:
+def go_repr(value: Any) -> str:
     """Format a JSON value like Go's `%#v`."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
-        return _quoted(value)
+        return _quote(value)
     if value is None:
         return "interface {}(nil)"
     if isinstance(value, dict):
-        inner = ", ".join(f"{_quoted(k)}:{in_go(v)}" for k, v in sorted(value.items()))
+        inner = ", ".join(f"{_quote(k)}:{go_repr(v)}" for k, v in sorted(value.items()))
         return f"map[string]interface {{}}{{{inner}}}"
     if isinstance(value, (list, tuple)):
-        return f"[]interface {{}}{{{', '.join(in_go(v) for v in value)}}}"
+        return f"[]interface {{}}{{{', '.join(go_repr(v) for v in value)}}}"
     return number(value)
 
 
@@ -82,16 +84,16 @@ def number(value: float) -> str:
     return repr(value)
 
 
-def _quoted(text: str) -> str:
+def _quote(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
 
 
-def in_go_plain(value: Any) -> str:
+def go_str(value: Any) -> str:
     """Format a JSON value like Go's `%v`, as in `map[a:1 b:[x y]]`."""
     if isinstance(value, dict):
-        return "map[" + " ".join(f"{k}:{in_go_plain(v)}" for k, v in sorted(value.items())) + "]"
+        return "map[" + " ".join(f"{k}:{go_str(v)}" for k, v in sorted(value.items())) + "]"
     if isinstance(value, list):
-        return "[" + " ".join(map(in_go_plain, value)) + "]"
+        return "[" + " ".join(map(go_str, value)) + "]"
     if isinstance(value, bool):
         return "true" if value else "false"
     if value is None:

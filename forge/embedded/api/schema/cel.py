@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import Any, Final
 
 from forge.embedded.api.schema.cel_library import functions
-from forge.embedded.api.schema.cel_tree import Node, read
+from forge.embedded.api.schema.cel_tree import CelNode, read
 from forge.embedded.api.schema.model import Schema
 
 KINDS: Final = {"BOOL": "bool", "STRING": "string", "DYN": "dyn"}
@@ -28,38 +28,38 @@ class CelError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Compiled:
+class CelProgram:
     """A compiled expression with its result type name and syntax tree."""
 
     program: Any
     result: str
-    tree: Node
+    tree: CelNode
 
     def evaluate(self, variables: Mapping[str, Any]) -> Any:
         """Evaluate to a plain Python value. Raises CelError."""
         try:
             value = self.program.eval(data=dict(variables))
         except RuntimeError as error:
-            raise CelError(_plain(str(error))) from None
+            raise CelError(_go_message(str(error))) from None
         if value.type().name() == "ERROR":
-            raise CelError(_plain(str(value.value())))
+            raise CelError(_go_message(str(value.value())))
         return value.plain_value()
 
 
 @lru_cache(maxsize=1024)
-def compiled(expression: str, self_type: str, old_type: str) -> Compiled:
+def compile_expression(expression: str, self_type: str, old_type: str) -> CelProgram:
     """Compile an expression given the CEL types of `self` and `oldSelf`. Raises CelError."""
     environment = _environment(self_type, old_type)
     try:
         program = environment.compile(expression)
     except RuntimeError as error:
-        raise CelError(f"compilation failed: {_plain(str(error))}") from None
+        raise CelError(f"compilation failed: {_go_message(str(error))}") from None
     name = program.return_type().name()
-    return Compiled(program, KINDS.get(name, name.lower()), read(program.serialize()))
+    return CelProgram(program, KINDS.get(name, name.lower()), read(program.serialize()))
 
 
 # The tokens that cel-go lists in syntax errors. cel-expr-python stopped listing them after 0.1.3.
-_BEGINNINGS = (
+_EXPECTED_TOKENS = (
     "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', "
     "NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}"
 )
@@ -92,11 +92,11 @@ def signature(schema: Schema) -> str:
     )
 
 
-def _plain(text: str) -> str:
+def _go_message(text: str) -> str:
     found = STATUS.match(text)
     plain = found[1] if found else text
     if key := NO_KEY.match(plain):
         return f"no such key: {key[1]}"
     if NO_OVERLOAD.match(plain):
         return "no such overload"
-    return plain.replace("expecting expression", f"expecting {_BEGINNINGS}")
+    return plain.replace("expecting expression", f"expecting {_EXPECTED_TOKENS}")

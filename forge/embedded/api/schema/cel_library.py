@@ -29,59 +29,59 @@ Impl = Callable[..., Any]
 def functions(cel: Any) -> list[Any]:
     """Build the function declarations for cel.NewEnv."""
     kinds = cel.Type
-    text, truth, whole, dyn = kinds.STRING, kinds.BOOL, kinds.INT, kinds.DYN
-    many, opaque = kinds.List(kinds.DYN), kinds.Map(kinds.STRING, kinds.DYN)
+    text, boolean, integer, dyn = kinds.STRING, kinds.BOOL, kinds.INT, kinds.DYN
+    array, opaque = kinds.List(kinds.DYN), kinds.Map(kinds.STRING, kinds.DYN)
     table: list[tuple[str, Any, list[Any], bool, Impl]] = [
-        ("isSorted", truth, [many], True, _sorted),
-        ("sets.contains", truth, [many, many], False, lambda a, b: all(item in a for item in b)),
-        ("sets.intersects", truth, [many, many], False, lambda a, b: any(item in a for item in b)),
-        ("sets.equivalent", truth, [many, many], False, _equivalent),
-        ("sum", dyn, [many], True, sum),
-        ("min", dyn, [many], True, min),
-        ("max", dyn, [many], True, max),
+        ("isSorted", boolean, [array], True, _is_sorted),
+        ("sets.contains", boolean, [array, array], False, lambda a, b: all(item in a for item in b)),
+        ("sets.intersects", boolean, [array, array], False, lambda a, b: any(item in a for item in b)),
+        ("sets.equivalent", boolean, [array, array], False, _equivalent),
+        ("sum", dyn, [array], True, sum),
+        ("min", dyn, [array], True, min),
+        ("max", dyn, [array], True, max),
         ("find", text, [text, text], True, _find),
         ("findAll", kinds.List(text), [text, text], True, _find_all),
-        ("findAll", kinds.List(text), [text, text, whole], True, _find_all),
-        ("isURL", truth, [text], False, _is_url),
-        ("url", opaque, [text], False, lambda s: {URL: _checked(s, _is_url, "URL")}),
+        ("findAll", kinds.List(text), [text, text, integer], True, _find_all),
+        ("isURL", boolean, [text], False, _is_url),
+        ("url", opaque, [text], False, lambda s: {URL: _require(s, _is_url, "URL")}),
         ("getScheme", text, [opaque], True, lambda u: urlsplit(u[URL]).scheme),
         ("getHost", text, [opaque], True, lambda u: urlsplit(u[URL]).netloc.rpartition("@")[2]),
         ("getHostname", text, [opaque], True, lambda u: urlsplit(u[URL]).hostname or ""),
         ("getPort", text, [opaque], True, _port),
         ("getEscapedPath", text, [opaque], True, lambda u: urlsplit(u[URL]).path),
         ("getQuery", kinds.Map(text, dyn), [opaque], True, _query),
-        ("isIP", truth, [text], False, lambda s: _reads(ipaddress.ip_address, s)),
+        ("isIP", boolean, [text], False, lambda s: _parses(ipaddress.ip_address, s)),
         ("ip", opaque, [text], False, lambda s: {ADDRESS: str(ipaddress.ip_address(s))}),
-        ("ip.isCanonical", truth, [text], False, lambda s: str(ipaddress.ip_address(s)) == s),
-        ("family", whole, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).version),
-        ("isLoopback", truth, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).is_loopback),
-        ("isUnspecified", truth, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).is_unspecified),
-        ("isLinkLocalMulticast", truth, [opaque], True, _link_local_multicast),
-        ("isLinkLocalUnicast", truth, [opaque], True, lambda a: _address(a).is_link_local),
-        ("isGlobalUnicast", truth, [opaque], True, _global_unicast),
-        ("isCIDR", truth, [text], False, lambda s: "/" in s and _reads(ipaddress.ip_interface, s)),
+        ("ip.isCanonical", boolean, [text], False, lambda s: str(ipaddress.ip_address(s)) == s),
+        ("family", integer, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).version),
+        ("isLoopback", boolean, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).is_loopback),
+        ("isUnspecified", boolean, [opaque], True, lambda a: ipaddress.ip_address(a[ADDRESS]).is_unspecified),
+        ("isLinkLocalMulticast", boolean, [opaque], True, _link_local_multicast),
+        ("isLinkLocalUnicast", boolean, [opaque], True, lambda a: _address(a).is_link_local),
+        ("isGlobalUnicast", boolean, [opaque], True, _global_unicast),
+        ("isCIDR", boolean, [text], False, lambda s: "/" in s and _parses(ipaddress.ip_interface, s)),
         ("cidr", opaque, [text], False, lambda s: {NETWORK: str(ipaddress.ip_interface(s))}),
-        ("containsIP", truth, [opaque, text], True, lambda n, a: _holds(n, {ADDRESS: a})),
-        ("containsIP", truth, [opaque, opaque], True, _holds),
-        ("containsCIDR", truth, [opaque, text], True, lambda n, o: _contains(n, {NETWORK: o})),
-        ("containsCIDR", truth, [opaque, opaque], True, _contains),
-        ("prefixLength", whole, [opaque], True, lambda n: _network(n).prefixlen),
+        ("containsIP", boolean, [opaque, text], True, lambda n, a: _contains_ip(n, {ADDRESS: a})),
+        ("containsIP", boolean, [opaque, opaque], True, _contains_ip),
+        ("containsCIDR", boolean, [opaque, text], True, lambda n, o: _contains(n, {NETWORK: o})),
+        ("containsCIDR", boolean, [opaque, opaque], True, _contains),
+        ("prefixLength", integer, [opaque], True, lambda n: _network(n).prefixlen),
         ("masked", opaque, [opaque], True, lambda n: {NETWORK: str(_network(n))}),
-        ("isQuantity", truth, [text], False, lambda s: _reads(quantity.parse, s)),
+        ("isQuantity", boolean, [text], False, lambda s: _parses(quantity.parse, s)),
         ("quantity", opaque, [text], False, _quantity),
-        ("sign", whole, [opaque], True, lambda q: (_value(q) > 0) - (_value(q) < 0)),
-        ("isInteger", truth, [opaque], True, lambda q: _value(q).denominator == 1),
-        ("asInteger", whole, [opaque], True, _as_integer),
+        ("sign", integer, [opaque], True, lambda q: (_value(q) > 0) - (_value(q) < 0)),
+        ("isInteger", boolean, [opaque], True, lambda q: _value(q).denominator == 1),
+        ("asInteger", integer, [opaque], True, _as_integer),
         ("asApproximateFloat", kinds.DOUBLE, [opaque], True, lambda q: float(_value(q))),
-        ("add", opaque, [opaque, opaque], True, lambda a, b: _made(_value(a) + _value(b))),
-        ("add", opaque, [opaque, whole], True, lambda a, b: _made(_value(a) + b)),
-        ("sub", opaque, [opaque, opaque], True, lambda a, b: _made(_value(a) - _value(b))),
-        ("sub", opaque, [opaque, whole], True, lambda a, b: _made(_value(a) - b)),
-        ("isLessThan", truth, [opaque, opaque], True, lambda a, b: _value(a) < _value(b)),
-        ("isGreaterThan", truth, [opaque, opaque], True, lambda a, b: _value(a) > _value(b)),
-        ("compareTo", whole, [opaque, opaque], True, _compare),
+        ("add", opaque, [opaque, opaque], True, lambda a, b: _wrap_quantity(_value(a) + _value(b))),
+        ("add", opaque, [opaque, integer], True, lambda a, b: _wrap_quantity(_value(a) + b)),
+        ("sub", opaque, [opaque, opaque], True, lambda a, b: _wrap_quantity(_value(a) - _value(b))),
+        ("sub", opaque, [opaque, integer], True, lambda a, b: _wrap_quantity(_value(a) - b)),
+        ("isLessThan", boolean, [opaque, opaque], True, lambda a, b: _value(a) < _value(b)),
+        ("isGreaterThan", boolean, [opaque, opaque], True, lambda a, b: _value(a) > _value(b)),
+        ("compareTo", integer, [opaque, opaque], True, _compare),
     ]  # fmt: skip
-    return [_declared(cel, name, rows) for name, rows in _by_name(table).items()]
+    return [_declare(cel, name, rows) for name, rows in _by_name(table).items()]
 
 
 def _by_name(table: list[tuple[str, Any, list[Any], bool, Impl]]) -> dict[str, list[Any]]:
@@ -91,7 +91,7 @@ def _by_name(table: list[tuple[str, Any, list[Any], bool, Impl]]) -> dict[str, l
     return found
 
 
-def _declared(cel: Any, name: str, rows: list[Any]) -> Any:
+def _declare(cel: Any, name: str, rows: list[Any]) -> Any:
     overloads = [
         cel.Overload(id=f"k8s_{name}_{i}", return_type=gives, parameters=takes, is_member=member, impl=impl)
         for i, (gives, takes, member, impl) in enumerate(rows)
@@ -99,7 +99,7 @@ def _declared(cel: Any, name: str, rows: list[Any]) -> Any:
     return cel.FunctionDecl(name, overloads)
 
 
-def _sorted(items: list[Any]) -> bool:
+def _is_sorted(items: list[Any]) -> bool:
     return all(left <= right for left, right in pairwise(items))
 
 
@@ -119,7 +119,7 @@ def _find_all(text: str, pattern: str, most: int = -1) -> list[str]:
     return found if most < 0 else found[:most]
 
 
-def _reads(reader: Callable[[str], object], text: str) -> bool:
+def _parses(reader: Callable[[str], object], text: str) -> bool:
     try:
         reader(text)
     except ValueError:
@@ -127,7 +127,7 @@ def _reads(reader: Callable[[str], object], text: str) -> bool:
     return True
 
 
-def _checked(text: str, check: Callable[[str], bool], what: str) -> str:
+def _require(text: str, check: Callable[[str], bool], what: str) -> str:
     if not check(text):
         raise ValueError(f"{what} parse error during conversion from string: {text}")
     return text
@@ -168,7 +168,7 @@ def _query(given: Any) -> dict[str, list[str]]:
     return parse_qs(urlsplit(given[URL]).query, keep_blank_values=True)
 
 
-def _holds(network: Any, address: Any) -> bool:
+def _contains_ip(network: Any, address: Any) -> bool:
     return ipaddress.ip_address(address[ADDRESS]) in _network(network)
 
 
@@ -182,10 +182,10 @@ def _contains(outer: Any, inner: Any) -> bool:
 
 
 def _quantity(text: str) -> dict[str, Any]:
-    return _made(quantity.parse(text))
+    return _wrap_quantity(quantity.parse(text))
 
 
-def _made(value: Fraction) -> dict[str, Any]:
+def _wrap_quantity(value: Fraction) -> dict[str, Any]:
     return {QUANTITY: str(value)}
 
 

@@ -32,7 +32,7 @@ def escape(name: str) -> str:
     return spelled if IDENTIFIER.fullmatch(spelled) else ""
 
 
-def declared(schema: Schema, spelled: str) -> Schema | None:
+def find_field(schema: Schema, spelled: str) -> Schema | None:
     """Look up a declared field by its escaped name."""
     direct = schema.properties.get(spelled)
     if direct is not None and escape(spelled) == spelled:
@@ -40,12 +40,12 @@ def declared(schema: Schema, spelled: str) -> Schema | None:
     return next((below for name, below in schema.properties.items() if escape(name) == spelled), None)
 
 
-def visible(value: Any, schema: Schema, *, root: bool = False) -> Any:
+def to_cel_value(value: Any, schema: Schema, *, root: bool = False) -> Any:
     """Convert a value for CEL, dropping undeclared fields and escaping names."""
     if schema.int_or_string or value is None:
         return value
     if isinstance(value, list):
-        return [visible(item, schema.items) for item in value] if schema.items else value
+        return [to_cel_value(item, schema.items) for item in value] if schema.items else value
     if isinstance(value, dict):
         return _map(value, schema, root=root)
     if isinstance(value, str) and schema.type == "string" and schema.raw.get("format") == "byte":
@@ -65,7 +65,7 @@ def _double(value: int) -> float:
 
 def _map(value: JSON, schema: Schema, *, root: bool) -> JSON:
     if schema.additional is not None:
-        return {key: visible(inner, schema.additional) for key, inner in value.items()}
+        return {key: to_cel_value(inner, schema.additional) for key, inner in value.items()}
     seen = {}
     for key, inner in value.items():
         below = schema.properties.get(key)
@@ -73,13 +73,13 @@ def _map(value: JSON, schema: Schema, *, root: bool) -> JSON:
         if below is None or not name:
             continue
         if key == "metadata" and (root or schema.embedded):
-            seen[name] = _named(inner)
+            seen[name] = _visible_metadata(inner)
         else:
-            seen[name] = visible(inner, below)
+            seen[name] = to_cel_value(inner, below)
     return seen
 
 
-def _named(metadata: Any) -> JSON:
+def _visible_metadata(metadata: Any) -> JSON:
     """Keep only the metadata fields that rules may read."""
     given = metadata if isinstance(metadata, dict) else {}
     return {key: given[key] for key in ("name", "generateName") if key in given}

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
-from forge.embedded.api.schema.cel import CelError, Compiled, compiled, signature
-from forge.embedded.api.schema.cel_names import declared
-from forge.embedded.api.schema.cel_tree import Node
+from forge.embedded.api.schema.cel import CelError, CelProgram, compile_expression, signature
+from forge.embedded.api.schema.cel_names import find_field
+from forge.embedded.api.schema.cel_tree import CelNode
 from forge.embedded.api.schema.model import Schema
 
 Scope = Mapping[str, Schema | None]
@@ -29,7 +29,7 @@ COMPARED: Final = (*ORDERED, "_==_", "_!=_")
 
 
 @dataclass(frozen=True, slots=True)
-class Runnable:
+class CompiledRule:
     """A compiled validation rule.
 
     present, absent: the programs to run with and without an old value.
@@ -37,8 +37,8 @@ class Runnable:
     transition: whether the rule references oldSelf.
     """
 
-    present: Compiled
-    absent: Compiled
+    present: CelProgram
+    absent: CelProgram
     result: str
     transition: bool
 
@@ -48,37 +48,37 @@ class Runnable:
 
 
 @lru_cache(maxsize=1024)
-def runnable(expression: str, schema: Schema, optional_old: bool) -> Runnable:
+def compile_rule(expression: str, schema: Schema, optional_old: bool) -> CompiledRule:
     """Compile a rule for values of *schema*. Raises CelError."""
     self_type = signature(schema)
     old_type = "dyn" if optional_old else self_type
-    plain = compiled(expression, self_type, old_type)
+    plain = compile_expression(expression, self_type, old_type)
     scope: Scope = {"self": schema, "oldSelf": None if optional_old else schema}
-    for node, told in complaints(plain.tree, scope):
-        raise CelError(f"compilation failed: {_placed(expression, node.at, told)}")
+    for node, message in type_errors(plain.tree, scope):
+        raise CelError(f"compilation failed: {_format_error(expression, node.at, message)}")
     result = (_scalar(plain.tree, scope) or plain.result) if plain.result == "dyn" else plain.result
-    timed = list(_times(plain.tree, scope, expression))
+    timed = list(_time_edits(plain.tree, scope, expression))
     if not timed and not optional_old:
-        return Runnable(plain, plain, result, plain.tree.mentions("oldSelf"))
+        return CompiledRule(plain, plain, result, plain.tree.mentions("oldSelf"))
     old = [n for n in plain.tree.walk() if n.kind == "ident" and n.name == "oldSelf"] if optional_old else []
     programs = [
-        compiled(_edited(expression, [*timed, *(_ident(n, text) for n in old)]), "dyn", "dyn")
+        compile_expression(_apply_edits(expression, [*timed, *(_ident(n, text) for n in old)]), "dyn", "dyn")
         for text in ("optional.of({})", "optional.none()")
     ]
-    return Runnable(programs[0], programs[1], result, plain.tree.mentions("oldSelf"))
+    return CompiledRule(programs[0], programs[1], result, plain.tree.mentions("oldSelf"))
 
 
-def complaints(node: Node, scope: Scope) -> Iterator[tuple[Node, str]]:
+def type_errors(node: CelNode, scope: Scope) -> Iterator[tuple[CelNode, str]]:
     """Yield an expression's schema type errors, innermost first."""
-    for part, inner in _below(node, scope):
-        yield from complaints(part, inner)
+    for part, inner in _children(node, scope):
+        yield from type_errors(part, inner)
     if node.kind == "select":
         of = type_of(node.parts[0], scope)
         if (
             of is not None
             and of.type == "object"
             and of.additional is None
-            and declared(of, node.name) is None
+            and find_field(of, node.name) is None
         ):
             yield node, f"undefined field '{node.name}'"
         elif kind := _scalar(node.parts[0], scope):
@@ -89,7 +89,7 @@ def complaints(node: Node, scope: Scope) -> Iterator[tuple[Node, str]]:
             yield node, f"found no matching overload for '{node.name}' applied to '({', '.join(kinds)})'"
 
 
-def _below(node: Node, scope: Scope) -> Iterator[tuple[Node, Scope]]:
+def _children(node: CelNode, scope: Scope) -> Iterator[tuple[CelNode, Scope]]:
     """Yield each child node with its scope. A comprehension's variable is not bound in its range."""
     if node.kind != "comprehension" or not node.parts:
         yield from ((part, scope) for part in node.parts)
@@ -100,7 +100,7 @@ def _below(node: Node, scope: Scope) -> Iterator[tuple[Node, Scope]]:
     yield from ((part, inner) for part in node.parts[1:])
 
 
-def type_of(node: Node, scope: Scope) -> Schema | None:
+def type_of(node: CelNode, scope: Scope) -> Schema | None:
     """Infer the schema of a node's value, or None if unknown."""
     if node.kind == "ident":
         return scope.get(node.name)
@@ -108,14 +108,14 @@ def type_of(node: Node, scope: Scope) -> Schema | None:
         of = type_of(node.parts[0], scope)
         if of is None or of.type != "object":
             return None
-        return of.additional if of.additional is not None else declared(of, node.name)
+        return of.additional if of.additional is not None else find_field(of, node.name)
     if node.kind == "call" and node.name == "_[_]" and len(node.parts) > 1:
         of = type_of(node.parts[0], scope)
         return None if of is None else (of.items if of.type == "array" else of.additional)
     return None
 
 
-def _scalar(node: Node, scope: Scope) -> str:
+def _scalar(node: CelNode, scope: Scope) -> str:
     """Return the CEL type of a scalar field or literal, otherwise ""."""
     if node.kind == "literal":
         return node.name
@@ -134,10 +134,10 @@ def _comparable(operator: str, kinds: list[str]) -> bool:
     return left == right or (operator in ORDERED and {left, right} <= numbers)
 
 
-def _times(node: Node, scope: Scope, expression: str) -> Iterator[Edit]:
+def _time_edits(node: CelNode, scope: Scope, expression: str) -> Iterator[Edit]:
     """Yield the source edits that convert date, date-time and duration strings."""
-    for part, inner in _below(node, scope):
-        yield from _times(part, inner, expression)
+    for part, inner in _children(node, scope):
+        yield from _time_edits(part, inner, expression)
     found = type_of(node, scope)
     text = TIMES.get(found.raw.get("format") or "") if found is not None and found.type == "string" else None
     if text is None or node.at < 0:
@@ -153,20 +153,20 @@ def _times(node: Node, scope: Scope, expression: str) -> Iterator[Edit]:
         yield start, expression.find("]", inside) + 1, text
 
 
-def _ident(node: Node, text: str) -> Edit:
+def _ident(node: CelNode, text: str) -> Edit:
     return node.at, node.at + len(node.name), text
 
 
-def _edited(expression: str, edits: list[Edit]) -> str:
+def _apply_edits(expression: str, edits: list[Edit]) -> str:
     """Wrap each edited span in its template, working from right to left."""
     for start, end, text in sorted(set(edits), reverse=True):
         expression = expression[:start] + text.format(expression[start:end]) + expression[end:]
     return expression
 
 
-def _placed(expression: str, at: int, told: str) -> str:
+def _format_error(expression: str, at: int, message: str) -> str:
     """Format an error with its source line and a caret, like cel-go."""
     before = expression[:at]
     line, column = before.count("\n") + 1, at - (before.rfind("\n") + 1)
     text = expression.split("\n")[line - 1]
-    return f"ERROR: <input>:{line}:{column + 1}: {told}\n | {text}\n | {'.' * column}^"
+    return f"ERROR: <input>:{line}:{column + 1}: {message}\n | {text}\n | {'.' * column}^"

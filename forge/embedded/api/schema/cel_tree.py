@@ -19,7 +19,7 @@ LITERALS: Final = {2: "bool", 3: "int", 4: "uint", 5: "double", 6: "string", 7: 
 
 
 @dataclass(frozen=True, slots=True)
-class Node:
+class CelNode:
     """A CEL syntax tree node.
 
     kind: ident, select, call, list, struct, comprehension or literal.
@@ -31,11 +31,11 @@ class Node:
 
     kind: str
     name: str = ""
-    parts: tuple[Node, ...] = ()
+    parts: tuple[CelNode, ...] = ()
     tests: bool = False
     at: int = -1
 
-    def walk(self) -> Iterator[Node]:
+    def walk(self) -> Iterator[CelNode]:
         yield self
         for part in self.parts:
             yield from part.walk()
@@ -45,7 +45,7 @@ class Node:
         return any(node.kind == "ident" and node.name == name for node in self.walk())
 
 
-def read(serialized: bytes) -> Node:
+def read(serialized: bytes) -> CelNode:
     """Decode the output of `Expression.serialize()`."""
     checked = fields(_bytes(fields(serialized).get(ANY_VALUE)))
     source = fields(_bytes(checked.get(SOURCE)))
@@ -56,34 +56,34 @@ def read(serialized: bytes) -> Node:
     return _node(_bytes(checked.get(EXPR)), places)
 
 
-def _node(message: bytes, places: dict[int, int]) -> Node:
+def _node(message: bytes, places: dict[int, int]) -> CelNode:
     found = fields(message)
     at = places.get(_int(found.get(2)), -1)
     if 4 in found:
-        return Node("ident", _text(fields(_bytes(found[4])).get(1)), at=at)
+        return CelNode("ident", _text(fields(_bytes(found[4])).get(1)), at=at)
     if 5 in found:
         inner = fields(_bytes(found[5]))
         operand = _node(_bytes(inner.get(1)), places)
-        return Node("select", _text(inner.get(2)), (operand,), bool(_int(inner.get(3))), at)
+        return CelNode("select", _text(inner.get(2)), (operand,), bool(_int(inner.get(3))), at)
     if 6 in found:
         inner = fields(_bytes(found[6]))
         parts = [*inner.get(1, ()), *inner.get(3, ())]
-        return Node("call", _text(inner.get(2)), _nodes(parts, places), at=at)
+        return CelNode("call", _text(inner.get(2)), _nodes(parts, places), at=at)
     if 7 in found:
-        return Node("list", "", _nodes(fields(_bytes(found[7])).get(1, []), places), at=at)
+        return CelNode("list", "", _nodes(fields(_bytes(found[7])).get(1, []), places), at=at)
     if 8 in found:
-        made = [fields(e if isinstance(e, bytes) else b"") for e in fields(_bytes(found[8])).get(2, ())]
-        parts = [part for entry in made for key in (3, 4) for part in entry.get(key, ())]
-        return Node("struct", "", _nodes(parts, places), at=at)
+        result = [fields(e if isinstance(e, bytes) else b"") for e in fields(_bytes(found[8])).get(2, ())]
+        parts = [part for entry in result for key in (3, 4) for part in entry.get(key, ())]
+        return CelNode("struct", "", _nodes(parts, places), at=at)
     if 9 in found:
         inner = fields(_bytes(found[9]))
         parts = [part for key in (2, 4, 5, 6, 7) for part in inner.get(key, ())]
-        return Node("comprehension", _text(inner.get(1)), _nodes(parts, places), at=at)
+        return CelNode("comprehension", _text(inner.get(1)), _nodes(parts, places), at=at)
     kind = next(iter(fields(_bytes(found.get(3)))), 0)
-    return Node("literal", LITERALS.get(kind, ""), at=at)
+    return CelNode("literal", LITERALS.get(kind, ""), at=at)
 
 
-def _nodes(parts: list[int | bytes], places: dict[int, int]) -> tuple[Node, ...]:
+def _nodes(parts: list[int | bytes], places: dict[int, int]) -> tuple[CelNode, ...]:
     return tuple(_node(part, places) for part in parts if isinstance(part, bytes))
 
 

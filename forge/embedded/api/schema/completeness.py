@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from forge.embedded.api.schema.causes import forbidden, in_go, invalid, required
+from forge.embedded.api.schema.causes import forbidden, go_repr, invalid, required
 from forge.embedded.api.schema.model import ABSENT, Cause, Schema
 from forge.embedded.api.schema.prune import prune_value
-from forge.embedded.api.schema.rules import rule_complaints
+from forge.embedded.api.schema.rules import validate_rules
 from forge.embedded.api.schema.validate import validate_default
 
 Level = Mapping[str, Any]
@@ -34,7 +34,7 @@ def check(root: Level, schema: Schema, path: str) -> list[Cause]:
 
 
 def _structure(level: Level, path: str, missing: str) -> Iterator[Cause]:
-    yield from _typed(level, path, missing)
+    yield from _check_type(level, path, missing)
     yield from _junctors(level, level, path)
     for name, below in (level.get("properties") or {}).items():
         yield from _structure(
@@ -49,7 +49,7 @@ def _structure(level: Level, path: str, missing: str) -> Iterator[Cause]:
         yield from _structure(level["items"], f"{path}.items", "must not be empty for specified array items")
 
 
-def _typed(level: Level, path: str, missing: str) -> Iterator[Cause]:
+def _check_type(level: Level, path: str, missing: str) -> Iterator[Cause]:
     kind = level.get("type") or ""
     anything = level.get("x-kubernetes-int-or-string") or level.get("x-kubernetes-preserve-unknown-fields")
     if not kind and not anything:
@@ -101,9 +101,10 @@ def _branch(branch: Level, outside: Level, path: str) -> Iterator[Cause]:
     for name, below in (branch.get("properties") or {}).items():
         declared = (outside.get("properties") or {}).get(name)
         if declared is None:
-            shown = path.replace("spec.validation.openAPIV3Schema.", "", 1)
+            rendered = path.replace("spec.validation.openAPIV3Schema.", "", 1)
             yield required(
-                f"{_outer(path)}.properties[{name}]", f"because it is defined in {shown}.properties[{name}]"
+                f"{_outer(path)}.properties[{name}]",
+                f"because it is defined in {rendered}.properties[{name}]",
             )
         else:
             yield from _branch(below, declared, f"{path}.properties[{name}]")
@@ -125,21 +126,21 @@ def _defaults(schema: Schema, path: str, *, root: bool = False) -> Iterator[Caus
             yield required(where, "must not be null")
         elif unknown:
             field, detail = where, "must not have unknown fields"
-            yield Cause(field, "FieldValueInvalid", f"Invalid value: {in_go(schema.default)}: {detail}")
+            yield Cause(field, "FieldValueInvalid", f"Invalid value: {go_repr(schema.default)}: {detail}")
         else:
             yield from validate_default(pruned, schema, where)
-    for where, below in _below(schema, path, root=root):
+    for where, below in _children(schema, path, root=root):
         yield from _defaults(below, where)
 
 
 def _rules(schema: Schema, path: str, within: str = "", *, root: bool = False) -> Iterator[Cause]:
-    yield from rule_complaints(schema, path, within)
-    for where, below in _below(schema, path, root=root):
+    yield from validate_rules(schema, path, within)
+    for where, below in _children(schema, path, root=root):
         unordered = below is schema.items and schema.list_type != "map"
         yield from _rules(below, where, within or (path if unordered else ""))
 
 
-def _below(schema: Schema, path: str, *, root: bool) -> Iterator[tuple[str, Schema]]:
+def _children(schema: Schema, path: str, *, root: bool) -> Iterator[tuple[str, Schema]]:
     if schema.items is not None:
         yield f"{path}.items", schema.items
     if schema.additional is not None:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from forge.embedded.api.schema.model import ABSENT, JSON, Schema
 
-LARGEST: Final = 2**63  # larger numbers stay floats, as in Go's decoder
+INT64_LIMIT: Final = 2**63  # larger numbers stay floats, as in Go's decoder
 
 
 def default(obj: JSON, schema: Schema, *, drop_nulls: bool = True) -> JSON:
@@ -25,13 +25,22 @@ def _value(value: Any, schema: Schema, drop_nulls: bool) -> Any:
         return _map(value, schema, drop_nulls)
     if isinstance(value, list):
         items = schema.items
-        return [_value(_nulled(v, items), items, drop_nulls) for v in value] if items is not None else value
-    if isinstance(value, float) and schema.type == "integer" and value.is_integer() and abs(value) < LARGEST:
+        return (
+            [_value(_default_null(v, items), items, drop_nulls) for v in value]
+            if items is not None
+            else value
+        )
+    if (
+        isinstance(value, float)
+        and schema.type == "integer"
+        and value.is_integer()
+        and abs(value) < INT64_LIMIT
+    ):
         return int(value)
     return value
 
 
-def _nulled(value: Any, schema: Schema) -> Any:
+def _default_null(value: Any, schema: Schema) -> Any:
     """Replace a disallowed null with its default, if there is one."""
     if value is None and not schema.nullable and schema.default is not ABSENT:
         return copy.deepcopy(schema.default)
@@ -45,7 +54,7 @@ def _map(value: JSON, schema: Schema, drop_nulls: bool) -> JSON:
         if below is None:
             filled[key] = sent
             continue
-        given = _nulled(sent, below)
+        given = _default_null(sent, below)
         if (
             given is None
             and drop_nulls

@@ -9,17 +9,17 @@ NIL: Final = "<nil>"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class FieldPath:
     """A path from the validated root. When validating a default, `base` is its path in the CRD."""
 
     name: str = ""
     base: str = ""
 
-    def key(self, name: str) -> Place:
-        return Place(f"{self.name}.{name}" if self.name else name, self.base)
+    def key(self, name: str) -> FieldPath:
+        return FieldPath(f"{self.name}.{name}" if self.name else name, self.base)
 
-    def index(self, at: int) -> Place:
-        return Place(f"{self.name}[{at}]", self.base)
+    def index(self, at: int) -> FieldPath:
+        return FieldPath(f"{self.name}[{at}]", self.base)
 
     @property
     def field(self) -> str:

@@ -14,7 +14,7 @@ DATE_TIME: Final = re.compile(
     r"(\d{4}-\d\d-\d\d)[Tt]([01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?([Zz]|[+-]\d\d:?\d\d)", re.ASCII
 )
 DURATION: Final = re.compile(r"[-+]?(?:0|(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))+)", re.ASCII)
-WORDED: Final = re.compile(
+LONG_DURATION: Final = re.compile(
     r"(?:-?\d+\s*(?:ns|nanos?|us|µs|μs|micros?|ms|millis?|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?"
     r"|d|days?|w|wks?|weeks?)\s*)+",
     re.ASCII,
@@ -35,7 +35,7 @@ OBJECT_ID: Final = re.compile(r"[0-9a-fA-F]{24}")
 SSN: Final = re.compile(r"\d{3}[- ]?\d{2}[- ]?\d{4}", re.ASCII)
 
 
-def fits(text: str, name: str) -> bool:
+def is_valid(text: str, name: str) -> bool:
     """Return whether *text* is valid for the format *name*."""
     check = FORMATS.get(name)
     return check is None or check(text)
@@ -133,5 +133,5 @@ FORMATS: Final[dict[str, Callable[[str], bool]]] = {
     "date": _date,
     "date-time": _date_time,
     "datetime": _date_time,
-    "duration": lambda text: bool(DURATION.fullmatch(text) or WORDED.fullmatch(text)),
+    "duration": lambda text: bool(DURATION.fullmatch(text) or LONG_DURATION.fullmatch(text)),
 }

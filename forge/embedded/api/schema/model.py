@@ -23,7 +23,7 @@ ABSENT: Final = _Absent()
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class ValidationRule:
     """An x-kubernetes-validations entry.
 
     `field_path` is relative to the validated value. With `optional_old`, oldSelf is optional and the rule
@@ -69,7 +69,7 @@ class Schema:
     retain: bool = False
     omit: bool = True
     go: str = ""
-    rules: tuple[Rule, ...] = ()
+    rules: tuple[ValidationRule, ...] = ()
     raw: Mapping[str, Any] = field(default_factory=dict)
 
     @property

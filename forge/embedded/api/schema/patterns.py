@@ -9,7 +9,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
-REFUSED: Final = re.compile(r"(?<!\\)\(\?(?:=|!|<=|<!|>)")
+LOOKAROUND: Final = re.compile(r"(?<!\\)\(\?(?:=|!|<=|<!|>)")
 POSIX: Final = re.compile(r"\[:(\w+):\]")
 CLASSES: Final = {
     "alnum": "0-9A-Za-z", "alpha": "A-Za-z", "ascii": "\\x00-\\x7f", "blank": "\\t ", "digit": "0-9",
@@ -23,29 +23,29 @@ BACKREFERENCE: Final = re.compile(r"(?<!\\)(?:\\\\)*\\[1-9]")
 def compiled(pattern: str) -> re.Pattern[str] | None:
     """Compile an RE2 pattern, or return None if it is invalid."""
     try:
-        return re.compile(_translated(pattern), re.ASCII)
+        return re.compile(_translate(pattern), re.ASCII)
     except (re.error, KeyError, OverflowError, RecursionError):
         return None
 
 
-def complaint(pattern: str) -> str:
+def syntax_error(pattern: str) -> str:
     """Return Go's error message for an invalid pattern, or ""."""
-    if found := REFUSED.search(pattern):
+    if found := LOOKAROUND.search(pattern):
         return f"error parsing regexp: invalid or unsupported Perl syntax: `{found.group()}`"
     if found := BACKREFERENCE.search(pattern):
         return f"error parsing regexp: invalid escape sequence: `{found.group()[-2:]}`"
     try:
-        re.compile(_translated(pattern), re.ASCII)
+        re.compile(_translate(pattern), re.ASCII)
     except KeyError as unknown:
         return f"error parsing regexp: invalid character class range: `[:{unknown.args[0]}:]`"
     except (OverflowError, RecursionError):
         return "error parsing regexp: expression too large"
     except re.error as error:
-        return _in_go(error, pattern)
+        return _go_message(error, pattern)
     return ""
 
 
-def _translated(pattern: str) -> str:
+def _translate(pattern: str) -> str:
     """Translate RE2 syntax to Python's. Raises re.error for Python-only syntax.
 
     The differences are end-of-text anchors, POSIX classes such as [:alpha:], and set operators.
@@ -75,7 +75,7 @@ def _in_brackets(piece: str, before: str) -> str:
     return f"\\{piece}" if piece == "[" or (piece == before and piece in "&~|-") else piece
 
 
-def _in_go(error: re.error, pattern: str) -> str:
+def _go_message(error: re.error, pattern: str) -> str:
     at = error.pos or 0
     words = {
         "unterminated character set": f"missing closing ]: `{pattern[at:]}`",

@@ -14,17 +14,17 @@ from typing import Any, Final
 
 from forge.embedded.api.schema.causes import duplicate, forbidden, invalid, required
 from forge.embedded.api.schema.cel import CelError
-from forge.embedded.api.schema.cel_names import visible
-from forge.embedded.api.schema.cel_rule import Runnable, runnable
-from forge.embedded.api.schema.field_path import Place
-from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Rule, Schema
-from forge.embedded.api.ssa.shapes import same
+from forge.embedded.api.schema.cel_names import to_cel_value
+from forge.embedded.api.schema.cel_rule import CompiledRule, compile_rule
+from forge.embedded.api.schema.field_path import FieldPath
+from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Schema, ValidationRule
+from forge.embedded.api.ssa.shapes import json_equal
 
 FIELD_PATH: Final = re.compile(r"\.([A-Za-z_][\w-]*)|\['([^']*)'\]|\[(\d+)\]")
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class RuleInput:
     """The values of `self` and `oldSelf`, and whether an old value exists."""
 
     this: Any
@@ -34,27 +34,27 @@ class Seen:
 
 def run_rules(obj: JSON, schema: Schema, old: JSON | None) -> Iterator[Cause]:
     """Yield rule violations, outermost first. *old* is None on create."""
-    yield from _run(obj, schema, Place(), ABSENT if old is None else old, root=True)
+    yield from _run(obj, schema, FieldPath(), ABSENT if old is None else old, root=True)
 
 
-def _run(value: Any, schema: Schema, place: Place, old: Any, *, root: bool = False) -> Iterator[Cause]:
+def _run(value: Any, schema: Schema, location: FieldPath, old: Any, *, root: bool = False) -> Iterator[Cause]:
     if value is None:
         return
     if schema.rules:
-        yield from _at(value, schema, place, old, root=root)
+        yield from _run_at(value, schema, location, old, root=root)
     if isinstance(value, list) and schema.items is not None:
-        before = _before(value, schema, old)
+        before = _old_items(value, schema, old)
         for index, item in enumerate(value):
-            yield from _run(item, schema.items, place.index(index), before[index])
+            yield from _run(item, schema.items, location.index(index), before[index])
     if isinstance(value, dict):
         past = old if isinstance(old, dict) else {}
         for key in sorted(value):
             below = schema.child(key)
             if below is not None and not (key == "metadata" and (root or schema.embedded)):
-                yield from _run(value[key], below, place.key(key), past.get(key, ABSENT))
+                yield from _run(value[key], below, location.key(key), past.get(key, ABSENT))
 
 
-def _before(value: list[Any], schema: Schema, old: Any) -> list[Any]:
+def _old_items(value: list[Any], schema: Schema, old: Any) -> list[Any]:
     if schema.list_type != "map" or not isinstance(old, list):
         return [ABSENT] * len(value)
 
@@ -65,60 +65,60 @@ def _before(value: list[Any], schema: Schema, old: Any) -> list[Any]:
     return [past.get(name(item), ABSENT) for item in value]
 
 
-def _at(value: Any, schema: Schema, place: Place, old: Any, *, root: bool) -> Iterator[Cause]:
-    seen = Seen(
-        visible(value, schema, root=root),
-        None if old is ABSENT else visible(old, schema, root=root),
+def _run_at(value: Any, schema: Schema, location: FieldPath, old: Any, *, root: bool) -> Iterator[Cause]:
+    values = RuleInput(
+        to_cel_value(value, schema, root=root),
+        None if old is ABSENT else to_cel_value(old, schema, root=root),
         existed=old is not ABSENT and old is not None,
     )
-    unchanged = old is not ABSENT and same(value, old)
+    unchanged = old is not ABSENT and json_equal(value, old)
     for rule in schema.rules:
         try:
-            program = runnable(rule.rule, schema, rule.optional_old)
+            program = compile_rule(rule.rule, schema, rule.optional_old)
         except CelError as error:
             # A CRD stored by another installation may have rules that this one cannot compile.
-            yield invalid(place.field, schema.type, _failed(str(error), rule))
+            yield invalid(location.field, schema.type, _error_message(str(error), rule))
             continue
-        if program.transition and not seen.existed and not rule.optional_old:
+        if program.transition and not values.existed and not rule.optional_old:
             continue
         if unchanged and not program.transition:
             continue
-        if told := _judge(rule, program, seen, schema):
-            yield _cause(rule.reason, _pointed(place, rule.field_path), schema.type, told)
+        if message := _evaluate(rule, program, values, schema):
+            yield _cause(rule.reason, _resolve_field_path(location, rule.field_path), schema.type, message)
 
 
-def _cause(reason: str, field: str, kind: str, told: str) -> Cause:
+def _cause(reason: str, field: str, kind: str, message: str) -> Cause:
     if reason == "FieldValueRequired":
-        return required(field, told)
+        return required(field, message)
     if reason == "FieldValueForbidden":
-        return forbidden(field, told)
-    return duplicate(field, kind) if reason == "FieldValueDuplicate" else invalid(field, kind, told)
+        return forbidden(field, message)
+    return duplicate(field, kind) if reason == "FieldValueDuplicate" else invalid(field, kind, message)
 
 
-def _judge(rule: Rule, program: Runnable, seen: Seen, schema: Schema) -> str:
+def _evaluate(rule: ValidationRule, program: CompiledRule, values: RuleInput, schema: Schema) -> str:
     """Return the rule's failure message, or "" if it passes."""
     try:
-        if program.evaluate(seen.this, seen.old, existed=seen.existed) is True:
+        if program.evaluate(values.this, values.old, existed=values.existed) is True:
             return ""
     except CelError as error:
-        return _failed(str(error), rule)
-    return _expressed(rule, seen, schema) or _message(rule)
+        return _error_message(str(error), rule)
+    return _evaluate_message(rule, values, schema) or _message(rule)
 
 
-def _expressed(rule: Rule, seen: Seen, schema: Schema) -> str:
+def _evaluate_message(rule: ValidationRule, values: RuleInput, schema: Schema) -> str:
     """Evaluate messageExpression. Returns "" if it is missing, fails or is not a single line."""
     if not rule.message_expression:
         return ""
     try:
-        expression = runnable(rule.message_expression, schema, rule.optional_old)
-        told = expression.evaluate(seen.this, seen.old, existed=seen.existed)
+        expression = compile_rule(rule.message_expression, schema, rule.optional_old)
+        message = expression.evaluate(values.this, values.old, existed=values.existed)
     except CelError:
         return ""
-    text = told.strip() if isinstance(told, str) else ""
+    text = message.strip() if isinstance(message, str) else ""
     return "" if "\n" in text else text
 
 
-def _failed(error: str, rule: Rule) -> str:
+def _error_message(error: str, rule: ValidationRule) -> str:
     if error == "no such overload":
         return (
             f"'{error}': call arguments did not match a supported operator, function or macro signature"
@@ -127,35 +127,37 @@ def _failed(error: str, rule: Rule) -> str:
     return f"{error} evaluating rule: {rule.message or rule.rule.strip()}"
 
 
-def _message(rule: Rule) -> str:
+def _message(rule: ValidationRule) -> str:
     return rule.message.strip() or f"failed rule: {rule.rule.strip()}"
 
 
-def _pointed(place: Place, path: str) -> str:
+def _resolve_field_path(location: FieldPath, path: str) -> str:
     for name, quoted, index in FIELD_PATH.findall(path):
-        place = place.index(int(index)) if index else place.key(name or quoted)
-    return place.field
+        location = location.index(int(index)) if index else location.key(name or quoted)
+    return location.field
 
 
-def rule_complaints(schema: Schema, path: str, within: str = "") -> Iterator[Cause]:
+def validate_rules(schema: Schema, path: str, within: str = "") -> Iterator[Cause]:
     """Check that the rules at *path* in a CRD compile to booleans.
 
     *within* is the enclosing list, if any, whose items cannot be correlated with their old values.
     """
     for index, rule in enumerate(schema.rules):
         where = f"{path}.x-kubernetes-validations[{index}]"
-        yield from _text_complaints(rule, where)
-        if told := _uncompiled(rule, rule.rule, "bool", schema):
-            yield Cause(f"{where}.rule", "FieldValueInvalid", f"Invalid value: {_in_go(rule)}: {told}")
-        elif within and runnable(rule.rule, schema, rule.optional_old).transition:
+        yield from _validate_text(rule, where)
+        if message := _compile_error(rule, rule.rule, "bool", schema):
+            yield Cause(f"{where}.rule", "FieldValueInvalid", f"Invalid value: {_go_repr(rule)}: {message}")
+        elif within and compile_rule(rule.rule, schema, rule.optional_old).transition:
             detail = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {within}"
             yield invalid(f"{where}.rule", rule.rule, detail)
-        if rule.message_expression and (told := _uncompiled(rule, rule.message_expression, "string", schema)):
+        if rule.message_expression and (
+            message := _compile_error(rule, rule.message_expression, "string", schema)
+        ):
             field = f"{where}.messageExpression"
-            yield Cause(field, "FieldValueInvalid", f"Invalid value: {_in_go(rule)}: {told}")
+            yield Cause(field, "FieldValueInvalid", f"Invalid value: {_go_repr(rule)}: {message}")
 
 
-def _text_complaints(rule: Rule, where: str) -> Iterator[Cause]:
+def _validate_text(rule: ValidationRule, where: str) -> Iterator[Cause]:
     if not rule.rule.strip():
         yield required(f"{where}.rule", "rule is not specified")
     if rule.message and not rule.message.strip():
@@ -164,11 +166,11 @@ def _text_complaints(rule: Rule, where: str) -> Iterator[Cause]:
         yield invalid(f"{where}.message", rule.message, "message must not contain line breaks")
 
 
-def _uncompiled(rule: Rule, expression: str, result: str, schema: Schema) -> str:
+def _compile_error(rule: ValidationRule, expression: str, result: str, schema: Schema) -> str:
     if not expression.strip():
         return ""
     try:
-        found = runnable(expression, schema, rule.optional_old).result
+        found = compile_rule(expression, schema, rule.optional_old).result
     except CelError as error:
         return str(error)
     if found not in (result, "dyn"):
@@ -177,7 +179,7 @@ def _uncompiled(rule: Rule, expression: str, result: str, schema: Schema) -> str
     return ""
 
 
-def _in_go(rule: Rule) -> str:
+def _go_repr(rule: ValidationRule) -> str:
     """Format a rule like Go's `%#v`."""
 
     def text(value: str) -> str:

@@ -9,10 +9,10 @@ from typing import Any
 
 from forge.embedded.api.schema import formats
 from forge.embedded.api.schema.causes import invalid, number, too_long, unsupported, wrong_type
-from forge.embedded.api.schema.field_path import Place
+from forge.embedded.api.schema.field_path import FieldPath
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.schema.patterns import compiled
-from forge.embedded.api.ssa.shapes import same
+from forge.embedded.api.ssa.shapes import json_equal
 
 Level = Mapping[str, Any]
 
@@ -27,7 +27,7 @@ def type_of(value: Any) -> str:
     return next((name for kind, name in kinds if isinstance(value, kind)), "number")
 
 
-def type_causes(value: Any, level: Level, place: Place) -> Iterator[Cause]:
+def type_causes(value: Any, level: Level, location: FieldPath) -> Iterator[Cause]:
     wanted = level.get("type") or ""
     if level.get("x-kubernetes-int-or-string"):
         wanted = "integer,string"
@@ -37,78 +37,82 @@ def type_causes(value: Any, level: Level, place: Place) -> Iterator[Cause]:
     if found == "number" and value.is_integer():
         found = "integer"
     if found not in wanted.split(",") and not (wanted == "number" and found == "integer"):
-        detail = f'{place.name} in body must be of type {wanted}: "{found}"'
-        yield wrong_type(place.field, found, detail)
+        detail = f'{location.name} in body must be of type {wanted}: "{found}"'
+        yield wrong_type(location.field, found, detail)
 
 
-def enum_causes(value: Any, level: Level, place: Place) -> Iterator[Cause]:
+def enum_causes(value: Any, level: Level, location: FieldPath) -> Iterator[Cause]:
     allowed = level.get("enum")
-    if not allowed or any(same(value, a) for a in allowed):
+    if not allowed or any(json_equal(value, a) for a in allowed):
         return
     if value is None and level.get("nullable"):
         return
-    yield unsupported(place.field, value, [a if isinstance(a, str) else _json(a) for a in allowed])
+    yield unsupported(location.field, value, [a if isinstance(a, str) else _json(a) for a in allowed])
 
 
 def _json(value: Any) -> str:
     return json.dumps(value, separators=(",", ":"))
 
 
-def string_causes(value: str, level: Level, place: Place) -> Iterator[Cause]:
+def string_causes(value: str, level: Level, location: FieldPath) -> Iterator[Cause]:
     """Yield the first length or pattern error, then any format error."""
-    wrong = _length(value, level, place) or _pattern(value, level, place)
-    if wrong:
-        yield wrong
+    error = _length(value, level, location) or _pattern(value, level, location)
+    if error:
+        yield error
     name = level.get("format") or ""
-    if name and not formats.fits(value, name):
-        yield wrong_type(place.field, value, f'{place.name} in body must be of type {name}: "{value}"')
+    if name and not formats.is_valid(value, name):
+        yield wrong_type(location.field, value, f'{location.name} in body must be of type {name}: "{value}"')
 
 
-def _length(value: str, level: Level, place: Place) -> Cause | None:
+def _length(value: str, level: Level, location: FieldPath) -> Cause | None:
     most, least = level.get("maxLength"), level.get("minLength")
     if most is not None and len(value) > most:
-        return too_long(place.field, most)
+        return too_long(location.field, most)
     if least is not None and len(value) < least:
-        return invalid(place.field, value, f"{place.name} in body should be at least {least} chars long")
+        return invalid(
+            location.field, value, f"{location.name} in body should be at least {least} chars long"
+        )
     return None
 
 
-def _pattern(value: str, level: Level, place: Place) -> Cause | None:
+def _pattern(value: str, level: Level, location: FieldPath) -> Cause | None:
     pattern = level.get("pattern")
     if not pattern:
         return None
     regex = compiled(pattern)
     if regex is None or regex.search(value):
         return None
-    return invalid(place.field, value, f"{place.name} in body should match '{pattern}'")
+    return invalid(location.field, value, f"{location.name} in body should match '{pattern}'")
 
 
-def number_causes(value: float, level: Level, place: Place) -> Iterator[Cause]:
+def number_causes(value: float, level: Level, location: FieldPath) -> Iterator[Cause]:
     step = level.get("multipleOf")
     if step:
-        yield from _multiple(value, step, place)
+        yield from _multiple(value, step, location)
     most, least = level.get("maximum"), level.get("minimum")
     if most is not None:
         exclusive = bool(level.get("exclusiveMaximum"))
         if value > most or (exclusive and value == most):
             words = "less than" if exclusive else "less than or equal to"
-            yield invalid(place.field, value, f"{place.name} in body should be {words} {number(most)}")
+            yield invalid(location.field, value, f"{location.name} in body should be {words} {number(most)}")
     if least is not None:
         exclusive = bool(level.get("exclusiveMinimum"))
         if value < least or (exclusive and value == least):
             words = "greater than" if exclusive else "greater than or equal to"
-            yield invalid(place.field, value, f"{place.name} in body should be {words} {number(least)}")
+            yield invalid(location.field, value, f"{location.name} in body should be {words} {number(least)}")
 
 
-def _multiple(value: float, step: float, place: Place) -> Iterator[Cause]:
+def _multiple(value: float, step: float, location: FieldPath) -> Iterator[Cause]:
     if isinstance(value, int) and int(step) <= 0:
         # kube-apiserver truncates the factor for integer values, so 0.5 becomes 0.
-        detail = f"factor MultipleOf declared for {place.name} must be positive: {int(step)}"
-        yield invalid(place.field, int(step), detail)
+        detail = f"factor MultipleOf declared for {location.name} must be positive: {int(step)}"
+        yield invalid(location.field, int(step), detail)
         return
     fits = value % int(step) == 0 if isinstance(value, int) else _whole(value / step)
     if not fits:
-        yield invalid(place.field, value, f"{place.name} in body should be a multiple of {number(step)}")
+        yield invalid(
+            location.field, value, f"{location.name} in body should be a multiple of {number(step)}"
+        )
 
 
 def _whole(quotient: float) -> bool:

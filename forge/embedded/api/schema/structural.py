@@ -12,7 +12,7 @@ from typing import Any
 
 from forge.embedded.api.openapi import builtin
 from forge.embedded.api.schema import completeness, wellformed
-from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Rule, Schema
+from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Schema, ValidationRule
 
 ROOT = "spec.validation.openAPIV3Schema"
 
@@ -75,8 +75,8 @@ def _additional(given: Any) -> Schema | None:
     return Schema(preserve=True) if given is True else None
 
 
-def _rule(given: JSON) -> Rule:
-    return Rule(
+def _rule(given: JSON) -> ValidationRule:
+    return ValidationRule(
         rule=given.get("rule", ""),
         message=given.get("message", ""),
         message_expression=given.get("messageExpression", ""),

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from forge.embedded.api.machinery import names
 from forge.embedded.api.schema.causes import duplicate, invalid, required
-from forge.embedded.api.schema.field_path import NIL, Place
+from forge.embedded.api.schema.field_path import NIL, FieldPath
 from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Schema
 from forge.embedded.api.schema.openapi_checks import check
 from forge.embedded.api.schema.rules import run_rules
@@ -32,10 +32,10 @@ UNCHECKED: Final = (
 
 def validate(obj: JSON, schema: Schema, old: JSON | None = None) -> list[Cause]:
     """Validate a pruned and defaulted object, except for its metadata. *old* is None on create."""
-    place = Place()
-    causes = check(obj, schema.raw, place, ABSENT if old is None else old).causes
-    causes += _walk(obj, schema, place, _embedded, root=True)
-    causes += _walk(obj, schema, place, _unique, root=True)
+    location = FieldPath()
+    causes = check(obj, schema.raw, location, ABSENT if old is None else old).causes
+    causes += _walk(obj, schema, location, _check_embedded, root=True)
+    causes += _walk(obj, schema, location, _check_unique, root=True)
     if any(c.reason in BLOCKING for c in causes):
         return [*causes, invalid(NIL, None, UNCHECKED)] if _has_rules(schema) else causes
     return causes + list(run_rules(obj, schema, old))
@@ -43,10 +43,10 @@ def validate(obj: JSON, schema: Schema, old: JSON | None = None) -> list[Cause]:
 
 def validate_default(value: Any, schema: Schema, path: str) -> list[Cause]:
     """Validate the default value at *path* in a CRD."""
-    place = Place("", path)
-    causes = check(value, schema.raw, place).causes
-    causes += _walk(value, schema, place, _embedded)
-    return causes + list(_walk(value, schema, place, _unique))
+    location = FieldPath("", path)
+    causes = check(value, schema.raw, location).causes
+    causes += _walk(value, schema, location, _check_embedded)
+    return causes + list(_walk(value, schema, location, _check_unique))
 
 
 def _has_rules(schema: Schema) -> bool:
@@ -56,50 +56,52 @@ def _has_rules(schema: Schema) -> bool:
     return any(_has_rules(s) for s in below if s is not None)
 
 
-def _walk(value: Any, schema: Schema, place: Place, judge: Any, *, root: bool = False) -> Iterator[Cause]:
+def _walk(
+    value: Any, schema: Schema, location: FieldPath, validator: Any, *, root: bool = False
+) -> Iterator[Cause]:
     """Call *validator* at every level of *value*, outermost first."""
     if not root:
-        yield from judge(value, schema, place)
+        yield from validator(value, schema, location)
     if isinstance(value, list) and schema.items is not None:
         for index, item in enumerate(value):
-            yield from _walk(item, schema.items, place.index(index), judge)
+            yield from _walk(item, schema.items, location.index(index), validator)
     if isinstance(value, dict):
         for key in sorted(value):
             below = schema.child(key)
             if below is not None and not (key == "metadata" and (root or schema.embedded)):
-                yield from _walk(value[key], below, place.key(key), judge)
+                yield from _walk(value[key], below, location.key(key), validator)
 
 
-def _embedded(value: Any, schema: Schema, place: Place) -> Iterator[Cause]:
+def _check_embedded(value: Any, schema: Schema, location: FieldPath) -> Iterator[Cause]:
     if not schema.embedded or not isinstance(value, dict):
         return
     for key in ("apiVersion", "kind"):
         if not value.get(key):
-            yield required(place.key(key).field, "must not be empty")
+            yield required(location.key(key).field, "must not be empty")
     metadata = value.get("metadata")
     if isinstance(metadata, dict):
-        yield from _labels(metadata.get("labels"), place.key("metadata").key("labels").field)
+        yield from _labels(metadata.get("labels"), location.key("metadata").key("labels").field)
 
 
 def _labels(labels: Any, field: str) -> Iterator[Cause]:
     for key, value in sorted((labels or {}).items() if isinstance(labels, dict) else ()):
-        for wrong in names.qualified(key):
-            yield invalid(field, key, wrong)
-        for wrong in names.label_value(value) if isinstance(value, str) else ():
-            yield invalid(field, value, wrong)
+        for error in names.qualified_name(key):
+            yield invalid(field, key, error)
+        for error in names.label_value(value) if isinstance(value, str) else ():
+            yield invalid(field, value, error)
 
 
-def _unique(value: Any, schema: Schema, place: Place) -> Iterator[Cause]:
+def _check_unique(value: Any, schema: Schema, location: FieldPath) -> Iterator[Cause]:
     if not isinstance(value, list) or schema.list_atomic:
         return
     seen = set()
     for index, item in enumerate(value):
-        told = item
+        identity = item
         if schema.list_type == "map":
             if not isinstance(item, dict):
                 continue
-            told = {key: item[key] for key in schema.list_keys if key in item}
-        name = compact(told)
+            identity = {key: item[key] for key in schema.list_keys if key in item}
+        name = compact(identity)
         if name in seen:
-            yield duplicate(place.index(index).field, told)
+            yield duplicate(location.index(index).field, identity)
         seen.add(name)

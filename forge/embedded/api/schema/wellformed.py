@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from forge.embedded.api.schema.causes import forbidden, invalid, required, unsupported
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.schema.patterns import complaint
+from forge.embedded.api.schema.patterns import syntax_error
 
 TYPES: Final = ("array", "boolean", "integer", "number", "object", "string")
 MAP_TYPES: Final = ("atomic", "granular")
@@ -44,11 +44,11 @@ def _root(root: Level, path: str) -> Iterator[Cause]:
 
 def _walk(level: Level, path: str) -> Iterator[Cause]:
     yield from _level(level, path)
-    for where, sub in below(level, path):
+    for where, sub in subschemas(level, path):
         yield from _walk(sub, where)
 
 
-def below(level: Level, path: str) -> Iterator[tuple[str, Level]]:
+def subschemas(level: Level, path: str) -> Iterator[tuple[str, Level]]:
     """Yield the path and schema of each direct subschema, including allOf, anyOf, oneOf and not."""
     if isinstance(level.get("additionalProperties"), Mapping):
         yield f"{path}.additionalProperties", level["additionalProperties"]
@@ -74,9 +74,9 @@ def _level(level: Level, path: str) -> Iterator[Cause]:
             yield forbidden(f"{path}.{key}", detail)
     if kind == "array" and not isinstance(level.get("items"), Mapping):
         yield _items_missing(level, path)
-    if level.get("pattern") and (wrong := complaint(level["pattern"])):
+    if level.get("pattern") and (error := syntax_error(level["pattern"])):
         yield invalid(
-            f"{path}.pattern", level["pattern"], f"must be a valid regular expression, but isn't: {wrong}"
+            f"{path}.pattern", level["pattern"], f"must be a valid regular expression, but isn't: {error}"
         )
     if level.get("uniqueItems"):
         yield forbidden(
@@ -151,14 +151,14 @@ def _list_map(level: Level, path: str, keys: list[str]) -> Iterator[Cause]:
         return
     known = items.get("properties") or {}
     if any(key not in known for key in keys):
-        yield _keys_wrong(path, keys, "entries must all be names of item properties")
+        yield _invalid_keys(path, keys, "entries must all be names of item properties")
     if len(set(keys)) != len(keys):
-        yield _keys_wrong(path, keys, "must not contain duplicate entries")
+        yield _invalid_keys(path, keys, "must not contain duplicate entries")
     for key in keys:
         yield from _list_key(key, known.get(key), items, path)
 
 
-def _keys_wrong(path: str, keys: list[str], detail: str) -> Cause:
+def _invalid_keys(path: str, keys: list[str], detail: str) -> Cause:
     listed = ", ".join(f'"{k}"' for k in keys)
     field = f"{path}.x-kubernetes-list-map-keys"
     return Cause(field, "FieldValueInvalid", f"Invalid value: []string{{{listed}}}: {detail}")

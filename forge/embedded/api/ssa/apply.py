@@ -15,23 +15,23 @@ from typing import Any, Final
 
 from forge.embedded.api.schema.model import JSON, Schema
 from forge.embedded.api.ssa import last_applied, managed
-from forge.embedded.api.ssa.compare import Difference, compare
+from forge.embedded.api.ssa.compare import FieldDiff, compare
 from forge.embedded.api.ssa.fieldset import FieldSet
-from forge.embedded.api.ssa.managed import APPLY, UPDATE, Held, Ident, Managers
+from forge.embedded.api.ssa.managed import APPLY, UPDATE, ManagerId, Managers, OwnedFields
 from forge.embedded.api.ssa.merge import merge, remove
-from forge.embedded.api.ssa.outcome import Applied, ApplyRejected, Conflict, Conflicts
-from forge.embedded.api.ssa.shapes import same
-from forge.embedded.api.ssa.typed import complaints, fields, reconciled, with_named_parents
+from forge.embedded.api.ssa.outcome import ApplyConflicts, ApplyRejected, ApplyResult, FieldConflict
+from forge.embedded.api.ssa.shapes import json_equal
+from forge.embedded.api.ssa.typed import collapse_atomic, fields, type_errors, with_named_parents
 
-__all__ = ["Applied", "ApplyRejected", "Conflicts", "Write", "apply", "track_update"]
+__all__ = ["ApplyConflicts", "ApplyRejected", "ApplyResult", "WriteContext", "apply", "track_update"]
 
 KUBECTL: Final = "kubectl"
 BEFORE_FIRST: Final = "before-first-apply"
-CURRENT: Final = Ident("current-operation", UPDATE, "")
+CURRENT: Final = ManagerId("current-operation", UPDATE, "")
 
 
 @dataclass(frozen=True, slots=True)
-class Write:
+class WriteContext:
     """The manager and context of a write. `now` is RFC 3339; `reset` holds the fields that it ignores."""
 
     manager: str
@@ -47,7 +47,9 @@ class Write:
         return "" if self.subresource == "scale" else self.now
 
 
-def apply(live: JSON | None, applied: JSON, write: Write, *, force: bool = False) -> Applied | Conflicts:
+def apply(
+    live: JSON | None, applied: JSON, write: WriteContext, *, force: bool = False
+) -> ApplyResult | ApplyConflicts:
     """Merge *applied* into *live* (None on create) without modifying either.
 
     Raises ApplyRejected for a schema mismatch or excessive nesting.
@@ -58,51 +60,55 @@ def apply(live: JSON | None, applied: JSON, write: Write, *, force: bool = False
         raise ApplyRejected("error decoding YAML: exceeded max depth", 400) from None
 
 
-def _decide(live: JSON | None, applied: JSON, write: Write, *, force: bool) -> Applied | Conflicts:
+def _decide(
+    live: JSON | None, applied: JSON, write: WriteContext, *, force: bool
+) -> ApplyResult | ApplyConflicts:
     config = _without_managed(applied)
-    if wrong := complaints(config, write.schema):
-        told = wrong[0] if len(wrong) == 1 else "errors:\n" + "\n".join(f"  {w}" for w in wrong)
-        raise ApplyRejected(f"failed to create typed patch object ({_named(applied, write)}): {told}")
+    if errors := type_errors(config, write.schema):
+        message = errors[0] if len(errors) == 1 else "errors:\n" + "\n".join(f"  {w}" for w in errors)
+        raise ApplyRejected(f"failed to create typed patch object ({_describe(applied, write)}): {message}")
     before = live or {}
-    managers = _reconciled(managed.decode(_entries(before)) or {}, write.schema)
+    managers = _reconcile_managers(managed.decode(_entries(before)) or {}, write.schema)
     if live is not None and not managers:
         managers = _before_first(before, write)
     outcome = _apply(_without_managed(before), config, managers, write, force=force)
-    if isinstance(outcome, Conflicts) and write.manager == KUBECTL and not force:
+    if isinstance(outcome, ApplyConflicts) and write.manager == KUBECTL and not force:
         outcome = _retry_over_last_applied(before, config, managers, write, outcome)
-    if isinstance(outcome, Conflicts):
+    if isinstance(outcome, ApplyConflicts):
         return outcome
-    return Applied(_finished(before, config, outcome, write))
+    return ApplyResult(_finalize(before, config, outcome, write))
 
 
 def _apply(
-    before: JSON, config: JSON, managers: Managers, write: Write, *, force: bool
-) -> tuple[JSON, Managers] | Conflicts:
-    me = managed.ident(write.manager, APPLY, write.api_version, write.subresource)
+    before: JSON, config: JSON, managers: Managers, write: WriteContext, *, force: bool
+) -> tuple[JSON, Managers] | ApplyConflicts:
+    me = managed.manager_id(write.manager, APPLY, write.api_version, write.subresource)
     last = managers.get(me)
     merged = merge(before, config, write.schema)
-    mine = Held(fields(config, write.schema).without(write.reset), write.api_version, last.at if last else "")
+    mine = OwnedFields(
+        fields(config, write.schema).without(write.reset), write.api_version, last.at if last else ""
+    )
     managers = {**managers, me: mine}
     if last is not None and last.fields:
-        merged = _drop(merged, last.fields, managers, write.schema)
+        merged = _remove_unowned(merged, last.fields, managers, write.schema)
     changed = compare(before, merged, write.schema).without(write.reset)
-    found = _settle(managers, me, changed, force=force)
-    if isinstance(found, Conflicts):
+    found = _transfer_ownership(managers, me, changed, force=force)
+    if isinstance(found, ApplyConflicts):
         return found
-    kept = managed.pruned(found)
-    if me in kept and not same(before, merged):
+    kept = managed.prune(found)
+    if me in kept and not json_equal(before, merged):
         kept[me] = replace(kept[me], at=write.now)
     return merged, kept
 
 
-def _drop(merged: JSON, last: FieldSet, managers: Managers, schema: Schema) -> JSON:
+def _remove_unowned(merged: JSON, last: FieldSet, managers: Managers, schema: Schema) -> JSON:
     """Remove previously applied fields that no manager owns any more."""
     last = with_named_parents(last, schema)
     pruned: JSON = remove(merged, last, schema)
     everything = with_named_parents(fields(merged, schema), schema)
     remaining = with_named_parents(fields(pruned, schema), schema)
-    for held in managers.values():
-        remaining = remaining.union(with_named_parents(held.fields, schema))
+    for current in managers.values():
+        remaining = remaining.union(with_named_parents(current.fields, schema))
     pruned = remove(merged, everything.difference(remaining), schema)
     left = with_named_parents(fields(pruned, schema), schema)
     # Keep children of a removed field that this manager never set.
@@ -110,52 +116,54 @@ def _drop(merged: JSON, last: FieldSet, managers: Managers, schema: Schema) -> J
     return kept
 
 
-def _settle(managers: Managers, me: Ident, changed: Difference, *, force: bool) -> Managers | Conflicts:
+def _transfer_ownership(
+    managers: Managers, me: ManagerId, changed: FieldDiff, *, force: bool
+) -> Managers | ApplyConflicts:
     """Take changed and removed fields from other managers, or return the conflicts unless forced."""
     touched = changed.modified.union(changed.added)
     kept: Managers = {}
-    found: list[Conflict] = []
-    for key, held in managers.items():
+    found: list[FieldConflict] = []
+    for key, current in managers.items():
         if key == me:
-            kept[key] = held
+            kept[key] = current
             continue
-        contested = held.fields.intersection(touched)
-        found += [Conflict(path, key) for path in contested]
-        kept[key] = replace(held, fields=held.fields.difference(contested).difference(changed.removed))
+        contested = current.fields.intersection(touched)
+        found += [FieldConflict(path, key) for path in contested]
+        kept[key] = replace(current, fields=current.fields.difference(contested).difference(changed.removed))
     if found and not force:
-        return Conflicts(tuple(sorted(found, key=lambda c: str(c.manager))))
-    return {key: held for key, held in kept.items() if held.fields}
+        return ApplyConflicts(tuple(sorted(found, key=lambda c: str(c.manager))))
+    return {key: current for key, current in kept.items() if current.fields}
 
 
-def _before_first(before: JSON, write: Write) -> Managers:
+def _before_first(before: JSON, write: WriteContext) -> Managers:
     """Assign an untracked object's fields to the `before-first-apply` manager."""
     first = replace(write, manager=BEFORE_FIRST, reset=FieldSet())
     return _track({}, _without_managed(before), {}, first)
 
 
-def _finished(before: JSON, config: JSON, outcome: tuple[JSON, Managers], write: Write) -> JSON:
+def _finalize(before: JSON, config: JSON, outcome: tuple[JSON, Managers], write: WriteContext) -> JSON:
     merged, managers = outcome
     entries = managed.encode(managers)
     stored = managed.well_formed(_entries(before))
-    if managed.same_but_times(entries, stored) and same(merged, _without_managed(before)):
+    if managed.equal_ignoring_times(entries, stored) and json_equal(merged, _without_managed(before)):
         entries = stored
     result = _with_managed(merged, entries)
-    return last_applied.refreshed(result, config) if write.manager == KUBECTL else result
+    return last_applied.refresh(result, config) if write.manager == KUBECTL else result
 
 
 def _retry_over_last_applied(
-    before: JSON, config: JSON, managers: Managers, write: Write, found: Conflicts
-) -> tuple[JSON, Managers] | Conflicts:
+    before: JSON, config: JSON, managers: Managers, write: WriteContext, found: ApplyConflicts
+) -> tuple[JSON, Managers] | ApplyConflicts:
     """Let kubectl take over the fields in its client-side last-applied annotation without a conflict."""
-    allowed = last_applied.named(before, write.schema)
+    allowed = last_applied.field_paths(before, write.schema)
     left = tuple(c for c in found.conflicts if c.path not in allowed)
     if left:
-        return Conflicts(left)
+        return ApplyConflicts(left)
     return _apply(_without_managed(before), config, managers, write, force=True)
 
 
 def track_update(
-    old: JSON | None, new: JSON, write: Write, *, blank: JSON | None = None
+    old: JSON | None, new: JSON, write: WriteContext, *, blank: JSON | None = None
 ) -> list[dict[str, Any]]:
     """Compute managedFields for a non-apply write. *old* is None on create, when *blank* is the baseline.
 
@@ -177,30 +185,33 @@ def track_update(
         return []
 
 
-def _entries_after(before: JSON, new: JSON, managers: Managers, write: Write) -> list[dict[str, Any]]:
-    managers = _reconciled(managers, write.schema)
+def _entries_after(before: JSON, new: JSON, managers: Managers, write: WriteContext) -> list[dict[str, Any]]:
+    managers = _reconcile_managers(managers, write.schema)
     tracked = _track(_without_managed(before), _without_managed(new), managers, write)
     entries = managed.encode(tracked)
     stored = managed.well_formed(_entries(before))
-    same_objects = same(_without_managed(before), _without_managed(new))
-    return stored if same_objects and managed.same_but_times(entries, stored) else entries
+    same_objects = json_equal(_without_managed(before), _without_managed(new))
+    return stored if same_objects and managed.equal_ignoring_times(entries, stored) else entries
 
 
-def _reconciled(managers: Managers, schema: Schema) -> Managers:
-    return {key: replace(held, fields=reconciled(held.fields, schema)) for key, held in managers.items()}
+def _reconcile_managers(managers: Managers, schema: Schema) -> Managers:
+    return {
+        key: replace(current, fields=collapse_atomic(current.fields, schema))
+        for key, current in managers.items()
+    }
 
 
-def _track(before: JSON, after: JSON, managers: Managers, write: Write) -> Managers:
+def _track(before: JSON, after: JSON, managers: Managers, write: WriteContext) -> Managers:
     changed = compare(before, after, write.schema).without(write.reset)
-    settled = _settle(managers, CURRENT, changed, force=True)
-    assert not isinstance(settled, Conflicts)  # noqa: S101 - a forced write cannot conflict
-    kept = managed.pruned(settled)
-    took = managed.owned(changed.modified.union(changed.added))
+    settled = _transfer_ownership(managers, CURRENT, changed, force=True)
+    assert not isinstance(settled, ApplyConflicts)  # noqa: S101 - a forced write cannot conflict
+    kept = managed.prune(settled)
+    took = managed.strip_unowned(changed.modified.union(changed.added))
     if took:
-        me = managed.ident(write.manager, UPDATE, write.api_version, write.subresource)
+        me = managed.manager_id(write.manager, UPDATE, write.api_version, write.subresource)
         mine = took.union(kept[me].fields) if me in kept else took
-        kept[me] = Held(mine, write.api_version, write.at)
-    return managed.capped(kept)
+        kept[me] = OwnedFields(mine, write.api_version, write.at)
+    return managed.cap_updaters(kept)
 
 
 def _entries(obj: Mapping[str, Any]) -> Any:
@@ -222,7 +233,7 @@ def _with_managed(obj: JSON, entries: list[dict[str, Any]]) -> JSON:
     return {**obj, "metadata": metadata}
 
 
-def _named(applied: JSON, write: Write) -> str:
+def _describe(applied: JSON, write: WriteContext) -> str:
     metadata = applied.get("metadata") or {}
     group_version, kind = applied.get("apiVersion", write.api_version), applied.get("kind", "")
     full = group_version if "/" in group_version else f"/{group_version}"

@@ -7,11 +7,20 @@ from typing import Any
 
 from forge.embedded.api.schema.model import ABSENT, Schema
 from forge.embedded.api.ssa.fieldset import FieldSet, Path
-from forge.embedded.api.ssa.shapes import Shape, as_list, as_map, child, item_type, same, shape, steps_of
+from forge.embedded.api.ssa.shapes import (
+    ValueShape,
+    as_list,
+    as_map,
+    child,
+    item_type,
+    json_equal,
+    shape,
+    steps_of,
+)
 
 
 @dataclass(slots=True)
-class Difference:
+class FieldDiff:
     added: FieldSet = field(default_factory=FieldSet)
     removed: FieldSet = field(default_factory=FieldSet)
     modified: FieldSet = field(default_factory=FieldSet)
@@ -19,20 +28,20 @@ class Difference:
     def __bool__(self) -> bool:
         return bool(self.added) or bool(self.removed) or bool(self.modified)
 
-    def without(self, ignored: FieldSet) -> Difference:
+    def without(self, ignored: FieldSet) -> FieldDiff:
         """Exclude the *ignored* fields and their children."""
-        return Difference(
+        return FieldDiff(
             self.added.without(ignored), self.removed.without(ignored), self.modified.without(ignored)
         )
 
 
-def compare(old: Any, new: Any, schema: Schema) -> Difference:
-    found = Difference()
+def compare(old: Any, new: Any, schema: Schema) -> FieldDiff:
+    found = FieldDiff()
     _compare(old, new, schema, (), found)
     return found
 
 
-def _compare(old: Any, new: Any, schema: Schema, path: Path, found: Difference) -> None:
+def _compare(old: Any, new: Any, schema: Schema, path: Path, found: FieldDiff) -> None:
     if old is new:
         return
     if new is ABSENT:
@@ -48,24 +57,24 @@ def _compare(old: Any, new: Any, schema: Schema, path: Path, found: Difference) 
         found.removed.add(path)
 
 
-def _walk(kind: Shape, old: Any, new: Any, schema: Schema, path: Path, found: Difference) -> bool:
+def _walk(kind: ValueShape, old: Any, new: Any, schema: Schema, path: Path, found: FieldDiff) -> bool:
     """Compare two values and return whether they were treated as a leaf."""
-    if kind is Shape.MAP and (as_map(old) or as_map(new)):
+    if kind is ValueShape.MAP and (as_map(old) or as_map(new)):
         _maps(as_map(old), as_map(new), schema, path, found)
         return False
-    if kind is Shape.LIST and (as_list(old) or as_list(new)):
+    if kind is ValueShape.LIST and (as_list(old) or as_list(new)):
         _lists(as_list(old), as_list(new), schema, path, found)
         return False
     if old is ABSENT:
         found.added.add(path)
     elif new is ABSENT:
         found.removed.add(path)
-    elif not same(old, new):
+    elif not json_equal(old, new):
         found.modified.add(path)
     return True
 
 
-def _maps(old: dict[str, Any], new: dict[str, Any], schema: Schema, path: Path, found: Difference) -> None:
+def _maps(old: dict[str, Any], new: dict[str, Any], schema: Schema, path: Path, found: FieldDiff) -> None:
     for key, value in old.items():
         _compare(value, new.get(key, ABSENT), child(schema, key), (*path, f"f:{key}"), found)
     for key, value in new.items():
@@ -73,7 +82,7 @@ def _maps(old: dict[str, Any], new: dict[str, Any], schema: Schema, path: Path, 
             _compare(ABSENT, value, child(schema, key), (*path, f"f:{key}"), found)
 
 
-def _lists(old: list[Any], new: list[Any], schema: Schema, path: Path, found: Difference) -> None:
+def _lists(old: list[Any], new: list[Any], schema: Schema, path: Path, found: FieldDiff) -> None:
     before, after = _by_step(old, schema), _by_step(new, schema)
     for step in before | after:
         left, right = before.get(step, []), after.get(step, [])
@@ -84,7 +93,7 @@ def _lists(old: list[Any], new: list[Any], schema: Schema, path: Path, found: Di
             found.added.add((*path, step))
         elif not right:
             found.removed.add((*path, step))
-        elif not same(left, right):
+        elif not json_equal(left, right):
             # Items with a duplicate key are compared as one leaf.
             found.modified.add((*path, step))
 

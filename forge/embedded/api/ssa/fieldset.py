@@ -21,7 +21,7 @@ Path = tuple[str, ...]
 RANK: Final = {"f": 0, "k": 1, "v": 2, "i": 3}
 
 
-class BadFields(ValueError):
+class FieldsV1Error(ValueError):
     """An invalid FieldsV1 document."""
 
 
@@ -40,19 +40,19 @@ class FieldSet:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, FieldSet):
             return NotImplemented
-        mine, theirs = _grown(self), _grown(other)
+        mine, theirs = _nonempty_children(self), _nonempty_children(other)
         return self.members == other.members and mine == theirs
 
     __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
-        return f"FieldSet({', '.join(map(shown, self))})"
+        return f"FieldSet({', '.join(map(format_path, self))})"
 
     def __iter__(self) -> Iterator[Path]:
         """Yield paths in kube-apiserver's order, members before children."""
-        for step in sorted(self.members, key=_place):
+        for step in sorted(self.members, key=_sort_key):
             yield (step,)
-        for step in sorted(self.children, key=_place):
+        for step in sorted(self.children, key=_sort_key):
             for rest in self.children[step]:
                 yield (step, *rest)
 
@@ -73,41 +73,41 @@ class FieldSet:
         return self.children.get(step) or EMPTY
 
     def union(self, other: FieldSet) -> FieldSet:
-        made = FieldSet()
-        made.members = self.members | other.members
+        result = FieldSet()
+        result.members = self.members | other.members
         for step in self.children.keys() | other.children.keys():
-            made.children[step] = self.below(step).union(other.below(step))
-        return made
+            result.children[step] = self.below(step).union(other.below(step))
+        return result
 
     def intersection(self, other: FieldSet) -> FieldSet:
-        made = FieldSet()
-        made.members = self.members & other.members
+        result = FieldSet()
+        result.members = self.members & other.members
         for step in self.children.keys() & other.children.keys():
             if found := self.children[step].intersection(other.children[step]):
-                made.children[step] = found
-        return made
+                result.children[step] = found
+        return result
 
     def difference(self, other: FieldSet) -> FieldSet:
         """Remove the exact paths in *other*, keeping their children."""
-        made = FieldSet()
-        made.members = self.members - other.members
+        result = FieldSet()
+        result.members = self.members - other.members
         for step, child in self.children.items():
             if left := child.difference(other.below(step)):
-                made.children[step] = left
-        return made
+                result.children[step] = left
+        return result
 
     def without(self, other: FieldSet) -> FieldSet:
         """Remove the paths in *other* and their children."""
-        made = FieldSet()
-        made.members = self.members - other.members
+        result = FieldSet()
+        result.members = self.members - other.members
         for step, child in self.children.items():
             if step not in other.members and (left := child.without(other.below(step))):
-                made.children[step] = left
-        return made
+                result.children[step] = left
+        return result
 
     def as_json(self) -> dict[str, Any]:
         """Serialize to FieldsV1 with sorted keys."""
-        return dict(sorted(self._entries(), key=lambda entry: _place(entry[0])))
+        return dict(sorted(self._entries(), key=lambda entry: _sort_key(entry[0])))
 
     def _entries(self) -> Iterator[tuple[str, dict[str, Any]]]:
         for step in self.members:
@@ -122,41 +122,41 @@ EMPTY: Final = FieldSet()
 
 
 def of(*paths: Path) -> FieldSet:
-    made = FieldSet()
+    result = FieldSet()
     for path in paths:
-        made.add(path)
-    return made
+        result.add(path)
+    return result
 
 
 def parse(document: Any) -> FieldSet:
     """Parse a FieldsV1 document. Raises FieldsV1Error."""
     if not isinstance(document, Mapping):
-        raise BadFields("no object")
-    made = FieldSet()
+        raise FieldsV1Error("expected an object")
+    result = FieldSet()
     for raw, inside in document.items():
         if raw == ".":
             continue
         step, below = _canonical(raw), parse(inside)
         if not inside or "." in inside:
-            made.members.add(step)
+            result.members.add(step)
         if below:
-            made.children[step] = below
-    return made
+            result.children[step] = below
+    return result
 
 
 @lru_cache(maxsize=4096)
 def _canonical(step: str) -> str:
     kind, colon, rest = step.partition(":")
     if not colon or kind not in RANK:
-        raise BadFields(f"no path element: {step}")
+        raise FieldsV1Error(f"invalid path element: {step}")
     if kind == "f":
         return step
     try:
         value = json.loads(rest)
     except (ValueError, RecursionError):
-        raise BadFields(f"no path element: {step}") from None
+        raise FieldsV1Error(f"invalid path element: {step}") from None
     if (kind == "k") != isinstance(value, dict) or (kind == "i") != (type(value) is int and kind == "i"):
-        raise BadFields(f"no path element: {step}")
+        raise FieldsV1Error(f"invalid path element: {step}")
     return f"{kind}:{compact(value)}"
 
 
@@ -165,12 +165,12 @@ def compact(value: Any) -> str:
     return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
 
 
-def shown(path: Path) -> str:
+def format_path(path: Path) -> str:
     """Format a path for messages, as in `.spec.ports[name="http"].port`."""
-    return "".join(map(_shown, path))
+    return "".join(map(_format_step, path))
 
 
-def _shown(step: str) -> str:
+def _format_step(step: str) -> str:
     kind, _, rest = step.partition(":")
     if kind == "f":
         return f".{rest}"
@@ -183,9 +183,9 @@ def _literal(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
-def _place(step: str) -> tuple[int, str]:
+def _sort_key(step: str) -> tuple[int, str]:
     return RANK.get(step[:1], 0), step
 
 
-def _grown(fields: FieldSet) -> dict[str, FieldSet]:
+def _nonempty_children(fields: FieldSet) -> dict[str, FieldSet]:
     return {step: child for step, child in fields.children.items() if child}

@@ -11,23 +11,23 @@ from typing import Final
 
 from forge.embedded.api.schema.model import JSON, Schema
 from forge.embedded.api.ssa.fieldset import Path
-from forge.embedded.api.ssa.typed import complaints, fields
+from forge.embedded.api.ssa.typed import fields, type_errors
 
 ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
 
-def named(live: JSON, schema: Schema) -> set[Path]:
+def field_paths(live: JSON, schema: Schema) -> set[Path]:
     """Return the field paths in the annotation, or none if it is unreadable."""
     try:
         last = json.loads(_annotations(live).get(ANNOTATION) or "")
     except (ValueError, TypeError, RecursionError):
         return set()
-    if not isinstance(last, dict) or complaints(last, schema):
+    if not isinstance(last, dict) or type_errors(last, schema):
         return set()
     return set(fields(last, schema))
 
 
-def refreshed(obj: JSON, applied: JSON) -> JSON:
+def refresh(obj: JSON, applied: JSON) -> JSON:
     """Set the annotation to *applied* if *obj* already has one."""
     annotations = _annotations(obj)
     if ANNOTATION not in annotations:

@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Final
 
-from forge.embedded.api.ssa.fieldset import BadFields, FieldSet, of, parse
+from forge.embedded.api.ssa.fieldset import FieldSet, FieldsV1Error, of, parse
 
 APPLY: Final = "Apply"
 UPDATE: Final = "Update"
-MOST_UPDATERS: Final = 10
+MAX_UPDATERS: Final = 10
 OLDEST: Final = "ancient-changes"
 # Fields that no manager can own.
 UNOWNED: Final = of(
@@ -31,7 +31,7 @@ TIME: Final = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Ident:
+class ManagerId:
     """The key of a managedFields entry. `version` is empty for Apply, which spans API versions."""
 
     manager: str
@@ -48,7 +48,7 @@ class Ident:
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class OwnedFields:
     """A manager's fields, their API version, and the RFC 3339 time of its last change, if any."""
 
     fields: FieldSet
@@ -56,12 +56,12 @@ class Held:
     at: str = ""
 
 
-Managers = dict[Ident, Held]
+Managers = dict[ManagerId, OwnedFields]
 
 
-def ident(manager: str, operation: str, version: str, subresource: str) -> Ident:
+def manager_id(manager: str, operation: str, version: str, subresource: str) -> ManagerId:
     """Build the key of a managedFields entry."""
-    return Ident(manager, operation, version if operation == UPDATE else "", subresource)
+    return ManagerId(manager, operation, version if operation == UPDATE else "", subresource)
 
 
 def decode(entries: Any) -> Managers | None:
@@ -75,12 +75,14 @@ def decode(entries: Any) -> Managers | None:
         decoded = _entry(entry)
         if decoded is None:
             return None
-        key, held = decoded
-        found[key] = replace(held, fields=held.fields.union(found[key].fields)) if key in found else held
+        key, current = decoded
+        found[key] = (
+            replace(current, fields=current.fields.union(found[key].fields)) if key in found else current
+        )
     return found
 
 
-def _entry(entry: Any) -> tuple[Ident, Held] | None:
+def _entry(entry: Any) -> tuple[ManagerId, OwnedFields] | None:
     if not isinstance(entry, Mapping):
         return None
     operation, version = entry.get("operation"), entry.get("apiVersion", "")
@@ -91,9 +93,9 @@ def _entry(entry: Any) -> tuple[Ident, Held] | None:
         return None
     try:
         fields = parse(entry.get("fieldsV1") or {})
-    except (BadFields, RecursionError):
+    except (FieldsV1Error, RecursionError):
         return None
-    return ident(names[0], operation, version, names[2]), Held(fields, version, names[3])
+    return manager_id(names[0], operation, version, names[2]), OwnedFields(fields, version, names[3])
 
 
 def well_formed(entries: Any) -> list[dict[str, Any]]:
@@ -110,11 +112,13 @@ def is_reset(entries: Any) -> bool:
 def encode(managers: Managers) -> list[dict[str, Any]]:
     """Encode managedFields in kube-apiserver's order."""
     ordered = sorted(managers.items(), key=lambda e: _order(*e))
-    return [_written(key, held) for key, held in ordered if held.fields or key.operation == APPLY]
+    return [
+        _encode_entry(key, current) for key, current in ordered if current.fields or key.operation == APPLY
+    ]
 
 
-def _order(key: Ident, held: Held) -> tuple[str, float, str, str, str]:
-    return key.operation, _second(held.at), key.manager, held.version, key.subresource
+def _order(key: ManagerId, current: OwnedFields) -> tuple[str, float, str, str, str]:
+    return key.operation, _second(current.at), key.manager, current.version, key.subresource
 
 
 def _second(at: str) -> float:
@@ -127,34 +131,34 @@ def _second(at: str) -> float:
         return float("-inf")
 
 
-def _written(key: Ident, held: Held) -> dict[str, Any]:
-    entry = {"manager": key.manager, "operation": key.operation, "apiVersion": held.version}
-    if held.at:
-        entry["time"] = held.at
-    document: dict[str, Any] = {**entry, "fieldsType": "FieldsV1", "fieldsV1": held.fields.as_json()}
+def _encode_entry(key: ManagerId, current: OwnedFields) -> dict[str, Any]:
+    entry = {"manager": key.manager, "operation": key.operation, "apiVersion": current.version}
+    if current.at:
+        entry["time"] = current.at
+    document: dict[str, Any] = {**entry, "fieldsType": "FieldsV1", "fieldsV1": current.fields.as_json()}
     if key.subresource:
         document["subresource"] = key.subresource
     return document
 
 
-def owned(fields: FieldSet) -> FieldSet:
+def strip_unowned(fields: FieldSet) -> FieldSet:
     """Remove the fields that no manager can own."""
     return fields.difference(UNOWNED)
 
 
-def pruned(managers: Managers) -> Managers:
+def prune(managers: Managers) -> Managers:
     """Remove unownable fields, then managers that own nothing."""
-    kept = {key: replace(held, fields=owned(held.fields)) for key, held in managers.items()}
-    return {key: held for key, held in kept.items() if held.fields}
+    kept = {key: replace(current, fields=strip_unowned(current.fields)) for key, current in managers.items()}
+    return {key: current for key, current in kept.items() if current.fields}
 
 
-def capped(managers: Managers) -> Managers:
+def cap_updaters(managers: Managers) -> Managers:
     """Limit Update managers to ten by merging the oldest into one entry per API version."""
     updaters = sorted(
         (k for k in managers if k.operation == UPDATE), key=lambda k: (_second(managers[k].at), _json(k))
     )
-    surplus = len(updaters) - MOST_UPDATERS
-    kept, first = dict(managers), dict[str, Ident]()
+    surplus = len(updaters) - MAX_UPDATERS
+    kept, first = dict(managers), dict[str, ManagerId]()
     for key in updaters:
         if surplus <= 0:
             break
@@ -162,21 +166,21 @@ def capped(managers: Managers) -> Managers:
         if version not in first:
             first[version] = key
             continue
-        bucket = Ident(OLDEST, UPDATE, version)
+        bucket = ManagerId(OLDEST, UPDATE, version)
         if bucket not in kept:
             kept[bucket] = kept.pop(first[version])
-        held = kept.pop(key)
-        kept[bucket] = replace(held, fields=held.fields.union(kept[bucket].fields))
+        current = kept.pop(key)
+        kept[bucket] = replace(current, fields=current.fields.union(kept[bucket].fields))
         surplus -= 1
     return kept
 
 
-def _json(key: Ident) -> str:
+def _json(key: ManagerId) -> str:
     """Return kube-apiserver's tie-breaker, the identifier's JSON."""
     return f'{{"manager":"{key.manager}","operation":"Update","apiVersion":"{key.version}"{key.subresource}'
 
 
-def same_but_times(left: Iterable[Mapping[str, Any]], right: Iterable[Mapping[str, Any]]) -> bool:
+def equal_ignoring_times(left: Iterable[Mapping[str, Any]], right: Iterable[Mapping[str, Any]]) -> bool:
     """Compare managedFields, ignoring timestamps and order."""
 
     def bare(entries: Iterable[Mapping[str, Any]]) -> list[str]:

@@ -9,7 +9,16 @@ from typing import Any
 
 from forge.embedded.api.schema.model import ABSENT, Schema
 from forge.embedded.api.ssa.fieldset import FieldSet
-from forge.embedded.api.ssa.shapes import Shape, as_list, as_map, child, item_type, shape, step_of, steps_of
+from forge.embedded.api.ssa.shapes import (
+    ValueShape,
+    as_list,
+    as_map,
+    child,
+    item_type,
+    shape,
+    step_of,
+    steps_of,
+)
 
 
 def merge(live: Any, applied: Any, schema: Schema) -> Any:
@@ -19,9 +28,9 @@ def merge(live: Any, applied: Any, schema: Schema) -> Any:
     if live is ABSENT:
         live = None
     kind = shape(schema, applied)
-    if kind is Shape.MAP and (as_map(live) or as_map(applied)):
+    if kind is ValueShape.MAP and (as_map(live) or as_map(applied)):
         return _maps(as_map(live), as_map(applied), schema)
-    if kind is Shape.LIST and (as_list(live) or as_list(applied)):
+    if kind is ValueShape.LIST and (as_list(live) or as_list(applied)):
         return _lists(as_list(live), as_list(applied), schema)
     return applied
 
@@ -69,9 +78,9 @@ def _other_first(step: str, right: list[tuple[str, Any]], to: int, shared: list[
 def remove(value: Any, gone: FieldSet, schema: Schema) -> Any:
     """Remove the fields in *gone*. Emptied maps and lists are kept."""
     match shape(schema, value):
-        case Shape.MAP if isinstance(value, dict) and value:
+        case ValueShape.MAP if isinstance(value, dict) and value:
             return _remove_keys(value, gone, schema)
-        case Shape.LIST if isinstance(value, list) and value:
+        case ValueShape.LIST if isinstance(value, list) and value:
             return _remove_items(value, gone, schema)
     return value
 

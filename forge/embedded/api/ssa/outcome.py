@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from forge.embedded.api.schema.model import JSON, Cause
-from forge.embedded.api.ssa.fieldset import Path, shown
-from forge.embedded.api.ssa.managed import Ident
+from forge.embedded.api.ssa.fieldset import Path, format_path
+from forge.embedded.api.ssa.managed import ManagerId
 
 
 class ApplyRejected(Exception):
@@ -19,29 +19,29 @@ class ApplyRejected(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Applied:
+class ApplyResult:
     """The object to store, with managedFields. It equals the live object after a no-op apply."""
 
     object: JSON
 
 
 @dataclass(frozen=True, slots=True)
-class Conflict:
+class FieldConflict:
     """A field that another manager owns with a different value."""
 
     path: Path
-    manager: Ident
+    manager: ManagerId
 
     def as_cause(self) -> Cause:
         """Build the `details.causes` entry."""
-        return Cause(shown(self.path), "FieldManagerConflict", f"conflict with {self.manager}")
+        return Cause(format_path(self.path), "FieldManagerConflict", f"conflict with {self.manager}")
 
 
 @dataclass(frozen=True, slots=True)
-class Conflicts:
+class ApplyConflicts:
     """All conflicts of an apply, sorted by manager and field."""
 
-    conflicts: tuple[Conflict, ...]
+    conflicts: tuple[FieldConflict, ...]
 
     @property
     def message(self) -> str:
@@ -49,12 +49,12 @@ class Conflicts:
         count = len(self.conflicts)
         if count == 1:
             only = self.conflicts[0]
-            return f"Apply failed with 1 conflict: conflict with {only.manager}: {shown(only.path)}"
+            return f"Apply failed with 1 conflict: conflict with {only.manager}: {format_path(only.path)}"
         lines: dict[str, list[str]] = {}
         for conflict in self.conflicts:
-            lines.setdefault(str(conflict.manager), []).append(f"- {shown(conflict.path)}")
-        told = "\n".join(f"conflicts with {m}:\n" + "\n".join(lines[m]) for m in sorted(lines))
-        return f"Apply failed with {count} conflicts: {told}"
+            lines.setdefault(str(conflict.manager), []).append(f"- {format_path(conflict.path)}")
+        message = "\n".join(f"conflicts with {m}:\n" + "\n".join(lines[m]) for m in sorted(lines))
+        return f"Apply failed with {count} conflicts: {message}"
 
     @property
     def causes(self) -> list[Cause]:

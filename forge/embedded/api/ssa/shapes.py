@@ -15,7 +15,7 @@ from forge.embedded.api.ssa.fieldset import compact
 DEDUCED: Final = Schema(preserve=True)
 
 
-class Shape(Enum):
+class ValueShape(Enum):
     """The granularity at which a value is owned."""
 
     MAP = "map"
@@ -23,21 +23,21 @@ class Shape(Enum):
     LEAF = "leaf"
 
 
-class NotKeyed(ValueError):
+class ListKeyError(ValueError):
     """A list-map or set item has no valid key. The message is kube-apiserver's."""
 
 
-def shape(schema: Schema, value: Any) -> Shape:
+def shape(schema: Schema, value: Any) -> ValueShape:
     """Classify *value*. Atomic lists and maps are leaves."""
     if schema.int_or_string:
-        return Shape.LEAF
+        return ValueShape.LEAF
     if schema.type == "object":
-        return Shape.LEAF if schema.map_type == "atomic" else Shape.MAP
+        return ValueShape.LEAF if schema.map_type == "atomic" else ValueShape.MAP
     if schema.type == "array":
-        return Shape.LEAF if schema.list_atomic else Shape.LIST
+        return ValueShape.LEAF if schema.list_atomic else ValueShape.LIST
     if not schema.type and isinstance(value, dict):
-        return Shape.MAP
-    return Shape.LEAF
+        return ValueShape.MAP
+    return ValueShape.LEAF
 
 
 def child(schema: Schema, key: str) -> Schema:
@@ -52,7 +52,7 @@ def item_type(schema: Schema) -> Schema:
 
 def step_of(item: Any, schema: Schema) -> str:
     """Return a list item's path element. Raises ListKeyError."""
-    return _keyed(item, schema) if schema.list_type == "map" else _member(item)
+    return _map_item_step(item, schema) if schema.list_type == "map" else _set_item_step(item)
 
 
 def steps_of(items: list[Any], schema: Schema) -> Iterator[tuple[str, Any]]:
@@ -60,22 +60,22 @@ def steps_of(items: list[Any], schema: Schema) -> Iterator[tuple[str, Any]]:
     for item in items:
         try:
             yield step_of(item, schema), item
-        except NotKeyed:
+        except ListKeyError:
             continue
 
 
-def _keyed(item: Any, schema: Schema) -> str:
+def _map_item_step(item: Any, schema: Schema) -> str:
     if item is None:
-        raise NotKeyed("associative list with keys may not have a null element")
+        raise ListKeyError("associative list with keys may not have a null element")
     if not isinstance(item, dict):
-        raise NotKeyed("associative list with keys may not have non-map elements")
+        raise ListKeyError("associative list with keys may not have non-map elements")
     named = {}
     for key in schema.list_keys:
         value = item.get(key, ABSENT)
         if value is ABSENT:
             value = child(item_type(schema), key).default
         if value is ABSENT:
-            raise NotKeyed(
+            raise ListKeyError(
                 f'associative list with keys has an element that omits key field "{key}"'
                 " (and doesn't have default value)"
             )
@@ -83,24 +83,24 @@ def _keyed(item: Any, schema: Schema) -> str:
     return f"k:{compact(named)}"
 
 
-def _member(item: Any) -> str:
+def _set_item_step(item: Any) -> str:
     if item is None:
-        raise NotKeyed("associative list without keys has an element that's a null")
+        raise ListKeyError("associative list without keys has an element that's a null")
     if isinstance(item, dict):
-        raise NotKeyed("associative list without keys has an element that's a map type")
+        raise ListKeyError("associative list without keys has an element that's a map type")
     if isinstance(item, list):
-        raise NotKeyed("not supported: associative list with lists as elements")
+        raise ListKeyError("not supported: associative list with lists as elements")
     return f"v:{compact(item)}"
 
 
-def same(left: Any, right: Any) -> bool:
+def json_equal(left: Any, right: Any) -> bool:
     """Compare JSON values: 1 equals 1.0, but true does not equal 1."""
     if isinstance(left, bool) or isinstance(right, bool):
         return left is right
     if isinstance(left, dict) and isinstance(right, dict):
-        return left.keys() == right.keys() and all(same(v, right[k]) for k, v in left.items())
+        return left.keys() == right.keys() and all(json_equal(v, right[k]) for k, v in left.items())
     if isinstance(left, list) and isinstance(right, list):
-        return len(left) == len(right) and all(map(same, left, right))
+        return len(left) == len(right) and all(map(json_equal, left, right))
     return bool(left == right)
 
 

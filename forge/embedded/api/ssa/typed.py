@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from forge.embedded.api.schema.causes import in_go_plain
+from forge.embedded.api.schema.causes import go_str
 from forge.embedded.api.schema.model import Schema
-from forge.embedded.api.ssa.fieldset import FieldSet, Path, shown
+from forge.embedded.api.ssa.fieldset import FieldSet, Path, format_path
 from forge.embedded.api.ssa.shapes import (
-    NotKeyed,
-    Shape,
+    ListKeyError,
+    ValueShape,
     as_list,
     as_map,
     child,
@@ -29,9 +29,9 @@ EXPECTED: Final = {
 }
 
 
-def complaints(obj: Any, schema: Schema) -> list[str]:
+def type_errors(obj: Any, schema: Schema) -> list[str]:
     """Return type errors, each as `.path: reason`."""
-    return [f"{shown(path)}: {reason}" if path else reason for path, reason in _check(obj, schema, ())]
+    return [f"{format_path(path)}: {reason}" if path else reason for path, reason in _check(obj, schema, ())]
 
 
 def _check(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Path, str]]:
@@ -39,7 +39,7 @@ def _check(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Path, str]]
         return
     if schema.int_or_string:
         if isinstance(value, (dict, list)):
-            yield path, f"expected scalar, got {_wrapped(value)}"
+            yield path, f"expected scalar, got {_go_pointer(value)}"
     elif schema.type == "object":
         yield from _check_map(value, schema, path)
     elif schema.type == "array":
@@ -53,7 +53,7 @@ def _check(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Path, str]]
 
 def _check_map(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Path, str]]:
     if not isinstance(value, dict):
-        yield path, f"expected map, got {_wrapped(value)}"
+        yield path, f"expected map, got {_go_pointer(value)}"
         return
     for key in sorted(value):
         below = schema.child(key)
@@ -65,7 +65,7 @@ def _check_map(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Path, s
 
 def _check_list(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Path, str]]:
     if not isinstance(value, list):
-        yield path, f"expected list, got {_wrapped(value)}"
+        yield path, f"expected list, got {_go_pointer(value)}"
         return
     seen = set()
     for index, item in enumerate(value):
@@ -73,11 +73,11 @@ def _check_list(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Path, 
         if not schema.list_atomic:
             try:
                 step = step_of(item, schema)
-            except NotKeyed as wrong:
-                yield path, f"element {index}: {wrong}"
+            except ListKeyError as error:
+                yield path, f"element {index}: {error}"
                 return
             if step in seen:
-                yield path, f"duplicate entries for key {shown((step,))}"
+                yield path, f"duplicate entries for key {format_path((step,))}"
             seen.add(step)
         yield from _check(item, item_type(schema), (*path, step))
 
@@ -90,58 +90,58 @@ def _go_type(value: Any) -> str:
     return next((name for kind, name in names if isinstance(value, kind)), "float64")
 
 
-def _wrapped(value: Any) -> str:
-    return "&{" + in_go_plain(value) + "}"
+def _go_pointer(value: Any) -> str:
+    return "&{" + go_str(value) + "}"
 
 
 def fields(obj: Any, schema: Schema) -> FieldSet:
     """Return the fields that *obj* sets: leaves, list-map and set items, map keys and empty objects."""
-    made = FieldSet()
-    _collect(obj, schema, (), made)
-    return made
+    result = FieldSet()
+    _collect(obj, schema, (), result)
+    return result
 
 
-def _collect(value: Any, schema: Schema, path: Path, made: FieldSet) -> None:
+def _collect(value: Any, schema: Schema, path: Path, result: FieldSet) -> None:
     match shape(schema, value):
-        case Shape.LEAF:
-            made.add(path)
-        case Shape.LIST:
+        case ValueShape.LEAF:
+            result.add(path)
+        case ValueShape.LIST:
             for step, item in steps_of(as_list(value), schema):
-                _collect(item, item_type(schema), (*path, step), made)
-                made.add((*path, step))
-        case Shape.MAP:
+                _collect(item, item_type(schema), (*path, step), result)
+                result.add((*path, step))
+        case ValueShape.MAP:
             for key, inner in as_map(value).items():
                 below = (*path, f"f:{key}")
-                _collect(inner, child(schema, key), below, made)
+                _collect(inner, child(schema, key), below, result)
                 if inner is None or inner == {} or key not in schema.properties:
-                    made.add(below)
+                    result.add(below)
 
 
 def with_named_parents(fields: FieldSet, schema: Schema) -> FieldSet:
     """Add each declared parent field to the set as a member."""
-    made = FieldSet()
-    made.members = set(fields.members)
+    result = FieldSet()
+    result.members = set(fields.members)
     for step, below in fields.children.items():
         kind, _, name = step.partition(":")
         if kind == "f" and name in schema.properties:
-            made.members.add(step)
-        made.children[step] = with_named_parents(below, _below(schema, kind, name))
-    return made
+            result.members.add(step)
+        result.children[step] = with_named_parents(below, _child_schema(schema, kind, name))
+    return result
 
 
-def reconciled(fields: FieldSet, schema: Schema) -> FieldSet:
+def collapse_atomic(fields: FieldSet, schema: Schema) -> FieldSet:
     """Collapse ownership of fields that the schema has since made atomic."""
-    made = FieldSet()
-    made.members = set(fields.members)
+    result = FieldSet()
+    result.members = set(fields.members)
     for step, below in fields.children.items():
         kind, _, name = step.partition(":")
-        inner = _below(schema, kind, name)
-        if inner.type in ("object", "array") and shape(inner, None) is Shape.LEAF:
-            made.members.add(step)
+        inner = _child_schema(schema, kind, name)
+        if inner.type in ("object", "array") and shape(inner, None) is ValueShape.LEAF:
+            result.members.add(step)
         else:
-            made.children[step] = reconciled(below, inner)
-    return made
+            result.children[step] = collapse_atomic(below, inner)
+    return result
 
 
-def _below(schema: Schema, kind: str, name: str) -> Schema:
+def _child_schema(schema: Schema, kind: str, name: str) -> Schema:
     return child(schema, name) if kind == "f" else item_type(schema)

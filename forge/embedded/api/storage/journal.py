@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from forge.embedded.api import status
-from forge.embedded.api.machinery.values import Event, Key, Record
+from forge.embedded.api.machinery.values import Event, ObjectKey, Record
 
 log = logging.getLogger("forge.embedded.api.journal")  # a stable name: it appears in the JSON log
 
@@ -44,7 +44,7 @@ class Journal:
             self._commit(event)
         except sqlite3.Error as error:
             log.error("the store takes no write", extra={"reason": str(error)})
-            raise status.internal(f"the cluster's store takes no write: {error}") from error
+            raise status.internal(f"cannot write to the cluster's store: {error}") from error
 
     def _commit(self, event: Event) -> None:
         key, record, before = event.record.key, event.record, event.previous
@@ -71,13 +71,13 @@ class Journal:
 
     def objects(self) -> Iterator[Record]:
         for resource, namespace, name, version, body in self._db.execute("SELECT * FROM objects"):
-            yield Record(Key(resource, namespace, name), version, body)
+            yield Record(ObjectKey(resource, namespace, name), version, body)
 
     def events(self) -> Iterator[Event]:
         """Yield stored events, oldest first."""
         for row in self._db.execute("SELECT * FROM events ORDER BY version"):
             version, type_, resource, namespace, name, body, before_version, before = row
-            key = Key(resource, namespace, name)
+            key = ObjectKey(resource, namespace, name)
             previous = Record(key, before_version, before) if before is not None else None
             yield Event(type_, Record(key, version, body), previous)
 

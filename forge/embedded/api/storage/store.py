@@ -10,7 +10,16 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable
 
-from forge.embedded.api.machinery.values import ADDED, DELETED, MODIFIED, Event, Json, Key, Record, encode
+from forge.embedded.api.machinery.values import (
+    ADDED,
+    DELETED,
+    MODIFIED,
+    Event,
+    Json,
+    ObjectKey,
+    Record,
+    encode,
+)
 from forge.embedded.api.storage.journal import Journal
 
 # kube-apiserver keeps five minutes of history. A busy lab writes less than this in that time.
@@ -19,19 +28,19 @@ RETAINED_EVENTS = 10_000
 RETAINED_BYTES = 64 * 1024 * 1024
 
 
-class Store:
+class ObjectStore:
     """Objects by resource and key. Subscribers receive each event after it is committed."""
 
     def __init__(
         self,
         journal: Journal | None = None,
         retained: int = RETAINED_EVENTS,
-        most_bytes: int = RETAINED_BYTES,
+        max_bytes: int = RETAINED_BYTES,
     ) -> None:
         self._journal = journal
         self._retained = retained
-        self._most_bytes = most_bytes
-        self._objects: dict[str, dict[Key, Record]] = {}
+        self._max_bytes = max_bytes
+        self._objects: dict[str, dict[ObjectKey, Record]] = {}
         self._history: dict[str, list[Event]] = {}
         self._events = 0
         self._bytes = 0
@@ -55,7 +64,7 @@ class Store:
         """Call *subscriber* for every future event, in order."""
         self._subscribers.append(subscriber)
 
-    def get(self, key: Key) -> Record | None:
+    def get(self, key: ObjectKey) -> Record | None:
         found = self._objects.get(key.resource)
         return found.get(key) if found else None
 
@@ -68,17 +77,17 @@ class Store:
 
     def resources(self) -> tuple[str, ...]:
         """List the storage names that have at least one object."""
-        return tuple(name for name, held in self._objects.items() if held)
+        return tuple(name for name, current in self._objects.items() if current)
 
-    def put(self, key: Key, document: Json) -> Record:
+    def put(self, key: ObjectKey, document: Json) -> Record:
         """Store *document*, setting its resourceVersion to the next version."""
-        held = self._objects.setdefault(key.resource, {})
-        before = held.get(key)
+        current = self._objects.setdefault(key.resource, {})
+        before = current.get(key)
         record = self._record(key, document)
         self._commit(Event(MODIFIED if before else ADDED, record, before))
         return record
 
-    def remove(self, key: Key, document: Json | None = None) -> Record:
+    def remove(self, key: ObjectKey, document: Json | None = None) -> Record:
         """Delete an object.
 
         The DELETED event carries *document*, or the last state, at a new version. Raises KeyError if it does
@@ -89,7 +98,7 @@ class Store:
         self._commit(Event(DELETED, record, before))
         return record
 
-    def _record(self, key: Key, document: Json) -> Record:
+    def _record(self, key: ObjectKey, document: Json) -> Record:
         version = self.version + 1
         document["metadata"]["resourceVersion"] = str(version)
         return Record(key, version, encode(document), document)
@@ -98,20 +107,20 @@ class Store:
         if self._journal is not None:
             self._journal.write(event)
         key = event.record.key
-        held = self._objects[key.resource]
+        current = self._objects[key.resource]
         if event.type == DELETED:
-            del held[key]
+            del current[key]
         else:
-            held[key] = event.record
+            current[key] = event.record
         self.version = event.version
         self._remember(event)
         for subscriber in self._subscribers:
             subscriber(event)
         if event.previous is not None:
-            event.previous.cool()
+            event.previous.drop_cache()
         if event.type == DELETED:
-            event.record.cool()
-        if self._events > self._retained + self._retained // 4 or self._bytes > self._most_bytes:
+            event.record.drop_cache()
+        if self._events > self._retained + self._retained // 4 or self._bytes > self._max_bytes:
             self._trim()
 
     def _remember(self, event: Event) -> None:
@@ -122,7 +131,7 @@ class Store:
     def _trim(self) -> None:
         """Compact to the event limit or, if over the size limit, to half of it so that this stays rare."""
         newest = sorted((e for events in self._history.values() for e in events), key=lambda e: -e.version)
-        room = self._most_bytes // 2 if self._bytes > self._most_bytes else self._bytes
+        room = self._max_bytes // 2 if self._bytes > self._max_bytes else self._bytes
         for count, event in enumerate(newest):
             room -= len(event.record.body)
             if count >= self._retained or (room < 0 and count):
@@ -148,11 +157,11 @@ class Store:
 
     def at(self, resource: str, version: int, namespace: str = "") -> list[Record]:
         """List records as of *version* by undoing later events."""
-        held = dict(self._objects.get(resource, {}))
+        current = dict(self._objects.get(resource, {}))
         for event in reversed(self.since(resource, version)):
             if event.previous is None:
-                held.pop(event.record.key, None)
+                current.pop(event.record.key, None)
             else:
-                held[event.record.key] = event.previous
-        chosen = [r for r in held.values() if not namespace or r.key.namespace == namespace]
+                current[event.record.key] = event.previous
+        chosen = [r for r in current.values() if not namespace or r.key.namespace == namespace]
         return sorted(chosen, key=lambda r: r.key.path)

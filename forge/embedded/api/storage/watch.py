@@ -23,7 +23,7 @@ Matches = Callable[[Json], bool]
 Sink = Callable[[bytes], bool]
 
 
-class Shape(Protocol):
+class EventEncoder(Protocol):
     """Encode watch events. Encoders with equal keys must produce equal frames."""
 
     @property
@@ -34,12 +34,12 @@ class Shape(Protocol):
 class Watcher:
     """An open watch with a bounded queue of encoded events."""
 
-    def __init__(self, shape: Shape, matches: Matches | None) -> None:
-        self._shape = shape
+    def __init__(self, encoder: EventEncoder, matches: Matches | None) -> None:
+        self._encoder = encoder
         self._matches = matches
         self._queue: deque[bytes] = deque()
-        self._held = 0
-        self._bell = asyncio.Event()
+        self._queued_bytes = 0
+        self._wakeup = asyncio.Event()
         self.dropped = False
         self.closed = False
         # Set once the stream is open. A direct write is cheaper than waking a task.
@@ -51,41 +51,41 @@ class Watcher:
         """Send or queue a matching event. Drops the watcher if its queue is full."""
         if self.dropped or event.version <= self.skip_until:
             return
-        seen = self._judge(event)
+        seen = self._filter(event)
         if seen is None:
             return
         frame = self._frame(event, *seen)
         if self.sink is not None and not self._queue and not self.closed and self.sink(frame):
             return
-        self._held += len(frame)
-        if len(self._queue) >= QUEUE_LIMIT or (self._queue and self._held > QUEUE_BYTES):
+        self._queued_bytes += len(frame)
+        if len(self._queue) >= QUEUE_LIMIT or (self._queue and self._queued_bytes > QUEUE_BYTES):
             self.dropped = True
             self._queue.clear()
         else:
             self._queue.append(frame)
-        self._bell.set()
+        self._wakeup.set()
 
     def push(self, frame: bytes) -> None:
         """Queue an encoded frame, ignoring the queue limits."""
         self._queue.append(frame)
-        self._bell.set()
+        self._wakeup.set()
 
     def close(self) -> None:
         """End the watch once its queue is drained."""
         self.closed = True
-        self._bell.set()
+        self._wakeup.set()
 
     async def take(self) -> bytes:
         """Wait for frames and return all that are queued. Returns b"" once dropped or closed."""
         while not self._queue and not self.dropped and not self.closed:
-            self._bell.clear()
-            await self._bell.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
         taken = b"".join(self._queue)
         self._queue.clear()
-        self._held = 0
+        self._queued_bytes = 0
         return taken
 
-    def _judge(self, event: Event) -> tuple[str, Record] | None:
+    def _filter(self, event: Event) -> tuple[str, Record] | None:
         """Apply the selector: an object that starts or stops matching appears as ADDED or DELETED."""
         if self._matches is None:
             return event.type, event.record
@@ -95,24 +95,24 @@ class Watcher:
         after = self._matches(event.record.object)
         if after:
             return (MODIFIED if before else ADDED), event.record
-        return (DELETED, departed(event)) if before else None
+        return (DELETED, last_matching_state(event)) if before else None
 
     def _frame(self, event: Event, type_: str, record: Record) -> bytes:
-        key = (self._shape.key, type_, record is event.record)
+        key = (self._encoder.key, type_, record is event.record)
         frame = event.frames.get(key)
         if frame is None:
-            frame = event.frames[key] = self._shape.frame(type_, record)
+            frame = event.frames[key] = self._encoder.frame(type_, record)
         return frame
 
 
-def departed(event: Event) -> Record:
+def last_matching_state(event: Event) -> Record:
     """Return the last matching state of an object, at the version where it stopped matching."""
     document = (event.previous or event.record).copy()
     document["metadata"]["resourceVersion"] = str(event.version)
     return Record(event.record.key, event.version, encode(document), document)
 
 
-class Hub:
+class WatchHub:
     """The index of open watches. It subscribes to the store and publishes events in order."""
 
     def __init__(self) -> None:
@@ -123,26 +123,26 @@ class Hub:
         self._watchers.setdefault((resource, namespace), {})[watcher] = None
 
     def remove(self, resource: str, namespace: str, watcher: Watcher) -> None:
-        held = self._watchers.get((resource, namespace), {})
-        held.pop(watcher, None)
-        if not held:
+        current = self._watchers.get((resource, namespace), {})
+        current.pop(watcher, None)
+        if not current:
             self._watchers.pop((resource, namespace), None)
 
     def publish(self, event: Event) -> None:
         key = event.record.key
-        places = (
+        scopes = (
             ((key.resource, ""), (key.resource, key.namespace)) if key.namespace else ((key.resource, ""),)
         )
-        for place in places:
-            for watcher in self._watchers.get(place, ()):
+        for scope in scopes:
+            for watcher in self._watchers.get(scope, ()):
                 watcher.offer(event)
         # Free the encoded frames. Watchers that replay history encode their own.
         event.frames.clear()
 
     def close(self, resource: str | None = None) -> None:
         """Close the watches on *resource*, or all watches."""
-        for place, watchers in list(self._watchers.items()):
-            if resource is None or place[0] == resource:
+        for scope, watchers in list(self._watchers.items()):
+            if resource is None or scope[0] == resource:
                 for watcher in list(watchers):
                     watcher.close()
 

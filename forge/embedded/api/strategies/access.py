@@ -20,17 +20,19 @@ def _rule_causes(rules: list[Json], *, namespaced: bool) -> list[Cause]:
     for index, rule in enumerate(rules):
         path = f"rules[{index}]"
         if not rule.get("verbs"):
-            found.append(status.missing(f"{path}.verbs", "verbs must contain at least one value"))
+            found.append(status.field_required(f"{path}.verbs", "verbs must contain at least one value"))
         if rule.get("nonResourceURLs"):
             found += _path_rule_causes(rule, path, namespaced=namespaced)
             continue
         if not rule.get("apiGroups"):
             found.append(
-                status.missing(f"{path}.apiGroups", "resource rules must supply at least one api group")
+                status.field_required(
+                    f"{path}.apiGroups", "resource rules must supply at least one api group"
+                )
             )
         if not rule.get("resources"):
             found.append(
-                status.missing(f"{path}.resources", "resource rules must supply at least one resource")
+                status.field_required(f"{path}.resources", "resource rules must supply at least one resource")
             )
     return found
 
@@ -39,10 +41,10 @@ def _path_rule_causes(rule: Json, path: str, *, namespaced: bool) -> list[Cause]
     field = f"{path}.nonResourceURLs"
     if namespaced:
         why = "namespaced rules cannot apply to non-resource URLs"
-        return [status.wrong(field, rule["nonResourceURLs"], why)]
+        return [status.field_invalid(field, rule["nonResourceURLs"], why)]
     if rule.get("apiGroups") or rule.get("resources") or rule.get("resourceNames"):
         why = "rules cannot apply to both regular resources and non-resource URLs"
-        return [status.wrong(field, rule["nonResourceURLs"], why)]
+        return [status.field_invalid(field, rule["nonResourceURLs"], why)]
     return []
 
 
@@ -59,11 +61,11 @@ def _default_role(document: Json) -> None:
     document.setdefault("rules", None)
 
 
-def _settle_create(_cluster: Cluster, document: Json) -> None:
+def _prepare_create(_cluster: Cluster, document: Json) -> None:
     document["rules"] = document.get("rules") or None
 
 
-def _settle_update(_cluster: Cluster, new: Json, _old: Json) -> None:
+def _prepare_update(_cluster: Cluster, new: Json, _old: Json) -> None:
     """Store empty rules as null, like a nil Go slice. This runs after managedFields are updated."""
     new["rules"] = new.get("rules") or None
 
@@ -85,14 +87,14 @@ def _binding(allowed: tuple[str, ...], *, namespaced: bool) -> Any:
             raise status.internal(f"unsupported role reference kind: {status.quote(kind)}")
         found: list[Cause] = []
         if ref.get("apiGroup") != _GROUP:
-            found.append(status.unsupported("roleRef.apiGroup", ref.get("apiGroup"), (_GROUP,)))
+            found.append(status.field_not_supported("roleRef.apiGroup", ref.get("apiGroup"), (_GROUP,)))
         if kind not in allowed:
-            found.append(status.unsupported("roleRef.kind", kind, allowed))
+            found.append(status.field_not_supported("roleRef.kind", kind, allowed))
         name = ref.get("name", "")
         if not name:
-            found.append(status.missing("roleRef.name"))
+            found.append(status.field_required("roleRef.name"))
         else:
-            found += [status.wrong("roleRef.name", name, w) for w in names.path_segment(name)]
+            found += [status.field_invalid("roleRef.name", name, w) for w in names.path_segment(name)]
         for index, subject in enumerate(document.get("subjects") or []):
             found += _subject_causes(subject, f"subjects[{index}]", namespaced=namespaced)
         return found
@@ -104,32 +106,32 @@ def _subject_causes(subject: Json, path: str, *, namespaced: bool) -> list[Cause
     found: list[Cause] = []
     kind, name = subject.get("kind", ""), subject.get("name", "")
     if not name:
-        found.append(status.missing(f"{path}.name"))
+        found.append(status.field_required(f"{path}.name"))
     if kind not in _KINDS:
-        found.append(status.unsupported(f"{path}.kind", kind, _KINDS))
+        found.append(status.field_not_supported(f"{path}.kind", kind, _KINDS))
     elif kind == "ServiceAccount":
         if name:
-            found += [status.wrong(f"{path}.name", name, w) for w in names.subdomain(name)]
+            found += [status.field_invalid(f"{path}.name", name, w) for w in names.subdomain(name)]
         if not namespaced and not subject.get("namespace"):
-            found.append(status.missing(f"{path}.namespace"))
+            found.append(status.field_required(f"{path}.namespace"))
     return found
 
 
-def _same_reference(validate: Any) -> Any:
+def _with_immutable_role_ref(validate: Any) -> Any:
     def validate_update(new: Json, old: Json) -> list[Cause]:
         found: list[Cause] = validate(new)
         ref = new.get("roleRef") or {}
         if ref != old.get("roleRef"):
             parts = (("APIGroup", "apiGroup"), ("Kind", "kind"), ("Name", "name"))
-            shown = ", ".join(f"{said}:{status.quote(ref.get(field, ''))}" for said, field in parts)
-            message = f"Invalid value: rbac.RoleRef{{{shown}}}: cannot change roleRef"
+            rendered = ", ".join(f"{text}:{status.quote(ref.get(field, ''))}" for text, field in parts)
+            message = f"Invalid value: rbac.RoleRef{{{rendered}}}: cannot change roleRef"
             found.append(Cause("roleRef", "FieldValueInvalid", message))
         return found
 
     return validate_update
 
 
-def _no_old(validate: Any) -> Any:
+def _ignoring_old(validate: Any) -> Any:
     def validate_update(new: Json, _old: Json) -> list[Cause]:
         found: list[Cause] = validate(new)
         return found
@@ -145,14 +147,16 @@ for _kind, _validate in (("roles", _role), ("clusterroles", _cluster_role)):
         f"{_kind}.{_GROUP}",
         Strategy(
             default=_default_role,
-            create=_settle_create,
-            update=_settle_update,
+            create=_prepare_create,
+            update=_prepare_update,
             validate=_validate,
-            validate_update=_no_old(_validate),
+            validate_update=_ignoring_old(_validate),
         ),
     )
 for _kind, _validate in (("rolebindings", _ROLE_BINDING), ("clusterrolebindings", _CLUSTER_BINDING)):
     register(
         f"{_kind}.{_GROUP}",
-        Strategy(default=_default_binding, validate=_validate, validate_update=_same_reference(_validate)),
+        Strategy(
+            default=_default_binding, validate=_validate, validate_update=_with_immutable_role_ref(_validate)
+        ),
     )

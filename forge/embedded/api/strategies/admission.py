@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from forge.embedded.api import status
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.machinery.values import Json, Key
+from forge.embedded.api.machinery.values import Json, ObjectKey
 
 _DEFAULT_MODE = 420
 _TOKEN_S = 3607
 _ACCESS_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
-def need_account(cluster: Cluster, document: Json) -> None:
+def require_service_account(cluster: Cluster, document: Json) -> None:
     """Raise 403 if the pod's service account does not exist."""
     namespace, name = document["metadata"].get("namespace", ""), document["spec"]["serviceAccountName"]
-    if cluster.store.get(Key("serviceaccounts", namespace, name)) is None:
+    if cluster.store.get(ObjectKey("serviceaccounts", namespace, name)) is None:
         why = f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
         raise status.forbidden("", "pods", document["metadata"].get("name", ""), why)
 
 
-def mount_access(cluster: Cluster, spec: Json) -> None:
+def mount_api_token(cluster: Cluster, spec: Json) -> None:
     """Mount the service account token volume unless the pod opts out."""
     if spec.get("automountServiceAccountToken") is False:
         return
@@ -50,7 +50,7 @@ def mount_access(cluster: Cluster, spec: Json) -> None:
         container["volumeMounts"] = [*(container.get("volumeMounts") or []), mount]
 
 
-def tolerate(spec: Json) -> None:
+def add_default_tolerations(spec: Json) -> None:
     present = {(t.get("key"), t.get("effect")) for t in spec.get("tolerations") or []}
     for key in ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"):
         if (key, "NoExecute") not in present and (key, None) not in present and (None, None) not in present:
@@ -58,7 +58,7 @@ def tolerate(spec: Json) -> None:
             spec["tolerations"] = [*(spec.get("tolerations") or []), added]
 
 
-def quality(spec: Json) -> str:
+def qos_class(spec: Json) -> str:
     """Compute a pod's QoS class."""
     containers = [*(spec.get("initContainers") or []), *(spec.get("containers") or [])]
     resources = [c.get("resources") or {} for c in containers]

@@ -13,7 +13,7 @@ from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
 
 _SIZE_LIMIT = 1024 * 1024
-_IMMUTABLE_SAID = "field is immutable when `immutable` is set"
+_IMMUTABLE_ERROR = "field is immutable when `immutable` is set"
 _NAME_LABEL = "kubernetes.io/metadata.name"
 # Secret type -> the keys its data must have.
 _REQUIRED_KEYS = {
@@ -25,19 +25,19 @@ _REQUIRED_KEYS = {
 
 
 def _key_causes(part: str, members: Json) -> list[Cause]:
-    return [status.wrong(f"{part}[{key}]", key, w) for key in members for w in names.config_key(key)]
+    return [status.field_invalid(f"{part}[{key}]", key, w) for key in members for w in names.config_key(key)]
 
 
 def _config_map(document: Json) -> list[Cause]:
     data, binary = document.get("data") or {}, document.get("binaryData") or {}
     causes = [
-        status.wrong(f"data[{key}]", key, "duplicate of key present in binaryData")
+        status.field_invalid(f"data[{key}]", key, "duplicate of key present in binaryData")
         for key in data
         if key in binary
     ]
     causes = _key_causes("data", data) + causes + _key_causes("binaryData", binary)
     size = sum(len(v.encode()) for v in data.values()) + sum(_decoded_size(v) for v in binary.values())
-    return causes + ([status.too_long("[]", _SIZE_LIMIT)] if size > _SIZE_LIMIT else [])
+    return causes + ([status.field_too_long("[]", _SIZE_LIMIT)] if size > _SIZE_LIMIT else [])
 
 
 def _decoded_size(value: str | None) -> int:
@@ -48,9 +48,9 @@ def _immutable(parts: tuple[str, ...], new: Json, old: Json) -> list[Cause]:
     """Reject changes to the data or the flag of an object marked `immutable`."""
     if not old.get("immutable"):
         return []
-    causes = [] if new.get("immutable") else [status.denied("immutable", _IMMUTABLE_SAID)]
+    causes = [] if new.get("immutable") else [status.field_forbidden("immutable", _IMMUTABLE_ERROR)]
     return causes + [
-        status.denied(p, _IMMUTABLE_SAID) for p in parts if (new.get(p) or {}) != (old.get(p) or {})
+        status.field_forbidden(p, _IMMUTABLE_ERROR) for p in parts if (new.get(p) or {}) != (old.get(p) or {})
     ]
 
 
@@ -70,16 +70,18 @@ def _secret_default(document: Json) -> None:
 def _secret(document: Json) -> list[Cause]:
     data, kind = document.get("data") or {}, document.get("type", "")
     causes = _key_causes("data", data)
-    causes += [status.missing(f"data[{key}]") for key in _REQUIRED_KEYS.get(kind, ()) if key not in data]
+    causes += [
+        status.field_required(f"data[{key}]") for key in _REQUIRED_KEYS.get(kind, ()) if key not in data
+    ]
     if kind == "kubernetes.io/basic-auth" and "username" not in data and "password" not in data:
-        causes += [status.missing("data[username]"), status.missing("data[password]")]
+        causes += [status.field_required("data[username]"), status.field_required("data[password]")]
     if kind == "kubernetes.io/service-account-token":
         annotation = "kubernetes.io/service-account.name"
         if not (document["metadata"].get("annotations") or {}).get(annotation):
-            causes.append(status.missing(f"metadata.annotations[{annotation}]"))
+            causes.append(status.field_required(f"metadata.annotations[{annotation}]"))
     causes += _docker_causes(data, kind)
     size = sum(_decoded_size(value) for value in data.values())
-    return causes + ([status.too_long("data", _SIZE_LIMIT)] if size > _SIZE_LIMIT else [])
+    return causes + ([status.field_too_long("data", _SIZE_LIMIT)] if size > _SIZE_LIMIT else [])
 
 
 def _docker_causes(data: Json, kind: str) -> list[Cause]:
@@ -91,15 +93,15 @@ def _docker_causes(data: Json, kind: str) -> list[Cause]:
         return []
     try:
         gojson.parse(base64.b64decode(data[key]).decode("utf-8", "replace"))
-    except gojson.GoError as error:
-        return [status.wrong(f"data[{key}]", "<secret contents redacted>", str(error))]
+    except gojson.JsonSyntaxError as error:
+        return [status.field_invalid(f"data[{key}]", "<secret contents redacted>", str(error))]
     return []
 
 
 def _secret_update(new: Json, old: Json) -> list[Cause]:
     causes = []
     if new.get("type") != old.get("type"):
-        causes.append(status.wrong("type", new.get("type"), "field is immutable"))
+        causes.append(status.field_invalid("type", new.get("type"), "field is immutable"))
     return causes + _immutable(("data",), new, old) + _secret(new)
 
 
@@ -123,7 +125,7 @@ def _namespace_update(_cluster: Cluster, new: Json, old: Json) -> None:
 
 register("configmaps", Strategy(validate=_config_map, validate_update=_config_map_update))
 register("secrets", Strategy(default=_secret_default, validate=_secret, validate_update=_secret_update))
-register("serviceaccounts", Strategy(object_answer=True))
+register("serviceaccounts", Strategy(return_deleted_object=True))
 register(
     "namespaces",
     Strategy(
@@ -131,6 +133,6 @@ register(
         create=_namespace_create,
         update=_namespace_update,
         has_status=True,
-        object_answer=True,
+        return_deleted_object=True,
     ),
 )

@@ -79,15 +79,15 @@ def container_causes(container: Json, path: str, volumes: set[str]) -> list[Caus
     found: list[Cause] = []
     name = container.get("name", "")
     if not name:
-        found.append(status.missing(f"{path}.name"))
+        found.append(status.field_required(f"{path}.name"))
     else:
-        found += [status.wrong(f"{path}.name", name, w) for w in names.label(name)]
+        found += [status.field_invalid(f"{path}.name", name, w) for w in names.label(name)]
     image = container.get("image", "")
     if not image:
-        found.append(status.missing(f"{path}.image"))
+        found.append(status.field_required(f"{path}.image"))
     policy = container.get("imagePullPolicy")
     if policy not in _PULL_POLICIES:
-        found.append(status.unsupported(f"{path}.imagePullPolicy", policy, _PULL_POLICIES))
+        found.append(status.field_not_supported(f"{path}.imagePullPolicy", policy, _PULL_POLICIES))
     for index, port in enumerate(container.get("ports") or []):
         found += _port_causes(port, f"{path}.ports[{index}]")
     for index, variable in enumerate(container.get("env") or []):
@@ -101,29 +101,35 @@ def container_causes(container: Json, path: str, volumes: set[str]) -> list[Caus
 def _variable_causes(variable: Json, path: str) -> list[Cause]:
     found = []
     if not variable.get("name"):
-        found.append(status.missing(f"{path}.name"))
+        found.append(status.field_required(f"{path}.name"))
     source = variable.get("valueFrom")
     field = dig(source, "fieldRef", "fieldPath")
     if field is not None and not re.fullmatch(_FIELD, field):
         why = f"error converting fieldPath: field label not supported: {field}"
-        found.append(status.wrong(f"{path}.valueFrom.fieldRef.fieldPath", field, why))
+        found.append(status.field_invalid(f"{path}.valueFrom.fieldRef.fieldPath", field, why))
     if source is not None and variable.get("value"):
-        found.append(status.wrong(f"{path}.valueFrom", "", "may not be specified when `value` is not empty"))
+        found.append(
+            status.field_invalid(f"{path}.valueFrom", "", "may not be specified when `value` is not empty")
+        )
     elif source is not None and not source:
         kinds = "`fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`"
-        found.append(status.wrong(f"{path}.valueFrom", "", f"must specify one of: {kinds}"))
+        found.append(status.field_invalid(f"{path}.valueFrom", "", f"must specify one of: {kinds}"))
     return found
 
 
 def _port_causes(port: Json, path: str) -> list[Cause]:
     number = port.get("containerPort", 0)
-    found = [status.wrong(f"{path}.name", port["name"], w) for w in port_name(port.get("name") or "a")]
+    found = [
+        status.field_invalid(f"{path}.name", port["name"], w) for w in port_name(port.get("name") or "a")
+    ]
     if number == 0:
-        found.append(status.missing(f"{path}.containerPort"))
+        found.append(status.field_required(f"{path}.containerPort"))
     elif not 0 < number <= _LAST_PORT:
-        found.append(status.wrong(f"{path}.containerPort", number, "must be between 1 and 65535, inclusive"))
+        found.append(
+            status.field_invalid(f"{path}.containerPort", number, "must be between 1 and 65535, inclusive")
+        )
     if port.get("protocol") not in _PROTOCOLS:
-        found.append(status.unsupported(f"{path}.protocol", port.get("protocol"), _PROTOCOLS))
+        found.append(status.field_not_supported(f"{path}.protocol", port.get("protocol"), _PROTOCOLS))
     return found
 
 
@@ -131,25 +137,25 @@ def _mount_causes(mount: Json, path: str, volumes: set[str], taken: set[str]) ->
     name = mount.get("name", "")
     found = []
     if not name:
-        found.append(status.missing(f"{path}.name"))
+        found.append(status.field_required(f"{path}.name"))
     elif name not in volumes:
         found.append(Cause(f"{path}.name", "FieldValueNotFound", f"Not found: {status.quote(name)}"))
-    place = mount.get("mountPath") or ""
-    if not place:
-        found.append(status.missing(f"{path}.mountPath"))
-    elif place in taken:
-        found.append(status.wrong(f"{path}.mountPath", place, "must be unique"))
-    taken.add(place)
+    location = mount.get("mountPath") or ""
+    if not location:
+        found.append(status.field_required(f"{path}.mountPath"))
+    elif location in taken:
+        found.append(status.field_invalid(f"{path}.mountPath", location, "must be unique"))
+    taken.add(location)
     return found
 
 
 def _resource_causes(resources: Json, path: str) -> list[Cause]:
     limits = resources.get("limits") or {}
     found = []
-    for name, asked in (resources.get("requests") or {}).items():
-        if name in limits and amount(asked) > amount(limits[name]):
+    for name, requested in (resources.get("requests") or {}).items():
+        if name in limits and amount(requested) > amount(limits[name]):
             why = f"must be less than or equal to {name} limit of {limits[name]}"
-            found.append(status.wrong(f"{path}.requests", str(asked), why))
+            found.append(status.field_invalid(f"{path}.requests", str(requested), why))
     return found
 
 

@@ -17,31 +17,37 @@ def name_causes(chosen: Json, path: str) -> list[Cause]:
     """Validate a CRD's names."""
     found: list[Cause] = []
     plural, kind = chosen.get("plural") or "", chosen.get("kind") or ""
-    found += [status.wrong(f"{path}.plural", plural, w) for w in names.service(plural)]
+    found += [status.field_invalid(f"{path}.plural", plural, w) for w in names.service(plural)]
     singular = chosen.get("singular") or ""
     if singular:
-        found += [status.wrong(f"{path}.singular", singular, w) for w in names.service(singular)]
+        found += [status.field_invalid(f"{path}.singular", singular, w) for w in names.service(singular)]
     if not kind:
-        found.append(status.missing(f"{path}.kind"))
+        found.append(status.field_required(f"{path}.kind"))
     else:
         found += [
-            status.wrong(f"{path}.kind", kind, f"may have mixed case, but should otherwise match: {w}")
+            status.field_invalid(
+                f"{path}.kind", kind, f"may have mixed case, but should otherwise match: {w}"
+            )
             for w in names.service(kind.lower())
         ]
     list_kind = chosen.get("listKind") or ""
     if list_kind:
         found += [
-            status.wrong(
+            status.field_invalid(
                 f"{path}.listKind", list_kind, f"may have mixed case, but should otherwise match: {w}"
             )
             for w in names.service(list_kind.lower())
         ]
         if list_kind == kind:
-            found.append(status.wrong(f"{path}.listKind", list_kind, "kind and listKind may not be the same"))
+            found.append(
+                status.field_invalid(f"{path}.listKind", list_kind, "kind and listKind may not be the same")
+            )
     for index, short in enumerate(chosen.get("shortNames") or []):
-        found += [status.wrong(f"{path}.shortNames[{index}]", short, w) for w in names.service(short)]
+        found += [status.field_invalid(f"{path}.shortNames[{index}]", short, w) for w in names.service(short)]
     for index, category in enumerate(chosen.get("categories") or []):
-        found += [status.wrong(f"{path}.categories[{index}]", category, w) for w in names.service(category)]
+        found += [
+            status.field_invalid(f"{path}.categories[{index}]", category, w) for w in names.service(category)
+        ]
     return found
 
 
@@ -51,16 +57,22 @@ def conversion_causes(conversion: Json) -> list[Cause]:
     if strategy == "None":
         return []
     if strategy != "Webhook":
-        return [status.unsupported("spec.conversion.strategy", strategy, ("None", "Webhook"))]
+        return [status.field_not_supported("spec.conversion.strategy", strategy, ("None", "Webhook"))]
     webhook = conversion.get("webhook") or {}
     found = []
     if not webhook.get("clientConfig"):
         found.append(
-            status.missing("spec.conversion.webhookClientConfig", "required when strategy is set to Webhook")
+            status.field_required(
+                "spec.conversion.webhookClientConfig", "required when strategy is set to Webhook"
+            )
         )
     if not webhook.get("conversionReviewVersions"):
-        found.append(status.missing("spec.conversion.conversionReviewVersions"))
-    return found or [status.denied("spec.conversion.strategy", "this server has no conversion webhooks")]
+        found.append(status.field_required("spec.conversion.conversionReviewVersions"))
+    return found or [
+        status.field_forbidden(
+            "spec.conversion.strategy", "conversion webhooks are not supported by this server"
+        )
+    ]
 
 
 def subresource_causes(subresources: Json, path: str) -> list[Cause]:
@@ -71,38 +83,52 @@ def subresource_causes(subresources: Json, path: str) -> list[Cause]:
     for field, part in (("specReplicasPath", ".spec"), ("statusReplicasPath", ".status")):
         value = scale.get(field) or ""
         if not value:
-            found.append(status.missing(f"{path}.scale.{field}"))
+            found.append(status.field_required(f"{path}.scale.{field}"))
         elif jsonpath.parse(value) is None or "[" in value:
             found.append(
-                status.wrong(f"{path}.scale.{field}", value, "must be a simple json path starting with .")
+                status.field_invalid(
+                    f"{path}.scale.{field}", value, "must be a simple json path starting with ."
+                )
             )
         elif not value.startswith(f"{part}."):
-            found.append(status.wrong(f"{path}.scale.{field}", value, f"should be a json path under {part}"))
+            found.append(
+                status.field_invalid(f"{path}.scale.{field}", value, f"should be a json path under {part}")
+            )
     selector = scale.get("labelSelectorPath") or ""
     if selector and not selector.startswith((".spec.", ".status.")):
         why = "should be a json path under either .spec or .status"
-        found.append(status.wrong(f"{path}.scale.labelSelectorPath", selector, why))
+        found.append(status.field_invalid(f"{path}.scale.labelSelectorPath", selector, why))
     return found
 
 
 def column_causes(columns: list[Json], path: str) -> list[Cause]:
     found: list[Cause] = []
     for index, column in enumerate(columns):
-        place = f"{path}.additionalPrinterColumns[{index}]"
+        location = f"{path}.additionalPrinterColumns[{index}]"
         if not column.get("name"):
-            found.append(status.missing(f"{place}.name"))
+            found.append(status.field_required(f"{location}.name"))
         kind, form, where = column.get("type") or "", column.get("format") or "", column.get("jsonPath") or ""
         if not kind:
-            found.append(status.missing(f"{place}.type", f"must be one of {','.join(_COLUMN_TYPES)}"))
+            found.append(
+                status.field_required(f"{location}.type", f"must be one of {','.join(_COLUMN_TYPES)}")
+            )
         elif kind not in _COLUMN_TYPES:
-            found.append(status.wrong(f"{place}.type", kind, f"must be one of {','.join(_COLUMN_TYPES)}"))
+            found.append(
+                status.field_invalid(f"{location}.type", kind, f"must be one of {','.join(_COLUMN_TYPES)}")
+            )
         if form and form not in _COLUMN_FORMATS:
-            found.append(status.wrong(f"{place}.format", form, f"must be one of {','.join(_COLUMN_FORMATS)}"))
+            found.append(
+                status.field_invalid(
+                    f"{location}.format", form, f"must be one of {','.join(_COLUMN_FORMATS)}"
+                )
+            )
         if not where:
-            found.append(status.missing(f"{place}.JSONPath"))
+            found.append(status.field_required(f"{location}.JSONPath"))
         elif not where.startswith("."):
             found.append(
-                status.wrong(f"{place}.JSONPath", where, "must be a simple json path starting with .")
+                status.field_invalid(
+                    f"{location}.JSONPath", where, "must be a simple json path starting with ."
+                )
             )
     return found
 
@@ -112,21 +138,23 @@ def selectable_causes(fields: list[Json], schema: Json, path: str) -> list[Cause
     found: list[Cause] = []
     seen: set[str] = set()
     for index, field in enumerate(fields):
-        where, place = field.get("jsonPath") or "", f"{path}[{index}].jsonPath"
+        where, location = field.get("jsonPath") or "", f"{path}[{index}].jsonPath"
         if not where:
-            found.append(status.missing(place))
+            found.append(status.field_required(location))
             continue
         kind = _type_at(schema, where)
         if kind is None:
-            found.append(status.wrong(place, where, "is an invalid path: does not refer to a valid field"))
+            found.append(
+                status.field_invalid(location, where, "is an invalid path: does not refer to a valid field")
+            )
         elif kind not in ("string", "boolean", "integer"):
             why = (
                 "must point to a field of type string, boolean or integer. "
                 "Enum string fields and strings with formats are allowed."
             )
-            found.append(status.wrong(place, where, why))
+            found.append(status.field_invalid(location, where, why))
         elif where in seen:
-            found.append(status.doubled(place, where))
+            found.append(status.field_duplicate(location, where))
         seen.add(where)
     return found
 
@@ -140,7 +168,7 @@ def _type_at(schema: Json, path: str) -> str | None:
     return str(level.get("type") or "")
 
 
-def hoisted(versions: list[Json]) -> list[Json]:
+def without_shared_fields(versions: list[Json]) -> list[Json]:
     """Remove the fields that all versions share, which kube-apiserver moves to the top level."""
     shared = ("schema", "subresources", "additionalPrinterColumns", "selectableFields")
     same = [part for part in shared if all(v.get(part) == versions[0].get(part) for v in versions)]

@@ -67,7 +67,7 @@ def _name_causes(document: Json) -> list[Cause]:
     name = document["metadata"].get("name", "")
     if name == wanted:
         return []
-    return [status.wrong("metadata.name", name, 'must be spec.names.plural+"."+spec.group')]
+    return [status.field_invalid("metadata.name", name, 'must be spec.names.plural+"."+spec.group')]
 
 
 def spec_causes(document: Json) -> list[Cause]:
@@ -76,21 +76,23 @@ def spec_causes(document: Json) -> list[Cause]:
     group, scope = spec.get("group") or "", spec.get("scope") or ""
     found: list[Cause] = []
     if not group:
-        found.append(status.missing("spec.group"))
+        found.append(status.field_required("spec.group"))
     else:
-        found += [status.wrong("spec.group", group, w) for w in names.subdomain(group)]
+        found += [status.field_invalid("spec.group", group, w) for w in names.subdomain(group)]
         if "." not in group:
-            found.append(status.wrong("spec.group", group, "should be a domain with at least one dot"))
+            found.append(
+                status.field_invalid("spec.group", group, "should be a domain with at least one dot")
+            )
     if not scope:
-        found.append(status.missing("spec.scope"))
+        found.append(status.field_required("spec.scope"))
     elif scope not in ("Cluster", "Namespaced"):
-        found.append(status.unsupported("spec.scope", scope, ("Cluster", "Namespaced")))
+        found.append(status.field_not_supported("spec.scope", scope, ("Cluster", "Namespaced")))
     if spec.get("preserveUnknownFields"):
         why = (
             "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in "
             "spec.versions[*].schema instead"
         )
-        found.append(status.wrong("spec.preserveUnknownFields", spec["preserveUnknownFields"], why))
+        found.append(status.field_invalid("spec.preserveUnknownFields", spec["preserveUnknownFields"], why))
     found += _version_causes(spec.get("versions") or [])
     found += rules.name_causes(spec.get("names") or {}, "spec.names")
     return found + rules.conversion_causes(spec.get("conversion") or {})
@@ -104,16 +106,16 @@ def _version_causes(versions: list[Json]) -> list[Cause]:
         name = version.get("name", "")
         schema = dig(version, "schema", "openAPIV3Schema")
         if schema is None:
-            found.append(status.missing(f"{path}.schema.openAPIV3Schema", "schemas are required"))
-        found += [status.wrong(f"{path}.name", name, w) for w in names.service(name)]
-        place = "spec" if single else path
+            found.append(status.field_required(f"{path}.schema.openAPIV3Schema", "schemas are required"))
+        found += [status.field_invalid(f"{path}.name", name, w) for w in names.service(name)]
+        location = "spec" if single else path
         if schema is not None:
             part = "validation" if single else "schema"
-            found += documents.schema_causes(schema, f"{place}.{part}.openAPIV3Schema")
-        found += rules.subresource_causes(version.get("subresources") or {}, f"{place}.subresources")
-        found += rules.column_causes(version.get("additionalPrinterColumns") or [], place)
+            found += documents.schema_causes(schema, f"{location}.{part}.openAPIV3Schema")
+        found += rules.subresource_causes(version.get("subresources") or {}, f"{location}.subresources")
+        found += rules.column_causes(version.get("additionalPrinterColumns") or [], location)
         found += rules.selectable_causes(
-            version.get("selectableFields") or [], schema or {}, f"{place}.selectableFields"
+            version.get("selectableFields") or [], schema or {}, f"{location}.selectableFields"
         )
     return found + _storage_causes(versions)
 
@@ -122,18 +124,18 @@ def _storage_causes(versions: list[Json]) -> list[Cause]:
     found: list[Cause] = []
     seen = [v.get("name") for v in versions]
     if len(set(seen)) != len(seen):
-        found.append(_versions_wrong(versions, "must contain unique version names"))
+        found.append(_invalid_versions(versions, "must contain unique version names"))
     if sum(1 for v in versions if v.get("storage")) != 1:
-        found.append(_versions_wrong(versions, "must have exactly one version marked as storage version"))
+        found.append(_invalid_versions(versions, "must have exactly one version marked as storage version"))
     if len(versions) == 1:
         name = versions[0].get("name", "")
-        found += [status.wrong("spec.version", name, w) for w in names.service(name)]
+        found += [status.field_invalid("spec.version", name, w) for w in names.service(name)]
     return found
 
 
-def _versions_wrong(versions: list[Json], why: str) -> Cause:
-    shown = ", ".join(rules.go_version(v) for v in rules.hoisted(versions))
-    value = f"[]apiextensions.CustomResourceDefinitionVersion{{{shown}}}"
+def _invalid_versions(versions: list[Json], why: str) -> Cause:
+    rendered = ", ".join(rules.go_version(v) for v in rules.without_shared_fields(versions))
+    value = f"[]apiextensions.CustomResourceDefinitionVersion{{{rendered}}}"
     return Cause("spec.versions", "FieldValueInvalid", f"Invalid value: {value}: {why}")
 
 
@@ -144,14 +146,14 @@ def _stored_causes(document: Json) -> list[Cause]:
         message = "Invalid value: []string(nil): must have at least one stored version"
         return [Cause("status.storedVersions", "FieldValueInvalid", message)]
     found = [
-        status.wrong(f"status.storedVersions[{index}]", name, "must appear in spec.versions")
+        status.field_invalid(f"status.storedVersions[{index}]", name, "must appear in spec.versions")
         for index, name in enumerate(stored)
         if name not in known
     ]
     for name in _storage_versions(document):
         if name not in stored:
             why = f"must have the storage version {name}"
-            found.append(status.wrong("status.storedVersions", stored, why))
+            found.append(status.field_invalid("status.storedVersions", stored, why))
     return found
 
 
@@ -165,7 +167,7 @@ def _approval_causes(document: Json) -> list[Cause]:
         f'protected groups must have approval annotation "{_APPROVAL}", '
         "see https://github.com/kubernetes/enhancements/pull/1111"
     )
-    return [status.missing(f"metadata.annotations[{_APPROVAL}]", why)]
+    return [status.field_required(f"metadata.annotations[{_APPROVAL}]", why)]
 
 
 def _validate_update(new: Json, old: Json) -> list[Cause]:
@@ -176,7 +178,9 @@ def _validate_update(new: Json, old: Json) -> list[Cause]:
         for path in (("group",), ("scope",), ("names", "kind"), ("names", "plural")):
             after, before = dig(new, "spec", *path), dig(old, "spec", *path)
             if after != before:
-                found.append(status.wrong(f"spec.{'.'.join(path)}", _text(after), "field is immutable"))
+                found.append(
+                    status.field_invalid(f"spec.{'.'.join(path)}", _text(after), "field is immutable")
+                )
                 if path in (("group",), ("names", "plural")):
                     found = [c for c in found if c.field != "metadata.name"]
     return found
@@ -196,6 +200,6 @@ register(
         validate_update=_validate_update,
         generation=True,
         has_status=True,
-        object_answer=True,
+        return_deleted_object=True,
     ),
 )

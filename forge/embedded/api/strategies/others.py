@@ -11,7 +11,7 @@ from forge.embedded.api.machinery import names
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.strategies.service_rules import ip_said, is_ip
+from forge.embedded.api.strategies.service_rules import ip_error, is_ip
 
 _FAMILIES = ("FQDN", "IPv4", "IPv6")
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
@@ -23,11 +23,13 @@ def _lease(document: Json) -> list[Cause]:
     found = []
     if spec.get("leaseDurationSeconds") is not None and spec["leaseDurationSeconds"] <= 0:
         found.append(
-            status.wrong("spec.leaseDurationSeconds", spec["leaseDurationSeconds"], "must be greater than 0")
+            status.field_invalid(
+                "spec.leaseDurationSeconds", spec["leaseDurationSeconds"], "must be greater than 0"
+            )
         )
     if spec.get("leaseTransitions") is not None and spec["leaseTransitions"] < 0:
         why = "must be greater than or equal to 0"
-        found.append(status.wrong("spec.leaseTransitions", spec["leaseTransitions"], why))
+        found.append(status.field_invalid("spec.leaseTransitions", spec["leaseTransitions"], why))
     return found
 
 
@@ -35,12 +37,12 @@ def _event(document: Json) -> list[Cause]:
     """Validate an Event of either group. The involved object must be in the Event's namespace."""
     about = document.get("involvedObject") or document.get("regarding") or {}
     field = "involvedObject.namespace"
-    place, own = about.get("namespace") or "", document["metadata"].get("namespace", "")
+    location, own = about.get("namespace") or "", document["metadata"].get("namespace", "")
     found = []
-    if place and place != own:
-        found.append(status.wrong(field, place, "does not match event.namespace"))
+    if location and location != own:
+        found.append(status.field_invalid(field, location, "does not match event.namespace"))
     if document.get("apiVersion") == "events.k8s.io/v1" and not document.get("eventTime"):
-        return [status.missing("eventTime")]
+        return [status.field_required("eventTime")]
     return found
 
 
@@ -65,9 +67,9 @@ def _node(document: Json) -> list[Cause]:
     found: list[Cause] = []
     for index, taint in enumerate(dig(document, "spec", "taints") or []):
         path, key = f"metadata.taints[{index}]", taint.get("key", "")
-        found += [status.wrong(f"{path}.key", key, w) for w in names.qualified(key)]
+        found += [status.field_invalid(f"{path}.key", key, w) for w in names.qualified_name(key)]
         if taint.get("effect") not in _EFFECTS:
-            found.append(status.unsupported(f"{path}.effect", taint.get("effect"), _EFFECTS))
+            found.append(status.field_not_supported(f"{path}.effect", taint.get("effect"), _EFFECTS))
     return found
 
 
@@ -76,7 +78,7 @@ def _node_update(new: Json, old: Json) -> list[Cause]:
     before = dig(old, "spec", "providerID")
     if before and dig(new, "spec", "providerID") != before:
         why = 'node updates may not change providerID except from "" to valid'
-        found.append(status.denied("spec.providerID", why))
+        found.append(status.field_forbidden("spec.providerID", why))
     return found
 
 
@@ -102,32 +104,32 @@ def _slice(document: Json) -> list[Cause]:
     found: list[Cause] = []
     family = document.get("addressType")
     if family not in _FAMILIES:
-        found.append(status.unsupported("addressType", family, _FAMILIES))
+        found.append(status.field_not_supported("addressType", family, _FAMILIES))
     for index, endpoint in enumerate(document.get("endpoints") or []):
         addresses = endpoint.get("addresses") or []
         path = f"endpoints[{index}].addresses"
         if not addresses:
-            found.append(status.missing(path, "must contain at least 1 address"))
-        for place, address in enumerate(addresses):
-            found += _address_causes(family, address, f"{path}[{place}]")
+            found.append(status.field_required(path, "must contain at least 1 address"))
+        for location, address in enumerate(addresses):
+            found += _address_causes(family, address, f"{path}[{location}]")
     return found
 
 
 def _address_causes(family: Any, address: str, field: str) -> list[Cause]:
     if family == "FQDN":
-        return [status.wrong(field, address, w) for w in names.subdomain(address)]
+        return [status.field_invalid(field, address, w) for w in names.subdomain(address)]
     wanted = {"IPv4": 4, "IPv6": 6}.get(family)
     if wanted is None:
         return []
     if not is_ip(address) or ipaddress.ip_address(address).version != wanted:
-        return [status.wrong(field, address, f"must be a valid {family} address")]
+        return [status.field_invalid(field, address, f"must be a valid {family} address")]
     return []
 
 
 def _slice_update(new: Json, old: Json) -> list[Cause]:
     found = _slice(new)
     if new.get("addressType") != old.get("addressType"):
-        found.append(status.wrong("addressType", new.get("addressType"), "field is immutable"))
+        found.append(status.field_invalid("addressType", new.get("addressType"), "field is immutable"))
     return found
 
 
@@ -141,13 +143,13 @@ def _endpoints(document: Json) -> list[Cause]:
     found: list[Cause] = []
     for index, subset in enumerate(document.get("subsets") or []):
         for kind in ("addresses", "notReadyAddresses"):
-            for place, address in enumerate(subset.get(kind) or []):
-                found += _endpoint_causes(address.get("ip", ""), f"subsets[{index}].{kind}[{place}].ip")
-        for place, port in enumerate(subset.get("ports") or []):
+            for location, address in enumerate(subset.get(kind) or []):
+                found += _endpoint_causes(address.get("ip", ""), f"subsets[{index}].{kind}[{location}].ip")
+        for location, port in enumerate(subset.get("ports") or []):
             number = port.get("port", 0)
             if not 0 < number <= _LAST_PORT:
-                field = f"subsets[{index}].ports[{place}].port"
-                found.append(status.wrong(field, number, "must be between 1 and 65535, inclusive"))
+                field = f"subsets[{index}].ports[{location}].port"
+                found.append(status.field_invalid(field, number, "must be between 1 and 65535, inclusive"))
     return found
 
 
@@ -156,8 +158,8 @@ def _endpoint_causes(address: str, field: str) -> list[Cause]:
     if is_ip(address):
         return []
     return [
-        status.wrong(field, address, ip_said()),
-        status.wrong(field, address, "must be a valid IP address"),
+        status.field_invalid(field, address, ip_error()),
+        status.field_invalid(field, address, "must be a valid IP address"),
     ]
 
 
@@ -166,7 +168,7 @@ def _storage_class_default(document: Json) -> None:
     document["volumeBindingMode"] = document.get("volumeBindingMode") or "Immediate"
 
 
-def _again(validate: Any) -> Any:
+def _ignoring_old(validate: Any) -> Any:
     def validate_update(new: Json, _old: Json) -> list[Cause]:
         found: list[Cause] = validate(new)
         return found
@@ -174,7 +176,7 @@ def _again(validate: Any) -> Any:
     return validate_update
 
 
-register("leases.coordination.k8s.io", Strategy(validate=_lease, validate_update=_again(_lease)))
+register("leases.coordination.k8s.io", Strategy(validate=_lease, validate_update=_ignoring_old(_lease)))
 register("events", Strategy(validate=_event, create_on_update=True))
 register(
     "nodes",

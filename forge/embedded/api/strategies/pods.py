@@ -82,13 +82,13 @@ def spec_causes(spec: Json, path: str) -> list[Cause]:
     found = _volume_causes(spec.get("volumes") or [], f"{path}.volumes")
     containers = spec.get("containers") or []
     if not containers:
-        found.append(status.missing(f"{path}.containers"))
+        found.append(status.field_required(f"{path}.containers"))
     seen: set[str] = set()
     for index, container in enumerate(containers):
-        place = f"{path}.containers[{index}]"
-        found += container_causes(container, place, volumes)
+        location = f"{path}.containers[{index}]"
+        found += container_causes(container, location, volumes)
         if container.get("name") in seen:
-            found.append(status.doubled(f"{place}.name", container["name"]))
+            found.append(status.field_duplicate(f"{location}.name", container["name"]))
         seen.add(container.get("name", ""))
     for index, container in enumerate(spec.get("initContainers") or []):
         found += container_causes(container, f"{path}.initContainers[{index}]", volumes)
@@ -99,15 +99,18 @@ def _volume_causes(volumes: list[Json], path: str) -> list[Cause]:
     found: list[Cause] = []
     seen: set[str] = set()
     for index, volume in enumerate(volumes):
-        name, place = volume.get("name", ""), f"{path}[{index}]"
+        name, location = volume.get("name", ""), f"{path}[{index}]"
         if not name:
-            found.append(status.missing(f"{place}.name"))
+            found.append(status.field_required(f"{location}.name"))
         else:
-            found += [status.wrong(f"{place}.name", name, w) for w in names.label(name)]
+            found += [status.field_invalid(f"{location}.name", name, w) for w in names.label(name)]
         kinds = [k for k in _KINDS_IN_ORDER if volume.get(k) is not None]
-        found += [status.denied(f"{place}.{k}", "may not specify more than 1 volume type") for k in kinds[1:]]
+        found += [
+            status.field_forbidden(f"{location}.{k}", "may not specify more than 1 volume type")
+            for k in kinds[1:]
+        ]
         if name in seen:
-            found.append(status.doubled(f"{place}.name", name))
+            found.append(status.field_duplicate(f"{location}.name", name))
         seen.add(name)
     return found
 
@@ -116,14 +119,14 @@ def restart_causes(spec: Json, path: str, allowed: tuple[str, ...]) -> list[Caus
     policy = spec.get("restartPolicy")
     if policy in allowed:
         return []
-    return [status.unsupported(f"{path}.restartPolicy", policy, allowed)]
+    return [status.field_not_supported(f"{path}.restartPolicy", policy, allowed)]
 
 
 def spread_warnings(spec: Json, path: str) -> list[str]:
     """Warn about topology spread constraints without a selector, which have no effect."""
-    said = "a null labelSelector results in matching no pod"
+    message = "a null labelSelector results in matching no pod"
     return [
-        f"{path}.topologySpreadConstraints[{index}].labelSelector: {said}"
+        f"{path}.topologySpreadConstraints[{index}].labelSelector: {message}"
         for index, constraint in enumerate(spec.get("topologySpreadConstraints") or [])
         if constraint.get("labelSelector") is None
     ]
@@ -152,12 +155,12 @@ def _default_requests(resources: Json) -> None:
 
 def _create(cluster: Cluster, document: Json) -> None:
     spec = document["spec"]
-    document["status"] = {"phase": "Pending", "qosClass": admission.quality(spec)}
+    document["status"] = {"phase": "Pending", "qosClass": admission.qos_class(spec)}
     _set(spec, "serviceAccountName", "default")
     spec["serviceAccount"] = spec["serviceAccountName"]
-    admission.need_account(cluster, document)
-    admission.mount_access(cluster, spec)
-    admission.tolerate(spec)
+    admission.require_service_account(cluster, document)
+    admission.mount_api_token(cluster, spec)
+    admission.add_default_tolerations(spec)
     _set(spec, "priority", 0)
     _set(spec, "preemptionPolicy", "PreemptLowerPriority")
 
@@ -170,24 +173,26 @@ def _validate(document: Json) -> list[Cause]:
         image = container.get("image", "")
         if image != image.strip():
             why = "must not have leading or trailing whitespace"
-            found.append(status.wrong(f"spec.containers[{index}].image", image, why))
+            found.append(status.field_invalid(f"spec.containers[{index}].image", image, why))
     return found
 
 
 def _placement_causes(spec: Json) -> list[Cause]:
     """Validate the node selector, DNS policy and tolerations."""
     found = [
-        status.wrong("spec.nodeSelector", key, w)
+        status.field_invalid("spec.nodeSelector", key, w)
         for key in spec.get("nodeSelector") or {}
-        for w in names.qualified(key)
+        for w in names.qualified_name(key)
     ]
     if spec.get("dnsPolicy") == "None" and not spec.get("dnsConfig"):
-        found.append(status.missing("spec.dnsConfig", "must provide `dnsConfig` when `dnsPolicy` is None"))
+        found.append(
+            status.field_required("spec.dnsConfig", "must provide `dnsConfig` when `dnsPolicy` is None")
+        )
     for index, toleration in enumerate(spec.get("tolerations") or []):
         operator = toleration.get("operator") or "Equal"
         if not toleration.get("key") and operator != "Exists":
             why = 'operator must be Exists when `key` is empty, which means "match all values and all keys"'
-            found.append(status.wrong(f"spec.tolerations[{index}].operator", operator, why))
+            found.append(status.field_invalid(f"spec.tolerations[{index}].operator", operator, why))
     return found
 
 
@@ -197,18 +202,18 @@ _MUTABLE = ("activeDeadlineSeconds", "terminationGracePeriodSeconds", "toleratio
 
 def _validate_update(new: Json, old: Json) -> list[Cause]:
     found = _validate(new)
-    if _fixed(new["spec"]) != _fixed(old["spec"]):
+    if _immutable_fields(new["spec"]) != _immutable_fields(old["spec"]):
         why = (
             "pod updates may not change fields other than `spec.containers[*].image`,"
             "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,"
             "`spec.tolerations` (only additions to existing tolerations),"
             "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n"
         )
-        found.append(status.denied("spec", why))
+        found.append(status.field_forbidden("spec", why))
     return found
 
 
-def _fixed(spec: Json) -> Json:
+def _immutable_fields(spec: Json) -> Json:
     kept = {k: v for k, v in spec.items() if k not in _MUTABLE}
     for kind in ("containers", "initContainers"):
         if kind in kept:
@@ -232,7 +237,7 @@ register(
         validate=_validate,
         validate_update=_validate_update,
         has_status=True,
-        object_answer=True,
+        return_deleted_object=True,
         graceful=_grace,
     ),
 )

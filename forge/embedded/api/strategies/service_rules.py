@@ -14,10 +14,10 @@ from forge.embedded.api.schema.model import Cause
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 _PROTOCOLS = ("SCTP", "TCP", "UDP")
 _LAST_PORT = 65535
-_RANGE_SAID = "must be between 1 and 65535, inclusive"
+_RANGE_ERROR = "must be between 1 and 65535, inclusive"
 
 
-def ip_said() -> str:
+def ip_error() -> str:
     return "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 
 
@@ -36,31 +36,33 @@ def causes(document: Json) -> list[Cause]:
     ports = spec.get("ports") or []
     found = []
     if not ports and kind != "ExternalName" and spec.get("clusterIP") != "None":
-        found.append(status.missing("spec.ports"))
+        found.append(status.field_required("spec.ports"))
     if kind == "ExternalName":
         found += _external_causes(spec)
     found += _all_port_causes(ports, kind)
     for key in spec.get("selector") or {}:
-        found += [status.wrong("spec.selector", key, w) for w in names.qualified(key)]
+        found += [status.field_invalid("spec.selector", key, w) for w in names.qualified_name(key)]
     if spec.get("sessionAffinity") not in ("ClientIP", "None"):
         found.append(
-            status.unsupported("spec.sessionAffinity", spec.get("sessionAffinity"), ("ClientIP", "None"))
+            status.field_not_supported(
+                "spec.sessionAffinity", spec.get("sessionAffinity"), ("ClientIP", "None")
+            )
         )
     found += _address_causes(spec)
     if kind not in _TYPES:
-        found.append(status.unsupported("spec.type", kind, _TYPES))
+        found.append(status.field_not_supported("spec.type", kind, _TYPES))
     for index, source in enumerate(spec.get("loadBalancerSourceRanges") or []):
         if not _is_cidr(source):
             why = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
-            found.append(status.wrong(f"spec.LoadBalancerSourceRanges[{index}]", source, why))
+            found.append(status.field_invalid(f"spec.LoadBalancerSourceRanges[{index}]", source, why))
     return found
 
 
 def _external_causes(spec: Json) -> list[Cause]:
     name = (spec.get("externalName") or "").rstrip(".")
     if not name:
-        return [status.missing("spec.externalName")]
-    return [status.wrong("spec.externalName", name, w) for w in names.subdomain(name)]
+        return [status.field_required("spec.externalName")]
+    return [status.field_invalid("spec.externalName", name, w) for w in names.subdomain(name)]
 
 
 def _is_cidr(text: str) -> bool:
@@ -76,10 +78,10 @@ def _address_causes(spec: Json) -> list[Cause]:
     addresses = spec.get("clusterIPs") or ([spec["clusterIP"]] if spec.get("clusterIP") else [])
     for index, address in enumerate(addresses):
         if address != "None" and not is_ip(address):
-            found.append(status.wrong(f"spec.clusterIPs[{index}]", address, ip_said()))
+            found.append(status.field_invalid(f"spec.clusterIPs[{index}]", address, ip_error()))
     for index, address in enumerate(spec.get("externalIPs") or []):
         if not is_ip(address):
-            found.append(status.wrong(f"spec.externalIPs[{index}]", address, ip_said()))
+            found.append(status.field_invalid(f"spec.externalIPs[{index}]", address, ip_error()))
     return found
 
 
@@ -91,7 +93,9 @@ def _all_port_causes(ports: list[Json], kind: Any) -> list[Cause]:
     if kind == "ClusterIP":
         why = "may not be used when `type` is 'ClusterIP'"
         found += [
-            status.denied(f"spec.ports[{i}].nodePort", why) for i, p in enumerate(ports) if p.get("nodePort")
+            status.field_forbidden(f"spec.ports[{i}].nodePort", why)
+            for i, p in enumerate(ports)
+            if p.get("nodePort")
         ]
     seen: set[tuple[Any, Any]] = set()
     for index, port in enumerate(ports):
@@ -105,32 +109,32 @@ def _all_port_causes(ports: list[Json], kind: Any) -> list[Cause]:
 
 def _go_port(port: Json) -> str:
     target = 'intstr.IntOrString{Type:0, IntVal:0, StrVal:""}'
-    shown = f"Protocol:{status.quote(port['protocol'])}, AppProtocol:(*string)(nil), Port:{port['port']}"
-    return f'core.ServicePort{{Name:"", {shown}, TargetPort:{target}, NodePort:0}}'
+    rendered = f"Protocol:{status.quote(port['protocol'])}, AppProtocol:(*string)(nil), Port:{port['port']}"
+    return f'core.ServicePort{{Name:"", {rendered}, TargetPort:{target}, NodePort:0}}'
 
 
 def _port_causes(port: Json, path: str, seen: set[str], *, many: bool) -> list[Cause]:
     found = []
     name = port.get("name", "")
     if many and not name:
-        found.append(status.missing(f"{path}.name"))
+        found.append(status.field_required(f"{path}.name"))
     elif name:
-        found += [status.wrong(f"{path}.name", name, w) for w in names.label(name)]
+        found += [status.field_invalid(f"{path}.name", name, w) for w in names.label(name)]
         if name in seen:
-            found.append(status.doubled(f"{path}.name", name))
+            found.append(status.field_duplicate(f"{path}.name", name))
         seen.add(name)
     number = port.get("port", 0)
     if not 0 < number <= _LAST_PORT:
-        found.append(status.wrong(f"{path}.port", number, _RANGE_SAID))
+        found.append(status.field_invalid(f"{path}.port", number, _RANGE_ERROR))
     if port.get("protocol") not in _PROTOCOLS:
-        found.append(status.unsupported(f"{path}.protocol", port.get("protocol"), _PROTOCOLS))
+        found.append(status.field_not_supported(f"{path}.protocol", port.get("protocol"), _PROTOCOLS))
     return found + _target_causes(port.get("targetPort", 0), f"{path}.targetPort")
 
 
 def _target_causes(target: Any, field: str) -> list[Cause]:
     if isinstance(target, int):
-        return [] if 0 < target <= _LAST_PORT else [status.wrong(field, target, _RANGE_SAID)]
-    return [status.wrong(field, target, w) for w in port_name(str(target))]
+        return [] if 0 < target <= _LAST_PORT else [status.field_invalid(field, target, _RANGE_ERROR)]
+    return [status.field_invalid(field, target, w) for w in port_name(str(target))]
 
 
 def port_name(name: str) -> list[str]:

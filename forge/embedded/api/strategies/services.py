@@ -13,7 +13,7 @@ from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
-from forge.embedded.api.strategies.service_rules import causes, ip_said, is_ip
+from forge.embedded.api.strategies.service_rules import causes, ip_error, is_ip
 
 _NODE_PORTS = range(30000, 32768)
 _EXPOSED = ("NodePort", "LoadBalancer")
@@ -65,7 +65,7 @@ def _families(document: Json) -> None:
     spec = document["spec"]
     if spec.get("ipFamilyPolicy") == "RequireDualStack":
         why = "this cluster is not configured for dual-stack services"
-        raise _refuse(document, status.wrong("spec.ipFamilyPolicy", "RequireDualStack", why))
+        raise _invalid(document, status.field_invalid("spec.ipFamilyPolicy", "RequireDualStack", why))
     spec["ipFamilies"] = spec.get("ipFamilies") or ["IPv4"]
     spec["ipFamilyPolicy"] = spec.get("ipFamilyPolicy") or "SingleStack"
 
@@ -79,7 +79,7 @@ def _address(cluster: Cluster, document: Json) -> None:
     taken = {
         dig(r.object, "spec", "clusterIP")
         for r in cluster.store.records("services")
-        if r.key.name != _me(document)
+        if r.key.name != _own_name(document)
     }
     network = ipaddress.ip_network(cluster.service_cidr)
     if given:
@@ -92,21 +92,23 @@ def _address(cluster: Cluster, document: Json) -> None:
         elif given in taken:
             why = "provided IP is already allocated"
         if why:
-            said = f"failed to allocate IP {given}: {why}"
-            raise _refuse(document, status.wrong("spec.clusterIPs", [given], said))
+            message = f"failed to allocate IP {given}: {why}"
+            raise _invalid(document, status.field_invalid("spec.clusterIPs", [given], message))
     else:
-        given = next(_free(network, taken), "")
+        given = next(_free_addresses(network, taken), "")
         if not given:
             raise status.internal("failed to allocate a serviceIP: range is full")
     spec["clusterIP"], spec["clusterIPs"] = given, [given]
 
 
-def _me(document: Json) -> str:
+def _own_name(document: Json) -> str:
     """Return the name whose own allocations are ignored on update, or "" on create."""
     return document["metadata"]["name"] if document["metadata"].get("resourceVersion") else ""
 
 
-def _free(network: ipaddress.IPv4Network | ipaddress.IPv6Network, taken: set[str | None]) -> Iterator[str]:
+def _free_addresses(
+    network: ipaddress.IPv4Network | ipaddress.IPv6Network, taken: set[str | None]
+) -> Iterator[str]:
     """Yield free addresses, upper band first. Kubernetes reserves the lower band for static IPs."""
     hosts = network.num_addresses - 2
     start = min(max(16, hosts // 16), 256) if hosts > 32 else 1
@@ -121,7 +123,7 @@ def _node_ports(cluster: Cluster, document: Json) -> None:
     taken = {
         (port.get("nodePort"), port.get("protocol"))
         for record in cluster.store.records("services")
-        if record.key.name != _me(document)
+        if record.key.name != _own_name(document)
         for port in dig(record.object, "spec", "ports") or []
     }
     used = {number for number, _ in taken}
@@ -147,10 +149,10 @@ def _check_node_port(document: Json, field: str, given: int, taken: bool) -> Non
         why = "provided port is already allocated"
     else:
         return
-    raise _refuse(document, status.wrong(field, given, why))
+    raise _invalid(document, status.field_invalid(field, given, why))
 
 
-def _refuse(document: Json, cause: Cause) -> status.ApiError:
+def _invalid(document: Json, cause: Cause) -> status.ApiError:
     return status.invalid("", "Service", document["metadata"].get("name", ""), [cause])
 
 
@@ -203,7 +205,7 @@ def _validate_update(new: Json, old: Json) -> list[Cause]:
     before, after = old["spec"].get("clusterIP"), new["spec"].get("clusterIP")
     both = "ExternalName" not in (old["spec"]["type"], new["spec"]["type"])
     if both and before and after != before:
-        cause = status.wrong(
+        cause = status.field_invalid(
             "spec.clusterIPs[0]", new["spec"].get("clusterIPs") or [], "may not change once set"
         )
         found.append(cause)
@@ -215,7 +217,7 @@ def _validate_status(new: Json, _old: Json) -> list[Cause]:
     for index, ingress in enumerate(dig(new, "status", "loadBalancer", "ingress") or []):
         if ingress.get("ip") and not is_ip(ingress["ip"]):
             field = f"status.loadBalancer.ingress[{index}].ip"
-            found.append(status.wrong(field, ingress["ip"], ip_said()))
+            found.append(status.field_invalid(field, ingress["ip"], ip_error()))
     return found
 
 
@@ -229,6 +231,6 @@ register(
         validate_update=_validate_update,
         validate_status=_validate_status,
         has_status=True,
-        object_answer=True,
+        return_deleted_object=True,
     ),
 )

@@ -13,7 +13,7 @@ from forge.embedded.api.operations.strategy import Strategy, register
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.strategies.pods import default_spec, restart_causes, spec_causes, spread_warnings
 
-_PERCENT_SAID = (
+_PERCENT_ERROR = (
     "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', "
     "regex used for validation is '[0-9]+%')"
 )
@@ -73,12 +73,16 @@ def _causes(document: Json) -> list[Cause]:
     spec = document.get("spec") or {}
     found = []
     if (spec.get("replicas") or 0) < 0:
-        found.append(status.wrong("spec.replicas", spec["replicas"], "must be greater than or equal to 0"))
+        found.append(
+            status.field_invalid("spec.replicas", spec["replicas"], "must be greater than or equal to 0")
+        )
     selector = spec.get("selector")
     if selector is None:
-        found.append(status.missing("spec.selector"))
+        found.append(status.field_required("spec.selector"))
     elif not selector:
-        found.append(status.wrong("spec.selector", selector, "empty selector is invalid for deployment"))
+        found.append(
+            status.field_invalid("spec.selector", selector, "empty selector is invalid for deployment")
+        )
     labels = dig(spec, "template", "metadata", "labels") or {}
     if not selector or not selectors.label_selector(selector).matches(labels):
         why = "`selector` does not match template `labels`"
@@ -106,26 +110,28 @@ def _strategy_causes(strategy: Json) -> list[Cause]:
         if rolling is None:
             return []
         return [
-            status.denied(f"{path}.rollingUpdate", "may not be specified when strategy `type` is 'Recreate'")
+            status.field_forbidden(
+                f"{path}.rollingUpdate", "may not be specified when strategy `type` is 'Recreate'"
+            )
         ]
     if kind != "RollingUpdate":
         rolled = "RollingUpdate:(*apps.RollingUpdateDeployment)(nil)"
         value = f"apps.DeploymentStrategy{{Type:{status.quote(str(kind))}, {rolled}}}"
-        said = f'Unsupported value: {value}: supported values: "Recreate", "RollingUpdate"'
-        return [Cause(path, "FieldValueNotSupported", said)]
+        message = f'Unsupported value: {value}: supported values: "Recreate", "RollingUpdate"'
+        return [Cause(path, "FieldValueNotSupported", message)]
     found = []
     for field in ("maxUnavailable", "maxSurge"):
         given = (rolling or {}).get(field)
         if isinstance(given, str) and not re.fullmatch(r"[0-9]+%", given):
-            found.append(_wrong_number(f"{path}.rollingUpdate.{field}", given, _PERCENT_SAID))
+            found.append(_invalid_number(f"{path}.rollingUpdate.{field}", given, _PERCENT_ERROR))
         elif isinstance(given, int) and given < 0:
             found.append(
-                _wrong_number(f"{path}.rollingUpdate.{field}", given, "must be greater than or equal to 0")
+                _invalid_number(f"{path}.rollingUpdate.{field}", given, "must be greater than or equal to 0")
             )
     if not found and all(_is_zero((rolling or {}).get(f)) for f in ("maxUnavailable", "maxSurge")):
         field = f"{path}.rollingUpdate.maxUnavailable"
         found.append(
-            _wrong_number(field, (rolling or {}).get("maxUnavailable"), "may not be 0 when `maxSurge` is 0")
+            _invalid_number(field, (rolling or {}).get("maxUnavailable"), "may not be 0 when `maxSurge` is 0")
         )
     return found
 
@@ -134,12 +140,12 @@ def _is_zero(value: Any) -> bool:
     return value in (0, "0%", None)
 
 
-def _wrong_number(field: str, value: Any, why: str) -> Cause:
+def _invalid_number(field: str, value: Any, why: str) -> Cause:
     text = isinstance(value, str)
-    shown = (
+    rendered = (
         f"{{Type:{int(text)}, IntVal:{0 if text else value}, StrVal:{status.quote(value if text else '')}}}"
     )
-    return Cause(field, "FieldValueInvalid", f"Invalid value: intstr.IntOrString{shown}: {why}")
+    return Cause(field, "FieldValueInvalid", f"Invalid value: intstr.IntOrString{rendered}: {why}")
 
 
 def _immutable_selector(new: Json, old: Json) -> list[Cause]:

@@ -69,10 +69,10 @@ def event_source(o: Json, _: datetime) -> str:
 
 def last_seen(o: Json, now: datetime) -> str:
     last = dig(o, "series", "lastObservedTime") or o.get("lastTimestamp") or o.get("deprecatedLastTimestamp")
-    return age(last or first(o), now)
+    return age(last or first_seen(o), now)
 
 
-def first(o: Json) -> Any:
+def first_seen(o: Json) -> Any:
     return o.get("firstTimestamp") or o.get("deprecatedFirstTimestamp") or o.get("eventTime")
 
 
@@ -82,8 +82,8 @@ def event_count(o: Json, _: datetime) -> int:
 
 def node_status(o: Json, _: datetime) -> str:
     conditions = {c.get("type"): c.get("status") for c in dig(o, "status", "conditions") or []}
-    said = {"True": "Ready", "False": "NotReady"}.get(conditions.get("Ready", ""), "Unknown")
-    return said + (",SchedulingDisabled" if dig(o, "spec", "unschedulable") else "")
+    message = {"True": "Ready", "False": "NotReady"}.get(conditions.get("Ready", ""), "Unknown")
+    return message + (",SchedulingDisabled" if dig(o, "spec", "unschedulable") else "")
 
 
 def roles(o: Json, _: datetime) -> str:

@@ -192,7 +192,7 @@ BUILTIN: dict[str, tuple[Column, ...]] = {
         ),
         Column(
             "First Seen",
-            lambda o, now: age(cells.first(o), now),
+            lambda o, now: age(cells.first_seen(o), now),
             description="core.v1.Event#firstTimestamp",
             priority=1,
         ),

@@ -19,15 +19,15 @@ def _ready(o: Json, _: datetime) -> str:
 
 def status_of(o: Json, _: datetime) -> str:
     """Compute the STATUS column of `kubectl get pods`."""
-    said = str(dig(o, "status", "reason") or dig(o, "status", "phase") or "")
-    starting = "" if _holds(o, "Initialized") else _initializing(o)
-    said = starting or _running(o, said)
+    message = str(dig(o, "status", "reason") or dig(o, "status", "phase") or "")
+    starting = "" if _has_condition(o, "Initialized") else _init_status(o)
+    message = starting or _container_status(o, message)
     if dig(o, "metadata", "deletionTimestamp"):
         return "Unknown" if dig(o, "status", "reason") == "NodeLost" else "Terminating"
-    return said
+    return message
 
 
-def _initializing(o: Json) -> str:
+def _init_status(o: Json) -> str:
     wanted = dig(o, "spec", "initContainers") or []
     for index, container in enumerate(dig(o, "status", "initContainerStatuses") or []):
         state = container.get("state") or {}
@@ -35,40 +35,40 @@ def _initializing(o: Json) -> str:
         if ended is not None and ended.get("exitCode") == 0:
             continue
         if ended is not None:
-            return f"Init:{_ended(ended)}"
+            return f"Init:{_termination_reason(ended)}"
         if waiting and waiting.get("reason") not in (None, "", "PodInitializing"):
             return f"Init:{waiting['reason']}"
         return f"Init:{index}/{len(wanted)}"
     return ""
 
 
-def _running(o: Json, said: str) -> str:
+def _container_status(o: Json, message: str) -> str:
     running = False
     for container in reversed(_containers(o)):
         state = container.get("state") or {}
         waiting, ended = state.get("waiting"), state.get("terminated")
         if waiting and waiting.get("reason"):
-            said = str(waiting["reason"])
+            message = str(waiting["reason"])
         elif ended is not None:
-            said = _ended(ended)
+            message = _termination_reason(ended)
         elif container.get("ready") and state.get("running") is not None:
             running = True
-    if said == "Completed" and running:
+    if message == "Completed" and running:
         return "Running" if _is_ready(o) else "NotReady"
-    return said
+    return message
 
 
-def _ended(ended: Json) -> str:
+def _termination_reason(ended: Json) -> str:
     if ended.get("reason"):
         return str(ended["reason"])
     return f"Signal:{ended['signal']}" if ended.get("signal") else f"ExitCode:{ended.get('exitCode', 0)}"
 
 
 def _is_ready(o: Json) -> bool:
-    return _holds(o, "Ready")
+    return _has_condition(o, "Ready")
 
 
-def _holds(o: Json, condition: str) -> bool:
+def _has_condition(o: Json, condition: str) -> bool:
     conditions = dig(o, "status", "conditions") or []
     return any(c.get("type") == condition and c.get("status") == "True" for c in conditions)
 
@@ -95,8 +95,8 @@ COLUMNS = (
     Column(
         "Restarts",
         _restarts,
-        description="The number of times the containers in this pod have been restarted and when the last container "
-        "in this pod has restarted.",
+        description="The number of times the containers in this pod have been restarted and when "
+        "the last container in this pod has restarted.",
     ),
     age_column(),
     Column("IP", at("status", "podIP", otherwise=NONE), description="core.v1.PodStatus#podIP", priority=1),

@@ -37,18 +37,18 @@ class Column:
             "name": self.name,
             "type": self.type,
             "format": self.format,
-            "description": described(self.description),
+            "description": resolve_description(self.description),
             "priority": self.priority,
         }
 
 
-def described(description: str) -> str:
+def resolve_description(description: str) -> str:
     """Resolve a `package.Type#field` reference. Other text is returned unchanged."""
-    place, mark, field = description.partition("#")
-    if not mark or " " in place:
+    location, mark, field = description.partition("#")
+    if not mark or " " in location:
         return description
     known = data.docs()
-    for name in (f"{data.API}.{place}", f"{data.META}.{place}"):
+    for name in (f"{data.API}.{location}", f"{data.META}.{location}"):
         if name in known:
             return known[name].get(field, "")
     return ""

@@ -21,9 +21,9 @@ _TABLES = columns.BUILTIN | {"pods": pod_columns.COLUMNS}
 def check_include(include: str) -> None:
     """Raise 400 for an invalid includeObject parameter."""
     if include not in INCLUDES:
-        shown = f"Invalid value: {status.quote(include)}"
-        said = f"includeObject: {shown}: must be 'Metadata', 'Object', 'None', or empty"
-        raise status.bad_request(f"Unable to convert to Table as requested: {said}")
+        rendered = f"Invalid value: {status.quote(include)}"
+        message = f"includeObject: {rendered}: must be 'Metadata', 'Object', 'None', or empty"
+        raise status.bad_request(f"Unable to convert to Table as requested: {message}")
 
 
 def columns_of(resource: Resource) -> Sequence[Column]:
@@ -33,27 +33,27 @@ def columns_of(resource: Resource) -> Sequence[Column]:
 
 
 def table(
-    shown: Sequence[Column],
+    rendered: Sequence[Column],
     objects: Sequence[Json],
     now: datetime,
     *,
     version: str = "v1",
     include: str = "",
     meta: Json | None = None,
-    headed: bool = True,
+    with_columns: bool = True,
 ) -> Json:
     """Build a Table. A watch sets *with_columns* only for its first event."""
     return {
         "kind": "Table",
         "apiVersion": f"meta.k8s.io/{version}",
         "metadata": meta or {},
-        "columnDefinitions": [c.definition() for c in shown] if headed else None,
-        "rows": [_row(shown, o, now, version, include) for o in objects],
+        "columnDefinitions": [c.definition() for c in rendered] if with_columns else None,
+        "rows": [_row(rendered, o, now, version, include) for o in objects],
     }
 
 
-def _row(shown: Sequence[Column], document: Json, now: datetime, version: str, include: str) -> Json:
-    cells = [c.cell(document, now) for c in shown]
+def _row(rendered: Sequence[Column], document: Json, now: datetime, version: str, include: str) -> Json:
+    cells = [c.cell(document, now) for c in rendered]
     if include == "None":
         return {"cells": cells, "object": None}
     return {"cells": cells, "object": document if include == "Object" else partial(document, version)}
@@ -65,7 +65,7 @@ def partial(document: Json, version: str) -> Json:
     return {"kind": "PartialObjectMetadata", "apiVersion": f"meta.k8s.io/{version}", "metadata": meta}
 
 
-class PlainShape:
+class ObjectEncoder:
     """Encode watch events with the complete object."""
 
     def __init__(self, key: Hashable) -> None:
@@ -75,7 +75,7 @@ class PlainShape:
         return b'{"type":"' + type_.encode() + b'","object":' + record.body + b"}\n"
 
 
-class PartialShape:
+class MetadataEncoder:
     """Encode watch events with metadata only."""
 
     def __init__(self, key: Hashable, version: str) -> None:
@@ -86,7 +86,7 @@ class PartialShape:
         return encode({"type": type_, "object": partial(record.object, self._version)}) + b"\n"
 
 
-class TableShape:
+class TableEncoder:
     """Encode watch events as one-row Tables. Only the first includes the column definitions."""
 
     def __init__(self, resource: Resource, clock: Any, version: str, include: str) -> None:
@@ -94,23 +94,23 @@ class TableShape:
         self._clock = clock
         self._version = version
         self._include = include
-        self._headed = True
+        self._with_columns = True
         self._shared: Hashable = ("table", version, include)
 
     @property
     def key(self) -> Hashable:
         """The cache key. It is unique for the first frame, which cannot be shared."""
-        return object() if self._headed else self._shared
+        return object() if self._with_columns else self._shared
 
     def frame(self, type_: str, record: Record) -> bytes:
-        headed, self._headed = self._headed, False
-        made = table(
+        with_columns, self._with_columns = self._with_columns, False
+        result = table(
             self._columns,
             [record.object],
             self._clock(),
             version=self._version,
             include=self._include,
             meta={"resourceVersion": record.object["metadata"].get("resourceVersion", "")},
-            headed=headed,
+            with_columns=with_columns,
         )
-        return encode({"type": type_, "object": made}) + b"\n"
+        return encode({"type": type_, "object": result}) + b"\n"

@@ -9,11 +9,11 @@ from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Event, Json, dig
 from forge.embedded.node import pods
 from forge.embedded.node.controllers import rollout
-from forge.embedded.node.controllers.base import Controlling
+from forge.embedded.node.controllers.base import BaseController
 from forge.embedded.node.objects import (
     DEPLOYMENTS,
     REPLICA_SETS,
-    is_leaving,
+    is_terminating,
     name_of,
     namespace_of,
     owner_of,
@@ -23,7 +23,7 @@ from forge.embedded.node.objects import (
 
 
 @dataclass(slots=True)
-class Deployments(Controlling):
+class DeploymentController(BaseController):
     """Create, scale and clean up the ReplicaSets of each Deployment."""
 
     name: str = "deployment-controller"
@@ -32,35 +32,35 @@ class Deployments(Controlling):
         return event.record.key.resource in (DEPLOYMENTS, REPLICA_SETS)
 
     def step(self) -> float | None:
-        waits = [self._reconcile(d) for d in self.objects.all(DEPLOYMENTS) if not is_leaving(d)]
+        waits = [self._reconcile(d) for d in self.objects.all(DEPLOYMENTS) if not is_terminating(d)]
         due = [wait for wait in waits if wait is not None]
         return min(due) if due else None
 
     def _reconcile(self, deployment: Json) -> float | None:
         """Reconcile one Deployment and return the requeue delay in seconds, if any."""
-        sets = self._own(deployment)
+        sets = self._claim_replica_sets(deployment)
         new = rollout.current(deployment, sets)
         paused = bool(deployment["spec"].get("paused"))
         if new is None and not paused:
-            new = self._make(deployment, sets)
+            new = self._create_replica_set(deployment, sets)
             if new is None:
                 return 0.1
             sets.append(new)
         elif new is not None and not paused:
-            new = self._mark(deployment, new, sets)
+            new = self._sync_revision(deployment, new, sets)
         old = [s for s in sets if new is None or uid_of(s) != uid_of(new)]
         self._resize(deployment, new, old)
-        for useless in rollout.superfluous(deployment, old):
-            self.objects.delete(REPLICA_SETS, useless)
-        sets = self._own(deployment)
+        for expired in rollout.beyond_history_limit(deployment, old):
+            self.objects.delete(REPLICA_SETS, expired)
+        sets = self._claim_replica_sets(deployment)
         new = rollout.current(deployment, sets)
         status = rollout.status(deployment, new, sets, self.cluster.clock())
         # Write the revision with the status, as Kubernetes does. A separate write would bump the generation.
         number = {rollout.REVISION: str(rollout.revision(new))} if new is not None else {}
         self.objects.put_status(DEPLOYMENTS, deployment, status, number)
-        return rollout.late_in_s(deployment | {"status": status}, self.cluster.clock())
+        return rollout.deadline_in_s(deployment | {"status": status}, self.cluster.clock())
 
-    def _own(self, deployment: Json) -> list[Json]:
+    def _claim_replica_sets(self, deployment: Json) -> list[Json]:
         """List the Deployment's ReplicaSets, adopting orphans that match its selector."""
         uid, found = uid_of(deployment), []
         selector = selectors.label_selector(deployment["spec"].get("selector"))
@@ -69,7 +69,7 @@ class Deployments(Controlling):
             if (
                 owner is None
                 and selector.matches(one["metadata"].get("labels") or {})
-                and not is_leaving(one)
+                and not is_terminating(one)
             ):
                 kept = one["metadata"].get("ownerReferences") or []
                 patch = {"metadata": {"ownerReferences": [*kept, owner_reference(deployment)]}}
@@ -78,33 +78,33 @@ class Deployments(Controlling):
                 found.append(one)
         return found
 
-    def _make(self, deployment: Json, sets: Sequence[Json]) -> Json | None:
+    def _create_replica_set(self, deployment: Json, sets: Sequence[Json]) -> Json | None:
         """Create the current template's ReplicaSet. On a name collision, count it and return None."""
         collisions = int(dig(deployment, "status", "collisionCount") or 0)
-        mark = rollout.template_hash(deployment["spec"]["template"], collisions)
-        name = f"{name_of(deployment)}-{mark}"
+        template_hash = rollout.template_hash(deployment["spec"]["template"], collisions)
+        name = f"{name_of(deployment)}-{template_hash}"
         if self.objects.get(REPLICA_SETS, name, namespace_of(deployment)) is not None:
             status = {**(deployment.get("status") or {}), "collisionCount": collisions + 1}
             self.objects.put_status(DEPLOYMENTS, deployment, status)
             return None
-        document = _replica_set(deployment, name, mark, sets)
-        made = self.objects.create(REPLICA_SETS, document, namespace_of(deployment))
-        if made["spec"]["replicas"]:
-            said = f"Scaled up replica set {name} from 0 to {made['spec']['replicas']}"
-            self.recorder.note(deployment, "ScalingReplicaSet", said)
-        return made
+        document = _replica_set(deployment, name, template_hash, sets)
+        result = self.objects.create(REPLICA_SETS, document, namespace_of(deployment))
+        if result["spec"]["replicas"]:
+            message = f"Scaled up replica set {name} from 0 to {result['spec']['replicas']}"
+            self.recorder.note(deployment, "ScalingReplicaSet", message)
+        return result
 
-    def _mark(self, deployment: Json, new: Json, sets: Sequence[Json]) -> Json:
+    def _sync_revision(self, deployment: Json, new: Json, sets: Sequence[Json]) -> Json:
         """Annotate the current ReplicaSet as the newest revision."""
-        held = new["metadata"].get("annotations") or {}
+        current = new["metadata"].get("annotations") or {}
         newest = max((rollout.revision(s) for s in sets if uid_of(s) != uid_of(new)), default=0)
         wanted = dict(rollout.copied_annotations(deployment)) | _limits(deployment)
         if rollout.revision(new) <= newest:
             wanted[rollout.REVISION] = str(newest + 1)
             if rollout.revision(new):
-                before = [h for h in held.get(rollout.HISTORY, "").split(",") if h]
+                before = [h for h in current.get(rollout.HISTORY, "").split(",") if h]
                 wanted[rollout.HISTORY] = ",".join([*before, str(rollout.revision(new))])
-        if all(held.get(k) == v for k, v in wanted.items()):
+        if all(current.get(k) == v for k, v in wanted.items()):
             return new
         minimum = deployment["spec"].get("minReadySeconds")
         patch: Json = {"metadata": {"annotations": wanted}}
@@ -122,24 +122,24 @@ class Deployments(Controlling):
             patch = {"spec": {"replicas": size}, "metadata": {"annotations": _limits(deployment)}}
             self.objects.patch(REPLICA_SETS, one, patch)
             way = "up" if size > before else "down"
-            said = f"Scaled {way} replica set {name_of(one)} from {before} to {size}"
-            self.recorder.note(deployment, "ScalingReplicaSet", said)
+            message = f"Scaled {way} replica set {name_of(one)} from {before} to {size}"
+            self.recorder.note(deployment, "ScalingReplicaSet", message)
 
 
 def _limits(deployment: Json) -> Json:
     limit = rollout.bounds(deployment)
-    return {rollout.DESIRED: str(limit.replicas), rollout.MOST: str(limit.replicas + limit.surge)}
+    return {rollout.DESIRED: str(limit.replicas), rollout.MAX_REPLICAS: str(limit.replicas + limit.surge)}
 
 
-def _replica_set(deployment: Json, name: str, mark: str, sets: Sequence[Json]) -> Json:
+def _replica_set(deployment: Json, name: str, template_hash: str, sets: Sequence[Json]) -> Json:
     """Build a new ReplicaSet at the largest size that maxSurge allows."""
     limit = rollout.bounds(deployment)
-    spec = pods.deep(deployment["spec"])
+    spec = pods.deep_copy(deployment["spec"])
     template = spec["template"]
     meta = template.setdefault("metadata", {})
-    meta["labels"] = {**(meta.get("labels") or {}), rollout.HASH: mark}
+    meta["labels"] = {**(meta.get("labels") or {}), rollout.HASH: template_hash}
     selector = spec["selector"]
-    selector["matchLabels"] = {**(selector.get("matchLabels") or {}), rollout.HASH: mark}
+    selector["matchLabels"] = {**(selector.get("matchLabels") or {}), rollout.HASH: template_hash}
     total = sum(int(s["spec"].get("replicas") or 0) for s in sets)
     recreate = dig(deployment, "spec", "strategy", "type") == "Recreate"
     size = 0 if recreate and total else min(limit.replicas, max(0, limit.replicas + limit.surge - total))

@@ -12,13 +12,13 @@ from dataclasses import dataclass
 
 from forge.embedded.api.machinery.values import Event, Json, dig
 from forge.embedded.node import pods
-from forge.embedded.node.controllers.base import Controlling
+from forge.embedded.node.controllers.base import BaseController
 from forge.embedded.node.objects import (
     ENDPOINTS,
     PODS,
     SERVICES,
     SLICES,
-    is_leaving,
+    is_terminating,
     name_of,
     namespace_of,
     owner_of,
@@ -34,7 +34,7 @@ _HEADLESS = "service.kubernetes.io/headless"
 
 def slices(service: Json, found: Sequence[Json]) -> list[Json]:
     """Build the slices of a Service with a selector from the pods in its namespace."""
-    chosen = [pod for pod in found if _fits(service, pod)]
+    chosen = [pod for pod in found if _selects(service, pod)]
     by_ports: dict[str, tuple[list[Json], list[Json]]] = {}
     for pod in chosen:
         ports = _ports(service, pod)
@@ -45,7 +45,7 @@ def slices(service: Json, found: Sequence[Json]) -> list[Json]:
     return [_slice(service, mark, ports, ends) for mark, (ports, ends) in sorted(by_ports.items())]
 
 
-def _fits(service: Json, pod: Json) -> bool:
+def _selects(service: Json, pod: Json) -> bool:
     selector = service["spec"].get("selector") or {}
     labels = pod["metadata"].get("labels") or {}
     there = dig(pod, "status", "podIP") and not pods.is_finished(pod)
@@ -79,12 +79,12 @@ def _number(port: Json, pod: Json) -> int:
 
 def _endpoint(service: Json, pod: Json) -> Json:
     serving = pods.is_ready(pod)
-    leaving = is_leaving(pod)
-    ready = (serving and not leaving) or bool(service["spec"].get("publishNotReadyAddresses"))
+    terminating = is_terminating(pod)
+    ready = (serving and not terminating) or bool(service["spec"].get("publishNotReadyAddresses"))
     target = {"kind": "Pod", "namespace": namespace_of(pod), "name": name_of(pod), "uid": uid_of(pod)}
     endpoint: Json = {
         "addresses": [pod["status"]["podIP"]],
-        "conditions": {"ready": ready, "serving": serving, "terminating": leaving},
+        "conditions": {"ready": ready, "serving": serving, "terminating": terminating},
         "targetRef": target,
     }
     if pod["spec"].get("nodeName"):
@@ -114,9 +114,9 @@ def _slice(service: Json, mark: str, ports: list[Json], endpoints: list[Json]) -
     }
 
 
-def endpoints(service: Json, made: Sequence[Json]) -> Json:
+def endpoints(service: Json, result: Sequence[Json]) -> Json:
     """Build the legacy Endpoints object from a Service's slices."""
-    subsets = [_subset(one) for one in made if one["endpoints"] and one["ports"]]
+    subsets = [_subset(one) for one in result if one["endpoints"] and one["ports"]]
     return {
         "kind": "Endpoints",
         "apiVersion": "v1",
@@ -144,7 +144,7 @@ def _subset(one: Json) -> Json:
 
 
 @dataclass(slots=True)
-class EndpointSlices(Controlling):
+class EndpointSliceController(BaseController):
     """Keep EndpointSlices and Endpoints in sync with Services and pods."""
 
     name: str = "endpointslice-controller"
@@ -157,49 +157,49 @@ class EndpointSlices(Controlling):
         for pod in self.objects.all(PODS):
             by_namespace.setdefault(namespace_of(pod), []).append(pod)
         wanted: dict[tuple[str, str], Json] = {}
-        older: dict[tuple[str, str], Json] = {}
-        leaving: set[tuple[str, str]] = set()
+        legacy: dict[tuple[str, str], Json] = {}
+        terminating: set[tuple[str, str]] = set()
         for service in self.objects.all(SERVICES):
             if service["spec"].get("selector") and service["spec"].get("type") != "ExternalName":
-                made = slices(service, by_namespace.get(namespace_of(service), []))
-                wanted |= {(namespace_of(one), name_of(one)): one for one in made}
-                older[namespace_of(service), name_of(service)] = endpoints(service, made)
-                if is_leaving(service):
-                    leaving |= {(namespace_of(one), name_of(one)) for one in (service, *made)}
-        self._settle(wanted, leaving)
-        self._settle_older(older, leaving)
+                result = slices(service, by_namespace.get(namespace_of(service), []))
+                wanted |= {(namespace_of(one), name_of(one)): one for one in result}
+                legacy[namespace_of(service), name_of(service)] = endpoints(service, result)
+                if is_terminating(service):
+                    terminating |= {(namespace_of(one), name_of(one)) for one in (service, *result)}
+        self._sync_slices(wanted, terminating)
+        self._sync_endpoints(legacy, terminating)
         return None
 
-    def _settle_older(self, older: dict[tuple[str, str], Json], leaving: set[tuple[str, str]]) -> None:
+    def _sync_endpoints(self, legacy: dict[tuple[str, str], Json], terminating: set[tuple[str, str]]) -> None:
         """Create or update Endpoints. The garbage collector removes those of deleted Services."""
-        for (namespace, name), one in older.items():
+        for (namespace, name), one in legacy.items():
             one["subsets"] = [subset for subset in one["subsets"] if subset]
-            held = self.objects.get(ENDPOINTS, name, namespace)
-            if held is None:
-                if (namespace, name) not in leaving:
+            current = self.objects.get(ENDPOINTS, name, namespace)
+            if current is None:
+                if (namespace, name) not in terminating:
                     self.objects.create(ENDPOINTS, one, namespace)
-            elif (held.get("subsets") or []) != one["subsets"]:
-                self.objects.patch(ENDPOINTS, held, {"subsets": one["subsets"]})
+            elif (current.get("subsets") or []) != one["subsets"]:
+                self.objects.patch(ENDPOINTS, current, {"subsets": one["subsets"]})
 
-    def _settle(self, wanted: dict[tuple[str, str], Json], leaving: set[tuple[str, str]]) -> None:
+    def _sync_slices(self, wanted: dict[tuple[str, str], Json], terminating: set[tuple[str, str]]) -> None:
         """Create, update and delete slices.
 
         Slices of a terminating Service are not recreated, because foreground deletion would wait for them
         forever.
         """
-        for held in self.objects.all(SLICES):
-            one = wanted.pop((namespace_of(held), name_of(held)), None)
+        for current in self.objects.all(SLICES):
+            one = wanted.pop((namespace_of(current), name_of(current)), None)
             if one is not None:
-                self._correct(held, one)
-            elif (held["metadata"].get("labels") or {}).get(_MANAGED) == MANAGER and owner_of(held):
-                self.objects.delete(SLICES, held)
+                self._update_slice(current, one)
+            elif (current["metadata"].get("labels") or {}).get(_MANAGED) == MANAGER and owner_of(current):
+                self.objects.delete(SLICES, current)
         for key, one in wanted.items():
-            if key not in leaving:
+            if key not in terminating:
                 self.objects.create(SLICES, one, namespace_of(one))
 
-    def _correct(self, held: Json, one: Json) -> None:
+    def _update_slice(self, current: Json, one: Json) -> None:
         meta = {key: one["metadata"][key] for key in ("labels", "ownerReferences")}
         parts = {key: one[key] for key in ("endpoints", "ports")}
-        same = all((held.get(key) or []) == value for key, value in parts.items())
-        if not same or any(held["metadata"].get(key) != value for key, value in meta.items()):
-            self.objects.patch(SLICES, held, {**parts, "metadata": meta})
+        same = all((current.get(key) or []) == value for key, value in parts.items())
+        if not same or any(current["metadata"].get(key) != value for key, value in meta.items()):
+            self.objects.patch(SLICES, current, {**parts, "metadata": meta})

@@ -12,22 +12,22 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from forge.embedded.api.machinery.values import Event, Json
-from forge.embedded.node.controllers.base import Controlling
+from forge.embedded.node.controllers.base import BaseController
 from forge.embedded.node.objects import LEASES, NODES, name_of
 from forge.embedded.node.pods import condition
 
-SPACE = "kube-node-lease"
+LEASE_NAMESPACE = "kube-node-lease"
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
 _TAINTS = {"False": NOT_READY, "Unknown": UNREACHABLE}
-_TERM_S = 40
+_LEASE_S = 40
 """The kubelet's default lease duration."""
 _REASON = "NodeStatusUnknown"
 _MESSAGE = "Kubelet stopped posting node status."
 
 
 @dataclass(slots=True)
-class Lifecycle(Controlling):
+class NodeLifecycleController(BaseController):
     """Reconcile node conditions and taints. `monotonic` is the clock, in seconds."""
 
     name: str = "node-lifecycle-controller"
@@ -36,17 +36,17 @@ class Lifecycle(Controlling):
 
     def wants(self, event: Event) -> bool:
         key = event.record.key
-        return key.resource == NODES or (key.resource == LEASES and key.namespace == SPACE)
+        return key.resource == NODES or (key.resource == LEASES and key.namespace == LEASE_NAMESPACE)
 
     def step(self) -> float | None:
-        leases = self.objects.all(LEASES, SPACE)
+        leases = self.objects.all(LEASES, LEASE_NAMESPACE)
         self._renewed = {k: v for k, v in self._renewed.items() if k in {name_of(one) for one in leases}}
-        waits = [self._look(lease) for lease in leases]
+        waits = [self._check_lease(lease) for lease in leases]
         for node in self.objects.all(NODES):
             self._taint(node)
         return min((wait for wait in waits if wait is not None), default=None)
 
-    def _look(self, lease: Json) -> float | None:
+    def _check_lease(self, lease: Json) -> float | None:
         """Mark the node Unknown if its Lease has expired, or return the seconds until expiry."""
         node = self.objects.get(NODES, name_of(lease))
         if node is None:
@@ -55,7 +55,7 @@ class Lifecycle(Controlling):
         if left_s > 0:
             return left_s
         if any(c.get("status") != "Unknown" for c in (node.get("status") or {}).get("conditions") or ()):
-            self.objects.put_status(NODES, node, unknown(node["status"], self.cluster.now()))
+            self.objects.put_status(NODES, node, unknown_status(node["status"], self.cluster.now()))
             self.recorder.note(node, "NodeNotReady", f"Node {name_of(node)} status is now: NodeNotReady")
         return None
 
@@ -65,21 +65,21 @@ class Lifecycle(Controlling):
         before = self._renewed.get(name_of(lease))
         if before is None or before[0] != mark:
             before = self._renewed[name_of(lease)] = (mark, now)
-        return before[1] + float(spec.get("leaseDurationSeconds") or _TERM_S) - now
+        return before[1] + float(spec.get("leaseDurationSeconds") or _LEASE_S) - now
 
     def _taint(self, node: Json) -> None:
         """Set the not-ready or unreachable taint to match the Ready condition."""
         ready = condition(node, "Ready").get("status")
-        held = node["spec"].get("taints") or []
+        current = node["spec"].get("taints") or []
         wanted = _TAINTS.get(ready, "") if ready else NOT_READY
-        kept = [t for t in held if t.get("key") not in _TAINTS.values() or t.get("key") == wanted]
+        kept = [t for t in current if t.get("key") not in _TAINTS.values() or t.get("key") == wanted]
         if wanted and all(t.get("key") != wanted for t in kept):
             kept.append({"key": wanted, "effect": "NoSchedule", "timeAdded": self.cluster.now()})
-        if kept != held:
+        if kept != current:
             self.objects.patch(NODES, node, {"spec": {"taints": kept}})
 
 
-def unknown(status: Json, now: str) -> Json:
+def unknown_status(status: Json, now: str) -> Json:
     """Return a node status with every condition set to Unknown."""
     changed = {"status": "Unknown", "reason": _REASON, "message": _MESSAGE, "lastTransitionTime": now}
     conditions = [c if c.get("status") == "Unknown" else {**c, **changed} for c in status["conditions"]]

@@ -13,11 +13,11 @@ from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Event, Json, dig
 from forge.embedded.api.status import ApiError
 from forge.embedded.node import pods
-from forge.embedded.node.controllers.base import Controlling
+from forge.embedded.node.controllers.base import BaseController
 from forge.embedded.node.objects import (
     PODS,
     REPLICA_SETS,
-    is_leaving,
+    is_terminating,
     name_of,
     namespace_of,
     owner_of,
@@ -29,15 +29,15 @@ _BURST = 500
 """The most pods that one ReplicaSet creates or deletes per step, as in Kubernetes."""
 
 
-def wanted(replica_set: Json) -> int:
+def desired_replicas(replica_set: Json) -> int:
     return int(replica_set["spec"].get("replicas") or 0)
 
 
-def own(replica_set: Json, found: Sequence[Json]) -> list[Json]:
+def active_pods(replica_set: Json, found: Sequence[Json]) -> list[Json]:
     """List the ReplicaSet's pods that are neither finished nor terminating."""
     uid = uid_of(replica_set)
-    mine = [pod for pod in found if (owner_of(pod) or {}).get("uid") == uid]
-    return [pod for pod in mine if not is_leaving(pod) and not pods.is_finished(pod)]
+    active = [pod for pod in found if (owner_of(pod) or {}).get("uid") == uid]
+    return [pod for pod in active if not is_terminating(pod) and not pods.is_finished(pod)]
 
 
 def orphans(replica_set: Json, found: Sequence[Json]) -> list[Json]:
@@ -47,15 +47,15 @@ def orphans(replica_set: Json, found: Sequence[Json]) -> list[Json]:
         pod
         for pod in found
         if owner_of(pod) is None
-        and not is_leaving(pod)
+        and not is_terminating(pod)
         and not pods.is_finished(pod)
         and selector.matches(pod["metadata"].get("labels") or {})
     ]
 
 
-def surplus(mine: Sequence[Json], count: int) -> list[Json]:
+def pods_to_delete(active: Sequence[Json], count: int) -> list[Json]:
     """Pick pods to delete, preferring unscheduled, pending, unready, often restarted and newer ones."""
-    return sorted(mine, key=_cost)[:count]
+    return sorted(active, key=_cost)[:count]
 
 
 def _cost(pod: Json) -> tuple[bool, int, bool, int, int, tuple[int, ...]]:
@@ -87,18 +87,18 @@ def new_pod(replica_set: Json) -> Json:
     }
 
 
-def status(replica_set: Json, mine: Sequence[Json], now: datetime) -> Json:
+def status(replica_set: Json, active: Sequence[Json], now: datetime) -> Json:
     """Compute a ReplicaSet's status from its pods."""
     template = dig(replica_set, "spec", "template", "metadata", "labels") or {}
     minimum_s = int(replica_set["spec"].get("minReadySeconds") or 0)
     counts = {
-        "replicas": len(mine),
+        "replicas": len(active),
         "fullyLabeledReplicas": sum(
             all((pod["metadata"].get("labels") or {}).get(k) == v for k, v in template.items())
-            for pod in mine
+            for pod in active
         ),
-        "readyReplicas": sum(pods.is_ready(pod) for pod in mine),
-        "availableReplicas": sum(pods.available_in_s(pod, minimum_s, now) == 0 for pod in mine),
+        "readyReplicas": sum(pods.is_ready(pod) for pod in active),
+        "availableReplicas": sum(pods.available_in_s(pod, minimum_s, now) == 0 for pod in active),
     }
     whole: Json = {k: v for k, v in counts.items() if v or k == "replicas"}
     whole["observedGeneration"] = replica_set["metadata"].get("generation", 1)
@@ -107,7 +107,7 @@ def status(replica_set: Json, mine: Sequence[Json], now: datetime) -> Json:
 
 
 @dataclass(slots=True)
-class ReplicaSets(Controlling):
+class ReplicaSetController(BaseController):
     """Create, adopt and delete pods to match each ReplicaSet's replica count."""
 
     name: str = "replicaset-controller"
@@ -128,14 +128,14 @@ class ReplicaSets(Controlling):
 
     def _reconcile(self, replica_set: Json, found: list[Json]) -> float | None:
         """Reconcile one ReplicaSet. Returns the seconds until its next pod meets minReadySeconds, if any."""
-        mine = own(replica_set, found)
-        if not is_leaving(replica_set):
-            mine += self._adopt(replica_set, found)
-            mine = self._scale(replica_set, mine)
+        active = active_pods(replica_set, found)
+        if not is_terminating(replica_set):
+            active += self._adopt(replica_set, found)
+            active = self._scale(replica_set, active)
         now = self.cluster.clock()
-        self.objects.put_status(REPLICA_SETS, replica_set, status(replica_set, mine, now))
+        self.objects.put_status(REPLICA_SETS, replica_set, status(replica_set, active, now))
         minimum_s = int(replica_set["spec"].get("minReadySeconds") or 0)
-        waits = [pods.available_in_s(pod, minimum_s, now) for pod in mine]
+        waits = [pods.available_in_s(pod, minimum_s, now) for pod in active]
         due = [wait for wait in waits if wait]
         return min(due) if due else None
 
@@ -154,25 +154,27 @@ class ReplicaSets(Controlling):
             for pod in orphans(replica_set, found)
         ]
 
-    def _scale(self, replica_set: Json, mine: list[Json]) -> list[Json]:
-        missing = wanted(replica_set) - len(mine)
+    def _scale(self, replica_set: Json, active: list[Json]) -> list[Json]:
+        missing = desired_replicas(replica_set) - len(active)
         if missing > 0:
-            return mine + self._make(replica_set, min(missing, _BURST))
-        going = surplus(mine, min(-missing, _BURST))
+            return active + self._create_pods(replica_set, min(missing, _BURST))
+        going = pods_to_delete(active, min(-missing, _BURST))
         for pod in going:
             self.objects.delete(PODS, pod)
             self.recorder.note(replica_set, "SuccessfulDelete", f"Deleted pod: {name_of(pod)}")
         gone = {uid_of(pod) for pod in going}
-        return [pod for pod in mine if uid_of(pod) not in gone]
+        return [pod for pod in active if uid_of(pod) not in gone]
 
-    def _make(self, replica_set: Json, count: int) -> list[Json]:
-        made = []
+    def _create_pods(self, replica_set: Json, count: int) -> list[Json]:
+        result = []
         for _ in range(count):
             try:
-                pod = self.objects.create(PODS, pods.deep(new_pod(replica_set)), namespace_of(replica_set))
+                pod = self.objects.create(
+                    PODS, pods.deep_copy(new_pod(replica_set)), namespace_of(replica_set)
+                )
             except ApiError as error:
                 self.recorder.warn(replica_set, "FailedCreate", f"Error creating: {error.message}")
                 break
-            made.append(pod)
+            result.append(pod)
             self.recorder.note(replica_set, "SuccessfulCreate", f"Created pod: {name_of(pod)}")
-        return made
+        return result

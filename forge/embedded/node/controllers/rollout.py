@@ -16,15 +16,15 @@ from typing import Any
 
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.node.objects import name_of, uid_of
-from forge.embedded.node.pods import condition, instant
+from forge.embedded.node.pods import condition, parse_timestamp
 
 HASH = "pod-template-hash"
 REVISION = "deployment.kubernetes.io/revision"
 HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED = "deployment.kubernetes.io/desired-replicas"
-MOST = "deployment.kubernetes.io/max-replicas"
+MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
 _LETTERS = "bcdfghjklmnpqrstvwxz2456789"
-_NOT_COPIED = (REVISION, HISTORY, DESIRED, MOST, "kubectl.kubernetes.io/last-applied-configuration")
+_NOT_COPIED = (REVISION, HISTORY, DESIRED, MAX_REPLICAS, "kubectl.kubernetes.io/last-applied-configuration")
 
 
 def template_hash(template: Json, collisions: int) -> str:
@@ -58,7 +58,7 @@ def revision(replica_set: Json) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class RolloutBounds:
     """Desired replicas, with maxSurge and maxUnavailable as pod counts."""
 
     replicas: int
@@ -66,17 +66,17 @@ class Bounds:
     unavailable: int
 
 
-def bounds(deployment: Json) -> Bounds:
+def bounds(deployment: Json) -> RolloutBounds:
     """Resolve percentages, rounding surge up and unavailability down. They are never both 0."""
     replicas = int(deployment["spec"].get("replicas") or 0)
     if dig(deployment, "spec", "strategy", "type") == "Recreate":
-        return Bounds(replicas, 0, replicas)
+        return RolloutBounds(replicas, 0, replicas)
     rolling = dig(deployment, "spec", "strategy", "rollingUpdate") or {}
     surge = _amount(rolling.get("maxSurge", "25%"), replicas, up=True)
     unavailable = _amount(rolling.get("maxUnavailable", "25%"), replicas, up=False)
     if not surge and not unavailable:
         unavailable = 1
-    return Bounds(replicas, surge, min(unavailable, replicas))
+    return RolloutBounds(replicas, surge, min(unavailable, replicas))
 
 
 def _amount(value: Any, of: int, *, up: bool) -> int:
@@ -93,10 +93,10 @@ def sizes(deployment: Json, new: Json | None, old: Sequence[Json]) -> dict[str, 
     """
     limit = bounds(deployment)
     if deployment["spec"].get("paused") or new is None:
-        return _scaled(limit, [s for s in [new, *old] if s is not None])
+        return _scale(limit, [s for s in [new, *old] if s is not None])
     if dig(deployment, "spec", "strategy", "type") == "Recreate":
-        return _recreated(limit, new, old)
-    return _rolled(limit, new, old)
+        return _recreate(limit, new, old)
+    return _roll(limit, new, old)
 
 
 def _size(replica_set: Json) -> int:
@@ -111,7 +111,7 @@ def _present(replica_set: Json) -> int:
     return int(dig(replica_set, "status", "replicas") or 0)
 
 
-def _scaled(limit: Bounds, sets: Sequence[Json]) -> dict[str, int]:
+def _scale(limit: RolloutBounds, sets: Sequence[Json]) -> dict[str, int]:
     """Scale ReplicaSets proportionally, giving the remainder to the largest."""
     active = sorted((s for s in sets if _size(s)), key=_size, reverse=True)
     if not active:
@@ -129,7 +129,7 @@ def _scaled(limit: Bounds, sets: Sequence[Json]) -> dict[str, int]:
     }
 
 
-def _recreated(limit: Bounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
+def _recreate(limit: RolloutBounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
     """Run the Recreate strategy: remove all old pods before creating new ones."""
     going = {uid_of(s): 0 for s in old if _size(s)}
     if going or any(_present(s) for s in old):
@@ -137,7 +137,7 @@ def _recreated(limit: Bounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
     return {uid_of(new): limit.replicas} if _size(new) != limit.replicas else {}
 
 
-def _rolled(limit: Bounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
+def _roll(limit: RolloutBounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
     total = _size(new) + sum(_size(s) for s in old)
     size = _size(new)
     if size > limit.replicas:
@@ -145,10 +145,10 @@ def _rolled(limit: Bounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
     elif size < limit.replicas:
         size = min(limit.replicas, size + max(0, limit.replicas + limit.surge - total))
     changed = {uid_of(new): size} if size != _size(new) else {}
-    return changed | _shrunk(limit, size, new, old)
+    return changed | _scale_down(limit, size, new, old)
 
 
-def _shrunk(limit: Bounds, size: int, new: Json, old: Sequence[Json]) -> dict[str, int]:
+def _scale_down(limit: RolloutBounds, size: int, new: Json, old: Sequence[Json]) -> dict[str, int]:
     """Shrink old ReplicaSets: unavailable pods first, then as far as maxUnavailable allows."""
     left = {uid_of(s): _size(s) for s in old}
     total = size + sum(left.values())
@@ -156,9 +156,9 @@ def _shrunk(limit: Bounds, size: int, new: Json, old: Sequence[Json]) -> dict[st
     spare = total - least - max(0, size - _available(new))
     by_age = sorted((s for s in old if _size(s)), key=lambda s: s["metadata"].get("creationTimestamp", ""))
     for one in by_age:
-        sick = min(max(0, _size(one) - _available(one)), max(0, spare))
-        left[uid_of(one)] -= sick
-        spare -= sick
+        unhealthy = min(max(0, _size(one) - _available(one)), max(0, spare))
+        left[uid_of(one)] -= unhealthy
+        spare -= unhealthy
     available = _available(new) + sum(min(_available(s), left[uid_of(s)]) for s in old)
     spare = min(spare, available - least)
     for one in by_age:
@@ -168,7 +168,7 @@ def _shrunk(limit: Bounds, size: int, new: Json, old: Sequence[Json]) -> dict[st
     return {uid_of(s): left[uid_of(s)] for s in old if left[uid_of(s)] != _size(s)}
 
 
-def superfluous(deployment: Json, old: Sequence[Json]) -> list[Json]:
+def beyond_history_limit(deployment: Json, old: Sequence[Json]) -> list[Json]:
     """List empty ReplicaSets beyond revisionHistoryLimit, oldest first."""
     limit = deployment["spec"].get("revisionHistoryLimit")
     empty = [s for s in old if not _size(s) and not _present(s)]
@@ -178,8 +178,8 @@ def superfluous(deployment: Json, old: Sequence[Json]) -> list[Json]:
 
 def copied_annotations(deployment: Json) -> Json:
     """Return the annotations that ReplicaSets inherit from their Deployment."""
-    held = deployment["metadata"].get("annotations") or {}
-    return {k: v for k, v in held.items() if k not in _NOT_COPIED}
+    current = deployment["metadata"].get("annotations") or {}
+    return {k: v for k, v in current.items() if k not in _NOT_COPIED}
 
 
 def status(deployment: Json, new: Json | None, sets: Sequence[Json], now: datetime) -> Json:
@@ -204,7 +204,7 @@ def status(deployment: Json, new: Json | None, sets: Sequence[Json], now: dateti
 
 
 def _conditions(
-    deployment: Json, new: Json | None, counts: dict[str, int], limit: Bounds, now: datetime
+    deployment: Json, new: Json | None, counts: dict[str, int], limit: RolloutBounds, now: datetime
 ) -> list[Json]:
     enough = counts["availableReplicas"] >= limit.replicas - limit.unavailable
     available = _condition(
@@ -224,17 +224,17 @@ def is_complete(counts: dict[str, int], replicas: int) -> bool:
 
 
 def _progress(
-    deployment: Json, new: Json | None, counts: dict[str, int], limit: Bounds, now: datetime
+    deployment: Json, new: Json | None, counts: dict[str, int], limit: RolloutBounds, now: datetime
 ) -> Json | None:
     old = condition(deployment, "Progressing")
     name = name_of(new) if new is not None else name_of(deployment)
-    said = f'ReplicaSet "{name}"' if new is not None else f'Deployment "{name}"'
+    subject = f'ReplicaSet "{name}"' if new is not None else f'Deployment "{name}"'
     if deployment["spec"].get("paused"):
         return _condition(
             deployment, "Progressing", "Unknown", "DeploymentPaused", "Deployment is paused", now
         )
     if is_complete(counts, limit.replicas):
-        message = f"{said} has successfully progressed."
+        message = f"{subject} has successfully progressed."
         return _condition(deployment, "Progressing", "True", "NewReplicaSetAvailable", message, now)
     if old.get("reason") == "DeploymentPaused":
         return _condition(
@@ -253,29 +253,29 @@ def _progress(
         for k in ("replicas", "updatedReplicas", "readyReplicas", "availableReplicas")
     )
     if old and not moved and _is_late(deployment, old, now):
-        message = f"{said} has timed out progressing."
+        message = f"{subject} has timed out progressing."
         return _condition(deployment, "Progressing", "False", "ProgressDeadlineExceeded", message, now)
     if old.get("reason") == "ProgressDeadlineExceeded" and not moved:
         return old
     if not old:
         message = f'Created new replica set "{name}"'
         return _condition(deployment, "Progressing", "True", "NewReplicaSetCreated", message, now)
-    message = f"{said} is progressing."
+    message = f"{subject} is progressing."
     return _condition(deployment, "Progressing", "True", "ReplicaSetUpdated", message, now, moved=moved)
 
 
-def late_in_s(deployment: Json, now: datetime) -> float | None:
+def deadline_in_s(deployment: Json, now: datetime) -> float | None:
     """Return the seconds until the progress deadline, or None if no rollout is in progress."""
-    held = condition(deployment, "Progressing")
-    if held.get("status") != "True" or held.get("reason") == "NewReplicaSetAvailable":
+    current = condition(deployment, "Progressing")
+    if current.get("status") != "True" or current.get("reason") == "NewReplicaSetAvailable":
         return None
-    since = instant(held.get("lastUpdateTime"))
+    since = parse_timestamp(current.get("lastUpdateTime"))
     deadline_s = float(deployment["spec"].get("progressDeadlineSeconds") or 600)
     return max(0.1, deadline_s - (now - since).total_seconds()) if since else None
 
 
 def _is_late(deployment: Json, old: Json, now: datetime) -> bool:
-    since = instant(old.get("lastUpdateTime"))
+    since = parse_timestamp(old.get("lastUpdateTime"))
     deadline_s = float(deployment["spec"].get("progressDeadlineSeconds") or 600)
     stuck = old.get("status") == "True" and old.get("reason") != "NewReplicaSetAvailable"
     return stuck and since is not None and (now - since).total_seconds() >= deadline_s

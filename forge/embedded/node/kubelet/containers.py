@@ -24,7 +24,7 @@ _ENDED = (Phase.COMPLETED, Phase.FAILED, Phase.STOPPED, Phase.BROKEN)
 
 
 @dataclass(slots=True)
-class Memory:
+class ContainerState:
     """The kubelet's state for a container, beyond its process status.
 
     ready, started: probe results.
@@ -51,7 +51,7 @@ class Memory:
 
 
 @dataclass(frozen=True, slots=True)
-class Next:
+class ContainerAction:
     """Start the container now, check again after `wait_s`, or wait for an event."""
 
     start: bool = False
@@ -77,51 +77,53 @@ def exit_code(status: Status) -> int:
     return status.exit_code
 
 
-def is_over(status: Status | None, policy: str) -> bool:
+def is_finished(status: Status | None, policy: str) -> bool:
     """Return whether the container has exited and the restart policy will not restart it."""
     if status is None or not has_ended(status):
         return False
     return policy == "Never" or (policy == "OnFailure" and exit_code(status) == 0)
 
 
-def take_end(memory: Memory, status: Status, now: float) -> bool:
+def record_exit(tracked: ContainerState, status: Status, now: float) -> bool:
     """Process an exit and schedule the restart. Returns False if there is no new exit.
 
     A container that died with the daemon restarts without back-off.
     """
-    if not has_ended(status) or memory.seen == status.run:
+    if not has_ended(status) or tracked.seen == status.run:
         return False
-    memory.seen = status.run
-    memory.ready = memory.started = False
+    tracked.seen = status.run
+    tracked.ready = tracked.started = False
     ran_s = (status.ended_at or now) - (status.started_at or now)
-    if status.phase is Phase.BROKEN or not memory.image:
-        memory.quick, memory.due_at = 0, 0.0
+    if status.phase is Phase.BROKEN or not tracked.image:
+        tracked.quick, tracked.due_at = 0, 0.0
     else:
-        memory.quick = restart.in_a_row(memory.quick, ran_s, BACKOFF)
-        memory.due_at = now + restart.delay_s(memory.quick, BACKOFF)
+        tracked.quick = restart.count_quick_exits(tracked.quick, ran_s, BACKOFF)
+        tracked.due_at = now + restart.delay_s(tracked.quick, BACKOFF)
     return True
 
 
-def step(status: Status | None, policy: str, memory: Memory, now: float) -> Next:
+def step(status: Status | None, policy: str, tracked: ContainerState, now: float) -> ContainerAction:
     """Decide the next action for a container whose init containers are done."""
-    if is_running(status) or is_over(status, policy):
-        return Next()
-    if memory.due_at > now:
-        return Next(wait_s=memory.due_at - now)
-    return Next(start=True)
+    if is_running(status) or is_finished(status, policy):
+        return ContainerAction()
+    if tracked.due_at > now:
+        return ContainerAction(wait_s=tracked.due_at - now)
+    return ContainerAction(start=True)
 
 
-def describe(container: Json, status: Status | None, policy: str, memory: Memory, now: float) -> Json:
+def describe(
+    container: Json, status: Status | None, policy: str, tracked: ContainerState, now: float
+) -> Json:
     """Build a containerStatuses entry."""
-    state, last = _state(container, status, policy, memory, now), memory.last
+    state, last = _state(container, status, policy, tracked, now), tracked.last
     if status is not None and has_ended(status) and "waiting" in state:
-        last = terminated(status, memory.reason)
+        last = terminated_state(status, tracked.reason)
     described: Json = {
         "name": container["name"],
         "image": container["image"],
         "imageID": "" if status is None or not status.run else f"process://{container['image']}",
-        "ready": memory.ready,
-        "started": memory.started,
+        "ready": tracked.ready,
+        "started": tracked.started,
         "restartCount": max(0, status.run - 1) if status is not None else 0,
         "state": state,
         "lastState": {"terminated": last} if last else {},
@@ -136,42 +138,44 @@ def container_id(status: Status) -> str:
     return f"process://{status.id}-{status.run}"
 
 
-def _state(container: Json, status: Status | None, policy: str, memory: Memory, now: float) -> Json:
+def _state(container: Json, status: Status | None, policy: str, tracked: ContainerState, now: float) -> Json:
     if status is not None and is_running(status):
-        return {"running": {"startedAt": instant(status.started_at or now)}}
+        return {"running": {"startedAt": format_timestamp(status.started_at or now)}}
     if status is None or not has_ended(status):
-        return {"waiting": _waiting(*memory.waiting)}
-    if is_over(status, policy) or memory.seen != status.run:
-        return {"terminated": terminated(status, memory.reason)}
-    if memory.waiting[0] not in ("ContainerCreating", "PodInitializing"):
-        return {"waiting": _waiting(*memory.waiting)}
-    if not memory.quick:  # an immediate restart is not a crash loop
-        return {"terminated": terminated(status, memory.reason)}
-    wait_s = restart.delay_s(memory.quick, BACKOFF) if memory.quick else 0.0
-    said = f"back-off {wait_s:g}s restarting failed container={container['name']}"
-    return {"waiting": _waiting("CrashLoopBackOff", said)}
+        return {"waiting": _waiting(*tracked.waiting)}
+    if is_finished(status, policy) or tracked.seen != status.run:
+        return {"terminated": terminated_state(status, tracked.reason)}
+    if tracked.waiting[0] not in ("ContainerCreating", "PodInitializing"):
+        return {"waiting": _waiting(*tracked.waiting)}
+    if not tracked.quick:  # an immediate restart is not a crash loop
+        return {"terminated": terminated_state(status, tracked.reason)}
+    wait_s = restart.delay_s(tracked.quick, BACKOFF) if tracked.quick else 0.0
+    message = f"back-off {wait_s:g}s restarting failed container={container['name']}"
+    return {"waiting": _waiting("CrashLoopBackOff", message)}
 
 
 def _waiting(reason: str, message: str) -> Json:
     return {"reason": reason, "message": message} if message else {"reason": reason}
 
 
-def terminated(status: Status, why: str = "") -> Json:
+def terminated_state(status: Status, why: str = "") -> Json:
     """Build the last run's terminated state. *why* is the kubelet's reason for stopping it."""
     code = exit_code(status)
     state: Json = {
         "exitCode": code,
         "reason": "Completed" if code == 0 else "Error",
-        "startedAt": instant(status.started_at or 0.0),
-        "finishedAt": instant(status.ended_at or status.started_at or 0.0),
+        "startedAt": format_timestamp(status.started_at or 0.0),
+        "finishedAt": format_timestamp(status.ended_at or status.started_at or 0.0),
         "containerID": container_id(status),
     }
-    message = "the node's daemon ended, and the container with it" if status.phase is Phase.BROKEN else why
+    message = (
+        "the container was killed when the cluster daemon exited" if status.phase is Phase.BROKEN else why
+    )
     if message:
         state["message"] = message
     return state
 
 
-def instant(at: float) -> str:
+def format_timestamp(at: float) -> str:
     """Format Unix seconds as a Kubernetes timestamp."""
     return datetime.fromtimestamp(at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

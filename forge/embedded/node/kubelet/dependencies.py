@@ -10,14 +10,22 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from forge.embedded.api.auth import reviews
-from forge.embedded.api.auth.tokens import ISSUER, Signer
+from forge.embedded.api.auth.tokens import ISSUER, TokenSigner
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.status import ApiError
 from forge.embedded.node.kubelet import addresses
-from forge.embedded.node.objects import CONFIG_MAPS, PODS, SECRETS, Objects, name_of, namespace_of, uid_of
-from forge.embedded.node.recorder import Recorder
-from forge.embedded.node.runtime.images import Images
+from forge.embedded.node.objects import (
+    CONFIG_MAPS,
+    PODS,
+    SECRETS,
+    ObjectClient,
+    name_of,
+    namespace_of,
+    uid_of,
+)
+from forge.embedded.node.recorder import EventRecorder
+from forge.embedded.node.runtime.images import ImageMap
 from forge.embedded.process.supervisor import Supervisor
 
 ACCESS_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -25,7 +33,7 @@ _STORAGE = {"configMap": CONFIG_MAPS, "secret": SECRETS}
 
 
 @dataclass(slots=True)
-class Hands:
+class KubeletDependencies:
     """The node's shared services and configuration.
 
     node: the node name.
@@ -35,11 +43,11 @@ class Hands:
     """
 
     cluster: Cluster
-    objects: Objects
-    recorder: Recorder
+    objects: ObjectClient
+    recorder: EventRecorder
     supervisor: Supervisor
-    images: Images
-    signer: Signer
+    images: ImageMap
+    signer: TokenSigner
     folder: Path
     node: str
     cidr: str
@@ -72,8 +80,8 @@ class Hands:
             self.pod_ips[uid] = self._last = address
         return self.pod_ips[uid]
 
-    def lookup(self, namespace: str) -> Lookups:
-        return Lookups(self.objects, namespace)
+    def lookup(self, namespace: str) -> ConfigLookup:
+        return ConfigLookup(self.objects, namespace)
 
     def pod(self, name: str, namespace: str) -> Json | None:
         return self.objects.get(PODS, name, namespace)
@@ -84,22 +92,22 @@ class Hands:
         spec = {"audiences": [audience or ISSUER], "expirationSeconds": lifetime_s, "boundObjectRef": bound}
         account = pod["spec"].get("serviceAccountName") or "default"
         try:
-            answer = reviews.request_token(
+            response = reviews.request_token(
                 self.cluster, self.signer, namespace_of(pod), account, {"spec": spec}
             )
         except ApiError:
             return ""
-        return str(answer["status"]["token"])
+        return str(response["status"]["token"])
 
     def pod_folder(self, uid: str) -> Path:
         return self.folder / "pods" / uid
 
 
 @dataclass(frozen=True, slots=True)
-class Lookups:
+class ConfigLookup:
     """Look up ConfigMaps and Secrets in one namespace."""
 
-    objects: Objects
+    objects: ObjectClient
     namespace: str
 
     def __call__(self, kind: str, name: str) -> Json | None:
@@ -121,11 +129,11 @@ def kubeconfig(url: str, namespace: str, access: str) -> str:
     return json.dumps(document, indent=1)
 
 
-def write_private(place: Path, text: str) -> None:
+def write_private(location: Path, text: str) -> None:
     """Atomically replace a file, with mode 0600."""
-    place.parent.mkdir(parents=True, exist_ok=True)
-    fresh = place.with_name(place.name + ".new")
+    location.parent.mkdir(parents=True, exist_ok=True)
+    fresh = location.with_name(location.name + ".new")
     descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w") as out:
         out.write(text)
-    fresh.replace(place)
+    fresh.replace(location)

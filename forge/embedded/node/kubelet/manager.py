@@ -15,16 +15,16 @@ import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from forge.embedded.api.auth.tokens import Signer
+from forge.embedded.api.auth.tokens import TokenSigner
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Event, Json
 from forge.embedded.api.status import ApiError
 from forge.embedded.node.kubelet import node_status
-from forge.embedded.node.kubelet.dependencies import Hands
-from forge.embedded.node.kubelet.pod_worker import Worker
-from forge.embedded.node.objects import CONFIG_MAPS, NODES, PODS, SECRETS, Objects, uid_of
-from forge.embedded.node.recorder import Recorder
-from forge.embedded.node.runtime.images import Images
+from forge.embedded.node.kubelet.dependencies import KubeletDependencies
+from forge.embedded.node.kubelet.pod_worker import PodWorker
+from forge.embedded.node.objects import CONFIG_MAPS, NODES, PODS, SECRETS, ObjectClient, uid_of
+from forge.embedded.node.recorder import EventRecorder
+from forge.embedded.node.runtime.images import ImageMap
 from forge.embedded.process import environ, procfs
 from forge.embedded.process.spec import Status
 from forge.embedded.process.supervisor import Supervisor
@@ -35,11 +35,11 @@ _RENEW_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class KubeletConfig:
     """Kubelet settings. `folder` holds pod and process data; `url` is the API server."""
 
     cluster: Cluster
-    signer: Signer
+    signer: TokenSigner
     folder: Path
     name: str
     cidr: str
@@ -51,44 +51,44 @@ class Site:
 class Kubelet:
     """The node agent. It must be created and run in the main thread."""
 
-    site: Site
+    config: KubeletConfig
     supervisor: Supervisor
-    _machine: node_status.Machine = field(init=False)
-    hands: Hands = field(init=False)
-    _workers: dict[str, Worker] = field(default_factory=dict)
+    _machine: node_status.MachineInfo = field(init=False)
+    deps: KubeletDependencies = field(init=False)
+    _workers: dict[str, PodWorker] = field(default_factory=dict)
     _group: asyncio.TaskGroup | None = None
 
     def __post_init__(self) -> None:
-        site = self.site
-        self._machine = _machine(site.folder)
-        self.hands = Hands(
-            cluster=site.cluster,
-            objects=Objects(site.cluster, "kubelet"),
-            recorder=Recorder(site.cluster, "kubelet", site.name),
+        config = self.config
+        self._machine = _machine(config.folder)
+        self.deps = KubeletDependencies(
+            cluster=config.cluster,
+            objects=ObjectClient(config.cluster, "kubelet"),
+            recorder=EventRecorder(config.cluster, "kubelet", config.name),
             supervisor=self.supervisor,
-            images=Images(site.images),
-            signer=site.signer,
-            folder=site.folder,
-            node=site.name,
-            cidr=site.cidr,
+            images=ImageMap(config.images),
+            signer=config.signer,
+            folder=config.folder,
+            node=config.name,
+            cidr=config.cidr,
             base=environ.base(os.environ, str(Path(sys.executable).parent)),
             capacity=node_status.capacity(self._machine),
-            url=site.url,
+            url=config.url,
         )
 
     async def run(self) -> None:
         """Run until cancelled, then stop all containers."""
-        site = self.site
+        config = self.config
         self.register()
         unsubscribe = self.supervisor.subscribe(self._process_changed)
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
                 await self._clear_leftovers()
-                site.cluster.store.subscribe(self._object_changed)
-                for pod in self.hands.objects.all(PODS):
-                    self._meet(pod)
-                group.create_task(self._beat())
+                config.cluster.store.subscribe(self._object_changed)
+                for pod in self.deps.objects.all(PODS):
+                    self._dispatch_pod(pod)
+                group.create_task(self._heartbeat())
         finally:
             self._group = None
             unsubscribe()
@@ -96,25 +96,25 @@ class Kubelet:
 
     def register(self) -> None:
         """Create the Node object or refresh its status."""
-        site, objects = self.site, self.hands.objects
-        address = self.hands.address
-        found = objects.get(NODES, site.name)
+        config, objects = self.config, self.deps.objects
+        address = self.deps.address
+        found = objects.get(NODES, config.name)
         before: Json = (found or {}).get("status") or {}
-        port = int(site.url.rpartition(":")[2])
-        status = node_status.status(site.name, address, self._machine, port, before, site.cluster.now())
+        port = int(config.url.rpartition(":")[2])
+        status = node_status.status(config.name, address, self._machine, port, before, config.cluster.now())
         if found is None:
             # Include the status, or admission would taint the node as not ready.
-            document = node_status.node(site.name, address, site.cidr, self._machine)
+            document = node_status.node(config.name, address, config.cidr, self._machine)
             objects.create(NODES, document | {"status": status})
-            self.hands.recorder.note(
-                document | {"metadata": {"name": site.name, "uid": site.name}},
+            self.deps.recorder.note(
+                document | {"metadata": {"name": config.name, "uid": config.name}},
                 "Starting",
                 "Starting kubelet.",
             )
         else:
             objects.put_status(NODES, found, status)
 
-    async def _beat(self) -> None:
+    async def _heartbeat(self) -> None:
         while True:
             await asyncio.sleep(_RENEW_S)
             try:
@@ -123,30 +123,30 @@ class Kubelet:
                 log.warning("node not renewed", extra={"reason": error.message})
 
     async def _clear_leftovers(self) -> None:
-        known = {uid_of(pod) for pod in self.hands.objects.all(PODS)}
+        known = {uid_of(pod) for pod in self.deps.objects.all(PODS)}
         for status in self.supervisor.statuses():
             if status.name.partition(".")[0] not in known:
                 await self.supervisor.remove(status.name, 0.0)
-        pods = self.site.folder / "pods"
+        pods = self.config.folder / "pods"
         if pods.is_dir():
-            for place in pods.iterdir():
-                if place.name not in known:
-                    shutil.rmtree(place, ignore_errors=True)
+            for location in pods.iterdir():
+                if location.name not in known:
+                    shutil.rmtree(location, ignore_errors=True)
 
-    def _meet(self, pod: Json) -> None:
+    def _dispatch_pod(self, pod: Json) -> None:
         """Start the pod's worker, or wake the existing one."""
         node = pod["spec"].get("nodeName")
-        if self._group is None or node not in (None, "", self.site.name):
+        if self._group is None or node not in (None, "", self.config.name):
             return
         uid = uid_of(pod)
         worker = self._workers.get(uid)
         if worker is not None:
-            worker.bell.set()
+            worker.wakeup.set()
             return
         meta = pod["metadata"]
-        worker = Worker(self.hands, uid, meta["name"], meta["namespace"], self._group)
+        worker = PodWorker(self.deps, uid, meta["name"], meta["namespace"], self._group)
         if (pod.get("status") or {}).get("podIP"):
-            self.hands.lease(pod)
+            self.deps.lease(pod)
         run = worker.run()
         try:
             task = self._group.create_task(run)
@@ -159,22 +159,22 @@ class Kubelet:
     def _object_changed(self, event: Event) -> None:
         resource = event.record.key.resource
         if resource == PODS:
-            self._meet(event.record.object)
+            self._dispatch_pod(event.record.object)
         elif resource in (CONFIG_MAPS, SECRETS):
             for worker in self._workers.values():
                 if worker.namespace == event.record.key.namespace:
-                    worker.bell.set()
+                    worker.wakeup.set()
         elif resource == NODES:
             for worker in self._workers.values():
-                worker.bell.set()
+                worker.wakeup.set()
 
     def _process_changed(self, status: Status) -> None:
         worker = self._workers.get(status.name.partition(".")[0])
         if worker is not None:
-            worker.bell.set()
+            worker.wakeup.set()
 
 
-def _machine(folder: Path) -> node_status.Machine:
+def _machine(folder: Path) -> node_status.MachineInfo:
     memory, identity = "", ""
     with contextlib.suppress(OSError):
         memory = Path("/proc/meminfo").read_text()

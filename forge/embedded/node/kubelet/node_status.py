@@ -14,7 +14,7 @@ _ROLE = "node-role.kubernetes.io/control-plane"
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class MachineInfo:
     """The host's total capacity, kernel, boot ID and machine ID."""
 
     processors: int
@@ -26,11 +26,11 @@ class Machine:
     identity: str
 
 
-def read(memory: str, disk_bytes: int, processors: int, boot: str, identity: str) -> Machine:
+def read(memory: str, disk_bytes: int, processors: int, boot: str, identity: str) -> MachineInfo:
     """Describe the host. *memory* is the content of /proc/meminfo."""
     words = next((line.split() for line in memory.splitlines() if line.startswith("MemTotal:")), ["", "0"])
     names = {"x86_64": "amd64", "aarch64": "arm64"}
-    return Machine(
+    return MachineInfo(
         processors,
         int(words[1]),
         disk_bytes // 1024,
@@ -41,7 +41,7 @@ def read(memory: str, disk_bytes: int, processors: int, boot: str, identity: str
     )
 
 
-def node(name: str, address: str, cidr: str, machine: Machine) -> Json:
+def node(name: str, address: str, cidr: str, machine: MachineInfo) -> Json:
     """Build a Node without a status."""
     labels = {
         "kubernetes.io/hostname": name,
@@ -52,18 +52,18 @@ def node(name: str, address: str, cidr: str, machine: Machine) -> Json:
         _ROLE: "",
         EMBEDDED: "true",
     }
-    said = "pods are processes of this machine, without any isolation; this is no kubelet"
-    meta = {"name": name, "labels": labels, "annotations": {f"{EMBEDDED}-node": said}}
+    message = "emulated kubelet: pods run as host processes, without any isolation"
+    meta = {"name": name, "labels": labels, "annotations": {f"{EMBEDDED}-node": message}}
     spec = {"podCIDR": cidr, "podCIDRs": [cidr], "providerID": f"forge://{address}/{name}"}
     return {"kind": "Node", "apiVersion": "v1", "metadata": meta, "spec": spec}
 
 
-def status(name: str, address: str, machine: Machine, port: int, before: Json, now: str) -> Json:
+def status(name: str, address: str, machine: MachineInfo, port: int, before: Json, now: str) -> Json:
     """Build the Node's status from the previous one. Ready is the last condition, where kind expects it."""
-    room = capacity(machine)
+    resources = capacity(machine)
     return {
-        "capacity": room,
-        "allocatable": room,
+        "capacity": resources,
+        "allocatable": resources,
         "conditions": _conditions(before, now),
         "addresses": [
             {"type": "InternalIP", "address": address},
@@ -85,7 +85,7 @@ def status(name: str, address: str, machine: Machine, port: int, before: Json, n
     }
 
 
-def capacity(machine: Machine) -> Json:
+def capacity(machine: MachineInfo) -> Json:
     return {
         "cpu": str(machine.processors),
         "memory": f"{machine.memory_kib}Ki",
@@ -96,13 +96,13 @@ def capacity(machine: Machine) -> Json:
 
 def _conditions(before: Json, now: str) -> list[Json]:
     rows = (
-        ("MemoryPressure", "False", "KubeletHasSufficientMemory", "memory is not watched by this node"),
-        ("DiskPressure", "False", "KubeletHasNoDiskPressure", "disk is not watched by this node"),
-        ("PIDPressure", "False", "KubeletHasSufficientPID", "process ids are not watched by this node"),
+        ("MemoryPressure", "False", "KubeletHasSufficientMemory", "memory is not monitored by this node"),
+        ("DiskPressure", "False", "KubeletHasNoDiskPressure", "disk is not monitored by this node"),
+        ("PIDPressure", "False", "KubeletHasSufficientPID", "PIDs are not monitored by this node"),
         ("Ready", "True", "KubeletReady", "forge's process node is posting ready status"),
     )
-    held = {c.get("type"): c for c in before.get("conditions") or []}
-    return [_condition(row, held.get(row[0], {}), now) for row in rows]
+    current = {c.get("type"): c for c in before.get("conditions") or []}
+    return [_condition(row, current.get(row[0], {}), now) for row in rows]
 
 
 def _condition(row: tuple[str, str, str, str], old: Json, now: str) -> Json:

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 
 from forge.embedded.api import status
 from forge.embedded.api.handlers import messages
-from forge.embedded.api.handlers.messages import Ask, Reply, Stream
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, StreamingResponse
 from forge.embedded.api.machinery.values import Event, Json, Record
 from forge.embedded.api.resources import Resource
 from forge.embedded.api.storage.watch import Watcher
@@ -22,19 +22,19 @@ from forge.embedded.node.kubelet import containers
 from forge.embedded.node.objects import name_of, uid_of
 from forge.embedded.node.runtime import downward_api
 from forge.embedded.process import follow
-from forge.embedded.process.follow import Line, Reader
+from forge.embedded.process.follow import LogLine, LogReader
 from forge.embedded.process.spec import Status
 from forge.embedded.process.supervisor import Supervisor
 
-_TURN_S = 0.05
+_POLL_S = 0.05
 """The poll interval when following a log."""
 
-_FOLLOWED_S = 4 * 3600.0
+_FOLLOW_TIMEOUT_S = 4 * 3600.0
 _TRUE = ("true", "1", "True")
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class PodLogOptions:
     """Parsed log options. `tail` is in lines, `since` in Unix seconds and `limit` in bytes."""
 
     container: str
@@ -46,9 +46,9 @@ class Wanted:
     limit: int | None
 
 
-def wanted(query: dict[str, str], pod: Json, now: float) -> Wanted:
+def parse_options(query: dict[str, str], pod: Json, now: float) -> PodLogOptions:
     """Parse the query parameters. Raises 400."""
-    return Wanted(
+    return PodLogOptions(
         _container(pod, query.get("container", "")),
         query.get("previous") in _TRUE,
         query.get("follow") in _TRUE,
@@ -69,10 +69,10 @@ def _container(pod: Json, name: str) -> str:
     if len(main) == 1:
         return str(main[0])
     initial = [c["name"] for c in pod["spec"].get("initContainers") or []]
-    said = f"a container name must be specified for pod {name_of(pod)}, choose one of: [{' '.join(main)}]"
+    text = f"a container name must be specified for pod {name_of(pod)}, choose one of: [{' '.join(main)}]"
     if initial:
-        said += f" or one of the init containers: [{' '.join(initial)}]"
-    raise status.bad_request(said)
+        text += f" or one of the init containers: [{' '.join(initial)}]"
+    raise status.bad_request(text)
 
 
 def _number(query: dict[str, str], name: str) -> int | None:
@@ -80,7 +80,7 @@ def _number(query: dict[str, str], name: str) -> int | None:
     if text is None:
         return None
     if not text.isdigit():
-        raise status.bad_request(f"{name} must be a number that is not negative")
+        raise status.bad_request(f"{name} must be a non-negative integer")
     return int(text)
 
 
@@ -97,7 +97,7 @@ def _since(query: dict[str, str], now: float) -> float | None:
         raise status.bad_request(f"sinceTime: {error}") from error
 
 
-def line_bytes(line: Line, *, timestamps: bool) -> bytes:
+def line_bytes(line: LogLine, *, timestamps: bool) -> bytes:
     text = line.text + "\n"
     if timestamps:
         at = datetime.fromtimestamp(line.at, UTC)
@@ -111,29 +111,36 @@ class PodLogs:
 
     supervisor: Supervisor
 
-    def __call__(self, ask: Ask, resource: Resource, record: Record, now: float) -> Reply | Stream:
+    def __call__(
+        self, request: ApiRequest, resource: Resource, record: Record, now: float
+    ) -> ApiResponse | StreamingResponse:
         """Serve a container's log. Raises 400 if the container is unknown or has not run."""
         pod = record.object
-        asked = wanted(dict(ask.query), pod, now)
-        process = f"{uid_of(pod)}.{asked.container}"
+        opts = parse_options(dict(request.query), pod, now)
+        process = f"{uid_of(pod)}.{opts.container}"
         found = self.supervisor.status(process)
         folder = self.supervisor.log_folder(process)
         if found is None or folder is None or not found.run:
-            raise status.bad_request(_waiting(pod, asked.container))
+            raise status.bad_request(_waiting(pod, opts.container))
         # While a container waits to restart, its last run is both the current and the previous one.
-        run = found.run - 1 if asked.previous and not _is_waiting(pod, asked.container) else found.run
+        run = found.run - 1 if opts.previous and not _is_waiting(pod, opts.container) else found.run
         if run < 1:
-            said = f'previous terminated container "{asked.container}" in pod "{name_of(pod)}" not found'
-            raise status.bad_request(said)
-        if asked.follow and not asked.previous:
-            reader = Reader(folder, asked.tail)
-            follower = Follower(reader, self.supervisor, found, asked)
-            return Stream(
-                follower, resource, record.key.namespace, _FOLLOWED_S, bookmarks=False, media=messages.TEXT
+            text = f'previous terminated container "{opts.container}" in pod "{name_of(pod)}" not found'
+            raise status.bad_request(text)
+        if opts.follow and not opts.previous:
+            reader = LogReader(folder, opts.tail)
+            follower = LogFollower(reader, self.supervisor, found, opts)
+            return StreamingResponse(
+                follower,
+                resource,
+                record.key.namespace,
+                _FOLLOW_TIMEOUT_S,
+                bookmarks=False,
+                media=messages.TEXT,
             )
-        lines = follow.read(folder, tail=asked.tail, since=asked.since, run=run)
-        body = b"".join(line_bytes(line, timestamps=asked.timestamps) for line in lines)
-        return Reply(body[: asked.limit] if asked.limit is not None else body, media=messages.TEXT)
+        lines = follow.read(folder, tail=opts.tail, since=opts.since, run=run)
+        body = b"".join(line_bytes(line, timestamps=opts.timestamps) for line in lines)
+        return ApiResponse(body[: opts.limit] if opts.limit is not None else body, media=messages.TEXT)
 
 
 def _state(pod: Json, container: str) -> Json:
@@ -153,15 +160,15 @@ def _waiting(pod: Json, container: str) -> str:
     return f'container "{container}" in pod "{name_of(pod)}" is waiting to start: {why}'
 
 
-class Follower(Watcher):
+class LogFollower(Watcher):
     """Stream one run's log lines through the Watcher interface."""
 
-    def __init__(self, reader: Reader, supervisor: Supervisor, of: Status, asked: Wanted) -> None:
-        super().__init__(table.PlainShape("log"), None)
+    def __init__(self, reader: LogReader, supervisor: Supervisor, of: Status, opts: PodLogOptions) -> None:
+        super().__init__(table.ObjectEncoder("log"), None)
         self._reader = reader
         self._supervisor = supervisor
         self._of = of
-        self._asked = asked
+        self._options = opts
         self._sent = 0
 
     def offer(self, event: Event) -> None:
@@ -171,24 +178,24 @@ class Follower(Watcher):
         """Wait for more lines. Returns b"" once the run has exited and its log is drained."""
         while not self.closed:
             over = self._is_over()  # check before reading, so that the final lines are not lost
-            said = b"".join(line_bytes(x, timestamps=self._asked.timestamps) for x in self._lines())
+            text = b"".join(line_bytes(x, timestamps=self._options.timestamps) for x in self._lines())
             self.closed = over
-            if said:
-                return self._bounded(said)
+            if text:
+                return self._apply_limit(text)
             if not over:
-                await asyncio.sleep(_TURN_S)
+                await asyncio.sleep(_POLL_S)
         return b""
 
-    def _bounded(self, said: bytes) -> bytes:
-        limit = self._asked.limit
-        if limit is not None and self._sent + len(said) >= limit:
-            said, self.closed = said[: limit - self._sent], True
-        self._sent += len(said)
-        return said
+    def _apply_limit(self, text: bytes) -> bytes:
+        limit = self._options.limit
+        if limit is not None and self._sent + len(text) >= limit:
+            text, self.closed = text[: limit - self._sent], True
+        self._sent += len(text)
+        return text
 
-    def _lines(self) -> Iterator[Line]:
+    def _lines(self) -> Iterator[LogLine]:
         for line in self._reader.available():
-            since = self._asked.since
+            since = self._options.since
             if line.run == self._of.run and (since is None or line.at >= since):
                 yield line
 

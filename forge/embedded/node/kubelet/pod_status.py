@@ -11,21 +11,23 @@ _ORDER = ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class PodAddresses:
     """A pod's host IP and pod IP."""
 
     host: str
     address: str
 
 
-def status(pod: Json, place: Place | None, initial: Sequence[Json], main: Sequence[Json], now: str) -> Json:
+def status(
+    pod: Json, addresses: PodAddresses | None, initial: Sequence[Json], main: Sequence[Json], now: str
+) -> Json:
     """Build the pod status from the init and main container statuses, in spec order."""
     before: Json = pod.get("status") or {}
     phase_ = phase(pod, initial, main)
-    whole: Json = {"phase": phase_, "conditions": _conditions(pod, place, initial, main, phase_, now)}
-    if place is not None:
-        whole |= {"hostIP": place.host, "hostIPs": [{"ip": place.host}]}
-        whole |= {"podIP": place.address, "podIPs": [{"ip": place.address}]}
+    whole: Json = {"phase": phase_, "conditions": _conditions(pod, addresses, initial, main, phase_, now)}
+    if addresses is not None:
+        whole |= {"hostIP": addresses.host, "hostIPs": [{"ip": addresses.host}]}
+        whole |= {"podIP": addresses.address, "podIPs": [{"ip": addresses.address}]}
     whole["startTime"] = before.get("startTime") or now
     if initial:
         whole["initContainerStatuses"] = list(initial)
@@ -44,9 +46,9 @@ def unschedulable(pod: Json, why: str, now: str) -> Json:
 def phase(pod: Json, initial: Sequence[Json], main: Sequence[Json]) -> str:
     """Compute the pod phase like the kubelet's getPhase."""
     policy = dig(pod, "spec", "restartPolicy") or "Always"
-    if policy == "Never" and any(_failed(entry) for entry in initial):
+    if policy == "Never" and any(_has_failed(entry) for entry in initial):
         return "Failed"
-    if not _initialised(pod, initial):
+    if not _is_initialized(pod, initial):
         return "Pending"
     states = [entry["state"] for entry in main]
     if any("waiting" in s and not entry["lastState"] for s, entry in zip(states, main, strict=True)):
@@ -58,7 +60,7 @@ def phase(pod: Json, initial: Sequence[Json], main: Sequence[Json]) -> str:
     return "Failed" if policy == "Never" else "Running"
 
 
-def _failed(entry: Json) -> bool:
+def _has_failed(entry: Json) -> bool:
     ended = entry["state"].get("terminated")
     return ended is not None and ended["exitCode"] != 0
 
@@ -68,7 +70,7 @@ def is_sidecar(container: Json) -> bool:
     return container.get("restartPolicy") == "Always"
 
 
-def _initialised(pod: Json, initial: Sequence[Json]) -> bool:
+def _is_initialized(pod: Json, initial: Sequence[Json]) -> bool:
     wanted = dig(pod, "spec", "initContainers") or []
     for container, entry in zip(wanted, initial, strict=True):
         ended = entry["state"].get("terminated")
@@ -80,7 +82,12 @@ def _initialised(pod: Json, initial: Sequence[Json]) -> bool:
 
 
 def _conditions(
-    pod: Json, place: Place | None, initial: Sequence[Json], main: Sequence[Json], phase_: str, now: str
+    pod: Json,
+    addresses: PodAddresses | None,
+    initial: Sequence[Json],
+    main: Sequence[Json],
+    phase_: str,
+    now: str,
 ) -> list[Json]:
     before: Json = pod.get("status") or {}
     unready = [entry["name"] for entry in main if not entry["ready"]]
@@ -93,7 +100,7 @@ def _conditions(
         message = f"containers with unready status: [{' '.join(unready)}]"
     late = (
         [c["name"] for c in dig(pod, "spec", "initContainers") or []]
-        if not _initialised(pod, initial)
+        if not _is_initialized(pod, initial)
         else []
     )
     kept = [c for c in before.get("conditions") or [] if c.get("type") not in _ORDER]
@@ -101,7 +108,7 @@ def _conditions(
     ready = not unready and not over and phase_ == "Running"
     return [
         *kept,
-        _condition("PodReadyToStartContainers", "", "", before, now, holds=place is not None),
+        _condition("PodReadyToStartContainers", "", "", before, now, holds=addresses is not None),
         _condition(
             "Initialized",
             "ContainersNotInitialized" if late else ("PodCompleted" if over else ""),
@@ -125,9 +132,9 @@ def _conditions(
 
 def _gates(pod: Json, conditions: Sequence[Json]) -> str:
     """Describe the pod's unmet readiness gates, or return ""."""
-    held = {c["type"] for c in conditions if c.get("status") == "True"}
+    current = {c["type"] for c in conditions if c.get("status") == "True"}
     wanted = [g["conditionType"] for g in dig(pod, "spec", "readinessGates") or []]
-    closed = [name for name in wanted if name not in held]
+    closed = [name for name in wanted if name not in current]
     return "; ".join(
         f'corresponding condition of pod readiness gate "{name}" does not exist.' for name in closed
     )

@@ -14,16 +14,16 @@ from dataclasses import dataclass, field
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.status import ApiError
 from forge.embedded.node.kubelet import containers, pod_status, scheduling
-from forge.embedded.node.kubelet.containers import Memory
-from forge.embedded.node.kubelet.dependencies import Hands
-from forge.embedded.node.kubelet.pod_status import Place
-from forge.embedded.node.kubelet.termination import Endings
-from forge.embedded.node.objects import NODES, PODS, is_leaving, uid_of
-from forge.embedded.node.probes.handlers import Asked
-from forge.embedded.node.probes.prober import Rounds
+from forge.embedded.node.kubelet.containers import ContainerState
+from forge.embedded.node.kubelet.dependencies import KubeletDependencies
+from forge.embedded.node.kubelet.pod_status import PodAddresses
+from forge.embedded.node.kubelet.termination import ContainerTerminator
+from forge.embedded.node.objects import NODES, PODS, is_terminating, uid_of
+from forge.embedded.node.probes.handlers import ProbeTarget
+from forge.embedded.node.probes.prober import PodProber
 from forge.embedded.node.runtime import process_spec
 from forge.embedded.node.runtime.downward_api import containers as all_containers
-from forge.embedded.node.runtime.volume_manager import Mounting
+from forge.embedded.node.runtime.volume_manager import VolumeManager
 from forge.embedded.process.spec import Status
 from forge.errors import OperationFailed
 
@@ -31,32 +31,32 @@ log = logging.getLogger("forge.embedded.node.worker")  # a stable name: it appea
 _PAUSE_S = 1.0
 _FORCED_GRACE_S = 2.0
 """The grace period for processes whose Pod object is already deleted."""
-WITHOUT_WARNING = "dev.praxis.forge/kill"
+KILL_ANNOTATION = "dev.praxis.forge/kill"
 """Set by `praxis-forge fault kill`: deleting the pod sends SIGKILL at once, whatever its grace period."""
 
 
 @dataclass(slots=True)
-class Worker:
+class PodWorker:
     """Run the containers of one pod UID."""
 
-    hands: Hands
+    deps: KubeletDependencies
     uid: str
     name: str
     namespace: str
     group: asyncio.TaskGroup
-    bell: asyncio.Event = field(default_factory=asyncio.Event)
-    memories: dict[str, Memory] = field(default_factory=dict)
+    wakeup: asyncio.Event = field(default_factory=asyncio.Event)
+    states: dict[str, ContainerState] = field(default_factory=dict)
     _pod: Json | None = None
-    _mounting: Mounting = field(init=False)
-    _endings: Endings = field(init=False)
-    _rounds: Rounds = field(init=False)
+    _volumes: VolumeManager = field(init=False)
+    _terminator: ContainerTerminator = field(init=False)
+    _prober: PodProber = field(init=False)
     _problem: str = ""
 
     def __post_init__(self) -> None:
-        self._mounting = Mounting(self.hands)
-        self._endings = Endings(self.hands, self.group, self.bell)
-        self._rounds = Rounds(self.hands, self.group, self._endings, self.bell.set)
-        self.bell.set()
+        self._volumes = VolumeManager(self.deps)
+        self._terminator = ContainerTerminator(self.deps, self.group, self.wakeup)
+        self._prober = PodProber(self.deps, self.group, self._terminator, self.wakeup.set)
+        self.wakeup.set()
 
     async def run(self) -> None:
         """Reconcile until the pod is deleted and cleaned up."""
@@ -64,12 +64,12 @@ class Worker:
         while True:
             try:
                 async with asyncio.timeout(wait_s):
-                    await self.bell.wait()
+                    await self.wakeup.wait()
             except TimeoutError:
                 pass
-            self.bell.clear()
+            self.wakeup.clear()
             try:
-                gone, wait_s = self._turn()
+                gone, wait_s = self._reconcile()
                 if gone:
                     await self._clear()
                     return
@@ -84,92 +84,96 @@ class Worker:
         return process_spec.process_name(self.uid, container)
 
     def status_of(self, container: str) -> Status | None:
-        return self.hands.supervisor.status(self.process_name(container))
+        return self.deps.supervisor.status(self.process_name(container))
 
-    def _turn(self) -> tuple[bool, float | None]:
+    def _reconcile(self) -> tuple[bool, float | None]:
         """Reconcile once. Returns whether the pod is gone, and the requeue delay in seconds."""
-        found = self.hands.pod(self.name, self.namespace)
+        found = self.deps.pod(self.name, self.namespace)
         pod = found if found is not None and uid_of(found) == self.uid else None
-        if pod is None or is_leaving(pod):
-            return self._leave(pod), None
+        if pod is None or is_terminating(pod):
+            return self._terminate(pod), None
         self._pod = pod
         if not pod["spec"].get("nodeName") and not self._schedule(pod):
             return False, None
         if dig(pod, "status", "phase") in ("Succeeded", "Failed") and not self._running():
             return False, None
-        return False, self._keep(self._fresh())
+        return False, self._sync(self._reload())
 
-    def _fresh(self) -> Json:
+    def _reload(self) -> Json:
         """Reread the pod after a write."""
-        pod = self.hands.pod(self.name, self.namespace) or self._pod
+        pod = self.deps.pod(self.name, self.namespace) or self._pod
         if pod is None:
-            raise OperationFailed("FG0510", "the pod is gone", why="it went in mid-turn", changed=False)
+            raise OperationFailed(
+                "FG0510", "pod not found", why="it was deleted during reconciliation", changed=False
+            )
         self._pod = pod
         return pod
 
     def _schedule(self, pod: Json) -> bool:
-        node = self.hands.objects.get(NODES, self.hands.node)
-        why = scheduling.refusal(pod, node) if node is not None else "no nodes available to schedule pods"
+        node = self.deps.objects.get(NODES, self.deps.node)
+        why = (
+            scheduling.unschedulable_reason(pod, node)
+            if node is not None
+            else "no nodes available to schedule pods"
+        )
         if why:
-            status = pod_status.unschedulable(pod, why, self.hands.cluster.now())
-            if self.hands.objects.put_status(PODS, pod, status):
-                self.hands.recorder.warn(pod, "FailedScheduling", why)
+            status = pod_status.unschedulable(pod, why, self.deps.cluster.now())
+            if self.deps.objects.put_status(PODS, pod, status):
+                self.deps.recorder.warn(pod, "FailedScheduling", why)
             return False
-        self.hands.objects.patch(PODS, pod, {"spec": {"nodeName": self.hands.node}})
-        said = f"Successfully assigned {self.namespace}/{self.name} to {self.hands.node}"
-        self.hands.recorder.note(pod, "Scheduled", said)
+        self.deps.objects.patch(PODS, pod, {"spec": {"nodeName": self.deps.node}})
+        message = f"Successfully assigned {self.namespace}/{self.name} to {self.deps.node}"
+        self.deps.recorder.note(pod, "Scheduled", message)
         return True
 
-    def _keep(self, pod: Json) -> float | None:
+    def _sync(self, pod: Json) -> float | None:
         """Sync the pod's address, volumes, containers and status. Returns the requeue delay in seconds."""
-        now = self.hands.now()
-        address = self.hands.lease(pod)
+        now = self.deps.now()
+        address = self.deps.lease(pod)
         if address is None:
-            self.hands.recorder.warn(
-                pod, "FailedCreatePodSandBox", f"no address is left in {self.hands.cidr}"
-            )
+            self.deps.recorder.warn(pod, "FailedCreatePodSandBox", f"no free pod address in {self.deps.cidr}")
             return containers.RETRY_S
-        place = Place(self.hands.address, address)
+        addresses = PodAddresses(self.deps.address, address)
         if dig(pod, "status", "podIP") != address:
             # Publish the address first, because the downward API reads it from the pod.
-            self._publish(pod, place)
-            pod = self._fresh()
-        self._remember(pod)
-        self._take_ends(pod, now)
-        problem = self._mounting.refresh(pod)
-        waits = [self._mounting.renew_in_s()]
+            self._publish(pod, addresses)
+            pod = self._reload()
+        self._init_states(pod)
+        self._record_exits(pod, now)
+        problem = self._volumes.refresh(pod)
+        waits = [self._volumes.renew_in_s()]
         if problem and problem != self._problem:
-            self.hands.recorder.warn(pod, "FailedMount", problem)
+            self.deps.recorder.warn(pod, "FailedMount", problem)
         self._problem = problem
         if not problem:
-            waits += self._go_on(pod, address, now)
-        self._publish(pod, place)
+            waits += self._start_containers(pod, address, now)
+        self._publish(pod, addresses)
         due = [wait for wait in waits if wait is not None]
         return min(due) if due else None
 
-    def _remember(self, pod: Json) -> None:
+    def _init_states(self, pod: Json) -> None:
         """Initialize container state, recovering lastState from the pod's status after a daemon restart."""
         entries = [
             *(dig(pod, "status", "initContainerStatuses") or []),
             *(dig(pod, "status", "containerStatuses") or []),
         ]
-        held = {entry["name"]: entry for entry in entries}
+        current = {entry["name"]: entry for entry in entries}
         for container in all_containers(pod):
             name = container["name"]
-            if name not in self.memories:
-                memory = self.memories[name] = Memory()
-                memory.last = dig(held.get(name), "lastState", "terminated")
+            if name not in self.states:
+                state = self.states[name] = ContainerState()
+                state.last = dig(current.get(name), "lastState", "terminated")
 
-    def _take_ends(self, pod: Json, now: float) -> None:
+    def _record_exits(self, pod: Json, now: float) -> None:
         for container in all_containers(pod):
             name = container["name"]
-            status, memory = self.status_of(name), self.memories[name]
-            if status is not None and containers.take_end(memory, status, now):
-                self._rounds.end(name)
+            status, state = self.status_of(name), self.states[name]
+            if status is not None and containers.record_exit(state, status, now):
+                self._prober.end(name)
             if status is not None and containers.has_ended(status) and pod_status.is_sidecar(container):
-                memory.started = memory.ready = False
+                state.started = state.ready = False
 
-    def _go_on(self, pod: Json, address: str, now: float) -> list[float | None]:
+    def _start_containers(self, pod: Json, address: str, now: float) -> list[float | None]:
         """Start init containers in order, then the main ones. Returns each one's requeue delay."""
         policy = pod["spec"].get("restartPolicy") or "Always"
         waits: list[float | None] = []
@@ -177,156 +181,160 @@ class Worker:
             sidecar = pod_status.is_sidecar(container)
             own = "Always" if sidecar else ("Never" if policy == "Never" else "OnFailure")
             waits.append(self._advance(pod, container, own, address, now))
-            status, memory = self.status_of(container["name"]), self.memories[container["name"]]
-            if not (memory.started if sidecar else containers.has_succeeded(status)):
+            status, state = self.status_of(container["name"]), self.states[container["name"]]
+            if not (state.started if sidecar else containers.has_succeeded(status)):
                 for later in pod["spec"]["containers"]:
-                    self.memories[later["name"]].waiting = ("PodInitializing", "")
+                    self.states[later["name"]].waiting = ("PodInitializing", "")
                 return waits
         waits += [self._advance(pod, one, policy, address, now) for one in pod["spec"]["containers"]]
-        if all(self._is_over(c, policy) for c in pod["spec"]["containers"]):
+        if all(self._is_finished(c, policy) for c in pod["spec"]["containers"]):
             self._end_sidecars(pod)
         return waits
 
-    def _is_over(self, container: Json, policy: str) -> bool:
-        return containers.is_over(self.status_of(container["name"]), policy)
+    def _is_finished(self, container: Json, policy: str) -> bool:
+        return containers.is_finished(self.status_of(container["name"]), policy)
 
     def _end_sidecars(self, pod: Json) -> None:
         for container in pod["spec"].get("initContainers") or []:
             if pod_status.is_sidecar(container):
-                self._endings.begin(pod, container, _FORCED_GRACE_S)
+                self._terminator.begin(pod, container, _FORCED_GRACE_S)
 
     def _advance(self, pod: Json, container: Json, policy: str, address: str, now: float) -> float | None:
         name = container["name"]
-        if self.process_name(name) in self._endings.under_way:
+        if self.process_name(name) in self._terminator.deadlines:
             return None
-        status, memory = self.status_of(name), self.memories[name]
-        if status is not None and pod_status.is_sidecar(container) and self._main_over(pod):
+        status, state = self.status_of(name), self.states[name]
+        if status is not None and pod_status.is_sidecar(container) and self._main_finished(pod):
             return None
-        if memory.image not in ("", container["image"]) and self._endings.begin(
+        if state.image not in ("", container["image"]) and self._terminator.begin(
             pod, container, _grace_s(pod)
         ):
-            memory.reason = "its image was changed"
-            said = f"Container {name} definition changed, will be restarted"
-            self._note(pod, name, "Killing", said)
+            state.reason = "its image was changed"
+            message = f"Container {name} definition changed, will be restarted"
+            self._note(pod, name, "Killing", message)
             return None
-        todo = containers.step(status, policy, memory, now)
-        if not todo.start:
-            return todo.wait_s
+        action = containers.step(status, policy, state, now)
+        if not action.start:
+            return action.wait_s
         return self._start(pod, container, address, now)
 
-    def _main_over(self, pod: Json) -> bool:
+    def _main_finished(self, pod: Json) -> bool:
         policy = pod["spec"].get("restartPolicy") or "Always"
-        return all(self._is_over(c, policy) for c in pod["spec"]["containers"])
+        return all(self._is_finished(c, policy) for c in pod["spec"]["containers"])
 
     def _start(self, pod: Json, container: Json, address: str, now: float) -> float | None:
         """Start a container. Returns the retry delay in seconds if that fails."""
-        name, memory = container["name"], self.memories[container["name"]]
-        spec = process_spec.recipe(self.hands, self._mounting, pod, container, address)
-        if isinstance(spec, process_spec.Refused):
-            self._refuse(pod, name, memory, spec)
+        name, state = container["name"], self.states[container["name"]]
+        spec = process_spec.build(self.deps, self._volumes, pod, container, address)
+        if isinstance(spec, process_spec.StartFailure):
+            self._report_failure(pod, name, state, spec)
             return containers.RETRY_S
-        status = self.hands.supervisor.status(spec.name)
+        status = self.deps.supervisor.status(spec.name)
         if status is not None and containers.has_ended(status):
-            memory.last = containers.terminated(status, memory.reason)
+            state.last = containers.terminated_state(status, state.reason)
         try:
             if status is None:
-                self.hands.supervisor.create(spec)
+                self.deps.supervisor.create(spec)
             else:
-                self.hands.supervisor.start(spec.name, spec)
+                self.deps.supervisor.start(spec.name, spec)
         except (OperationFailed, OSError) as error:
             why = error.why if isinstance(error, OperationFailed) else str(error)
-            memory.due_at = now + containers.RETRY_S
-            self._refuse(pod, name, memory, process_spec.Refused("RunContainerError", why, f"Error: {why}"))
+            state.due_at = now + containers.RETRY_S
+            self._report_failure(
+                pod, name, state, process_spec.StartFailure("RunContainerError", why, f"Error: {why}")
+            )
             return containers.RETRY_S
-        memory.reason, memory.last_warnings, memory.waiting = "", {}, ("ContainerCreating", "")
-        memory.image = container["image"]
+        state.reason, state.last_warnings, state.waiting = "", {}, ("ContainerCreating", "")
+        state.image = container["image"]
         self._note(pod, name, "Created", f"Created container: {name}")
         self._note(pod, name, "Started", f"Started container {name}")
-        self._rounds.begin(pod, Asked(self.hands.supervisor, spec.name, container, address), memory)
+        self._prober.begin(pod, ProbeTarget(self.deps.supervisor, spec.name, container, address), state)
         return None
 
-    def _refuse(self, pod: Json, name: str, memory: Memory, why: process_spec.Refused) -> None:
-        memory.waiting = (why.reason, why.message)
+    def _report_failure(
+        self, pod: Json, name: str, state: ContainerState, why: process_spec.StartFailure
+    ) -> None:
+        state.waiting = (why.reason, why.message)
         self._warn(pod, name, "Failed", why.event_message)
         if why.reason == process_spec.NO_IMAGE:
             self._warn(pod, name, "BackOff", why.message)
 
-    def _leave(self, pod: Json | None) -> bool:
+    def _terminate(self, pod: Json | None) -> bool:
         """Stop the containers. Once all have exited, delete the Pod and return True."""
         known = pod or self._pod
         grace_s = _last_grace_s(pod, known)
-        self._rounds.end_all()
+        self._prober.end_all()
         for container in all_containers(known) if known is not None else ():
-            if known is not None and self._endings.begin(known, container, grace_s):
+            if known is not None and self._terminator.begin(known, container, grace_s):
                 self._note(known, container["name"], "Killing", f"Stopping container {container['name']}")
-        if self._endings.under_way or self._running():
+        if self._terminator.deadlines or self._running():
             return False
         if pod is not None:
-            self._remember(pod)
+            self._init_states(pod)
             self._publish_last(pod)
-            self.hands.objects.delete(PODS, self._fresh_or(pod), grace_s=0)
+            self.deps.objects.delete(PODS, self._reload_or(pod), grace_s=0)
         return True
 
-    def _fresh_or(self, pod: Json) -> Json:
-        return self.hands.pod(self.name, self.namespace) or pod
+    def _reload_or(self, pod: Json) -> Json:
+        return self.deps.pod(self.name, self.namespace) or pod
 
     def _publish_last(self, pod: Json) -> None:
         """Write the final status if a finalizer keeps the Pod."""
-        for memory in self.memories.values():
-            memory.ready = memory.started = False
+        for state in self.states.values():
+            state.ready = state.started = False
         address = dig(pod, "status", "podIP")
         known = any(self.status_of(c["name"]) is not None for c in all_containers(pod))
         if address and known and pod["metadata"].get("finalizers"):
-            self._publish(pod, Place(self.hands.address, address))
+            self._publish(pod, PodAddresses(self.deps.address, address))
 
     def _running(self) -> list[str]:
-        own = [s for s in self.hands.supervisor.statuses() if s.name.startswith(f"{self.uid}.")]
+        own = [s for s in self.deps.supervisor.statuses() if s.name.startswith(f"{self.uid}.")]
         return [s.name for s in own if containers.is_running(s)]
 
     async def _clear(self) -> None:
         """Remove the pod's process records, address and directory."""
-        for status in self.hands.supervisor.statuses():
+        for status in self.deps.supervisor.statuses():
             if status.name.startswith(f"{self.uid}."):
-                await self.hands.supervisor.remove(status.name, 0.0)
-        self.hands.pod_ips.pop(self.uid, None)
-        shutil.rmtree(self.hands.pod_folder(self.uid), ignore_errors=True)
+                await self.deps.supervisor.remove(status.name, 0.0)
+        self.deps.pod_ips.pop(self.uid, None)
+        shutil.rmtree(self.deps.pod_folder(self.uid), ignore_errors=True)
 
-    def _publish(self, pod: Json, place: Place) -> None:
+    def _publish(self, pod: Json, addresses: PodAddresses) -> None:
         """Write the pod's status if it has changed."""
-        now = self.hands.now()
-        self._remember(pod)
+        now = self.deps.now()
+        self._init_states(pod)
         initial = [self._entry(pod, c, now, first=True) for c in pod["spec"].get("initContainers") or []]
         main = [self._entry(pod, c, now) for c in pod["spec"]["containers"]]
-        status = pod_status.status(pod, place, initial, main, self.hands.cluster.now())
-        self.hands.objects.put_status(PODS, pod, status)
+        status = pod_status.status(pod, addresses, initial, main, self.deps.cluster.now())
+        self.deps.objects.put_status(PODS, pod, status)
 
     def _entry(self, pod: Json, container: Json, now: float, *, first: bool = False) -> Json:
         own = policy = pod["spec"].get("restartPolicy") or "Always"
         if first:
-            over = self._main_over(pod) if pod_status.is_sidecar(container) else policy == "Never"
+            over = self._main_finished(pod) if pod_status.is_sidecar(container) else policy == "Never"
             own = "Never" if over else ("Always" if pod_status.is_sidecar(container) else "OnFailure")
         name = container["name"]
-        status, memory = self.status_of(name), self.memories[name]
-        entry = containers.describe(container, status, own, memory, now)
+        status, state = self.status_of(name), self.states[name]
+        entry = containers.describe(container, status, own, state, now)
         ended = entry["state"].get("terminated")
         if first and ended is not None:
             entry["ready"] = ended["exitCode"] == 0
         return entry
 
     def _note(self, pod: Json, container: str, reason: str, message: str) -> None:
-        self.hands.recorder.note(pod, reason, message, path=_path(pod, container))
+        self.deps.recorder.note(pod, reason, message, path=_path(pod, container))
 
     def _warn(self, pod: Json, container: str, reason: str, message: str) -> None:
         """Record a Warning event for a container unless it repeats the last one."""
-        last = self.memories[container].last_warnings
+        last = self.states[container].last_warnings
         if last.get(reason) != message:
             last[reason] = message
-            self.hands.recorder.warn(pod, reason, message, path=_path(pod, container))
+            self.deps.recorder.warn(pod, reason, message, path=_path(pod, container))
 
 
 def _last_grace_s(pod: Json | None, known: Json | None) -> float:
     """Return the termination grace period. *pod* is None once deleted; *known* is its last state."""
-    if dig(known or {}, "metadata", "annotations", WITHOUT_WARNING) == "true":
+    if dig(known or {}, "metadata", "annotations", KILL_ANNOTATION) == "true":
         return 0.0
     return float(dig(pod, "metadata", "deletionGracePeriodSeconds") or 0) if pod else _FORCED_GRACE_S
 

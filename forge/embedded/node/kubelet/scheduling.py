@@ -6,9 +6,9 @@ from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Json, dig
 
 
-def refusal(pod: Json, node: Json) -> str:
+def unschedulable_reason(pod: Json, node: Json) -> str:
     """Return why the pod cannot run on the node, or ""."""
-    why = _refusal(pod, node)
+    why = _failed_predicate(pod, node)
     return (
         f"0/1 nodes are available: 1 {why}. preemption: 0/1 nodes are available: 1 Preemption is not "
         "helpful for scheduling."
@@ -17,15 +17,15 @@ def refusal(pod: Json, node: Json) -> str:
     )
 
 
-def _refusal(pod: Json, node: Json) -> str:
+def _failed_predicate(pod: Json, node: Json) -> str:
     if pod["spec"].get("schedulerName") not in (None, "", "default-scheduler"):
-        return "node(s) are not scheduled by another scheduler"
+        return "node(s) only accept pods from default-scheduler"
     tolerations = pod["spec"].get("tolerations") or []
     cordon = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
-    if dig(node, "spec", "unschedulable") and not _tolerated(cordon, tolerations):
+    if dig(node, "spec", "unschedulable") and not _is_tolerated(cordon, tolerations):
         return "node(s) were unschedulable"
     for taint in dig(node, "spec", "taints") or []:
-        if taint.get("effect") in ("NoSchedule", "NoExecute") and not _tolerated(taint, tolerations):
+        if taint.get("effect") in ("NoSchedule", "NoExecute") and not _is_tolerated(taint, tolerations):
             return f"node(s) had untolerated taint {{{taint['key']}: {taint.get('value') or ''}}}"
     labels = node["metadata"].get("labels") or {}
     wanted = pod["spec"].get("nodeSelector") or {}
@@ -34,7 +34,7 @@ def _refusal(pod: Json, node: Json) -> str:
     return ""
 
 
-def _tolerated(taint: Json, tolerations: list[Json]) -> bool:
+def _is_tolerated(taint: Json, tolerations: list[Json]) -> bool:
     for one in tolerations:
         if one.get("effect") and one["effect"] != taint.get("effect"):
             continue

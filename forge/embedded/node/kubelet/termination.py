@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.node.kubelet import containers
-from forge.embedded.node.kubelet.dependencies import Hands
+from forge.embedded.node.kubelet.dependencies import KubeletDependencies
 from forge.embedded.node.objects import uid_of
 from forge.embedded.node.probes import handlers
-from forge.embedded.node.probes.handlers import Asked
+from forge.embedded.node.probes.handlers import ProbeTarget
 from forge.embedded.node.runtime.process_spec import process_name
 from forge.errors import OperationFailed
 
@@ -26,26 +26,26 @@ _SOONER_S = 0.5
 
 
 @dataclass(slots=True)
-class Endings:
+class ContainerTerminator:
     """Stop a pod's containers. `deadlines` maps processes to their SIGKILL time; `wakeup` is set on exit."""
 
-    hands: Hands
+    deps: KubeletDependencies
     group: asyncio.TaskGroup
-    bell: asyncio.Event
-    under_way: dict[str, float] = field(default_factory=dict)
+    wakeup: asyncio.Event
+    deadlines: dict[str, float] = field(default_factory=dict)
 
     def begin(self, pod: Json, container: Json, grace_s: float) -> bool:
         """Start terminating a container, or shorten its grace period. Returns True if newly started."""
         process = process_name(uid_of(pod), container["name"])
-        if not containers.is_running(self.hands.supervisor.status(process)):
+        if not containers.is_running(self.deps.supervisor.status(process)):
             return False
         deadline = time.monotonic() + grace_s
-        if process not in self.under_way:
-            self.under_way[process] = deadline
+        if process not in self.deadlines:
+            self.deadlines[process] = deadline
             self.group.create_task(self._end(pod, container, process, grace_s))
             return True
-        if deadline < self.under_way[process] - _SOONER_S:
-            self.under_way[process] = deadline
+        if deadline < self.deadlines[process] - _SOONER_S:
+            self.deadlines[process] = deadline
             self.group.create_task(self._stop(process, grace_s))
         return False
 
@@ -54,20 +54,22 @@ class Endings:
             handler = dig(container, "lifecycle", "preStop")
             if handler and grace_s:
                 await self._hook(pod, container, process, handler, grace_s)
-            await self._stop(process, max(0.0, self.under_way[process] - time.monotonic()))
+            await self._stop(process, max(0.0, self.deadlines[process] - time.monotonic()))
         finally:
-            self.under_way.pop(process, None)
-            self.bell.set()
+            self.deadlines.pop(process, None)
+            self.wakeup.set()
 
     async def _hook(self, pod: Json, container: Json, process: str, handler: Json, grace_s: float) -> None:
-        address = self.hands.pod_ips.get(uid_of(pod), self.hands.address)
-        why = await handlers.hook(Asked(self.hands.supervisor, process, container, address), handler, grace_s)
+        address = self.deps.pod_ips.get(uid_of(pod), self.deps.address)
+        why = await handlers.hook(
+            ProbeTarget(self.deps.supervisor, process, container, address), handler, grace_s
+        )
         if why:
             path = f"spec.containers{{{container['name']}}}"
-            self.hands.recorder.warn(pod, "FailedPreStopHook", f"PreStopHook failed: {why}", path=path)
+            self.deps.recorder.warn(pod, "FailedPreStopHook", f"PreStopHook failed: {why}", path=path)
 
     async def _stop(self, process: str, grace_s: float) -> None:
         try:
-            await self.hands.supervisor.stop(process, grace_s)
+            await self.deps.supervisor.stop(process, grace_s)
         except (OperationFailed, OSError) as error:
             log.warning("container does not end", extra={"container": process, "reason": str(error)})

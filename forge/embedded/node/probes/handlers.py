@@ -9,18 +9,18 @@ from dataclasses import dataclass
 
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.node.probes import thresholds
-from forge.embedded.node.probes.thresholds import Kind, Standing
+from forge.embedded.node.probes.thresholds import ProbeKind, ProbeState
 from forge.embedded.process import execute, probes
-from forge.embedded.process.probes import Verdict
+from forge.embedded.process.probes import ProbeResult
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
 
-Report = Callable[[Kind, Standing, Standing, Verdict], None]
+ProbeCallback = Callable[[ProbeKind, ProbeState, ProbeState, ProbeResult], None]
 """Called with the probe kind, the previous and new state, and the result."""
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ProbeTarget:
     """The container to probe, with its supervisor process name and pod address."""
 
     supervisor: Supervisor
@@ -29,38 +29,38 @@ class Asked:
     address: str
 
 
-async def watch(asked: Asked, report: Report) -> None:
+async def watch(target: ProbeTarget, report: ProbeCallback) -> None:
     """Run the startup probe, then the readiness and liveness probes until cancelled."""
-    if "startupProbe" in asked.container:
-        await _watch(asked, Kind.STARTUP, asked.container["startupProbe"], report)
+    if "startupProbe" in target.container:
+        await _watch(target, ProbeKind.STARTUP, target.container["startupProbe"], report)
     async with asyncio.TaskGroup() as group:
-        for kind, name in ((Kind.READINESS, "readinessProbe"), (Kind.LIVENESS, "livenessProbe")):
-            if name in asked.container:
-                group.create_task(_watch(asked, kind, asked.container[name], report))
+        for kind, name in ((ProbeKind.READINESS, "readinessProbe"), (ProbeKind.LIVENESS, "livenessProbe")):
+            if name in target.container:
+                group.create_task(_watch(target, kind, target.container[name], report))
 
 
-async def _watch(asked: Asked, kind: Kind, probe: Json, report: Report) -> None:
+async def _watch(target: ProbeTarget, kind: ProbeKind, probe: Json, report: ProbeCallback) -> None:
     """Repeat one probe until cancelled or, for a startup probe, until it passes."""
-    rule, standing = thresholds.rule(probe), thresholds.begin(kind)
+    rule, state = thresholds.rule(probe), thresholds.initial_state(kind)
     await asyncio.sleep(rule.delay_s)
     while True:
-        verdict = await check(asked, probe, rule.timeout_s)
-        before = standing
-        standing = thresholds.judge(standing, rule, time.monotonic(), ok=verdict.ok)
-        report(kind, before, standing, verdict)
-        if kind is Kind.STARTUP and standing.passed:
+        verdict = await check(target, probe, rule.timeout_s)
+        before = state
+        state = thresholds.record_result(state, rule, time.monotonic(), ok=verdict.ok)
+        report(kind, before, state, verdict)
+        if kind is ProbeKind.STARTUP and state.passed:
             return
-        await asyncio.sleep(thresholds.wait_s(standing, rule))
+        await asyncio.sleep(thresholds.wait_s(state, rule))
 
 
-async def check(asked: Asked, action: Json, timeout_s: float) -> Verdict:
+async def check(target: ProbeTarget, action: Json, timeout_s: float) -> ProbeResult:
     """Run an HTTP, TCP or exec check once."""
     if "httpGet" in action:
         wanted = action["httpGet"]
         headers = {h["name"]: h["value"] for h in wanted.get("httpHeaders") or []}
         return await probes.http(
-            wanted.get("host") or asked.address,
-            port_of(asked.container, wanted["port"]),
+            wanted.get("host") or target.address,
+            port_of(target.container, wanted["port"]),
             wanted.get("path") or "/",
             timeout_s,
             headers=headers,
@@ -68,34 +68,34 @@ async def check(asked: Asked, action: Json, timeout_s: float) -> Verdict:
         )
     if "tcpSocket" in action:
         wanted = action["tcpSocket"]
-        port = port_of(asked.container, wanted["port"])
-        return await probes.tcp(wanted.get("host") or asked.address, port, timeout_s)
+        port = port_of(target.container, wanted["port"])
+        return await probes.tcp(wanted.get("host") or target.address, port, timeout_s)
     if "exec" in action:
-        return await _execute(asked, action["exec"].get("command") or [], timeout_s)
-    return Verdict(ok=False, detail="a probe of this kind is not supported by this node")
+        return await _execute(target, action["exec"].get("command") or [], timeout_s)
+    return ProbeResult(ok=False, detail="this probe type is not supported by the embedded node")
 
 
-async def _execute(asked: Asked, argv: list[str], timeout_s: float) -> Verdict:
+async def _execute(target: ProbeTarget, argv: list[str], timeout_s: float) -> ProbeResult:
     try:
-        command = asked.supervisor.command(asked.process, argv)
+        command = target.supervisor.command(target.process, argv)
     except OperationFailed as error:
-        return Verdict(ok=False, detail=error.why)
-    return await probes.command(asked.process, command, timeout_s)
+        return ProbeResult(ok=False, detail=error.why)
+    return await probes.command(target.process, command, timeout_s)
 
 
-async def hook(asked: Asked, handler: Json, timeout_s: float) -> str:
+async def hook(target: ProbeTarget, handler: Json, timeout_s: float) -> str:
     """Run a lifecycle hook and return its error, or ""."""
     if "sleep" in handler:
         await asyncio.sleep(min(float(handler["sleep"].get("seconds") or 0), timeout_s))
         return ""
     if "exec" in handler:
         try:
-            command = asked.supervisor.command(asked.process, handler["exec"].get("command") or [])
-            ended = await execute.run(asked.process, command, timeout_s)
+            command = target.supervisor.command(target.process, handler["exec"].get("command") or [])
+            ended = await execute.run(target.process, command, timeout_s)
         except OperationFailed as error:
             return error.why
         return "" if ended.code == 0 else f"exited with {ended.code}"
-    verdict = await check(asked, handler, timeout_s)
+    verdict = await check(target, handler, timeout_s)
     return "" if verdict.ok else verdict.detail
 
 

@@ -16,14 +16,14 @@ _FIRST_S = 0.04
 _EAGER_CAP_S = 1.0
 
 
-class Kind(StrEnum):
+class ProbeKind(StrEnum):
     STARTUP = "Startup"
     READINESS = "Readiness"
     LIVENESS = "Liveness"
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class ProbeSettings:
     """A probe's timing and thresholds."""
 
     delay_s: float
@@ -33,8 +33,8 @@ class Rule:
     failures: int
 
 
-def rule(probe: Json) -> Rule:
-    return Rule(
+def rule(probe: Json) -> ProbeSettings:
+    return ProbeSettings(
         float(probe.get("initialDelaySeconds") or 0),
         float(probe.get("periodSeconds") or 10),
         float(probe.get("timeoutSeconds") or 1),
@@ -44,7 +44,7 @@ def rule(probe: Json) -> Rule:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class ProbeState:
     """The accumulated results of a probe.
 
     passed: the current verdict.
@@ -62,46 +62,46 @@ class Standing:
     counted_at: float = 0.0
 
 
-def begin(kind: Kind) -> Standing:
+def initial_state(kind: ProbeKind) -> ProbeState:
     """Return the initial state: liveness passes, while readiness and startup do not."""
-    return Standing(passed=kind is Kind.LIVENESS, ever=kind is Kind.LIVENESS)
+    return ProbeState(passed=kind is ProbeKind.LIVENESS, ever=kind is ProbeKind.LIVENESS)
 
 
-def judge(standing: Standing, rule: Rule, now: float, *, ok: bool) -> Standing:
+def record_result(state: ProbeState, rule: ProbeSettings, now: float, *, ok: bool) -> ProbeState:
     """Return the state after one more result. *now* is in monotonic seconds."""
-    early = not standing.ever and standing.counted_at and now - standing.counted_at < rule.period_s
+    early = not state.ever and state.counted_at and now - state.counted_at < rule.period_s
     if not ok and early:
         return replace(
-            standing,
+            state,
             failed=False,
-            eager=standing.eager + 1,
+            eager=state.eager + 1,
             last=False,
-            row=0 if standing.last else standing.row,
+            row=0 if state.last else state.row,
         )
-    row = standing.row + 1 if ok == standing.last and standing.row else 1
-    passed = standing.passed
+    row = state.row + 1 if ok == state.last and state.row else 1
+    passed = state.passed
     if ok and row >= rule.successes:
         passed = True
     elif not ok and row >= rule.failures:
         passed = False
-    return Standing(
+    return ProbeState(
         passed=passed,
         last=ok,
         row=row,
-        ever=standing.ever or passed,
+        ever=state.ever or passed,
         failed=not ok and row >= rule.failures,
-        eager=standing.eager + 1,
+        eager=state.eager + 1,
         counted_at=now,
     )
 
 
-def was_counted(before: Standing, after: Standing) -> bool:
+def was_counted(before: ProbeState, after: ProbeState) -> bool:
     """Return whether the latest result counted towards a threshold, which early failures do not."""
     return before.counted_at != after.counted_at
 
 
-def wait_s(standing: Standing, rule: Rule) -> float:
+def wait_s(state: ProbeState, rule: ProbeSettings) -> float:
     """Return the seconds until the next check."""
-    if standing.ever:
+    if state.ever:
         return rule.period_s
-    return float(min(rule.period_s, _EAGER_CAP_S, _FIRST_S * 1.5 ** min(standing.eager, 20)))
+    return float(min(rule.period_s, _EAGER_CAP_S, _FIRST_S * 1.5 ** min(state.eager, 20)))

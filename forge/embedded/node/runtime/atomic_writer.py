@@ -11,21 +11,21 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 
-from forge.embedded.node.runtime.volumes import File
+from forge.embedded.node.runtime.volumes import VolumeFile
 
 _LINK = "..data"
 
 
-def project(volume: Path, files: Mapping[str, File], stamp: str) -> bool:
+def project(volume: Path, files: Mapping[str, VolumeFile], stamp: str) -> bool:
     """Write *files* to the volume, or return False if they are unchanged.
 
     *stamp* must be unique, because it names the new directory. Raises OSError.
     """
     volume.mkdir(parents=True, exist_ok=True)
-    wanted = {_inside(path): file for path, file in files.items()}
+    wanted = {_safe_path(path): file for path, file in files.items()}
     link = volume / _LINK
     old = volume / link.readlink() if link.is_symlink() else None
-    if old is not None and _held(old) == wanted:
+    if old is not None and _read_files(old) == wanted:
         return False
     fresh = volume / f"..{stamp}"
     _write(fresh, wanted)
@@ -33,42 +33,42 @@ def project(volume: Path, files: Mapping[str, File], stamp: str) -> bool:
     swap.unlink(missing_ok=True)
     swap.symlink_to(fresh.name)
     swap.rename(link)
-    _name(volume, {PurePosixPath(path).parts[0] for path in wanted})
+    _sync_links(volume, {PurePosixPath(path).parts[0] for path in wanted})
     if old is not None:
         shutil.rmtree(old, ignore_errors=True)
     return True
 
 
-def _inside(path: str) -> str:
+def _safe_path(path: str) -> str:
     parts = [part for part in PurePosixPath("/" + path).parts[1:] if part not in ("..", ".")]
     return "/".join(parts)
 
 
-def _held(folder: Path) -> dict[str, File]:
+def _read_files(folder: Path) -> dict[str, VolumeFile]:
     files = {}
-    for place in folder.rglob("*"):
-        if place.is_file():
-            mode = place.stat().st_mode & 0o7777
-            files[str(place.relative_to(folder))] = File(place.read_bytes(), mode)
+    for location in folder.rglob("*"):
+        if location.is_file():
+            mode = location.stat().st_mode & 0o7777
+            files[str(location.relative_to(folder))] = VolumeFile(location.read_bytes(), mode)
     return files
 
 
-def _write(folder: Path, files: Mapping[str, File]) -> None:
+def _write(folder: Path, files: Mapping[str, VolumeFile]) -> None:
     folder.mkdir()
     for path, file in files.items():
-        place = folder / path
-        place.parent.mkdir(parents=True, exist_ok=True)
-        descriptor = os.open(place, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        location = folder / path
+        location.parent.mkdir(parents=True, exist_ok=True)
+        descriptor = os.open(location, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(descriptor, "wb") as out:
             out.write(file.content)
-        place.chmod(file.mode)
+        location.chmod(file.mode)
 
 
-def _name(volume: Path, names: set[str]) -> None:
+def _sync_links(volume: Path, names: set[str]) -> None:
     """Create symlinks for *names* and remove stale ones."""
-    for place in volume.iterdir():
-        if place.is_symlink() and not place.name.startswith("..") and place.name not in names:
-            place.unlink()
+    for location in volume.iterdir():
+        if location.is_symlink() and not location.name.startswith("..") and location.name not in names:
+            location.unlink()
     for name in names:
         if not (volume / name).is_symlink():
             (volume / name).symlink_to(f"{_LINK}/{name}")

@@ -19,7 +19,7 @@ def field(pod: Json, path: str) -> str | None:
         return str(values.get(subscript[2], ""))
     if path in ("metadata.labels", "metadata.annotations"):
         values = pod["metadata"].get(path.removeprefix("metadata.")) or {}
-        return "\n".join(f"{key}={_quoted(value)}" for key, value in sorted(values.items()))
+        return "\n".join(f"{key}={_quote(value)}" for key, value in sorted(values.items()))
     if path in ("status.podIPs", "status.hostIPs"):
         addresses = dig(pod, "status", path.removeprefix("status.")) or []
         return ",".join(str(entry["ip"]) for entry in addresses)
@@ -40,7 +40,7 @@ _PLAIN = (
 )
 
 
-def _quoted(value: str) -> str:
+def _quote(value: str) -> str:
     escaped = value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
     return f'"{escaped}"'
 

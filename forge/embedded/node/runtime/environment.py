@@ -20,7 +20,7 @@ Lookup = Callable[[str, str], Json | None]
 
 
 @dataclass(frozen=True, slots=True)
-class Environment:
+class ContainerEnvironment:
     """Resolved variables, or the `problem` that prevents the container from starting."""
 
     values: dict[str, str]
@@ -38,13 +38,13 @@ def expand(text: str, values: Mapping[str, str]) -> str:
 
 def environment(
     container: Json, pod: Json, services: Mapping[str, str], lookup: Lookup, capacity: Json
-) -> Environment:
+) -> ContainerEnvironment:
     """Resolve a container's environment. *capacity* supplies missing resource limits."""
     values: dict[str, str] = dict(services)
     for source in container.get("envFrom") or []:
-        problem = _take_all(source, values, lookup)
+        problem = _apply_env_from(source, values, lookup)
         if problem:
-            return Environment({}, problem)
+            return ContainerEnvironment({}, problem)
     for entry in container.get("env") or []:
         name, source = entry["name"], entry.get("valueFrom")
         if source is None:
@@ -52,20 +52,20 @@ def environment(
             continue
         text, problem = _value(source, pod, container["name"], lookup, capacity)
         if problem:
-            return Environment({}, problem)
+            return ContainerEnvironment({}, problem)
         if text is not None:
             values[name] = text
-    return Environment(values)
+    return ContainerEnvironment(values)
 
 
-def _take_all(source: Json, values: dict[str, str], lookup: Lookup) -> str:
-    for kind, said in (("configMap", "configmap"), ("secret", "secret")):
+def _apply_env_from(source: Json, values: dict[str, str], lookup: Lookup) -> str:
+    for kind, label in (("configMap", "configmap"), ("secret", "secret")):
         reference = source.get(f"{kind}Ref")
         if reference is None:
             continue
         found = lookup(kind, reference["name"])
         if found is None:
-            return "" if reference.get("optional") else f'{said} "{reference["name"]}" not found'
+            return "" if reference.get("optional") else f'{label} "{reference["name"]}" not found'
         for key, text in texts(kind, found).items():
             values[f"{source.get('prefix') or ''}{key}"] = text
     return ""
@@ -79,23 +79,23 @@ def _value(source: Json, pod: Json, container: str, lookup: Lookup, capacity: Js
         return text, "" if text is not None else f"field label not supported: {path}"
     if "resourceFieldRef" in source:
         return downward_api.resource(pod, container, source["resourceFieldRef"], capacity), ""
-    for kind, said in (("configMap", "configmap"), ("secret", "secret")):
+    for kind, label in (("configMap", "configmap"), ("secret", "secret")):
         reference = source.get(f"{kind}KeyRef")
         if reference is not None:
-            return _key(kind, said, reference, str(dig(pod, "metadata", "namespace")), lookup)
+            return _key(kind, label, reference, str(dig(pod, "metadata", "namespace")), lookup)
     return None, "env has a source that is not supported"
 
 
-def _key(kind: str, said: str, reference: Json, namespace: str, lookup: Lookup) -> tuple[str | None, str]:
+def _key(kind: str, label: str, reference: Json, namespace: str, lookup: Lookup) -> tuple[str | None, str]:
     name, key, optional = reference["name"], reference["key"], bool(reference.get("optional"))
     found = lookup(kind, name)
     if found is None:
-        return None, "" if optional else f'{said} "{name}" not found'
-    held = texts(kind, found)
-    if key not in held:
-        place = "ConfigMap" if kind == "configMap" else "Secret"
-        return None, "" if optional else f"couldn't find key {key} in {place} {namespace}/{name}"
-    return held[key], ""
+        return None, "" if optional else f'{label} "{name}" not found'
+    current = texts(kind, found)
+    if key not in current:
+        location = "ConfigMap" if kind == "configMap" else "Secret"
+        return None, "" if optional else f"couldn't find key {key} in {location} {namespace}/{name}"
+    return current[key], ""
 
 
 def texts(kind: str, found: Json) -> dict[str, str]:

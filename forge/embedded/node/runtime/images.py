@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 
-def short(reference: str) -> str:
+def normalize(reference: str) -> str:
     """Strip the digest, default registry and `latest` tag from a reference."""
     text = reference.partition("@")[0]
     for prefix in ("docker.io/library/", "docker.io/", "library/"):
@@ -32,17 +32,17 @@ def parse(text: str) -> dict[str, tuple[str, ...]]:
     """Parse the image map, normalizing its references. Raises ValueError."""
     raw: Any = json.loads(text)
     if not isinstance(raw, dict):
-        raise ValueError("the images are not a JSON object of references to commands")
+        raise ValueError("the image map is not a JSON object that maps references to commands")
     found = {}
     for reference, words in raw.items():
         if not isinstance(words, list) or not all(isinstance(word, str) for word in words):
-            raise ValueError(f"the command of image {reference!r} is not a list of words")
-        found[short(reference)] = tuple(words)
+            raise ValueError(f"the command of image {reference!r} is not a list of strings")
+        found[normalize(reference)] = tuple(words)
     return found
 
 
 @dataclass(slots=True)
-class Images:
+class ImageMap:
     """The image map, reloaded when its file changes. It is empty if `file` is None."""
 
     file: Path | None
@@ -53,7 +53,7 @@ class Images:
     def find(self, reference: str) -> tuple[str, ...] | None:
         """Return an image's command, or None if it is unmapped."""
         self._refresh()
-        return self._known.get(short(reference))
+        return self._known.get(normalize(reference))
 
     def why_not(self, reference: str) -> str:
         """Explain why `find` returned None."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from forge.embedded.api.machinery.values import Json
-from forge.embedded.node.kubelet.dependencies import Hands
+from forge.embedded.node.kubelet.dependencies import KubeletDependencies
 from forge.embedded.node.objects import SERVICES, name_of, namespace_of, uid_of
 from forge.embedded.node.runtime import environment
 from forge.embedded.node.runtime.images import argv
-from forge.embedded.node.runtime.volume_manager import Mounting
+from forge.embedded.node.runtime.volume_manager import VolumeManager
 from forge.embedded.process.spec import ProcessSpec
 
 _CLOSING_GRACE_S = 5.0
@@ -19,7 +19,7 @@ NO_IMAGE = "ImagePullBackOff"
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class StartFailure:
     """Why a container cannot start: its waiting reason and message, and the event text."""
 
     reason: str
@@ -32,39 +32,39 @@ def process_name(uid: str, container: str) -> str:
     return f"{uid}.{container}"
 
 
-def recipe(
-    hands: Hands, mounting: Mounting, pod: Json, container: Json, address: str
-) -> ProcessSpec | Refused:
+def build(
+    deps: KubeletDependencies, volumes: VolumeManager, pod: Json, container: Json, address: str
+) -> ProcessSpec | StartFailure:
     """Resolve a container's image, environment and mounts into a process, or report why that fails."""
     image = container["image"]
-    mapped = hands.images.find(image)
+    mapped = deps.images.find(image)
     if mapped is None:
-        why = hands.images.why_not(image)
-        said = f'Failed to pull image "{image}": {why}'
-        return Refused(NO_IMAGE, f'Back-off pulling image "{image}": {why}', said)
-    found = _environment(hands, pod, container)
+        why = deps.images.why_not(image)
+        message = f'Failed to pull image "{image}": {why}'
+        return StartFailure(NO_IMAGE, f'Back-off pulling image "{image}": {why}', message)
+    found = _environment(deps, pod, container)
     if found.problem:
-        return Refused("CreateContainerConfigError", found.problem, f"Error: {found.problem}")
+        return StartFailure("CreateContainerConfigError", found.problem, f"Error: {found.problem}")
     words = argv(
         mapped,
         [environment.expand(word, found.values) for word in container.get("command") or []],
         [environment.expand(word, found.values) for word in container.get("args") or []],
     )
     if not words:
-        return Refused("CreateContainerError", "no command specified", "Error: no command specified")
-    return _spec(hands, mounting, pod, container, words, found.values, address)
+        return StartFailure("CreateContainerError", "no command specified", "Error: no command specified")
+    return _spec(deps, volumes, pod, container, words, found.values, address)
 
 
-def _environment(hands: Hands, pod: Json, container: Json) -> environment.Environment:
+def _environment(deps: KubeletDependencies, pod: Json, container: Json) -> environment.ContainerEnvironment:
     namespace = namespace_of(pod)
     links = pod["spec"].get("enableServiceLinks") is not False
-    services = environment.of_services(hands.objects.all(SERVICES), namespace, links=links)
-    return environment.environment(container, pod, services, hands.lookup(namespace), hands.capacity)
+    services = environment.of_services(deps.objects.all(SERVICES), namespace, links=links)
+    return environment.environment(container, pod, services, deps.lookup(namespace), deps.capacity)
 
 
 def _spec(
-    hands: Hands,
-    mounting: Mounting,
+    deps: KubeletDependencies,
+    volumes: VolumeManager,
     pod: Json,
     container: Json,
     words: tuple[str, ...],
@@ -72,19 +72,19 @@ def _spec(
     address: str,
 ) -> ProcessSpec:
     uid, name = uid_of(pod), container["name"]
-    base = {**hands.base, "HOSTNAME": name_of(pod), "POD_IP": address}
-    access = mounting.access(pod)
+    base = {**deps.base, "HOSTNAME": name_of(pod), "POD_IP": address}
+    access = volumes.access(pod)
     if access is not None:
         base["KUBECONFIG"] = str(access)
     return ProcessSpec(
         name=process_name(uid, name),
         argv=words,
-        root=str(hands.pod_folder(uid) / "containers" / name / "root"),
+        root=str(deps.pod_folder(uid) / "containers" / name / "root"),
         env=values,
         base=base,
         cwd=container.get("workingDir") or None,
         address=address,
-        mounts=mounting.binds(pod, container),
+        mounts=volumes.binds(pod, container),
         grace_s=min(_CLOSING_GRACE_S, float(pod["spec"].get("terminationGracePeriodSeconds") or 0)),
         labels={"namespace": namespace_of(pod), "pod": name_of(pod), "container": name},
     )

@@ -10,7 +10,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from forge.embedded.api.machinery.values import Json
-from forge.embedded.node.kubelet.dependencies import ACCESS_PATH, Hands, kubeconfig, write_private
+from forge.embedded.node.kubelet.dependencies import (
+    ACCESS_PATH,
+    KubeletDependencies,
+    kubeconfig,
+    write_private,
+)
 from forge.embedded.node.objects import namespace_of, uid_of
 from forge.embedded.node.runtime import atomic_writer, volumes
 from forge.embedded.process.spec import Bind
@@ -19,32 +24,32 @@ _RENEWED_AT = 0.8
 
 
 @dataclass(slots=True)
-class Mounting:
+class VolumeManager:
     """One pod's volumes. `tokens` maps (audience, lifetime) to a token and its renewal time."""
 
-    hands: Hands
+    deps: KubeletDependencies
     tokens: dict[tuple[str, int], tuple[str, float]] = field(default_factory=dict)
 
     def refresh(self, pod: Json) -> str:
         """Update all volumes and return the first error, or ""."""
-        stamp = f"{self.hands.cluster.clock():%Y_%m_%d_%H_%M_%S}.{os.urandom(4).hex()}"
+        stamp = f"{self.deps.cluster.clock():%Y_%m_%d_%H_%M_%S}.{os.urandom(4).hex()}"
         for volume in pod["spec"].get("volumes") or []:
-            place = self._place(pod, volume)
-            if volumes.is_place(volume):
+            location = self._volume_path(pod, volume)
+            if volumes.is_directory(volume):
                 if "emptyDir" in volume:
-                    place.mkdir(parents=True, exist_ok=True)
+                    location.mkdir(parents=True, exist_ok=True)
                 continue
             found = volumes.content(
                 volume,
                 pod,
-                self.hands.lookup(namespace_of(pod)),
+                self.deps.lookup(namespace_of(pod)),
                 lambda audience, lifetime_s: self._token(pod, audience, lifetime_s),
-                self.hands.capacity,
+                self.deps.capacity,
             )
             if found.problem:
                 return f'MountVolume.SetUp failed for volume "{volume["name"]}" : {found.problem}'
             try:
-                atomic_writer.project(place, found.files, stamp)
+                atomic_writer.project(location, found.files, stamp)
             except OSError as error:
                 return f'MountVolume.SetUp failed for volume "{volume["name"]}" : {error}'
         self._write_access(pod)
@@ -53,7 +58,7 @@ class Mounting:
     def renew_in_s(self) -> float | None:
         """Return the seconds until the next token renewal, if any."""
         times = [at for _, at in self.tokens.values()]
-        return max(0.0, min(times) - self.hands.now()) if times else None
+        return max(0.0, min(times) - self.deps.now()) if times else None
 
     def binds(self, pod: Json, container: Json) -> tuple[Bind, ...]:
         known = {volume["name"]: volume for volume in pod["spec"].get("volumes") or []}
@@ -63,14 +68,14 @@ class Mounting:
 
     def access(self, pod: Json) -> Path | None:
         """Return the pod's kubeconfig path, or None if it mounts no API token."""
-        place = self.hands.pod_folder(uid_of(pod)) / "kubeconfig"
-        return place if self._access_volume(pod) is not None else None
+        location = self.deps.pod_folder(uid_of(pod)) / "kubeconfig"
+        return location if self._access_volume(pod) is not None else None
 
     def _write_access(self, pod: Json) -> None:
-        place, volume = self.access(pod), self._access_volume(pod)
-        if place is not None and volume is not None and not place.exists():
-            folder = str(self._place(pod, volume))
-            write_private(place, kubeconfig(self.hands.url, namespace_of(pod), folder))
+        location, volume = self.access(pod), self._access_volume(pod)
+        if location is not None and volume is not None and not location.exists():
+            folder = str(self._volume_path(pod, volume))
+            write_private(location, kubeconfig(self.deps.url, namespace_of(pod), folder))
 
     def _access_volume(self, pod: Json) -> Json | None:
         mounts = [m for c in pod["spec"]["containers"] for m in c.get("volumeMounts") or []]
@@ -78,21 +83,21 @@ class Mounting:
         return next((v for v in pod["spec"].get("volumes") or [] if v["name"] in names), None)
 
     def _bind(self, pod: Json, volume: Json, mount: Json) -> Bind:
-        place = self._place(pod, volume)
+        location = self._volume_path(pod, volume)
         inner = str(mount.get("subPath") or "").strip("/")
-        made = "emptyDir" in volume or (volume.get("hostPath") or {}).get("type") == "DirectoryOrCreate"
-        return Bind(str(place / inner) if inner else str(place), mount["mountPath"], create=made)
+        result = "emptyDir" in volume or (volume.get("hostPath") or {}).get("type") == "DirectoryOrCreate"
+        return Bind(str(location / inner) if inner else str(location), mount["mountPath"], create=result)
 
-    def _place(self, pod: Json, volume: Json) -> Path:
+    def _volume_path(self, pod: Json, volume: Json) -> Path:
         if "hostPath" in volume:
             return Path(volume["hostPath"]["path"])
-        return self.hands.pod_folder(uid_of(pod)) / "volumes" / str(volume["name"])
+        return self.deps.pod_folder(uid_of(pod)) / "volumes" / str(volume["name"])
 
     def _token(self, pod: Json, audience: str, lifetime_s: int) -> str:
-        now, key = self.hands.now(), (audience, lifetime_s)
-        held, until = self.tokens.get(key, ("", 0.0))
-        if not held or now >= until:
-            held = self.hands.token(pod, audience, lifetime_s)
-            if held:
-                self.tokens[key] = (held, now + lifetime_s * _RENEWED_AT)
-        return held
+        now, key = self.deps.now(), (audience, lifetime_s)
+        current, until = self.tokens.get(key, ("", 0.0))
+        if not current or now >= until:
+            current = self.deps.token(pod, audience, lifetime_s)
+            if current:
+                self.tokens[key] = (current, now + lifetime_s * _RENEWED_AT)
+        return current

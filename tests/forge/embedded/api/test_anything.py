@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from forge.embedded.api.cluster import SYSTEM
-from forge.embedded.api.handlers.messages import Ask, Reply
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse
 from forge.embedded.api.handlers.paths import parse
 from tests.kit.embedded_cluster import config_map, definition
 from tests.kit.embedded_machine import Machine
@@ -166,11 +166,11 @@ def test_any_write_has_an_answer(
 ) -> None:
     target = path.rsplit("/", 1)[0] if method == "POST" and path.endswith("/a") else path
     before = machine.cluster.store.version
-    ask = Ask(
+    ask = ApiRequest(
         method, parse(method, target), query, {"Content-Type": media, "User-Agent": "t/1"}, SYSTEM, body
     )
-    reply = machine.service.answer(ask)
-    assert isinstance(reply, Reply)
+    reply = machine.service.handle(ask)
+    assert isinstance(reply, ApiResponse)
     if reply.code >= 400:
         assert machine.cluster.store.version == before
     if method == "DELETE":
@@ -194,9 +194,11 @@ def test_a_right_body_with_one_wrong_member_has_an_answer(
     body = json.dumps(spoilt(right_body(path), place, value)).encode()
     headers = {"Content-Type": media, "User-Agent": "t/1"}
     before = machine.cluster.store.version
-    ask = Ask(method, parse(method, target), {"fieldManager": "me", "force": "true"}, headers, SYSTEM, body)
-    reply = machine.service.answer(ask)
-    assert isinstance(reply, Reply)
+    ask = ApiRequest(
+        method, parse(method, target), {"fieldManager": "me", "force": "true"}, headers, SYSTEM, body
+    )
+    reply = machine.service.handle(ask)
+    assert isinstance(reply, ApiResponse)
     assert reply.code < 400 or machine.cluster.store.version == before
 
 
@@ -215,5 +217,5 @@ def test_a_right_body_with_one_wrong_member_has_an_answer(
 )  # fmt: skip
 def test_any_question_has_an_answer(machine: Machine, path: str, accept: str, query: dict[str, str]) -> None:
     for target in (path, path.rsplit("/", 1)[0] or "/"):
-        ask = Ask("GET", parse("GET", target), query, {"Accept": accept}, SYSTEM)
-        assert isinstance(machine.service.answer(ask), Reply)
+        ask = ApiRequest("GET", parse("GET", target), query, {"Accept": accept}, SYSTEM)
+        assert isinstance(machine.service.handle(ask), ApiResponse)

@@ -93,4 +93,4 @@ def test_what_is_too_deep_is_refused(client: httpx.Client, method: str, media: s
     path = THINGS if method == "POST" else f"{THINGS}/base{query}"
     answer = client.request(method, path, content=body, headers={"Content-Type": media})
     assert (answer.status_code, answer.json()["reason"]) == (400, "BadRequest")
-    assert depth.SAID in answer.json()["message"]
+    assert depth.MESSAGE in answer.json()["message"]

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.api.handlers.messages import Stream
+from forge.embedded.api.handlers.messages import StreamingResponse
 from tests.kit.embedded_cluster import config_map, definition
 from tests.kit.embedded_machine import MAPS, Machine
 
@@ -161,7 +161,7 @@ def test_watches_of_custom_objects_resume_after_a_restart(machine: Machine) -> N
     machine.restart()
     machine.settle()
     stream = machine.ask("GET", things, query={"watch": "true", "resourceVersion": start})
-    assert isinstance(stream, Stream)
+    assert isinstance(stream, StreamingResponse)
     assert not stream.watcher.closed
 
 

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.api.handlers.paths import Target, parse
+from forge.embedded.api.handlers.paths import RequestInfo, parse
 
 
-def said(target: Target) -> str:
+def said(target: RequestInfo) -> str:
     if not target.is_resource:
         return f"{target.verb} path {target.path}"
     parts = [target.verb, target.group or "core", target.version, target.resource]

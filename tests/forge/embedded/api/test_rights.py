@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.api import status
-from forge.embedded.api.auth.rbac import Question, allows
+from forge.embedded.api.auth.rbac import AccessRequest, allows
 from forge.embedded.api.cluster import ANONYMOUS, User
 from tests.kit.embedded_cluster import config_map
 from tests.kit.embedded_machine import MAPS, Machine
@@ -42,43 +42,48 @@ def rule(verbs: str, resources: str, **more: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("held", "asked", "expected"),
     [
-        pytest.param(rule("get", "pods"), Question("get", "", "pods"), True, id="the verb and the resource"),
-        pytest.param(rule("get", "pods"), Question("list", "", "pods"), False, id="another verb"),
-        pytest.param(rule("get", "pods"), Question("get", "apps", "pods"), False, id="another group"),
-        pytest.param(rule("*", "*"), Question("delete", "", "pods/log"), True, id="everything"),
         pytest.param(
-            rule("get", "pods"), Question("get", "", "pods/log"), False, id="a subresource is apart"
+            rule("get", "pods"), AccessRequest("get", "", "pods"), True, id="the verb and the resource"
+        ),
+        pytest.param(rule("get", "pods"), AccessRequest("list", "", "pods"), False, id="another verb"),
+        pytest.param(rule("get", "pods"), AccessRequest("get", "apps", "pods"), False, id="another group"),
+        pytest.param(rule("*", "*"), AccessRequest("delete", "", "pods/log"), True, id="everything"),
+        pytest.param(
+            rule("get", "pods"), AccessRequest("get", "", "pods/log"), False, id="a subresource is apart"
         ),
         pytest.param(
-            rule("get", "*/log"), Question("get", "", "pods/log"), True, id="a subresource of anything"
-        ),
-        pytest.param(
-            rule("get", "pods", resourceNames=["a"]), Question("get", "", "pods", name="a"), True, id="a name"
+            rule("get", "*/log"), AccessRequest("get", "", "pods/log"), True, id="a subresource of anything"
         ),
         pytest.param(
             rule("get", "pods", resourceNames=["a"]),
-            Question("get", "", "pods", name="b"),
+            AccessRequest("get", "", "pods", name="a"),
+            True,
+            id="a name",
+        ),
+        pytest.param(
+            rule("get", "pods", resourceNames=["a"]),
+            AccessRequest("get", "", "pods", name="b"),
             False,
             id="another name",
         ),
         pytest.param(
-            rule("get", "pods", resourceNames=["a"]), Question("get", "", "pods"), False, id="no name"
+            rule("get", "pods", resourceNames=["a"]), AccessRequest("get", "", "pods"), False, id="no name"
         ),
         pytest.param(
             {"verbs": ["get"], "nonResourceURLs": ["/api/*"]},
-            Question("get", path="/api/v1"),
+            AccessRequest("get", path="/api/v1"),
             True,
             id="a path",
         ),
         pytest.param(
             {"verbs": ["get"], "nonResourceURLs": ["/api"]},
-            Question("get", path="/api/v1"),
+            AccessRequest("get", path="/api/v1"),
             False,
             id="below a path",
         ),
     ],
 )
-def test_rules(held: dict[str, Any], asked: Question, expected: bool) -> None:
+def test_rules(held: dict[str, Any], asked: AccessRequest, expected: bool) -> None:
     assert allows(held, asked) == expected
 
 

@@ -13,7 +13,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from forge.embedded.api.cluster import SYSTEM
-from forge.embedded.api.handlers.messages import Ask, Reply
+from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse
 from forge.embedded.api.handlers.paths import parse
 from tests.forge.embedded.api.test_anything import spoilt
 from tests.forge.embedded.recorded import needs_recordings, pairs
@@ -36,14 +36,14 @@ def _requests() -> list[dict[str, Any]]:
     return [r for r in recorded if isinstance(r.get("body"), (dict, list)) and "$" not in str(r["path"])]
 
 
-def _sent(machine: Machine, request: dict[str, Any], body: Any) -> Reply:
+def _sent(machine: Machine, request: dict[str, Any], body: Any) -> ApiResponse:
     headers = {"Content-Type": "application/json", "User-Agent": "t/1"} | (request.get("headers") or {})
     query = {k: str(v) for k, v in dict(request.get("query") or {}).items()}
     raw = json.dumps(body).encode()
     path = str(request["path"])
     target = parse(request["method"], path)
-    reply = machine.service.answer(Ask(request["method"], target, query, headers, SYSTEM, raw))
-    assert isinstance(reply, Reply)
+    reply = machine.service.handle(ApiRequest(request["method"], target, query, headers, SYSTEM, raw))
+    assert isinstance(reply, ApiResponse)
     return reply
 
 
@@ -101,10 +101,10 @@ def test_every_stored_object_comes_back_as_it_is(furnished: Machine) -> None:
             root = f"/apis/{resource.group}" if resource.group else "/api"
             path = f"{root}/{resource.version}/{place}{resource.plural}/{record.key.name}"
             document = furnished.call("GET", path)[1]
-            as_yaml = furnished.service.answer(
-                Ask("GET", parse("GET", path), {}, {"Accept": "application/yaml"}, SYSTEM)
+            as_yaml = furnished.service.handle(
+                ApiRequest("GET", parse("GET", path), {}, {"Accept": "application/yaml"}, SYSTEM)
             )
-            assert isinstance(as_yaml, Reply)
+            assert isinstance(as_yaml, ApiResponse)
             assert yaml.safe_load(as_yaml.body) == document
             code, again = furnished.call("PUT", path, document)
             assert (code, again) == (200, document), path

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from forge.embedded.api.cluster import SYSTEM
-from forge.embedded.api.handlers.messages import Ask, Stream
+from forge.embedded.api.handlers.messages import ApiRequest, StreamingResponse
 from forge.embedded.api.handlers.paths import parse
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.api.storage.watch import QUEUE_BYTES, QUEUE_LIMIT, Sink
@@ -34,7 +34,7 @@ class Follower:
     def connect(self) -> None:
         query = {"watch": "true", "resourceVersion": self.version, **self._query}
         stream = self._machine.ask("GET", MAPS, query=query)
-        assert isinstance(stream, Stream)
+        assert isinstance(stream, StreamingResponse)
         self._stream = stream
 
     async def catch_up(self) -> None:
@@ -135,7 +135,7 @@ async def test_a_trimmed_version_is_told_as_an_event(machine: Machine) -> None:
     for number in range(200):
         machine.ask("PATCH", f"{MAPS}/a", {"data": {"k": str(number)}})
     stream = machine.ask("GET", MAPS, query={"watch": "true", "resourceVersion": "2"})
-    assert isinstance(stream, Stream)
+    assert isinstance(stream, StreamingResponse)
     event = json.loads(await stream.watcher.take())
     assert (event["type"], event["object"]["code"], event["object"]["reason"]) == ("ERROR", 410, "Expired")
 
@@ -148,7 +148,7 @@ async def test_a_watch_list_ends_its_beginning_with_a_bookmark(machine: Machine)
         "allowWatchBookmarks": "true",
     }
     stream = machine.ask("GET", MAPS, query={"watch": "true"} | query)
-    assert isinstance(stream, Stream)
+    assert isinstance(stream, StreamingResponse)
     events = [json.loads(line) for line in (await stream.watcher.take()).splitlines()]
     assert [e["type"] for e in events] == ["ADDED", "BOOKMARK"]
     assert events[-1]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"] == "true"
@@ -192,8 +192,8 @@ async def test_tables_are_made_once_for_all_who_watch_them(machine: Machine) -> 
         return sink
 
     for frames in seen:
-        stream = machine.service.answer(Ask("GET", parse("GET", MAPS), query, accept, SYSTEM))
-        assert isinstance(stream, Stream)
+        stream = machine.service.handle(ApiRequest("GET", parse("GET", MAPS), query, accept, SYSTEM))
+        assert isinstance(stream, StreamingResponse)
         stream.watcher.sink = keep(frames)
     for value in ("1", "2"):
         machine.ask("PATCH", f"{MAPS}/a", {"data": {"k": value}})

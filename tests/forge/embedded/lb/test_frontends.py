@@ -8,7 +8,7 @@ from forge.embedded.lb import pools
 from forge.embedded.lb.frontends import Frontend, frontends
 
 HOME = pools.parse_pool("127.88.0.0/28")
-SILENT = pools.Pool("silent", (pools.parse_range("127.89.0.0/28"),), advertised=False)
+SILENT = pools.AddressPool("silent", (pools.parse_range("127.89.0.0/28"),), advertised=False)
 
 
 def service(name: str, **spec: Any) -> dict[str, Any]:

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from forge.embedded.lb.interface import Interface, answer, request
+from forge.embedded.lb.interface import NetworkInterface, parse_ack, request
 
 # Runs in a network namespace of its own, whose loopback interface is its only one.
 SCRIPT = """
@@ -40,7 +40,9 @@ def test_an_address_comes_and_goes_with_its_service() -> None:
 
 
 def test_what_the_kernel_refuses_is_told_by_address() -> None:
-    assert Interface("none0").hold(["198.51.100.7"]) == {"198.51.100.7": "none0: no interface with this name"}
+    assert NetworkInterface("none0").hold(["198.51.100.7"]) == {
+        "198.51.100.7": "none0: no interface with this name"
+    }
 
 
 def test_messages_are_what_rtnetlink_reads() -> None:
@@ -48,5 +50,5 @@ def test_messages_are_what_rtnetlink_reads() -> None:
     assert message.hex() == (
         "28000000140005050100000000000000022000000300000008000200c633640708000100c6336407"
     )
-    assert answer(bytes.fromhex("2400000002000000010000000000000000000000")) == ""
-    assert answer(bytes.fromhex("24000000020000000100000000000000ffffffff")) == "Operation not permitted"
+    assert parse_ack(bytes.fromhex("2400000002000000010000000000000000000000")) == ""
+    assert parse_ack(bytes.fromhex("24000000020000000100000000000000ffffffff")) == "Operation not permitted"

@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.embedded.lb import pools
-from forge.embedded.lb.pools import Given, Pool
+from forge.embedded.lb.pools import AddressPool, Allocation
 
-HOME = Pool("default", (pools.parse_range("127.88.0.10-127.88.0.11"),), priority=9)
-WEST = Pool("west", (pools.parse_range("127.88.1.0/30"),), automatic=False)
-OURS = Pool("ours", (pools.parse_range("127.88.2.1-127.88.2.1"),), namespaces=frozenset({"ours"}))
+HOME = AddressPool("default", (pools.parse_range("127.88.0.10-127.88.0.11"),), priority=9)
+WEST = AddressPool("west", (pools.parse_range("127.88.1.0/30"),), automatic=False)
+OURS = AddressPool("ours", (pools.parse_range("127.88.2.1-127.88.2.1"),), namespaces=frozenset({"ours"}))
 ALL = (HOME, WEST, OURS)
 
 
@@ -42,65 +42,70 @@ def service(
 @pytest.mark.parametrize(
     ("asks", "taken", "expected"),
     [
-        pytest.param(service(), {}, Given("127.88.0.10", "default"), id="the first free address"),
+        pytest.param(service(), {}, Allocation("127.88.0.10", "default"), id="the first free address"),
         pytest.param(
             service(),
             {"127.88.0.10": "default/x"},
-            Given("127.88.0.11", "default"),
+            Allocation("127.88.0.11", "default"),
             id="the next free address",
         ),
         pytest.param(
             service(),
             {"127.88.0.10": "default/x", "127.88.0.11": "default/y"},
-            Given(why="no available IPs"),
+            Allocation(why="no available IPs"),
             id="nothing when the pool is full, and never a pool that is not automatic",
         ),
-        pytest.param(service(pool="west"), {}, Given("127.88.1.0", "west"), id="from the pool it names"),
+        pytest.param(service(pool="west"), {}, Allocation("127.88.1.0", "west"), id="from the pool it names"),
         pytest.param(
-            service(pool="nope"), {}, Given(why='unknown pool "nope"'), id="not from a pool that is none"
+            service(pool="nope"), {}, Allocation(why='unknown pool "nope"'), id="not from a pool that is none"
         ),
         pytest.param(
-            service(address="127.88.1.2"), {}, Given("127.88.1.2", "west"), id="the very address it asks for"
+            service(address="127.88.1.2"),
+            {},
+            Allocation("127.88.1.2", "west"),
+            id="the very address it asks for",
         ),
         pytest.param(
             service(loadBalancerIP="127.88.0.11"),
             {},
-            Given("127.88.0.11", "default"),
+            Allocation("127.88.0.11", "default"),
             id="asked for in its spec",
         ),
         pytest.param(
             service(address="127.88.1.2"),
             {"127.88.1.2": "default/x"},
-            Given(why='can\'t change sharing key for "default/web", address also in use by default/x'),
+            Allocation(why='can\'t change sharing key for "default/web", address also in use by default/x'),
             id="not an address that another Service has",
         ),
         pytest.param(
             service(address="10.0.0.1"),
             {},
-            Given(why='"10.0.0.1" is not allowed in config'),
+            Allocation(why='"10.0.0.1" is not allowed in config'),
             id="not one of no pool",
         ),
         pytest.param(
             service(has="127.88.0.11"),
             {"127.88.0.11": "default/web"},
-            Given("127.88.0.11", "default"),
+            Allocation("127.88.0.11", "default"),
             id="what it had",
         ),
         pytest.param(
             service(has="127.99.0.1"),
             {"127.99.0.1": "default/web"},
-            Given("127.88.0.10", "default"),
+            Allocation("127.88.0.10", "default"),
             id="another one once its own is of no pool any more",
         ),
         pytest.param(
             service(namespace="ours"),
             {},
-            Given("127.88.2.1", "ours"),
+            Allocation("127.88.2.1", "ours"),
             id="from the pool of its namespace first",
         ),
     ],
 )
-def test_the_address_of_a_service_is(asks: dict[str, Any], taken: dict[str, str], expected: Given) -> None:
+def test_the_address_of_a_service_is(
+    asks: dict[str, Any], taken: dict[str, str], expected: Allocation
+) -> None:
     assert pools.choose(asks, ALL, taken) == expected
 
 

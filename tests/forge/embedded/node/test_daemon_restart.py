@@ -86,7 +86,7 @@ def test_loopback_addresses_are_asked_for_before_anything_starts(tmp_path: Path)
         [*argv, "--pod-cidr", "203.0.113.0/24"], capture_output=True, text=True, check=False, timeout=60
     )
     assert done.returncode == 1
-    assert "cannot use addresses of 203.0.113.0/24" in done.stderr
+    assert "cannot bind addresses in 203.0.113.0/24" in done.stderr
 
 
 def test_what_holds_secrets_is_its_owners_alone(mortal: EmbeddedNode) -> None:
@@ -106,7 +106,7 @@ def test_one_folder_has_one_daemon(mortal: EmbeddedNode) -> None:
     done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60)
     pid = (folder / "pid").read_text().strip()
     assert (done.returncode, done.stderr.splitlines()[:2]) == (
-        5, ["cluster lab runs already", f"process {pid} holds {folder / 'pid'}"],
+        5, ["cluster lab is already running", f"process {pid} holds {folder / 'pid'}"],
     )  # fmt: skip
     assert mortal.kubectl("get --raw /readyz") == "ok"
 

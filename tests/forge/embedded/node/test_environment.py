@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.runtime.environment import Environment, environment, expand, of_services
+from forge.embedded.node.runtime.environment import ContainerEnvironment, environment, expand, of_services
 
 POD: dict[str, Any] = {
     "metadata": {"name": "p", "namespace": "ns", "uid": "u", "labels": {"app": "web"}},
@@ -19,7 +19,9 @@ OBJECTS = {
 }
 
 
-def made(*env: dict[str, Any], services: dict[str, str] | None = None, **container: Any) -> Environment:
+def made(
+    *env: dict[str, Any], services: dict[str, str] | None = None, **container: Any
+) -> ContainerEnvironment:
     whole = {"name": "c", "env": list(env), **container}
     lookup = lambda kind, name: OBJECTS.get((kind, name))  # noqa: E731 - a table as a function
     return environment(whole, POD, services or {}, lookup, {"cpu": "4", "memory": "2048Ki"})

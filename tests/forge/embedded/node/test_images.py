@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.embedded.node.runtime.images import Images, argv, short
+from forge.embedded.node.runtime.images import ImageMap, argv, normalize
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ from forge.embedded.node.runtime.images import Images, argv, short
     ],
 )
 def test_references_are_compared_in_short(reference: str, expected: str) -> None:
-    assert short(reference) == expected
+    assert normalize(reference) == expected
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_command_replaces_and_args_follow(
 
 def test_the_file_is_read_again_when_it_changes(tmp_path: Path) -> None:
     file = tmp_path / "images.json"
-    images = Images(file)
+    images = ImageMap(file)
     assert images.find("app") is None
     assert "No such file" in images.why_not("app")
     file.write_text(json.dumps({"app:latest": ["run"]}))
@@ -50,9 +50,9 @@ def test_the_file_is_read_again_when_it_changes(tmp_path: Path) -> None:
     fresh.write_text('{"app": "run"}')
     fresh.replace(file)
     assert images.find("app") is None
-    assert "the command of image 'app' is not a list of words" in images.why_not("app")
+    assert "the command of image 'app' is not a list of strings" in images.why_not("app")
 
 
 def test_without_a_file_every_image_is_unknown() -> None:
-    assert Images(None).find("app") is None
-    assert "started without --images" in Images(None).why_not("app")
+    assert ImageMap(None).find("app") is None
+    assert "started without --images" in ImageMap(None).why_not("app")

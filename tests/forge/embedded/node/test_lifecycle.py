@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.controllers.node_lifecycle import NOT_READY, UNREACHABLE, Lifecycle
+from forge.embedded.node.controllers.node_lifecycle import NOT_READY, UNREACHABLE, NodeLifecycleController
 from tests.kit.embedded_machine import Machine
 
 NODES = "/api/v1/nodes"
@@ -22,7 +22,7 @@ class Nodes:
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self.now = 0.0
-        self.controller = Lifecycle(machine.cluster, monotonic=lambda: self.now)
+        self.controller = NodeLifecycleController(machine.cluster, monotonic=lambda: self.now)
         machine.made(NODES, {"metadata": {"name": "worker"}, "spec": {"taints": [TAINT]}})
         self.say("True")
 

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from forge.embedded.node.kubelet import pod_status
-from forge.embedded.node.kubelet.pod_status import Place
+from forge.embedded.node.kubelet.pod_status import PodAddresses
 
 NOW, LATER = "2026-06-01T12:00:00Z", "2026-06-01T12:05:00Z"
-PLACE = Place("127.1.0.1", "127.1.0.2")
+PLACE = PodAddresses("127.1.0.1", "127.1.0.2")
 
 
 def entry(

@@ -9,11 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from forge.embedded.node.runtime.atomic_writer import project
-from forge.embedded.node.runtime.volumes import File
+from forge.embedded.node.runtime.volumes import VolumeFile
 
 
-def files(**content: str) -> dict[str, File]:
-    return {name.replace("__", "/"): File(text.encode(), 0o644) for name, text in content.items()}
+def files(**content: str) -> dict[str, VolumeFile]:
+    return {name.replace("__", "/"): VolumeFile(text.encode(), 0o644) for name, text in content.items()}
 
 
 def read(volume: Path) -> dict[str, str]:
@@ -37,9 +37,9 @@ def test_a_change_is_one_swap(tmp_path: Path) -> None:
 
 
 def test_modes_are_kept_and_matter(tmp_path: Path) -> None:
-    project(tmp_path, {"key": File(b"x", 0o400)}, "one")
+    project(tmp_path, {"key": VolumeFile(b"x", 0o400)}, "one")
     assert (tmp_path / "key").stat().st_mode & 0o777 == 0o400
-    assert project(tmp_path, {"key": File(b"x", 0o440)}, "two")
+    assert project(tmp_path, {"key": VolumeFile(b"x", 0o440)}, "two")
 
 
 def test_an_open_file_keeps_its_content_over_a_change(tmp_path: Path) -> None:
@@ -52,7 +52,7 @@ def test_an_open_file_keeps_its_content_over_a_change(tmp_path: Path) -> None:
 
 def test_no_path_leaves_the_volume(tmp_path: Path) -> None:
     volume = tmp_path / "volume"
-    project(volume, {"../../out": File(b"x", 0o644)}, "one")
+    project(volume, {"../../out": VolumeFile(b"x", 0o644)}, "one")
     assert read(volume) == {"out": "x"}
     assert [p.name for p in tmp_path.iterdir()] == ["volume"]
 
@@ -66,6 +66,8 @@ def test_whatever_came_before_the_last_content_is_what_is_there(contents: list[d
     with TemporaryDirectory() as folder:
         for index, content in enumerate(contents):
             project(
-                Path(folder), {name: File(text.encode(), 0o644) for name, text in content.items()}, f"{index}"
+                Path(folder),
+                {name: VolumeFile(text.encode(), 0o644) for name, text in content.items()},
+                f"{index}",
             )
             assert read(Path(folder)) == content

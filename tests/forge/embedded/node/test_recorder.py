@@ -7,8 +7,8 @@ from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.controllers import bootstrap
 from forge.embedded.api.local import LocalClient
 from forge.embedded.api.machinery.values import Json
-from forge.embedded.api.storage.store import Store
-from forge.embedded.node.recorder import Recorder
+from forge.embedded.api.storage.store import ObjectStore
+from forge.embedded.node.recorder import EventRecorder
 
 ABOUT: Json = {
     "kind": "Pod",
@@ -19,14 +19,14 @@ ABOUT: Json = {
 
 def cluster() -> Cluster:
     kinds.load()
-    made = Cluster(Store())
+    made = Cluster(ObjectStore())
     bootstrap.ensure(made)
     return made
 
 
 def test_what_is_said_again_is_counted() -> None:
     here = cluster()
-    recorder = Recorder(here, "kubelet", "lab")
+    recorder = EventRecorder(here, "kubelet", "lab")
     for _ in range(3):
         recorder.warn(ABOUT, "BackOff", "again", path="spec.containers{c}")
     recorder.note(ABOUT, "Started", "once")
@@ -49,5 +49,5 @@ def test_a_namespace_that_goes_takes_no_events() -> None:
     client.create(namespaces, document)
     client.delete(namespaces, "leaving")
     about = {**ABOUT, "metadata": {**ABOUT["metadata"], "namespace": "leaving"}}
-    Recorder(here, "kubelet").note(about, "Killing", "too late")
+    EventRecorder(here, "kubelet").note(about, "Killing", "too late")
     assert not here.store.records("events")

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.controllers.replicasets import new_pod, orphans, own, status, surplus
+from forge.embedded.node.controllers.replicasets import active_pods, new_pod, orphans, pods_to_delete, status
 
 NOW = datetime(2026, 6, 1, 12, 0, 0, tzinfo=UTC)
 SET: dict[str, Any] = {
@@ -55,7 +55,7 @@ def test_its_own_are_the_living_ones_that_it_owns() -> None:
         pod("d", deletionTimestamp="2026-06-01T12:00:00Z"),
         pod("e", owner=""),
     ]
-    assert names(own(SET, found)) == ["a"]
+    assert names(active_pods(SET, found)) == ["a"]
     assert names(orphans(SET, found)) == ["e"]
 
 
@@ -80,8 +80,8 @@ READY = "2026-06-01T11:00:10Z"
     ],
 )
 def test_what_goes_first(first: dict[str, Any], second: dict[str, Any]) -> None:
-    assert names(surplus([second, first], 1)) == ["x"]
-    assert names(surplus([first, second], 1)) == ["x"]
+    assert names(pods_to_delete([second, first], 1)) == ["x"]
+    assert names(pods_to_delete([first, second], 1)) == ["x"]
 
 
 def test_the_status_counts_ready_and_available_pods_apart() -> None:

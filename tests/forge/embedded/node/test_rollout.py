@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.embedded.node.controllers import rollout
-from forge.embedded.node.controllers.rollout import Bounds
+from forge.embedded.node.controllers.rollout import RolloutBounds
 
 NOW = datetime(2026, 6, 1, 12, 0, 0, tzinfo=UTC)
 
@@ -44,14 +44,14 @@ def replica_set(
 @pytest.mark.parametrize(
     ("replicas", "surge", "unavailable", "expected"),
     [
-        pytest.param(3, "25%", "25%", Bounds(3, 1, 0), id="surge up, unavailability down"),
-        pytest.param(10, "25%", "25%", Bounds(10, 3, 2), id="percentages of more"),
-        pytest.param(4, 2, 1, Bounds(4, 2, 1), id="numbers"),
-        pytest.param(1, "0%", "10%", Bounds(1, 0, 1), id="never neither"),
-        pytest.param(2, 0, 9, Bounds(2, 0, 2), id="not more unavailable than there are"),
+        pytest.param(3, "25%", "25%", RolloutBounds(3, 1, 0), id="surge up, unavailability down"),
+        pytest.param(10, "25%", "25%", RolloutBounds(10, 3, 2), id="percentages of more"),
+        pytest.param(4, 2, 1, RolloutBounds(4, 2, 1), id="numbers"),
+        pytest.param(1, "0%", "10%", RolloutBounds(1, 0, 1), id="never neither"),
+        pytest.param(2, 0, 9, RolloutBounds(2, 0, 2), id="not more unavailable than there are"),
     ],
 )
-def test_bounds(replicas: int, surge: Any, unavailable: Any, expected: Bounds) -> None:
+def test_bounds(replicas: int, surge: Any, unavailable: Any, expected: RolloutBounds) -> None:
     assert rollout.bounds(deployment(replicas, surge, unavailable)) == expected
 
 
@@ -164,7 +164,7 @@ def test_a_roll_out_without_progress_is_late_and_one_with_progress_is_not() -> N
     one = [replica_set("n", 2, 0, 2)]
     begun = rollout.status(wanted, one[0], one, NOW)
     wanted["status"] = begun
-    assert rollout.late_in_s(wanted, NOW) == 5
+    assert rollout.deadline_in_s(wanted, NOW) == 5
     late = rollout.status(wanted, one[0], one, NOW + timedelta(seconds=5))
     assert condition(late, "Progressing") == ("False", "ProgressDeadlineExceeded")
     moved = [replica_set("n", 2, 1, 2)]
@@ -176,7 +176,7 @@ def test_the_history_beyond_the_limit_is_superfluous() -> None:
     olds = [replica_set(f"o{i}", size) for i, size in enumerate([0, 0, 1, 0])]
     for number, one in enumerate(olds):
         one["metadata"]["annotations"] = {rollout.REVISION: str(number)}
-    found = rollout.superfluous(deployment(1, revisionHistoryLimit=2), olds)
+    found = rollout.beyond_history_limit(deployment(1, revisionHistoryLimit=2), olds)
     assert [one["metadata"]["name"] for one in found] == ["o0", "o1"]
 
 

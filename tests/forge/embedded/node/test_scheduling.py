@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.node.kubelet.scheduling import refusal
+from forge.embedded.node.kubelet.scheduling import unschedulable_reason
 
 TAINT = {"key": "k", "value": "v", "effect": "NoSchedule"}
 
@@ -46,6 +46,6 @@ def affinity(operator: str, *values: str) -> dict[str, Any]:
     ],
 )
 def test_the_node_takes_or_refuses(spec: dict[str, Any], where: dict[str, Any], why: str) -> None:
-    found = refusal({"spec": spec}, where)
+    found = unschedulable_reason({"spec": spec}, where)
     assert bool(found) == bool(why)
     assert why in found

@@ -70,7 +70,9 @@ def test_the_files_of(volume: dict[str, Any], expected: dict[str, tuple[bytes, i
             "references non-existent secret key: k",
             id="no such key",
         ),
-        pytest.param({"nfs": {}}, "volume v is of a kind that this node does not have", id="another kind"),
+        pytest.param(
+            {"nfs": {}}, "volume v has a type that the embedded node does not support", id="another kind"
+        ),
         pytest.param(
             {"downwardAPI": {"items": [{"path": "x", "fieldRef": {"fieldPath": "spec.x"}}]}},
             "unsupported fieldPath: spec.x",

@@ -7,20 +7,20 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.api.openapi.document import Served, Sub, document
+from forge.embedded.api.openapi.document import ResourceSpec, SubresourceSpec, document
 from tests.forge.embedded.recorded import needs_recordings, pairs
 
 VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
-LEASES = Served("leases", "Lease", "LeaseList", True, VERBS)
-PODS = Served(
+LEASES = ResourceSpec("leases", "Lease", "LeaseList", True, VERBS)
+PODS = ResourceSpec(
     "pods",
     "Pod",
     "PodList",
     True,
     VERBS,
-    (Sub("status", "Pod", "", "v1"), Sub("log", "Pod", "", "v1", ("get",))),
+    (SubresourceSpec("status", "Pod", "", "v1"), SubresourceSpec("log", "Pod", "", "v1", ("get",))),
 )
-NODES = Served("nodes", "Node", "NodeList", False, VERBS)
+NODES = ResourceSpec("nodes", "Node", "NodeList", False, VERBS)
 
 
 def references(value: Any) -> set[str]:
@@ -36,14 +36,16 @@ DOCUMENTS = [
     pytest.param(
         "demo.test",
         "v1",
-        (Served("toys", "Toy", "ToyList", True, VERBS, (), {"type": "object", "properties": {}}),),
+        (ResourceSpec("toys", "Toy", "ToyList", True, VERBS, (), {"type": "object", "properties": {}}),),
         id="custom",
     ),
 ]
 
 
 @pytest.mark.parametrize(("group", "version", "resources"), DOCUMENTS)
-def test_every_reference_leads_somewhere(group: str, version: str, resources: tuple[Served, ...]) -> None:
+def test_every_reference_leads_somewhere(
+    group: str, version: str, resources: tuple[ResourceSpec, ...]
+) -> None:
     made = document(group, version, resources)
     assert references(made) <= set(made["components"]["schemas"])
     assert json.loads(json.dumps(made)) == made
@@ -51,7 +53,7 @@ def test_every_reference_leads_somewhere(group: str, version: str, resources: tu
 
 @pytest.mark.parametrize(("group", "version", "resources"), DOCUMENTS)
 def test_kubectl_finds_the_kind_and_server_side_validation(
-    group: str, version: str, resources: tuple[Served, ...]
+    group: str, version: str, resources: tuple[ResourceSpec, ...]
 ) -> None:
     paths = document(group, version, resources)["paths"]
     patches = [item["patch"] for item in paths.values() if "patch" in item]
@@ -102,7 +104,10 @@ def test_the_recorded_document_of_a_custom_resource() -> None:
     (pair,) = [p for p in recorded if p["id"] == "group"]
     spec = next(p for p in recorded if p["id"].startswith("crd-create"))["response"]["body"]["spec"]
     schema = spec["versions"][0]["schema"]["openAPIV3Schema"]
-    subs = (Sub("status", "Toy", "demo.test", "v1"), Sub("scale", "Scale", "autoscaling", "v1"))
-    toys = Served("toys", "Toy", "ToyList", True, VERBS, subs, schema)
+    subs = (
+        SubresourceSpec("status", "Toy", "demo.test", "v1"),
+        SubresourceSpec("scale", "Scale", "autoscaling", "v1"),
+    )
+    toys = ResourceSpec("toys", "Toy", "ToyList", True, VERBS, subs, schema)
     made = document("demo.test", "v1", (toys,), release="$VERSION")
     assert equal(made, pair["response"]["body"]) == []

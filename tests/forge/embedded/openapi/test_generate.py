@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from forge.embedded.api.openapi.generate import (
-    Source,
+    GoSources,
     build,
     description,
     expand,
-    friendly,
     main,
     markers,
-    shape,
+    openapi_name,
+    type_entry,
     write,
 )
 from forge.embedded.api.openapi.gosource import package
@@ -72,19 +72,19 @@ type Empty struct{}
 META = 'package v1\n\ntype TypeMeta struct {\n\tKind string `json:"kind,omitempty" protobuf:"bytes,1,opt,name=kind"`\n}\n'
 
 
-def source(tmp_path: Path) -> Source:
+def source(tmp_path: Path) -> GoSources:
     for path, text in (("k8s.io/api/demo/v1", TYPES), ("k8s.io/apimachinery/pkg/apis/meta/v1", META)):
         folder = tmp_path / path
         folder.mkdir(parents=True)
         (folder / "types.go").write_text(text)
         (folder / "types_test.go").write_text("type Wrong struct {\n}\n")
-    return Source([tmp_path])
+    return GoSources([tmp_path])
 
 
 def test_a_struct_with_all_it_says(tmp_path: Path) -> None:
     found = source(tmp_path)
     thing = found.declared("k8s.io/api/demo/v1.Thing")
-    assert shape(found, thing) == {
+    assert type_entry(found, thing) == {
         "f": [
             {"n": "", "t": "k8s.io/apimachinery/pkg/apis/meta/v1.TypeMeta", "i": 1, "r": 1},
             {
@@ -95,7 +95,7 @@ def test_a_struct_with_all_it_says(tmp_path: Path) -> None:
             {"n": "shade", "t": "string", "o": 1, "p": 4, "d": "red", "e": ["blue", "red"]},
         ]
     }  # fmt: skip
-    assert shape(found, found.declared("k8s.io/api/demo/v1.Part"))["a"] == 1
+    assert type_entry(found, found.declared("k8s.io/api/demo/v1.Part"))["a"] == 1
     assert expand(found, "map[Color]*Part", thing) == "map[string]*k8s.io/api/demo/v1.Part"
 
 
@@ -137,10 +137,10 @@ def test_a_missing_package_and_no_argument_are_said(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit, match=r"no package k8s\.io/api/nope"):
-        Source([tmp_path]).package("k8s.io/api/nope")
+        GoSources([tmp_path]).package("k8s.io/api/nope")
     assert main([]) == 2
     assert "GOCODE" in capsys.readouterr().err
 
 
 def test_names_are_turned_round() -> None:
-    assert friendly("k8s.io/api/core/v1.Pod") == "io.k8s.api.core.v1.Pod"
+    assert openapi_name("k8s.io/api/core/v1.Pod") == "io.k8s.api.core.v1.Pod"

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.embedded.api.openapi.protobuf import MAGIC, ProtobufRejected, decode
-from forge.embedded.api.openapi.wire import BadWire, entries, signed
+from forge.embedded.api.openapi.wire import WireFormatError, entries, to_signed
 from tests.forge.embedded.recorded import FOLDER, needs_recordings
 
 
@@ -85,7 +85,7 @@ def test_raw_json_lists_in_maps_and_zero_times() -> None:
 def test_negative_numbers() -> None:
     pod = request("v1", "Pod", META, part(2, part(25, -1)))
     assert decode(pod)["spec"] == {"priority": -1}
-    assert signed(0xFFFF_FFFF, 32) == -1
+    assert to_signed(0xFFFF_FFFF, 32) == -1
 
 
 REFUSED = [
@@ -129,7 +129,7 @@ def test_the_wire_format_is_read_as_written(values: list[tuple[int, int | bytes]
     message = b"".join(part(number, value) for number, value in values)
     assert list(entries(message)) == values
     if message:
-        with pytest.raises(BadWire):
+        with pytest.raises(WireFormatError):
             list(entries(message + b"\xff"))
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.openapi import gnostic, swagger, wire
-from forge.embedded.api.openapi.document import Served
+from forge.embedded.api.openapi.document import ResourceSpec
 from tests.forge.embedded.openapi.test_document import LEASES, NODES, PODS, VERBS, references
 from tests.forge.embedded.recorded import needs_recordings, pairs
 
@@ -52,7 +52,7 @@ GROUPS = [("", "v1", (PODS, NODES)), ("coordination.k8s.io", "v1", (LEASES,))]
     ],
 )
 def test_a_schema_in_the_words_of_version_2(schema: dict[str, Any], expected: dict[str, Any]) -> None:
-    assert swagger.converted(schema) == expected
+    assert swagger.to_v2(schema) == expected
 
 
 def test_definitions_lead_to_each_other_and_know_their_kinds() -> None:
@@ -142,6 +142,6 @@ def test_the_recorded_definition_of_a_custom_resource() -> None:
     expected = next(p for p in recorded if p["id"] == "v2")["response"]["body"]
     spec = next(p for p in recorded if p["id"].startswith("crd-create"))["response"]["body"]["spec"]
     schema = spec["versions"][0]["schema"]["openAPIV3Schema"]
-    toys = Served("toys", "Toy", "ToyList", True, VERBS, (), schema)
+    toys = ResourceSpec("toys", "Toy", "ToyList", True, VERBS, (), schema)
     made = swagger.definitions([("demo.test", "v1", (toys,))])
     assert made["test.demo.v1.Toy"] == expected["definitions.test\\.demo\\.v1\\.Toy"]

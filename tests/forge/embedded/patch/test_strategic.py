@@ -119,22 +119,22 @@ REFUSED = [
     ),
     pytest.param(
         {"containers": [{"name": "a"}, "b"]},
-        (500, "the elements of a list are not all of one type"),
+        (500, "list elements must all have the same type"),
         id="a list of unlike items",
     ),
     pytest.param(
         {"nodeSelector": {"$retainKeys": ["y"], "x": "1"}},
-        (500, "invalid patch format of $retainKeys: the list does not hold every key of the patch"),
+        (500, "invalid patch format of $retainKeys: the list must include every key of the patch"),
         id="retained keys without one of the patch",
     ),
     pytest.param(
         {"$setElementOrder/containers": "a"},
-        (500, "invalid patch format of $setElementOrder list: no list"),
+        (500, "invalid patch format of $setElementOrder list: expected a list"),
         id="an order that is no list",
     ),
     pytest.param(
         {"$deleteFromPrimitiveList/x": "a"},
-        (500, "invalid patch format of $deleteFromPrimitiveList: no list"),
+        (500, "invalid patch format of $deleteFromPrimitiveList: expected a list"),
         id="a deletion that is no list",
     ),
     pytest.param(

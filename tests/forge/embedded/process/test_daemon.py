@@ -73,7 +73,7 @@ def look(client: Client) -> Status:
 
 def raw(folder: Path, *lines: bytes) -> list[dict[str, Any]]:
     """What the daemon answers to these lines on one connection, until it closes or all are answered."""
-    peer = wire.connect(wire.Files(folder), DEADLINE_S)
+    peer = wire.connect(wire.SupervisorPaths(folder), DEADLINE_S)
     assert peer is not None
     with peer, peer.makefile("rb") as answers:
         for line in lines:
@@ -177,7 +177,7 @@ def test_a_daemon_that_hangs_is_named(
     finally:
         os.kill(pid, signal.SIGCONT)
     assert failure.value.code == "FG0505"
-    assert failure.value.why == f"process {pid} gave no answer within 0.2 s"
+    assert failure.value.why == f"process {pid} did not respond within 0.2 s"
 
 
 def test_many_clients_at_once_share_one_daemon(client: Client, folder: Path, tmp_path: Path) -> None:
@@ -270,7 +270,7 @@ def test_a_client_that_dies_in_mid_request_harms_nothing(
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
     for part in (b"", b'{"protocol": 1, "op": "li', b'{"protocol": 1, "op": "list"}\n'):
-        peer = wire.connect(wire.Files(folder), DEADLINE_S)
+        peer = wire.connect(wire.SupervisorPaths(folder), DEADLINE_S)
         assert peer is not None
         peer.sendall(part)
         peer.close()
@@ -305,7 +305,7 @@ def test_a_stale_socket_and_a_foreign_lock_file_are_no_obstacle(
     client: Client, folder: Path, tmp_path: Path
 ) -> None:
     folder.mkdir()
-    wire.listen(wire.Files(folder)).close()
+    wire.listen(wire.SupervisorPaths(folder)).close()
     (folder / "lock").write_text("4711")
     assert client.statuses() == []
     assert client.create(web(tmp_path), SCOPE, 1).phase is Phase.RUNNING
@@ -331,7 +331,7 @@ def test_the_marker_of_a_surrounding_lab_does_not_reach_the_daemon(
 ) -> None:
     monkeypatch.setenv(procfs.MARKER, "other/web/1")
     client.create(web(tmp_path), SCOPE, 1)
-    assert pid_of(folder) not in set(procfs.marked("other/"))
+    assert pid_of(folder) not in set(procfs.find_by_marker("other/"))
 
 
 def test_a_daemon_whose_folder_was_deleted_ends_its_processes(

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from forge.embedded.process import follow, logs
-from forge.embedded.process.follow import Line
+from forge.embedded.process.follow import LogLine
 from forge.embedded.process.spec import LogBounds
 from tests.kit.processes import DEADLINE_S, eventually
 
@@ -39,8 +39,8 @@ def test_a_line_keeps_its_time_stream_and_run(tmp_path: Path) -> None:
     writer.write(2, logs.STDERR, b"err\n", NOW + 1)
     writer.close()
     assert list(follow.read(tmp_path)) == [
-        Line(NOW, 1, "stdout", "out"),
-        Line(NOW + 1, 2, "stderr", "err"),
+        LogLine(NOW, 1, "stdout", "out"),
+        LogLine(NOW + 1, 2, "stderr", "err"),
     ]
 
 
@@ -127,7 +127,7 @@ def test_a_disk_that_refuses_costs_lines_and_says_how_many(tmp_path: Path) -> No
     writer.close()
     for fd in (good, full):
         os.close(fd)
-    assert texts(tmp_path) == ["[2 lines lost: the disk refused them]", "back"]
+    assert texts(tmp_path) == ["[2 lines lost: log write failed]", "back"]
 
 
 @pytest.mark.parametrize("tail", [0, 1, 5, 60, 10_000])
@@ -222,5 +222,5 @@ def test_a_tail_ends_there_too_however_much_came_since(tmp_path: Path) -> None:
     file = logs.path(tmp_path, 1)
     end = (1, file.stat().st_size)
     file.write_bytes(file.read_bytes() + b"%.6f 1 o three\n" % NOW)
-    with follow.Reader(tmp_path, 1, end) as reader:
+    with follow.LogReader(tmp_path, 1, end) as reader:
         assert [line.text for line in reader.available()] == ["two"]

@@ -44,7 +44,7 @@ def test_child_is_started_signalled_and_reaped(request, system):
 
 def test_orphans_are_killed_without_os_pidfd_open(no_pidfd, tmp_path):
     with subprocess.Popen(["sleep", "60"]) as orphan:
-        identity = procfs.Identity(orphan.pid, procfs.start_ticks(orphan.pid), procfs.boot_id())
+        identity = procfs.ProcessIdentity(orphan.pid, procfs.start_ticks(orphan.pid), procfs.boot_id())
         assert procfs.kill_all(f"{tmp_path}/", [identity]) == 1
         assert orphan.wait() == -signal.SIGKILL
     with pytest.raises(ProcessLookupError):

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 
 from forge.embedded.process import execute, probes
-from forge.embedded.process.supervised import Command
+from forge.embedded.process.supervised import ResolvedCommand
 from forge.errors import OperationFailed
 from tests.kit.processes import is_gone, python, soon
 
@@ -60,14 +60,14 @@ def closed_port() -> int:
         return int(probe.getsockname()[1])
 
 
-def command(*argv: str) -> Command:
-    return Command(argv, {"PATH": os.environ["PATH"]}, "/")
+def command(*argv: str) -> ResolvedCommand:
+    return ResolvedCommand(argv, {"PATH": os.environ["PATH"]}, "/")
 
 
 async def test_tcp_passes_where_a_connection_is_taken() -> None:
     async with server(b"") as (port, _):
         assert (await probes.tcp("127.0.0.1", port, 20)).ok
-    assert await probes.tcp("127.0.0.1", closed_port(), 20) == probes.Verdict(
+    assert await probes.tcp("127.0.0.1", closed_port(), 20) == probes.ProbeResult(
         ok=False, detail="connection refused"
     )
 
@@ -78,9 +78,9 @@ async def test_tcp_passes_where_a_connection_is_taken() -> None:
         pytest.param(b"HTTP/1.1 200 OK\r\n\r\nok", True, "HTTP 200", id="a page passes"),
         pytest.param(b"HTTP/1.1 302 Found\r\n\r\n", True, "HTTP 302", id="a redirect passes"),
         pytest.param(b"HTTP/1.1 503 Busy\r\n\r\n", False, "HTTP 503", id="busy fails"),
-        pytest.param(b"hello\r\n", False, "the answer is not HTTP", id="another protocol fails"),
-        pytest.param(b"", False, "closed without an answer", id="an end without a word fails"),
-        pytest.param(None, False, "no answer within 0.2 s", id="silence fails"),
+        pytest.param(b"hello\r\n", False, "the response is not HTTP", id="another protocol fails"),
+        pytest.param(b"", False, "closed without a response", id="an end without a word fails"),
+        pytest.param(None, False, "no response within 0.2 s", id="silence fails"),
     ],
 )
 async def test_http_judges_the_status(answer: bytes | None, ok: bool, detail: str) -> None:
@@ -107,7 +107,7 @@ async def test_http_over_tls_does_not_look_at_the_certificate(tmp_path: Path) ->
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "crt", tmp_path / "key")
     async with server(b"HTTP/1.1 200 OK\r\n\r\n", context) as (port, _):
-        assert await probes.http("127.0.0.1", port, "/", 20, tls=True) == probes.Verdict(
+        assert await probes.http("127.0.0.1", port, "/", 20, tls=True) == probes.ProbeResult(
             ok=True, detail="HTTP 200"
         )
         assert not (await probes.http("127.0.0.1", port, "/", 20)).ok
@@ -132,14 +132,14 @@ async def test_http_says_refused() -> None:
     ],
 )
 async def test_a_command_is_judged_by_its_exit_code(argv: tuple[str, ...], ok: bool, detail: str) -> None:
-    assert await probes.command("web", command(*argv), 20) == probes.Verdict(ok, detail)
+    assert await probes.command("web", command(*argv), 20) == probes.ProbeResult(ok, detail)
 
 
 async def test_a_command_that_does_not_end_is_killed_with_its_family(tmp_path: Path) -> None:
     script = f"sleep 600 & echo $! > {tmp_path}/pid; sleep 600"
     running = asyncio.ensure_future(probes.command("web", command("sh", "-c", script), 2))
     await soon(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text())
-    assert (await running).detail == "no end within 2 s"
+    assert (await running).detail == "timed out after 2 s"
     pid = int((tmp_path / "pid").read_text())
     await soon(lambda: is_gone(pid))
 

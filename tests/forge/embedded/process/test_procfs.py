@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from forge.embedded.process import procfs
-from forge.embedded.process.procfs import Identity
+from forge.embedded.process.procfs import ProcessIdentity
 from tests.kit.processes import STAY, eventually, is_gone, python
 
 
@@ -47,7 +47,7 @@ def test_marked_processes_of_a_scope_are_ended_and_no_others(
 ) -> None:
     one, two = run(started, f"{scope}/web/1"), run(started, f"{scope}/job/2")
     other, none = run(started, f"{scope}x/web/1"), run(started, None)
-    assert set(procfs.marked(f"{scope}/")) == {one, two}
+    assert set(procfs.find_by_marker(f"{scope}/")) == {one, two}
     assert procfs.kill_all(f"{scope}/") == 2
     assert [is_gone(pid) for pid in (one, two, other, none)] == [True, True, False, False]
     assert procfs.kill_all(f"{scope}/") == 0
@@ -66,7 +66,7 @@ def test_a_known_process_is_ended_without_its_marker(
     pid = run(started, None)
     ticks = procfs.start_ticks(pid)
     assert ticks is not None
-    assert procfs.kill_all(f"{scope}/", [Identity(pid, ticks, procfs.boot_id())]) == 1
+    assert procfs.kill_all(f"{scope}/", [ProcessIdentity(pid, ticks, procfs.boot_id())]) == 1
     assert is_gone(pid)
 
 
@@ -83,7 +83,7 @@ def test_a_process_that_only_has_the_id_is_left_alone(
     pid = run(started, None)
     ticks = procfs.start_ticks(pid)
     assert ticks is not None
-    assert procfs.kill_all(f"{scope}/", [Identity(pid, ticks - later, boot or procfs.boot_id())]) == 0
+    assert procfs.kill_all(f"{scope}/", [ProcessIdentity(pid, ticks - later, boot or procfs.boot_id())]) == 0
     assert not is_gone(pid)
 
 
@@ -91,7 +91,9 @@ def test_a_process_that_has_ended_is_not_alive(started: list[subprocess.Popen[by
     process = subprocess.Popen(python(""))
     started.append(process)
     eventually(lambda: procfs.is_zombie(process.pid))
-    assert not procfs.is_alive(Identity(process.pid, procfs.start_ticks(process.pid) or 0, procfs.boot_id()))
+    assert not procfs.is_alive(
+        ProcessIdentity(process.pid, procfs.start_ticks(process.pid) or 0, procfs.boot_id())
+    )
 
 
 def test_an_unknown_process_has_no_start() -> None:

@@ -9,18 +9,18 @@ from pathlib import Path
 import pytest
 
 from forge.embedded.process import procfs, record
-from forge.embedded.process.record import Record
+from forge.embedded.process.record import ProcessRecord
 from forge.embedded.process.spec import Phase, Status
 from tests.kit.processes import STAY, eventually, is_gone
 
 SCOPE = f"test-{os.getpid()}"
 
 
-def kept(folder: Path, name: str, phase: Phase, *, scope: str = SCOPE, **fields: object) -> Record:
+def kept(folder: Path, name: str, phase: Phase, *, scope: str = SCOPE, **fields: object) -> ProcessRecord:
     """A record on disk."""
     status = Status(f"{name}.1", name, phase, **fields)  # type: ignore[arg-type]
     (folder / status.id).mkdir(parents=True)
-    it = Record(status, f"/lab/{name}/root", scope, procfs.boot_id())
+    it = ProcessRecord(status, f"/lab/{name}/root", scope, procfs.boot_id())
     record.write(folder, it)
     return it
 
@@ -65,7 +65,7 @@ def test_what_the_dead_one_left_running_is_ended(tmp_path: Path) -> None:
     marked = subprocess.Popen(STAY, env={**os.environ, procfs.MARKER: f"{SCOPE}/web/web.1"})
     renamed = subprocess.Popen(STAY)  # it overwrote its environment
     try:
-        eventually(lambda: marked.pid in set(procfs.marked(f"{SCOPE}/")))
+        eventually(lambda: marked.pid in set(procfs.find_by_marker(f"{SCOPE}/")))
         kept(tmp_path, "web", Phase.RUNNING, pid=renamed.pid, ticks=procfs.start_ticks(renamed.pid))
         record.recover(tmp_path, SCOPE)
         assert is_gone(marked.pid)

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 import pytest
 
-from forge.embedded.process.relay import Address, Relay, open_listener
+from forge.embedded.process.relay import Address, TcpRelay, open_listener
 from tests.kit.processes import DEADLINE_S, eventually, soon
 
 Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
@@ -42,8 +42,8 @@ async def server(talk: Talk, address: str = "127.0.0.1") -> AsyncIterator[Addres
 
 
 @contextlib.contextmanager
-def relay(*listen: Address, optional: tuple[str, ...] = ()) -> Iterator[Relay]:
-    it = Relay(asyncio.get_running_loop(), listen or (("127.0.0.1", free_port()),), optional)
+def relay(*listen: Address, optional: tuple[str, ...] = ()) -> Iterator[TcpRelay]:
+    it = TcpRelay(asyncio.get_running_loop(), listen or (("127.0.0.1", free_port()),), optional)
     try:
         yield it
     finally:

@@ -26,12 +26,12 @@ DOCKER = Backoff(first_s=0.1, cap_s=10.0, stable_s=10.0)
     ],
 )
 def test_the_policy_decides(policy: Restart, code: int, again: bool) -> None:
-    assert restart.restarts(policy, code) is again
+    assert restart.should_restart(policy, code) is again
 
 
 def test_an_end_is_a_success_or_a_failure() -> None:
-    assert restart.ended(0) is Phase.COMPLETED
-    assert restart.ended(143) is Phase.FAILED
+    assert restart.final_phase(0) is Phase.COMPLETED
+    assert restart.final_phase(143) is Phase.FAILED
 
 
 def test_waits_double_to_the_cap() -> None:
@@ -40,8 +40,8 @@ def test_waits_double_to_the_cap() -> None:
 
 
 def test_a_stable_run_starts_the_row_anew() -> None:
-    assert restart.in_a_row(7, 10.0, DOCKER) == 0
-    assert restart.in_a_row(7, 9.99, DOCKER) == 8
+    assert restart.count_quick_exits(7, 10.0, DOCKER) == 0
+    assert restart.count_quick_exits(7, 9.99, DOCKER) == 8
 
 
 @given(st.integers(0, 10_000))

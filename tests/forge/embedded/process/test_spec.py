@@ -13,7 +13,7 @@ from forge.embedded.process.spec import (
     Publish,
     Restart,
     Status,
-    plain,
+    to_json,
 )
 
 SPEC = ProcessSpec(
@@ -49,11 +49,11 @@ STATUS = Status(
 
 
 def test_a_spec_survives_json() -> None:
-    assert ProcessSpec.parse(json.loads(json.dumps(plain(SPEC)))) == SPEC
+    assert ProcessSpec.parse(json.loads(json.dumps(to_json(SPEC)))) == SPEC
 
 
 def test_a_status_survives_json() -> None:
-    assert Status.parse(json.loads(json.dumps(plain(STATUS)))) == STATUS
+    assert Status.parse(json.loads(json.dumps(to_json(STATUS)))) == STATUS
 
 
 def test_a_repr_shows_no_environment() -> None:

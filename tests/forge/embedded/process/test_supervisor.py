@@ -147,7 +147,7 @@ async def test_the_wait_before_a_restart_is_told_and_grows(supervisor: Superviso
     supervisor.create(spec(tmp_path, failing, restart=Restart.ALWAYS, backoff=backoff))
     await soon(lambda: len(details) >= 4)
     waits = ("0.01", "0.02", "0.04", "0.04")
-    assert details[:4] == [f"exited with 2, starts again in {wait} s" for wait in waits]
+    assert details[:4] == [f"exited with 2, restarting in {wait} s" for wait in waits]
 
 
 async def test_a_failed_creation_leaves_nothing(supervisor: Supervisor, tmp_path: Path) -> None:

@@ -14,10 +14,10 @@ from forge.errors import ForgeError, NotOurs, OperationFailed
 
 
 @pytest.fixture
-def files(tmp_path: Path) -> wire.Files:
+def files(tmp_path: Path) -> wire.SupervisorPaths:
     folder = tmp_path / ("deep" * 30)
     folder.mkdir()
-    return wire.Files(folder)
+    return wire.SupervisorPaths(folder)
 
 
 @pytest.mark.parametrize(
@@ -31,13 +31,13 @@ def files(tmp_path: Path) -> wire.Files:
     ],
 )
 def test_an_error_crosses_whole(error: ForgeError) -> None:
-    crossed = wire.raised(json.loads(json.dumps(wire.failure(error))))
+    crossed = wire.decode_error(json.loads(json.dumps(wire.encode_error(error))))
     assert type(crossed) is type(error)
     assert vars(crossed) == vars(error)
     assert str(crossed) == str(error)
 
 
-def test_both_ends_meet_on_a_path_too_long_for_a_socket(files: wire.Files) -> None:
+def test_both_ends_meet_on_a_path_too_long_for_a_socket(files: wire.SupervisorPaths) -> None:
     assert len(str(files.socket)) > 107
     with wire.listen(files) as server:
         peer = wire.connect(files, 5)
@@ -49,7 +49,7 @@ def test_both_ends_meet_on_a_path_too_long_for_a_socket(files: wire.Files) -> No
 
 
 @pytest.mark.parametrize("left", ["nothing", "a dead socket", "no folder"])
-def test_nobody_listening_is_none(files: wire.Files, left: str) -> None:
+def test_nobody_listening_is_none(files: wire.SupervisorPaths, left: str) -> None:
     if left == "a dead socket":
         wire.listen(files).close()
     if left == "no folder":
@@ -58,7 +58,7 @@ def test_nobody_listening_is_none(files: wire.Files, left: str) -> None:
     assert wire.listener_pid(files) is None
 
 
-def test_a_dead_socket_is_replaced(files: wire.Files) -> None:
+def test_a_dead_socket_is_replaced(files: wire.SupervisorPaths) -> None:
     wire.listen(files).close()
     with wire.listen(files):
         peer = wire.connect(files, 5)
@@ -66,7 +66,7 @@ def test_a_dead_socket_is_replaced(files: wire.Files) -> None:
         peer.close()
 
 
-def test_no_descriptor_is_left_open(files: wire.Files) -> None:
+def test_no_descriptor_is_left_open(files: wire.SupervisorPaths) -> None:
     before = len(list(Path("/proc/self/fd").iterdir()))
     with wire.listen(files):
         assert wire.listener_pid(files) == os.getpid()

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.api.schema.causes import in_go, in_go_plain, shown
+from forge.embedded.api.schema.causes import format_value, go_repr, go_str
 
 PRINTED: list[tuple[Any, str, str, str]] = [
     ('a"b', '"a\\"b"', '"a\\"b"', 'a"b'),
@@ -29,4 +29,4 @@ PRINTED: list[tuple[Any, str, str, str]] = [
 
 @pytest.mark.parametrize(("value", "told", "go", "plain"), PRINTED)
 def test_how_a_value_is_printed(value: Any, told: str, go: str, plain: str) -> None:
-    assert (shown(value), in_go(value), in_go_plain(value)) == (told, go, plain)
+    assert (format_value(value), go_repr(value), go_str(value)) == (told, go, plain)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.api.schema.formats import FORMATS, fits
+from forge.embedded.api.schema.formats import FORMATS, is_valid
 
 ROWS: list[tuple[str, tuple[str, ...], tuple[str, ...]]] = [
     ("date", ("2024-02-29",), ("2023-02-29", "2024-1-1", "20240101", "")),
@@ -42,9 +42,9 @@ REFUSED = [
 
 @pytest.mark.parametrize(("name", "text", "expected"), TAKEN + REFUSED)
 def test_what_a_format_takes(name: str, text: str, expected: bool) -> None:
-    assert fits(text, name) is expected
+    assert is_valid(text, name) is expected
 
 
 @given(st.text(max_size=20), st.sampled_from(sorted(FORMATS)))
 def test_any_text_fits_or_does_not(text: str, name: str) -> None:
-    assert fits(text, name) in (True, False)
+    assert is_valid(text, name) in (True, False)

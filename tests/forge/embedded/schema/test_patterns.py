@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.api.schema.patterns import compiled, complaint
+from forge.embedded.api.schema.patterns import compiled, syntax_error
 
 FOUND = [
     ("^a$", "a", True),
@@ -47,9 +47,9 @@ WRONG = [
 
 @pytest.mark.parametrize(("pattern", "told"), WRONG)
 def test_what_is_refused(pattern: str, told: str) -> None:
-    assert complaint(pattern) == told
+    assert syntax_error(pattern) == told
 
 
 @given(st.text(alphabet="ab[](){}*+?|^$.\\1dzQ-,", max_size=12))
 def test_a_pattern_without_a_complaint_compiles(pattern: str) -> None:
-    assert (compiled(pattern) is None) <= bool(complaint(pattern))
+    assert (compiled(pattern) is None) <= bool(syntax_error(pattern))

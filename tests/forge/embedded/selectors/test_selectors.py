@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from forge.embedded.api.machinery.selectors import (
     BadSelector,
-    Term,
+    FieldTerm,
     label_selector,
     match_fields,
     parse_fields,
@@ -72,16 +72,16 @@ def test_what_is_no_label_selector(text: str, told: str) -> None:
 
 
 FIELDS = [
-    ("metadata.name=a", (Term("metadata.name", "a"),)),
-    ("metadata.name==a", (Term("metadata.name", "a"),)),
-    ("metadata.name!=a,spec.x=", (Term("metadata.name", "a", equal=False), Term("spec.x", ""))),
-    (r"a=b\,c\=d\\", (Term("a", r"b,c=d" + "\\"),)),
+    ("metadata.name=a", (FieldTerm("metadata.name", "a"),)),
+    ("metadata.name==a", (FieldTerm("metadata.name", "a"),)),
+    ("metadata.name!=a,spec.x=", (FieldTerm("metadata.name", "a", equal=False), FieldTerm("spec.x", ""))),
+    (r"a=b\,c\=d\\", (FieldTerm("a", r"b,c=d" + "\\"),)),
     ("", ()),
 ]
 
 
 @pytest.mark.parametrize(("text", "terms"), FIELDS)
-def test_the_terms_of_a_field_selector(text: str, terms: tuple[Term, ...]) -> None:
+def test_the_terms_of_a_field_selector(text: str, terms: tuple[FieldTerm, ...]) -> None:
     assert parse_fields(text) == terms
 
 

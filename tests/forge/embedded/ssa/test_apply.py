@@ -12,7 +12,14 @@ from hypothesis import strategies as st
 
 from forge.embedded.api.openapi.builtin import builtin
 from forge.embedded.api.schema.structural import parse
-from forge.embedded.api.ssa.apply import Applied, ApplyRejected, Conflicts, Write, apply, track_update
+from forge.embedded.api.ssa.apply import (
+    ApplyConflicts,
+    ApplyRejected,
+    ApplyResult,
+    WriteContext,
+    apply,
+    track_update,
+)
 from forge.embedded.api.ssa.reset import reset_fields
 
 SCHEMA = parse(
@@ -57,8 +64,8 @@ def obj(spec: Spec, **more: Any) -> dict[str, Any]:
     return {"apiVersion": "x.y/v1", "kind": "Thing", "metadata": {"name": "a"}, "spec": spec, **more}
 
 
-def by(manager: str, now: str = NOW, subresource: str = "", has_status: bool = False) -> Write:
-    return Write(
+def by(manager: str, now: str = NOW, subresource: str = "", has_status: bool = False) -> WriteContext:
+    return WriteContext(
         manager, SCHEMA, "x.y/v1", now, subresource, reset_fields(subresource, has_status=has_status)
     )
 
@@ -67,7 +74,7 @@ def applied(
     live: dict[str, Any] | None, spec: Spec, manager: str = "m1", *, force: bool = False, now: str = NOW
 ) -> Any:
     outcome = apply(live, obj(spec), by(manager, now), force=force)
-    assert isinstance(outcome, Applied), outcome
+    assert isinstance(outcome, ApplyResult), outcome
     return outcome.object
 
 
@@ -106,7 +113,7 @@ def test_what_is_dropped_goes_unless_another_owns_it() -> None:
 def test_another_value_is_a_conflict_that_names_manager_and_field() -> None:
     live = applied(None, {"size": 1, "ports": [{"name": "h", "port": 1}]})
     outcome = apply(live, obj({"size": 2, "ports": [{"name": "h", "port": 2}]}), by("m2"))
-    assert isinstance(outcome, Conflicts)
+    assert isinstance(outcome, ApplyConflicts)
     assert (
         outcome.message
         == 'Apply failed with 2 conflicts: conflicts with "m1":\n- .spec.size\n- .spec.ports[name="h"].port'
@@ -121,7 +128,7 @@ def test_one_conflict_with_an_update_names_its_version() -> None:
     live = obj({"size": 1})
     live["metadata"]["managedFields"] = track_update(None, live, by("edit"))
     outcome = apply(live, obj({"size": 2}), by("m1"))
-    assert isinstance(outcome, Conflicts)
+    assert isinstance(outcome, ApplyConflicts)
     assert outcome.message == 'Apply failed with 1 conflict: conflict with "edit" using x.y/v1: .spec.size'
 
 
@@ -142,7 +149,7 @@ def test_an_atomic_field_is_owned_as_a_whole(field: Spec) -> None:
     live = applied(None, field)
     other = [*value, "b"] if isinstance(value, list) else {**value, "b": "2"}
     outcome = apply(live, obj({name: other}), by("m2"))
-    assert isinstance(outcome, Conflicts)
+    assert isinstance(outcome, ApplyConflicts)
     assert [c.field for c in outcome.causes] == [f".spec.{name}"]
 
 
@@ -273,7 +280,7 @@ def test_kubectl_takes_over_its_own_client_side_apply() -> None:
     assert after["metadata"]["annotations"][
         "kubectl.kubernetes.io/last-applied-configuration"
     ] == annotation.replace('"size":1', '"size":2')
-    assert isinstance(apply(live, obj({"size": 2}), by("m1")), Conflicts)
+    assert isinstance(apply(live, obj({"size": 2}), by("m1")), ApplyConflicts)
 
 
 def test_what_has_become_atomic_is_owned_as_a_whole() -> None:
@@ -289,7 +296,7 @@ def test_what_has_become_atomic_is_owned_as_a_whole() -> None:
         }
     ]
     outcome = apply(live, obj({"sel": {"a": "2"}}), by("m1"))
-    assert isinstance(outcome, Conflicts)
+    assert isinstance(outcome, ApplyConflicts)
     assert [c.field for c in outcome.causes] == [".spec.sel"]
 
 
@@ -302,8 +309,8 @@ def test_builtin_lists_are_owned_by_their_keys() -> None:
         "metadata": {"name": "s"},
         "spec": {"ports": [{"port": 80}], "selector": {"a": "b"}},
     }
-    outcome = apply(None, service, Write("m", schema, "v1", NOW))
-    assert isinstance(outcome, Applied)
+    outcome = apply(None, service, WriteContext("m", schema, "v1", NOW))
+    assert isinstance(outcome, ApplyResult)
     assert owned(outcome.object)["m"] == {
         "f:spec": {"f:ports": {'k:{"port":80,"protocol":"TCP"}': {".": {}, "f:port": {}}}, "f:selector": {}}
     }
@@ -380,6 +387,6 @@ def test_anything_is_applied_rejected_or_conflicts(live: Any, spec: Any, entries
     wanted: dict[str, Any] = {**obj({}), "spec": spec}
     kept = copy.deepcopy((stored, wanted))
     with suppress(ApplyRejected):
-        assert isinstance(apply(stored, wanted, by("m1")), (Applied, Conflicts))
+        assert isinstance(apply(stored, wanted, by("m1")), (ApplyResult, ApplyConflicts))
     assert isinstance(track_update(stored, wanted, by("m2")), list)
     assert (stored, wanted) == kept

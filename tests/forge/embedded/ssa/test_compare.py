@@ -8,7 +8,7 @@ import pytest
 
 from forge.embedded.api.schema.structural import parse
 from forge.embedded.api.ssa.compare import compare
-from forge.embedded.api.ssa.fieldset import of, shown
+from forge.embedded.api.ssa.fieldset import format_path, of
 
 ITEM = {
     "type": "object",
@@ -55,11 +55,14 @@ ROWS: list[Any] = [
 @pytest.mark.parametrize(("old", "new", "added", "removed", "modified"), ROWS)
 def test_what_differs(old: Any, new: Any, added: str, removed: str, modified: str) -> None:
     found = compare(old, new, SCHEMA)
-    told = [" ".join(sorted(shown(p) for p in part)) for part in (found.added, found.removed, found.modified)]
+    told = [
+        " ".join(sorted(format_path(p) for p in part))
+        for part in (found.added, found.removed, found.modified)
+    ]
     assert told == [added, removed, modified]
     assert bool(found) is bool(added or removed or modified)
 
 
 def test_ignored_fields_take_what_is_below_with_them() -> None:
     found = compare({"m": {"k": "1"}, "a": 1}, {"m": {"k": "2"}, "a": 2}, SCHEMA).without(of(("f:m",)))
-    assert [shown(p) for p in found.modified] == [".a"]
+    assert [format_path(p) for p in found.modified] == [".a"]

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from forge.embedded.api.ssa.fieldset import BadFields, FieldSet, of, parse, shown
+from forge.embedded.api.ssa.fieldset import FieldSet, FieldsV1Error, format_path, of, parse
 
 STEPS = st.sampled_from(
     ["f:a", "f:b", 'k:{"name":"x"}', 'k:{"name":"x","port":80}', 'v:"s"', "v:1", "v:true", "i:0"]
@@ -49,7 +49,7 @@ SHOWN = [
 
 @pytest.mark.parametrize(("path", "text"), SHOWN)
 def test_how_a_path_is_printed(path: tuple[str, ...], text: str) -> None:
-    assert shown(path) == text
+    assert format_path(path) == text
 
 
 def test_paths_come_in_the_servers_order() -> None:
@@ -76,5 +76,5 @@ BAD: list[Any] = [
 
 @pytest.mark.parametrize("document", BAD, ids=repr)
 def test_what_is_no_fields_document(document: Any) -> None:
-    with pytest.raises(BadFields):
+    with pytest.raises(FieldsV1Error):
         parse(document)

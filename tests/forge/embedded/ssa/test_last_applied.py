@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.schema.structural import parse
-from forge.embedded.api.ssa.last_applied import ANNOTATION, named, refreshed
+from forge.embedded.api.ssa.last_applied import ANNOTATION, field_paths, refresh
 
 SCHEMA = parse(
     {
@@ -23,7 +23,7 @@ def noted(text: Any) -> dict[str, Any]:
 
 
 def test_the_fields_it_names() -> None:
-    assert named(noted('{"spec":{"size":1}}'), SCHEMA) == {("f:spec", "f:size")}
+    assert field_paths(noted('{"spec":{"size":1}}'), SCHEMA) == {("f:spec", "f:size")}
 
 
 UNREADABLE = [
@@ -39,12 +39,12 @@ UNREADABLE = [
 
 @pytest.mark.parametrize("live", UNREADABLE, ids=repr)
 def test_what_cannot_be_read_names_nothing(live: dict[str, Any]) -> None:
-    assert named(live, SCHEMA) == set()
+    assert field_paths(live, SCHEMA) == set()
 
 
 def test_it_is_refreshed_without_itself_inside() -> None:
     applied = {"spec": {"size": 2}, "metadata": {"annotations": {"a": "b", ANNOTATION: "old"}}}
-    text = refreshed(noted("old"), applied)["metadata"]["annotations"][ANNOTATION]
+    text = refresh(noted("old"), applied)["metadata"]["annotations"][ANNOTATION]
     assert json.loads(text) == {"spec": {"size": 2}, "metadata": {"annotations": {"a": "b"}}}
     assert text.endswith("\n")
-    assert refreshed({"metadata": {}}, applied) == {"metadata": {}}
+    assert refresh({"metadata": {}}, applied) == {"metadata": {}}

@@ -217,7 +217,7 @@ def config_map(name: str) -> dict[str, Any]:
 
 def kill_supervisor(state_dir: Path) -> None:
     """SIGKILL, and until all that it kept is gone too."""
-    pid = wire.listener_pid(wire.Files(state_dir / "runtime" / ".supervisor"))
+    pid = wire.listener_pid(wire.SupervisorPaths(state_dir / "runtime" / ".supervisor"))
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
     eventually(lambda: procfs.start_ticks(pid) is None or procfs.is_zombie(pid))
