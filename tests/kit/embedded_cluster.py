@@ -1,4 +1,4 @@
-"""A real embedded cluster in a process of its own, and what one needs to speak to it."""
+"""An embedded cluster in a subprocess, with HTTP and kubectl clients."""
 
 from __future__ import annotations
 

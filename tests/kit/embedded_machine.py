@@ -1,4 +1,4 @@
-"""The embedded API as a value: no network, no process, a clock that stands still until it is moved."""
+"""An in-process embedded API with a manual clock and no network."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _SIGNER = TokenSigner(ec.generate_private_key(ec.SECP256R1()))
 kinds.load()
 
 
-class Machine:
+class InProcessApi:
     """Everything but the network, on a file that survives a restart. now: set it to move the clock."""
 
     def __init__(self, path: Path, retained: int = 10_000) -> None:

@@ -1,4 +1,4 @@
-"""A cluster that runs pods, spoken to with the real kubectl, for tests of the node and of Services."""
+"""An embedded cluster with a node, driven by the real kubectl."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replays recorded answers of real API servers through the pure functions alone.
+"""Replay recorded kube-apiserver exchanges against the pure functions, without a server.
 
 A pair's stored object is what the recording itself showed last, so one difference does not make the
 next. Left out: what is no business of these functions (versions, uids, names in the path, printing).
@@ -40,7 +40,7 @@ APPLY = "application/apply-patch+yaml"
 
 
 @dataclass(slots=True)
-class Outcome:
+class ReplayResult:
     """One pair. equal: whether what was compared is equal. got, want: what was compared."""
 
     id: str
@@ -50,7 +50,7 @@ class Outcome:
 
 
 @dataclass(slots=True)
-class World:
+class ReplayState:
     """Definitions by `group/plural`, and stored objects by path."""
 
     schemas: dict[str, dict[str, Schema]] = field(default_factory=dict)
@@ -72,9 +72,9 @@ def pairs(name: str) -> list[JSON]:
     return found
 
 
-def replay(name: str) -> list[Outcome]:
+def replay(name: str) -> list[ReplayResult]:
     """What became of every pair of recording *name* that these functions have a say in."""
-    world = World()
+    world = ReplayState()
     outcomes = []
     for pair in pairs(name):
         world.second += 1
@@ -85,17 +85,17 @@ def replay(name: str) -> list[Outcome]:
     return outcomes
 
 
-def share(outcomes: list[Outcome]) -> str:
+def share(outcomes: list[ReplayResult]) -> str:
     """`95 of 96`, for the report."""
     return f"{sum(o.equal for o in outcomes)} of {len(outcomes)}"
 
 
-def different(outcomes: list[Outcome]) -> list[str]:
+def different(outcomes: list[ReplayResult]) -> list[str]:
     """The ids that differ."""
     return [o.id for o in outcomes if not o.equal]
 
 
-def _pair(pair: JSON, world: World) -> Outcome | None:
+def _pair(pair: JSON, world: ReplayState) -> ReplayResult | None:
     request, answer = pair["request"], pair["response"]
     path = request["path"]
     if path.endswith("/customresourcedefinitions") and request["method"] == "POST":
@@ -118,7 +118,7 @@ def _pair(pair: JSON, world: World) -> Outcome | None:
     if got is None:
         return None
     want = _wanted(answer)
-    return Outcome(pair["id"], got == want, got, want)
+    return ReplayResult(pair["id"], got == want, got, want)
 
 
 def _elsewhere(answer: JSON) -> bool:
@@ -135,7 +135,7 @@ def _elsewhere(answer: JSON) -> bool:
     return any(word in message for word in words)
 
 
-def _place(path: str, world: World) -> tuple[Schema, str, str, str] | None:
+def _place(path: str, world: ReplayState) -> tuple[Schema, str, str, str] | None:
     found = re.fullmatch(
         r"/apis/([^/]+)/([^/]+)/(?:namespaces/([^/]+)/)?([^/]+)(?:/([^/]+))?(?:/([^/]+))?", path
     )
@@ -278,7 +278,7 @@ def _system(live: JSON) -> JSON:
     return {k: v for k, v in live["metadata"].items() if k in SYSTEM[:4]}
 
 
-def _definition(pair: JSON, body: Any, answer: JSON) -> Outcome | None:
+def _definition(pair: JSON, body: Any, answer: JSON) -> ReplayResult | None:
     if not isinstance(body, dict) or not isinstance(body.get("spec", {}).get("versions"), list):
         return None
     want = [
@@ -292,10 +292,10 @@ def _definition(pair: JSON, body: Any, answer: JSON) -> Outcome | None:
             parse(version.get("schema", {}).get("openAPIV3Schema", {"type": "object"}))
         except SchemaInvalid as wrong:
             got += [(c.reason, c.field, c.message) for c in wrong.causes]
-    return Outcome(pair["id"], got == want, got, want)
+    return ReplayResult(pair["id"], got == want, got, want)
 
 
-def _remember(pair: JSON, world: World) -> None:
+def _remember(pair: JSON, world: ReplayState) -> None:
     request, answer = pair["request"], pair["response"]
     body = answer.get("body")
     if not isinstance(body, dict) or answer["status"] >= 300:
@@ -328,7 +328,7 @@ def _remember(pair: JSON, world: World) -> None:
         world.objects[key] = body
 
 
-def _recompute(pair: JSON, place: tuple[Schema, str, str, str], world: World) -> None:
+def _recompute(pair: JSON, place: tuple[Schema, str, str, str], world: ReplayState) -> None:
     """The recording shows a part only: the object as these functions make it."""
     schema, key, subresource, resource = place
     request, live = pair["request"], world.objects.get(key)
@@ -342,7 +342,7 @@ def _recompute(pair: JSON, place: tuple[Schema, str, str, str], world: World) ->
     world.objects[key] = obj
 
 
-def _define(definition: JSON, world: World) -> None:
+def _define(definition: JSON, world: ReplayState) -> None:
     spec = definition["spec"]
     resource = f"{spec['group']}/{spec['names']['plural']}"
     world.schemas[resource] = {v["name"]: parse(v["schema"]["openAPIV3Schema"]) for v in spec["versions"]}

@@ -1,4 +1,4 @@
-"""Flags become settings; those that cannot be end the command with a line that says why."""
+"""Parsing and validation of the cluster daemon's flags."""
 
 from __future__ import annotations
 

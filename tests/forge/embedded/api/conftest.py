@@ -1,4 +1,4 @@
-"""One running cluster for the tests of a file that only add to it."""
+"""A cluster shared by the tests of one module, which may only add objects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The official Python client, in every way it is used: typed, dynamic with apply, asynchronous, as a leader."""
+"""The official Python client: typed, dynamic, async and leader election."""
 
 from __future__ import annotations
 

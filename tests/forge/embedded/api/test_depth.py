@@ -1,4 +1,4 @@
-"""What was let in can be shown and changed in every form; what is nested deeper is refused, by every door."""
+"""The nesting limit applies to all input, and accepted documents work in every format."""
 
 from __future__ import annotations
 

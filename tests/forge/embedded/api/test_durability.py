@@ -1,4 +1,4 @@
-"""What was acknowledged is there after a kill, and watches go on where they were."""
+"""Acknowledged writes survive SIGKILL, and watches resume."""
 
 from __future__ import annotations
 

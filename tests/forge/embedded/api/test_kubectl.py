@@ -1,4 +1,4 @@
-"""The real kubectl, as people type it, against the API alone: commands in order, and what they print.
+"""A scripted session of the real kubectl against an API-only cluster.
 
 KUBECTL names further binaries (separated like PATH), so that more than one version can be run.
 """

@@ -1,4 +1,4 @@
-"""Code in the same process works with the same objects, by values and without HTTP."""
+"""The in-process API client."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ import pytest
 from forge.embedded.api.local import LocalClient
 from forge.embedded.api.status import ApiError
 from tests.kit.embedded_cluster import config_map
-from tests.kit.embedded_machine import Machine
+from tests.kit.embedded_machine import InProcessApi
 
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[Machine]:
-    made = Machine(tmp_path / "store")
+def machine(tmp_path: Path) -> Iterator[InProcessApi]:
+    made = InProcessApi(tmp_path / "store")
     yield made
     made.journal.close()
 
 
-def test_objects_are_the_callers_own(machine: Machine) -> None:
+def test_objects_are_the_callers_own(machine: InProcessApi) -> None:
     client = LocalClient(machine.cluster, "kubelet")
     maps = client.resource("configmaps")
     client.create(maps, config_map("a", k="1"), "default")["data"]["k"] = "spoilt"
@@ -31,7 +31,7 @@ def test_objects_are_the_callers_own(machine: Machine) -> None:
     assert found["metadata"]["managedFields"][0]["manager"] == "kubelet"
 
 
-def test_a_status_is_written_apart(machine: Machine) -> None:
+def test_a_status_is_written_apart(machine: InProcessApi) -> None:
     client = LocalClient(machine.cluster, "deployment-controller")
     deployments = client.resource("deployments", "apps")
     labels = {"app": "a"}
@@ -50,7 +50,7 @@ def test_a_status_is_written_apart(machine: Machine) -> None:
     )
 
 
-def test_a_stale_update_is_a_conflict(machine: Machine) -> None:
+def test_a_stale_update_is_a_conflict(machine: InProcessApi) -> None:
     client = LocalClient(machine.cluster, "x")
     maps = client.resource("configmaps")
     stale = client.create(maps, config_map("a", k="1"), "default")
@@ -60,7 +60,7 @@ def test_a_stale_update_is_a_conflict(machine: Machine) -> None:
     assert refused.value.code == 409
 
 
-async def test_a_watch_goes_on_from_a_list(machine: Machine) -> None:
+async def test_a_watch_goes_on_from_a_list(machine: InProcessApi) -> None:
     client = LocalClient(machine.cluster, "x")
     maps = client.resource("configmaps")
     listed, version = client.list(maps, "default")

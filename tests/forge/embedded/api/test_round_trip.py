@@ -1,4 +1,4 @@
-"""Whatever is stored comes back as it is: read in every form and written again, it makes no new version."""
+"""Reading an object in any format and writing it back is a no-op."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 from forge.embedded.api.cluster import SYSTEM
 from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse
 from forge.embedded.api.handlers.paths import parse
-from tests.forge.embedded.api.test_anything import spoilt
+from tests.forge.embedded.api.test_fuzz import spoilt
 from tests.forge.embedded.recorded import needs_recordings, pairs
-from tests.kit.embedded_machine import Machine
+from tests.kit.embedded_machine import InProcessApi
 
 TOPICS = (
     "config", "service", "workload", "rbac", "misc", "strategic-merge", "cr-validation", "cr-update-patch",
@@ -36,7 +36,7 @@ def _requests() -> list[dict[str, Any]]:
     return [r for r in recorded if isinstance(r.get("body"), (dict, list)) and "$" not in str(r["path"])]
 
 
-def _sent(machine: Machine, request: dict[str, Any], body: Any) -> ApiResponse:
+def _sent(machine: InProcessApi, request: dict[str, Any], body: Any) -> ApiResponse:
     headers = {"Content-Type": "application/json", "User-Agent": "t/1"} | (request.get("headers") or {})
     query = {k: str(v) for k, v in dict(request.get("query") or {}).items()}
     raw = json.dumps(body).encode()
@@ -48,9 +48,9 @@ def _sent(machine: Machine, request: dict[str, Any], body: Any) -> ApiResponse:
 
 
 @pytest.fixture(scope="module")
-def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessApi]:
     """What the recordings make, as far as it can be made without what they delete."""
-    machine = Machine(tmp_path_factory.mktemp("round") / "store", retained=100_000)
+    machine = InProcessApi(tmp_path_factory.mktemp("round") / "store", retained=100_000)
     requests = _requests()
     for name in sorted(
         {
@@ -80,7 +80,7 @@ def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     value=st.sampled_from(VALUES),
 )
 def test_a_recorded_write_with_one_wrong_member_has_an_answer(
-    furnished: Machine, number: int, place: list[int], value: Any
+    furnished: InProcessApi, number: int, place: list[int], value: Any
 ) -> None:
     requests = _requests()
     request = requests[number % len(requests)]
@@ -91,7 +91,7 @@ def test_a_recorded_write_with_one_wrong_member_has_an_answer(
 
 @pytest.mark.shared
 @needs_recordings
-def test_every_stored_object_comes_back_as_it_is(furnished: Machine) -> None:
+def test_every_stored_object_comes_back_as_it_is(furnished: InProcessApi) -> None:
     resources = {r.storage: r for r in furnished.cluster.registry if r.storage_group is None}
     seen = 0
     for storage in furnished.cluster.store.resources():

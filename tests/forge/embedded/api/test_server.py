@@ -1,4 +1,4 @@
-"""Over the wire: what is refused, and how; what goes wrong is never a traceback."""
+"""Error handling over real HTTPS connections."""
 
 from __future__ import annotations
 

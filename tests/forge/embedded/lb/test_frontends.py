@@ -1,4 +1,4 @@
-"""Where Services are listened for: each of their addresses, and only ready endpoints behind it."""
+"""Service listeners and their ready backends."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Addresses on an interface: put there, reachable, and taken away again."""
+"""Adding and removing addresses on a network interface."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Addresses of load balancers: who gets which, as MetalLB has it, and never two Services one."""
+"""LoadBalancer address allocation follows MetalLB and never shares an address."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Services of a running cluster, reached on their addresses."""
+"""Connections to the Services of a running cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Datagrams find their endpoint and their way back, and nobody listens where nothing is behind."""
+"""The UDP relay forwards both ways and listens only while it has endpoints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One cluster with a node for the tests of a file that only add to it."""
+"""A cluster with a node, shared by the tests of one module, which may only add objects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What people type, in order, and what the real kubectl prints: the script of `test_kubectl_session.py`.
+"""The kubectl commands and expected output for `test_kubectl_session.py`.
 
 A step is a command (words may be quoted with '), what its output is to match, and what it reads from
 its standard input. The steps of a part build on each other.

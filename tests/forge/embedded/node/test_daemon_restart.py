@@ -1,4 +1,4 @@
-"""A daemon that ends, in order or not, takes its processes along; the next one goes on with the same pods."""
+"""Containers die with the daemon, and a new daemon restarts the same pods."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Deployments as the real kubectl sees them: roll-outs, their history, and pods that come and go."""
+"""Deployment rollouts, history and scaling through the real kubectl."""
 
 from __future__ import annotations
 

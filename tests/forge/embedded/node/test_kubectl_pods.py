@@ -1,4 +1,4 @@
-"""Pods as the real kubectl sees them: their environment, volumes, probes, ends and logs."""
+"""Pod environments, volumes, probes, termination and logs through the real kubectl."""
 
 from __future__ import annotations
 

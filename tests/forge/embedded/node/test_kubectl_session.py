@@ -1,4 +1,4 @@
-"""The real kubectl, every version at hand, as people type it: a session of commands and what they print.
+"""A scripted session with every available kubectl version.
 
 KUBECTL names further binaries (separated like PATH); `python -m tests.kind.fetch` gets two versions.
 """

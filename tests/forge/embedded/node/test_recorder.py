@@ -1,4 +1,4 @@
-"""Events: the same thing said again is counted, and nothing is said in a namespace that is going."""
+"""Repeated Events are counted, and none are recorded in a terminating namespace."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The daemon outlives its starter, answers one line with one line, and leaves nothing when it or its folder goes."""
+"""The supervisor daemon: detaching, the socket protocol and cleanup."""
 
 from __future__ import annotations
 

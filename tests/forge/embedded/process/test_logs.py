@@ -1,4 +1,4 @@
-"""What is written is read: whole lines, once, in order, whatever rotates or breaks meanwhile; and within bounds."""
+"""Log lines are read once and in order across rotation and write failures."""
 
 from __future__ import annotations
 

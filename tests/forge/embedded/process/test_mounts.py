@@ -1,4 +1,4 @@
-"""Words follow mounts where a target stands as a path, and nowhere else; a root holds what was asked for."""
+"""Mount symlinks and path rewriting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A probe in the event loop gives one answer in one line within its time, and leaves nothing running."""
+"""Async probes respect their timeout and leave nothing running."""
 
 from __future__ import annotations
 

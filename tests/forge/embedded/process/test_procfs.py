@@ -1,4 +1,4 @@
-"""A process is ours by its marker, or by id, start time and boot together; nothing else is ended."""
+"""Only processes identified by marker, or by PID, start time and boot ID, are killed."""
 
 from __future__ import annotations
 

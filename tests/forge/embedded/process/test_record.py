@@ -1,4 +1,4 @@
-"""Records are whole or absent, and what a dead supervisor left is ended, told apart, and never anybody else's."""
+"""Atomic process records and recovery after a supervisor crash."""
 
 from __future__ import annotations
 

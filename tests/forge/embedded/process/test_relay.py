@@ -1,4 +1,4 @@
-"""Bytes go through whole in both directions, ends and resets included; without endpoints nothing listens."""
+"""The TCP relay: data, half-closes, resets and listener lifetime."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Specs and statuses survive JSON whole, and no repr shows an environment."""
+"""Specs and statuses round-trip through JSON, and no repr shows an environment."""
 
 from __future__ import annotations
 

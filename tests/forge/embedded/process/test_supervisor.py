@@ -1,4 +1,4 @@
-"""Processes come up, go down, come back and vanish as they were told, with everything that belongs to them."""
+"""Starting, stopping, restarting and removing supervised processes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Both ends meet whatever the path, an error crosses whole, and each end knows who the other is."""
+"""The supervisor socket: long paths, error encoding and peer credentials."""
 
 from __future__ import annotations
 
