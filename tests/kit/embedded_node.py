@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import http.client
 import itertools
 import json
 import os
@@ -90,7 +91,7 @@ def fetch(address: str, port: int = PORT, path: str = "/") -> str:
             return str(answer.read().decode())
     except urllib.error.HTTPError as error:
         return str(error.code)
-    except OSError:
+    except (OSError, http.client.IncompleteRead):  # the pod may be stopped in mid-response
         return "refused"
 
 

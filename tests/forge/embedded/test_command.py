@@ -43,11 +43,11 @@ def test_flags_become_settings(flags: list[str], expected: ClusterSettings) -> N
     ("flags", "said"),
     [
         pytest.param(
-            ["--name", "A_b"], "argument --name: 'A_b' is no name", id="a name that no node may have"
+            ["--name", "A_b"], "argument --name: 'A_b' is not a valid name", id="a name that no node may have"
         ),
-        pytest.param(["--name", ""], "argument --name: '' is no name", id="no name"),
-        pytest.param(["--listen", "127.0.0.1"], "does not end with :PORT", id="no port"),
-        pytest.param(["--listen", "127.0.0.1:70000"], "does not end with :PORT", id="a port beyond the last"),
+        pytest.param(["--name", ""], "argument --name: '' is not a valid name", id="no name"),
+        pytest.param(["--listen", "127.0.0.1"], "must end with :PORT", id="no port"),
+        pytest.param(["--listen", "127.0.0.1:70000"], "must end with :PORT", id="a port beyond the last"),
         pytest.param(["--pod-cidr", "pods"], "argument --pod-cidr: Expected 4 octets", id="no network"),
         pytest.param(["--pod-cidr", "127.9.0.1/18"], "has host bits set", id="an address inside a network"),
         pytest.param(["--service-cidr", "127.9.0.0/30"], "too few addresses", id="a network without room"),
@@ -55,10 +55,10 @@ def test_flags_become_settings(flags: list[str], expected: ClusterSettings) -> N
             ["--lb-pool", "127.9.0.9-127.9.0.1"], "ends before it begins", id="a range turned round"
         ),
         pytest.param(
-            ["--pod-cidr", SERVICE_CIDR], "--pod-cidr and --service-cidr share", id="one network twice"
+            ["--pod-cidr", SERVICE_CIDR], "--pod-cidr and --service-cidr overlap", id="one network twice"
         ),
         pytest.param(
-            ["--lb-pool", "127.44.1.1-127.44.1.1"], "--pod-cidr and --lb-pool share", id="pool in pods"
+            ["--lb-pool", "127.44.1.1-127.44.1.1"], "--pod-cidr and --lb-pool overlap", id="pool in pods"
         ),
     ],
 )

@@ -88,9 +88,9 @@ def check_uid(context: RequestContext, document: Json) -> None:
     if given != uid:
         resource, key = context.resource, context.key
         group = f"{resource.group}/" if resource.custom else ""
-        location = f"/registry/{group}{resource.plural}/{key.path.removeprefix('/')}"
+        path = f"/registry/{group}{resource.plural}/{key.path.removeprefix('/')}"
         why = (
-            f"StorageError: invalid object, Code: 4, Key: {location}, ResourceVersion: 0, AdditionalErrorMsg: "
+            f"StorageError: invalid object, Code: 4, Key: {path}, ResourceVersion: 0, AdditionalErrorMsg: "
             f"Precondition failed: UID in precondition: {given}, UID in object meta: {uid}"
         )
         raise status.conflict(resource.group, resource.plural, key.name, why)

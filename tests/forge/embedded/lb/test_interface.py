@@ -12,7 +12,7 @@ from forge.embedded.lb.interface import NetworkInterface, parse_ack, request
 # Runs in a network namespace of its own, whose loopback interface is its only one.
 SCRIPT = """
 import socket
-from forge.embedded.lb.interface import Interface
+from forge.embedded.lb.interface import NetworkInterface
 
 def bound(address):
     with socket.socket() as one:
@@ -22,9 +22,9 @@ def bound(address):
             return error.strerror
     return "bound"
 
-lo = Interface("lo")
+lo = NetworkInterface("lo")
 seen = [lo.hold(["198.51.100.7", "198.51.100.8"]), bound("198.51.100.7")]
-seen += [Interface("lo").hold(["198.51.100.7"]), lo.hold(["198.51.100.8"]), bound("198.51.100.7")]
+seen += [NetworkInterface("lo").hold(["198.51.100.7"]), lo.hold(["198.51.100.8"]), bound("198.51.100.7")]
 seen += [bound("198.51.100.8"), sorted(lo.held)]
 print(seen)
 """

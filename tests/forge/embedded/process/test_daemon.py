@@ -168,7 +168,7 @@ def test_a_daemon_that_hangs_is_named(
     client: Client, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
-    monkeypatch.setattr(client_module, "_ANSWER_S", 0.2)
+    monkeypatch.setattr(client_module, "_RESPONSE_S", 0.2)
     pid = pid_of(folder)
     os.kill(pid, signal.SIGSTOP)
     try:

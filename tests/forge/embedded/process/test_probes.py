@@ -127,7 +127,7 @@ async def test_http_says_refused() -> None:
         pytest.param(("sh", "-c", "echo bad >&2; exit 1"), False, "exit code 1: bad", id="its error output"),
         pytest.param(("sh", "-c", "kill -9 $$"), False, "exit code 137", id="a signal"),
         pytest.param(
-            ("nothing-there",), False, "there is no program 'nothing-there' on its PATH", id="no program"
+            ("nothing-there",), False, "program 'nothing-there' was not found on its PATH", id="no program"
         ),
     ],
 )

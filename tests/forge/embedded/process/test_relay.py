@@ -284,13 +284,13 @@ def _is_served(client: socket.socket) -> bool:
 
 SHORT_OF_DESCRIPTORS = """
 import asyncio, resource, socket, sys
-from forge.embedded.process.relay import Relay
+from forge.embedded.process.relay import TcpRelay
 
 async def main():
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]
-    relay = Relay(asyncio.get_running_loop(), [("127.0.0.1", port)])
+    relay = TcpRelay(asyncio.get_running_loop(), [("127.0.0.1", port)])
     relay.set_endpoints([("127.0.0.1", int(sys.argv[1]))])
     resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
     print(port, flush=True)

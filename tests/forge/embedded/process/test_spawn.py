@@ -63,7 +63,7 @@ def test_signals_the_supervisor_ignores_are_back_to_normal() -> None:
     ("argv", "why"),
     [
         pytest.param(
-            ("no-such-program",), "there is no program 'no-such-program' on its PATH", id="not on PATH"
+            ("no-such-program",), "program 'no-such-program' was not found on its PATH", id="not on PATH"
         ),
         pytest.param(("/no/such/program",), "No such file", id="a path to nothing"),
         pytest.param(("/etc/passwd",), "Permission denied", id="a file that is no program"),

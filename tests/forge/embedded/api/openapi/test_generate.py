@@ -83,7 +83,7 @@ def source(tmp_path: Path) -> GoSources:
 
 def test_a_struct_with_all_it_says(tmp_path: Path) -> None:
     found = source(tmp_path)
-    thing = found.declared("k8s.io/api/demo/v1.Thing")
+    thing = found.declaration("k8s.io/api/demo/v1.Thing")
     assert type_entry(found, thing) == {
         "f": [
             {"n": "", "t": "k8s.io/apimachinery/pkg/apis/meta/v1.TypeMeta", "i": 1, "r": 1},
@@ -95,7 +95,7 @@ def test_a_struct_with_all_it_says(tmp_path: Path) -> None:
             {"n": "shade", "t": "string", "o": 1, "p": 4, "d": "red", "e": ["blue", "red"]},
         ]
     }  # fmt: skip
-    assert type_entry(found, found.declared("k8s.io/api/demo/v1.Part"))["a"] == 1
+    assert type_entry(found, found.declaration("k8s.io/api/demo/v1.Part"))["a"] == 1
     assert expand(found, "map[Color]*Part", thing) == "map[string]*k8s.io/api/demo/v1.Part"
 
 

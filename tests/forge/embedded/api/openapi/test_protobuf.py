@@ -78,7 +78,7 @@ def test_raw_json_lists_in_maps_and_zero_times() -> None:
     review = request("authorization.k8s.io/v1", "SubjectAccessReview", part(2, part(5, extra) + part(3, "u")))
     assert decode(review)["spec"] == {"user": "u", "extra": {"k": ["x", "y"]}}
     broken = request("v1", "ConfigMap", part(1, part(17, part(7, part(1, b"{")))))
-    with pytest.raises(ProtobufRejected, match="no JSON"):
+    with pytest.raises(ProtobufRejected, match="not valid JSON"):
         decode(broken)
 
 

@@ -113,7 +113,7 @@ def test_a_write_that_the_disk_refuses_changes_nothing(tmp_path: Path) -> None:
     store.put(A, document("a"))
     with contextlib.closing(sqlite3.connect(tmp_path / "store.sqlite")) as other:
         other.execute("ALTER TABLE events RENAME TO away")
-        with pytest.raises(ApiError, match="the cluster's store takes no write"):
+        with pytest.raises(ApiError, match="cannot write to the cluster's store"):
             store.put(A, document("a", "2"))
         with pytest.raises(ApiError):
             store.remove(A)

@@ -148,4 +148,4 @@ def test_a_waiting_container_tells_how_it_last_ended() -> None:
 def test_a_dead_daemon_counts_as_a_kill() -> None:
     ended = containers.terminated_state(status(Phase.BROKEN))
     assert (ended["exitCode"], ended["reason"]) == (137, "Error")
-    assert "daemon ended" in ended["message"]
+    assert "daemon exited" in ended["message"]

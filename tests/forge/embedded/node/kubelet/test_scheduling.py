@@ -42,7 +42,12 @@ def affinity(operator: str, *values: str) -> dict[str, Any]:
         pytest.param({"nodeSelector": {"zone": "a"}}, node(), "", id="this zone wanted"),
         pytest.param(affinity("NotIn", "a"), node(), "affinity/selector", id="anywhere but here"),
         pytest.param(affinity("In", "a", "b"), node(), "", id="one of two zones"),
-        pytest.param({"schedulerName": "mine"}, node(), "another scheduler", id="somebody else's pod"),
+        pytest.param(
+            {"schedulerName": "mine"},
+            node(),
+            "only accept pods from default-scheduler",
+            id="somebody else's pod",
+        ),
     ],
 )
 def test_the_node_takes_or_refuses(spec: dict[str, Any], where: dict[str, Any], why: str) -> None:
