@@ -74,8 +74,12 @@ class InProcessApi:
         *,
         user: User = SYSTEM,
         query: Mapping[str, str] | None = None,
+        patch_type: str = MERGE,
     ) -> ApiResponse | StreamingResponse:
-        headers = {"Content-Type": MERGE if method == "PATCH" else "application/json", "User-Agent": "test/1"}
+        headers = {
+            "Content-Type": patch_type if method == "PATCH" else "application/json",
+            "User-Agent": "test/1",
+        }
         raw = json.dumps(body).encode() if body is not None else b""
         return self.service.handle(ApiRequest(method, parse(method, path), query or {}, headers, user, raw))
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from forge.embedded.api import status
-from forge.embedded.api.cluster import Cluster, User
+from forge.embedded.api.cluster import User
 from forge.embedded.api.machinery.values import Event, Json, ObjectKey, dig
 from forge.embedded.api.storage.store import ObjectStore
 
@@ -190,9 +190,7 @@ def covers(rules: list[Json], wanted: Json) -> bool:
     return True
 
 
-def check_escalation(
-    _cluster: Cluster, authorizer: Authorizer, user: User, target: str, document: Json
-) -> None:
+def check_escalation(authorizer: Authorizer, user: User, target: str, document: Json) -> None:
     """Raise 403 if a role or binding would grant permissions that *user* lacks.
 
     *target* is the storage name of the resource being written. Non-RBAC resources always pass.

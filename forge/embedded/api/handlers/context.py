@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from forge.embedded.api import status
+from forge.embedded.api.auth import rbac
 from forge.embedded.api.auth.reviews import AuthServices
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.handlers import bodies
@@ -102,3 +103,8 @@ def check_crd_active(context: RequestContext) -> None:
         details = {"group": context.resource.group, "kind": context.resource.plural}
         message = "create not allowed while custom resource definition is terminating"
         raise status.ApiError(405, "MethodNotAllowed", message, details)
+
+
+def check_escalation(context: RequestContext, document: Json) -> None:
+    """Raise 403 if *document* grants permissions that the user lacks. Call before writing it."""
+    rbac.check_escalation(context.auth.authorizer, context.request.user, context.resource.storage, document)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from forge.embedded.api.auth import rbac, reviews
+from forge.embedded.api.auth import reviews
 from forge.embedded.api.encoding import negotiate
 from forge.embedded.api.handlers import bodies, responses
 from forge.embedded.api.handlers.context import (
     RequestContext,
     check_crd_active,
+    check_escalation,
     check_namespace,
     prune_and_default,
 )
@@ -32,18 +33,12 @@ def create(context: RequestContext) -> ApiResponse:
     check_namespace(body.document, context.key.namespace, resource)
     prune_and_default(body, resource)
     warnings = bodies.apply_field_validation(body.strict_errors, opts.validation, expected)
-    _check_grant(context, body.document)
+    check_escalation(context, body.document)
     warnings += strategy.of(resource).warn(body.document)
     record = writes.create(context.cluster, resource, context.key.namespace, body.document, opts)
     response = responses.render_record(context.cluster, request, resource, record, form, 201)
     response.warnings += warnings
     return response
-
-
-def _check_grant(context: RequestContext, document: Json) -> None:
-    rbac.check_escalation(
-        context.cluster, context.auth.authorizer, context.request.user, context.resource.storage, document
-    )
 
 
 def _review(context: RequestContext, document: Json) -> ApiResponse:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from forge.embedded.api import status
-from forge.embedded.api.auth import rbac
 from forge.embedded.api.encoding import gojson, gostruct, goyaml
 from forge.embedded.api.handlers import bodies, responses
 from forge.embedded.api.handlers.context import (
     RequestContext,
     check_crd_active,
+    check_escalation,
     check_identity,
     check_namespace,
     prune_and_default,
@@ -72,9 +72,6 @@ def patch(context: RequestContext, subresource: str = "") -> ApiResponse:
             writes.update(context.cluster, resource, context.key, change, opts, subresource=subresource),
             200,
         )
-    rbac.check_escalation(
-        context.cluster, context.auth.authorizer, request.user, resource.storage, record.object
-    )
     reply = responses.render_record(context.cluster, request, resource, record, form, code)
     warnings += strategy.of(resource).warn(record.object)
     reply.warnings += warnings
@@ -111,6 +108,7 @@ class _Patcher:
         check_identity(body.document, context.key, context.resource)
         prune_and_default(body, context.resource)
         self._warnings += self._apply_field_validation(body.strict_errors, patched)
+        check_escalation(context, body.document)
         return body.document
 
     def _normalize(self, patched: Json) -> bodies.DecodedBody:
@@ -162,6 +160,7 @@ def _apply(
         prune_and_default(body, resource)
         body.document["metadata"].pop("resourceVersion", None)
         _refuse(nulls, context)
+        check_escalation(context, body.document)
         record = writes.create(cluster, resource, key.namespace, body.document, opts, tracked=True)
         return record, 201
 
@@ -174,6 +173,7 @@ def _apply(
         nulls = _nulls(body.document, context)
         prune_and_default(body, resource)
         _refuse(nulls, context)
+        check_escalation(context, body.document)
         return body.document
 
     return writes.update(cluster, resource, key, change, opts, subresource=subresource, tracked=True), 200

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from forge.embedded.api import status
-from forge.embedded.api.auth import rbac
 from forge.embedded.api.encoding import gostruct, negotiate
 from forge.embedded.api.handlers import bodies, create, messages, patch, responses, scale, watch
 from forge.embedded.api.handlers.context import (
     RequestContext,
+    check_escalation,
     check_identity,
     check_uid,
     prune_and_default,
@@ -91,6 +91,7 @@ def _update(context: RequestContext, subresource: str = "") -> ApiResponse:
     warnings = bodies.apply_field_validation(body.strict_errors, opts.validation, expected)
     warnings += strategy.of(resource).warn(body.document)
     check_uid(context, body.document)
+    check_escalation(context, body.document)
     rules = strategy.of(resource)
     if rules.create_on_update and context.cluster.store.get(context.key) is None:
         record = writes.create(context.cluster, resource, context.key.namespace, body.document, opts)
@@ -98,10 +99,6 @@ def _update(context: RequestContext, subresource: str = "") -> ApiResponse:
     record = writes.update(
         context.cluster, resource, context.key, lambda _: body.document, opts, subresource=subresource
     )
-    if not opts.dry_run:
-        rbac.check_escalation(
-            context.cluster, context.auth.authorizer, request.user, resource.storage, record.object
-        )
     reply = responses.render_record(context.cluster, request, resource, record, form)
     reply.warnings += warnings
     return reply

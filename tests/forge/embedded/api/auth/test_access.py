@@ -11,7 +11,7 @@ import pytest
 from forge.embedded.api import status
 from forge.embedded.api.auth.rbac import AccessRequest, allows
 from forge.embedded.api.cluster import ANONYMOUS, User
-from tests.kit.embedded_cluster import config_map
+from tests.kit.embedded_cluster import APPLY, MERGE, config_map
 from tests.kit.embedded_machine import MAPS, InProcessApi
 
 BOT = User("system:serviceaccount:default:bot", ("system:serviceaccounts", "system:authenticated"))
@@ -165,3 +165,32 @@ def test_a_review_tells_why(machine: InProcessApi) -> None:
     answered = machine.call("POST", path, {"spec": asked}, user=BOT)[1]["status"]
     said = 'RBAC: allowed by RoleBinding "b/default" of Role "r" to ServiceAccount "bot/default"'
     assert answered == {"allowed": True, "reason": said}
+
+
+@pytest.mark.parametrize(
+    ("method", "patch_type", "name"),
+    [("PUT", "", "r"), ("PATCH", MERGE, "r"), ("PATCH", APPLY, "r"), ("PATCH", APPLY, "new")],
+)
+def test_escalation_is_rejected_before_the_write(machine, method, patch_type, name):
+    held = {
+        "verbs": ["create", "update", "patch"],
+        "apiGroups": ["rbac.authorization.k8s.io"],
+        "resources": ["roles"],
+    }
+    grant(machine, held)
+    query = {"fieldManager": "bot"} | ({"force": "true"} if patch_type == APPLY else {})
+
+    def write(*rules):
+        role = {
+            "apiVersion": "rbac.authorization.k8s.io/v1",
+            "kind": "Role",
+            "metadata": {"name": name},
+            "rules": rules,
+        }
+        path = f"{RBAC}/namespaces/default/roles/{name}"
+        return machine.call(method, path, role, user=BOT, query=query, patch_type=patch_type)[0]
+
+    version = machine.cluster.store.version
+    assert write(held, rule("get", "secrets")) == 403
+    assert machine.cluster.store.version == version
+    assert write(held) == (201 if name == "new" else 200)
