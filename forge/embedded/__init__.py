@@ -1,1 +1,1 @@
-"""A runtime for machines without a container engine. Imports only `forge.errors` from the rest of Forge."""
+"""A runtime for machines without a container engine. Uses only `forge.errors` and `forge.jsonpath`."""

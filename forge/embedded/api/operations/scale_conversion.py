@@ -106,11 +106,11 @@ def check(scale: Json, name: str, resource: Resource) -> None:
 
 def apply_to(document: Json, scale: Json, resource: Resource) -> Json:
     """Copy the replicas and resourceVersion of *scale* into *document*, in place."""
-    path = jsonpath.parse(paths_of(resource).spec) or ()
+    path = jsonpath.field_names(paths_of(resource).spec)
     parent: Any = document
     for step in path[:-1]:
-        parent = parent.setdefault(step.name, {})
-    parent[path[-1].name] = dig(scale, "spec", "replicas") or 0
+        parent = parent.setdefault(step, {})
+    parent[path[-1]] = dig(scale, "spec", "replicas") or 0
     given = (scale.get("metadata") or {}).get("resourceVersion")
     if given:
         document["metadata"]["resourceVersion"] = given

@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 from forge.embedded.api import status
-from forge.embedded.api.machinery import names
+from forge.embedded.api.machinery import names, quantity
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.api.schema.model import Cause
 from forge.embedded.api.strategies.service_rules import port_name
@@ -153,27 +153,7 @@ def _resource_causes(resources: Json, path: str) -> list[Cause]:
     limits = resources.get("limits") or {}
     found = []
     for name, requested in (resources.get("requests") or {}).items():
-        if name in limits and amount(requested) > amount(limits[name]):
+        if name in limits and quantity.parse(str(requested)) > quantity.parse(str(limits[name])):
             why = f"must be less than or equal to {name} limit of {limits[name]}"
             found.append(status.field_invalid(f"{path}.requests", str(requested), why))
     return found
-
-
-def amount(quantity: Any) -> float:
-    """A quantity as a number, for comparing."""
-    text = str(quantity)
-    units = {
-        "m": 1e-3,
-        "k": 1e3,
-        "M": 1e6,
-        "G": 1e9,
-        "T": 1e12,
-        "Ki": 2**10,
-        "Mi": 2**20,
-        "Gi": 2**30,
-        "Ti": 2**40,
-    }
-    for unit in sorted(units, key=len, reverse=True):
-        if text.endswith(unit):
-            return float(text.removesuffix(unit)) * units[unit]
-    return float(text)

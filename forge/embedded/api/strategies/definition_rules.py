@@ -84,7 +84,7 @@ def subresource_causes(subresources: Json, path: str) -> list[Cause]:
         value = scale.get(field) or ""
         if not value:
             found.append(status.field_required(f"{path}.scale.{field}"))
-        elif jsonpath.parse(value) is None or "[" in value:
+        elif not jsonpath.field_names(value) or "[" in value:
             found.append(
                 status.field_invalid(
                     f"{path}.scale.{field}", value, "must be a simple json path starting with ."
@@ -161,8 +161,10 @@ def selectable_causes(fields: list[Json], schema: Json, path: str) -> list[Cause
 
 def _type_at(schema: Json, path: str) -> str | None:
     level: Any = schema
-    for step in jsonpath.parse(path) or ():
-        level = (level.get("properties") or {}).get(step.name) if isinstance(level, dict) else None
+    if not (steps := jsonpath.field_names(path)):
+        return None
+    for step in steps:
+        level = (level.get("properties") or {}).get(step) if isinstance(level, dict) else None
         if level is None:
             return None
     return str(level.get("type") or "")

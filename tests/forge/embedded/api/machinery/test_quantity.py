@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.embedded.api.machinery.quantity import BINARY, DECIMAL, BadQuantity, canonical, parse
+from forge.embedded.api.strategies.containers import container_causes
 
 CANONICAL = [
     ("0", "0"),
@@ -74,3 +75,13 @@ def test_any_text_is_a_quantity_or_is_refused(text: str) -> None:
         return
     assert isinstance(value, Fraction)
     assert parse(canonical(text)) == value
+
+
+@pytest.mark.parametrize(("small", "large"), [("500n", "1u"), ("1Ti", "1Pi"), ("1P", "1E")])
+def test_requests_are_compared_with_limits_in_every_unit(small, large):
+    def invalid_fields(requested, limit):
+        resources = {"requests": {"memory": requested}, "limits": {"memory": limit}}
+        container = {"name": "a", "image": "a", "imagePullPolicy": "Never", "resources": resources}
+        return [cause.field for cause in container_causes(container, "c", set())]
+
+    assert (invalid_fields(small, large), invalid_fields(large, small)) == ([], ["c.resources.requests"])

@@ -39,6 +39,9 @@ DONE = [
     pytest.param([op("copy", "/x", **{"from": "/a/b"})], {"x": 1}, id="copy"),
     pytest.param([op("test", "/l", value=[1, 2, 3])], {}, id="a test that holds"),
     pytest.param([op("test", "/nope", value=None)], {}, id="an absent member tests equal to null"),
+    pytest.param([op("add", "/l/-1", value=9)], {"l": [1, 2, 3, 9]}, id="insert from the end"),
+    pytest.param([op("move", "/l/-1", **{"from": "/l/0"})], {"l": [2, 3, 1]}, id="move to the end"),
+    pytest.param([op("test", "/a/m~n", value=3)], {}, id="an unescaped tilde"),
     pytest.param([], {}, id="no operation"),
 ]
 
