@@ -21,7 +21,7 @@ $(READY): pyproject.toml requirements/runtime.txt
 	  || { echo "Python 3.11 or newer is needed; say which one with: make PYTHON=python3.12 ..." >&2; exit 1; }
 	@echo "preparing $(VENV) (once; a minute or two)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(PIP) -r requirements/runtime.txt --editable .
+	@$(PIP) -c requirements/runtime.txt --editable .
 	@touch $@
 
 $(TOOLS): $(READY) requirements/dev.txt

@@ -14,6 +14,7 @@ between them are direct. It works on a temporary copy and leaves the source tree
 from __future__ import annotations
 
 import os
+import platform
 import shutil
 import sys
 import sysconfig
@@ -53,6 +54,9 @@ class MypycBuildHook(BuildHookInterface[Any]):
         return list(_BUILD_REQUIREMENTS) if _compile_mode() != "0" and not _missing_prerequisite() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        if not _has_cel_wheel():
+            required = self.metadata.core.dependencies
+            required[:] = [name for name in required if not name.startswith("cel-expr-python")]
         if version == "editable" or _compile_mode() == "0":
             return
         folder = self._folder = Path(tempfile.mkdtemp(prefix="praxis-compile-"))
@@ -77,6 +81,13 @@ class MypycBuildHook(BuildHookInterface[Any]):
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:  # noqa: ARG002
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
+
+
+def _has_cel_wheel() -> bool:
+    """Check what dependency markers cannot: cel-expr-python needs the GIL and, on Linux, glibc."""
+    if sysconfig.get_config_var("Py_GIL_DISABLED"):
+        return False
+    return sys.platform != "linux" or platform.libc_ver()[0] == "glibc"
 
 
 def _compile_mode() -> str:

@@ -17,6 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import forge
+from forge.embedded import cel_support
 from forge.embedded.process import environ, follow, linux
 from forge.embedded.process.client import Client
 from forge.embedded.process.spec import Backoff, ProcessSpec, Restart, Status
@@ -129,6 +130,8 @@ class EmbeddedClusters:
         cancel: Cancel,
     ) -> ClusterApi:
         """Store the kubeconfig and wait for the cluster to become ready."""
+        if not cel_support.is_available():
+            progress(f"warning: {cel_support.WARNING}")
         config = self._wait_for_kubeconfig(folder, wanted, status, cancel)
         folder.write_file("kubeconfig", config.text())
         api = ClusterApi(config)

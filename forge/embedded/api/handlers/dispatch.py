@@ -20,6 +20,7 @@ from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse, Stream
 from forge.embedded.api.handlers.paths import RequestInfo
 from forge.embedded.api.operations import options
 from forge.embedded.api.resources import Resource
+from forge.embedded.api.schema.rules import unenforced_warnings
 
 
 @dataclass(slots=True)
@@ -60,6 +61,8 @@ class Dispatcher:
         reply = verbs.serve(RequestContext(self.cluster, self.auth, request, resource, self.logs), verb)
         if resource.custom is not None and resource.custom.warning:
             reply.warnings.append(resource.custom.warning)
+        if resource.custom is not None and verb in ("create", "update", "patch"):
+            reply.warnings += unenforced_warnings([resource.custom.schema])
         return reply
 
     def _authorize_path(self, request: ApiRequest) -> None:

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from forge.embedded import cel_support
 from forge.embedded.api.schema.causes import duplicate, forbidden, invalid, required
 from forge.embedded.api.schema.cel import CelError
 from forge.embedded.api.schema.cel_names import to_cel_value
@@ -34,7 +35,20 @@ class RuleInput:
 
 def run_rules(obj: JSON, schema: Schema, old: JSON | None) -> Iterator[Cause]:
     """Yield rule violations, outermost first. *old* is None on create."""
-    yield from _run(obj, schema, FieldPath(), ABSENT if old is None else old, root=True)
+    if cel_support.is_available():
+        yield from _run(obj, schema, FieldPath(), ABSENT if old is None else old, root=True)
+
+
+def has_rules(schema: Schema) -> bool:
+    if schema.rules:
+        return True
+    below = [schema.items, schema.additional, *(s for n, s in schema.properties.items() if n != "metadata")]
+    return any(has_rules(s) for s in below if s is not None)
+
+
+def unenforced_warnings(schemas: Iterable[Schema]) -> list[str]:
+    """Return the warning that every write must carry if there are rules but no engine to run them."""
+    return [cel_support.WARNING] if not cel_support.is_available() and any(map(has_rules, schemas)) else []
 
 
 def _run(value: Any, schema: Schema, location: FieldPath, old: Any, *, root: bool = False) -> Iterator[Cause]:
@@ -145,6 +159,8 @@ def validate_rules(schema: Schema, path: str, within: str = "") -> Iterator[Caus
     for index, rule in enumerate(schema.rules):
         where = f"{path}.x-kubernetes-validations[{index}]"
         yield from _validate_text(rule, where)
+        if not cel_support.is_available():
+            continue
         if message := _compile_error(rule, rule.rule, "bool", schema):
             yield Cause(f"{where}.rule", "FieldValueInvalid", f"Invalid value: {_go_repr(rule)}: {message}")
         elif within and compile_rule(rule.rule, schema, rule.optional_old).transition:

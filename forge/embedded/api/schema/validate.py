@@ -14,7 +14,7 @@ from forge.embedded.api.schema.causes import duplicate, invalid, required
 from forge.embedded.api.schema.field_path import NIL, FieldPath
 from forge.embedded.api.schema.model import ABSENT, JSON, Cause, Schema
 from forge.embedded.api.schema.openapi_checks import check
-from forge.embedded.api.schema.rules import run_rules
+from forge.embedded.api.schema.rules import has_rules, run_rules
 from forge.embedded.api.ssa.fieldset import compact
 
 BLOCKING: Final = {
@@ -37,7 +37,7 @@ def validate(obj: JSON, schema: Schema, old: JSON | None = None) -> list[Cause]:
     causes += _walk(obj, schema, location, _check_embedded, root=True)
     causes += _walk(obj, schema, location, _check_unique, root=True)
     if any(c.reason in BLOCKING for c in causes):
-        return [*causes, invalid(NIL, None, UNCHECKED)] if _has_rules(schema) else causes
+        return [*causes, invalid(NIL, None, UNCHECKED)] if has_rules(schema) else causes
     return causes + list(run_rules(obj, schema, old))
 
 
@@ -47,13 +47,6 @@ def validate_default(value: Any, schema: Schema, path: str) -> list[Cause]:
     causes = check(value, schema.raw, location).causes
     causes += _walk(value, schema, location, _check_embedded)
     return causes + list(_walk(value, schema, location, _check_unique))
-
-
-def _has_rules(schema: Schema) -> bool:
-    if schema.rules:
-        return True
-    below = [schema.items, schema.additional, *(s for n, s in schema.properties.items() if n != "metadata")]
-    return any(_has_rules(s) for s in below if s is not None)
 
 
 def _walk(
