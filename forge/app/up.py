@@ -99,7 +99,7 @@ def plan(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -> 
     """What `up` would do. Reads only: no lock, no file, nothing made or started."""
     state = lab.store.read()
     prepared = _prepare(lab, state, note, request)
-    missing = _missing_tool(prepared)
+    missing = _unsupported(prepared) or _missing_tool(prepared)
     if missing is not None:
         note(f"warning: {missing.what}: {missing.why}; `up` will refuse to begin")
     _tell_taken_ports(prepared, note)
@@ -114,6 +114,12 @@ def _tell_taken_ports(prepared: Prepared, note: Callable[[str], None]) -> None:
     for taken in prepared.host.survey(ports).ports if ports else ():
         if prepared.state is None or taken.owner != prepared.state.owner:
             note(f"warning: port {taken.port} is held by {taken.holder}: stop it, or publish another one")
+
+
+def _unsupported(prepared: Prepared) -> ForgeError | None:
+    """Return the error for the first planned resource that the host cannot run."""
+    planned = (prepared.wish.desired.get(s.change.key) for s in prepared.plan.steps)
+    return next(filter(None, (prepared.host.unsupported(d.resource) for d in planned if d)), None)
 
 
 def _missing_tool(prepared: Prepared) -> ForgeError | None:
@@ -136,7 +142,7 @@ def up(lab: Lab, listener: Listener, cancel: Cancel, request: Request = DEFAULTS
         state = lab.store.read_or_new(name)
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
-        if missing := _missing_tool(prepared):
+        if missing := _unsupported(prepared) or _missing_tool(prepared):
             raise missing
         _tell_taken_ports(prepared, listener.note)
         return _run(prepared, listener, cancel, request)

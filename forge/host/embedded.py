@@ -23,7 +23,7 @@ from pathlib import Path
 
 from forge.embedded.process import environ, linux
 from forge.embedded.process.client import Client
-from forge.errors import OperationFailed, ToolMissing
+from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import as_process, beside, blocks
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ProbeResult
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -94,6 +94,9 @@ class EmbeddedHost:
             if _is_owner(seen, owner) or wanted.get(seen.key) == status.labels.get("container"):
                 found[seen.key] = seen
         return found
+
+    def unsupported(self, resource: object) -> ForgeError | None:  # noqa: ARG002 - part of the interface
+        return None
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
         from forge.host import neighbours

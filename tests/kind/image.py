@@ -55,7 +55,7 @@ def build(engine: Engine) -> None:
     trees = ["-C", root_file_system(), ".", "-C", node, *files]
     programs = ["-C", fetch.kubernetes(), *_PROGRAMS, "--transform=s,^[a-z],./usr/local/bin/&,SH"]
     changes = ["-c", 'ENTRYPOINT ["/usr/local/bin/node-init"]', "-c", f"ENV {_PATH}"]
-    docker = ["docker", "--host", f"unix://{engine.socket_path}", "import", *changes, "-", TAG]
+    docker = engine.argv("import", *changes, "-", TAG)
     with subprocess.Popen(["tar", "-c", "--mode=a+rX", *trees, *programs], stdout=subprocess.PIPE) as tar:
         subprocess.run(docker, stdin=tar.stdout, stdout=subprocess.DEVNULL, check=True)
     assert tar.returncode == 0

@@ -139,7 +139,7 @@ class EngineContract(RealHostContract):
         web = lab.create(make_service("web", program.stay(), **attached(lab_network, 7)))
         other = lab.create(make_service("other", program.stay(), **attached(lab_network, 8)))
         script = "import socket; print(socket.gethostbyname('web'))"
-        assert engine.exec(other.id, ("python3", "-c", script)).text == web.address
+        assert engine.exec(other.id, ("python3", "-c", script)).out.strip() == web.address
 
     def test_exec_streams_a_file_to_stdin(self, lab, engine, make_service, program, tmp_path):
         web = lab.create(make_service("web", program.stay()))
@@ -151,7 +151,7 @@ class EngineContract(RealHostContract):
         with (tmp_path / "data").open("w+b", buffering=0) as file:
             for data in (b"", random.Random(0).randbytes(9_000_001)):
                 file.write(data)
-                assert engine.exec(web.id, digest, stdin=file).text == hashlib.sha256(data).hexdigest()
+                assert engine.exec(web.id, digest, stdin=file).out.strip() == hashlib.sha256(data).hexdigest()
             assert engine.exec(web.id, ("sh", "-c", "exit 7"), stdin=file).code not in (0, None)
             cancel = threading.Event()
             cancel.set()

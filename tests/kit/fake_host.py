@@ -123,6 +123,9 @@ class FakeHost:
                     seen[key] = Observed(key, None, None, Phase.PRESENT, id=self._image_id(reference))
         return seen
 
+    def unsupported(self, resource: object) -> ForgeError | None:
+        return None
+
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
         with self.machine.lock:
             subnets = {**self.machine.taken, **self._subnets()}

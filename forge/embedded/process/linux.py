@@ -30,7 +30,7 @@ def require() -> None:
             "FG0502",
             "the embedded runtime does not work on this machine",
             why=f"it needs Linux, and this system is {sys.platform}",
-            hint="start Docker or Podman and pass --runtime docker, or use Linux or WSL2",
+            hint="pass --runtime docker or --runtime podman, or use Linux or WSL2",
             changed=False,
         )
 

@@ -7,7 +7,6 @@ import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from ipaddress import ip_address
 from pathlib import Path
 
 from python_on_whales import DockerClient, utils
@@ -40,7 +39,6 @@ def create(
     cancel: Cancel,
 ) -> str:
     """Create and start a container, replacing a leftover of this environment; return its id."""
-    require_reachable_ports(engine, service)
     args = container_args(
         service,
         resource_labels(key, owner, fingerprint),
@@ -70,18 +68,6 @@ def create(
             force_remove(engine, container_id)
         raise
     return container_id
-
-
-def require_reachable_ports(engine: Engine, service: ServiceResource) -> None:
-    """Raise ToolMissing FG0303 for a port that would be published on another machine's loopback."""
-    for port in service.ports:
-        if engine.remote_host and ip_address(port.bind).is_loopback:
-            raise errors.needs_local_engine(
-                f"port {port.bind}:{port.host} of service {service.name!r}",
-                engine.endpoint,
-                "it would listen on the loopback interface of the engine's machine",
-                f"set bindAddress to 0.0.0.0 and connect to {engine.remote_host}:{port.host}",
-            )
 
 
 def start(engine: Engine, observed: Observed, service: ServiceResource) -> None:

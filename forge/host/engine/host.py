@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
 from pathlib import Path
 
-from forge.errors import OperationFailed
-from forge.host.engine import containers, health, labels, logs, networks
+from forge.errors import ForgeError, OperationFailed
+from forge.host.engine import containers, health, labels, logs, networks, remote
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.models import ContainerInfo
@@ -55,6 +55,9 @@ class ContainerHost:
             if image_id := image.result():
                 found[key] = Observed(key, None, None, Phase.PRESENT, id=image_id)
         return found
+
+    def unsupported(self, resource: object) -> ForgeError | None:
+        return remote.unsupported_error(self._engine, resource)
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
         return NetworkUsage(networks.used_subnets(self._engine), find_holders(self._engine, ports))

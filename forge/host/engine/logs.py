@@ -105,7 +105,7 @@ def _fetch(
     client_errors = b""
     with command.start(engine.argv("logs", "--timestamps", *since, *flags, observed.id)) as running:
         for stream, line in running.lines(cancel):
-            if entry := parse_entry(stream, line):
+            if entry := parse_entry(stream, line, podman=engine.is_podman):
                 yield entry
             else:
                 client_errors += line
@@ -118,19 +118,29 @@ def _fetch(
         raise errors.operation_failed(f"cannot read the log of {observed.key}", error)
 
 
-def parse_entry(stream: str, line: bytes) -> LogEntry | None:
+def parse_entry(stream: str, line: bytes, *, podman: bool = False) -> LogEntry | None:
     """Parse one line of `logs --timestamps`. A line without a timestamp is the client's own: None."""
     match = _TIMESTAMP.match(line)
     if match is None:
         return None
-    seconds = int(datetime.fromisoformat((match[1] + match[3]).decode()).timestamp())
-    start, chunks = match.end(), []
-    # Docker stores a long line in chunks and prints a timestamp before each.
-    while inner := _TIMESTAMP.match(line, start + _DOCKER_CHUNK):
-        chunks.append(line[start : inner.start()])
-        start = inner.end()
-    text = b"".join((*chunks, line[start:])).removesuffix(b"\n").decode("utf-8", "replace")
-    return LogEntry(seconds * _SECOND + int((match[2] or b"").ljust(9, b"0")), stream, text)
+    time_ns, start, chunks = _nanoseconds(match), match.end(), []
+    # A line that was stored in chunks has a timestamp before each. Docker cuts at a fixed size. Podman cuts
+    # anywhere, but its timestamps are later than the line's, and a program's own are normally earlier.
+    for inner in _TIMESTAMP.finditer(line, start):
+        if podman:
+            is_boundary = len(inner[0]) == len(match[0]) and inner[3] == match[3] and inner[0] >= match[0]
+        else:
+            is_boundary = inner.start() == start + _DOCKER_CHUNK
+        if is_boundary:
+            chunks.append(line[start : inner.start()])
+            start = inner.end()
+    text = b"".join((*chunks, line[start:])).removesuffix(b"\n")
+    return LogEntry(time_ns, stream, text.decode("utf-8", "replace"))
+
+
+def _nanoseconds(timestamp: re.Match[bytes]) -> int:
+    seconds = int(datetime.fromisoformat((timestamp[1] + timestamp[3]).decode()).timestamp())
+    return seconds * _SECOND + int((timestamp[2] or b"").ljust(9, b"0"))
 
 
 def _label_runs(engine: Engine, observed: Observed, entries: Iterable[LogEntry]) -> Iterator[LogLine]:

@@ -63,7 +63,9 @@ class ContainerInfo:
             stopped_by_user=bool(state.get("StoppedByUser")),
             network_mode=raw["HostConfig"].get("NetworkMode") or "",
             networks={
-                name: NetworkInspectResult(**n) for name, n in (settings.get("Networks") or {}).items()
+                name: NetworkInspectResult(**n)
+                for name, n in (settings.get("Networks") or {}).items()
+                if n.get("NetworkID") != "bridge"  # Podman's placeholder for a disconnected container
             },
             ports=tuple(
                 PublishedPort(

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
+from forge.errors import ForgeError
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import (
     HealthCheck,
@@ -78,6 +79,10 @@ class Host(Protocol):
         `wanted` maps keys to network names, container names or image references. Images are reported only
         if desired and present. Raises ToolMissing.
         """
+        ...
+
+    def unsupported(self, resource: object) -> ForgeError | None:
+        """Return the reason why this host cannot run the resource, so that `up` fails before any change."""
         ...
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:

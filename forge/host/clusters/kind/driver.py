@@ -86,7 +86,6 @@ class KindClusters:
         progress: Progress,
         cancel: Cancel,
     ) -> str:
-        kind_cli.require_local_engine(self._engine, wanted.name)
         program = kind_cli.program(os.environ)
         self._remove_leftovers(key, wanted, owner)
         folder = ClusterDirectory(self._state_dir, wanted.name)

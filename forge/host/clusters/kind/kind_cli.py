@@ -15,7 +15,6 @@ from typing import Any
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.command import Ended
 from forge.host.engine import Engine
-from forge.host.engine.errors import needs_local_engine
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import ClusterResource
 
@@ -74,17 +73,6 @@ def has_default_cni(wanted: ClusterResource) -> bool:
 def node_count(wanted: ClusterResource) -> int:
     nodes = wanted.kind_config.get("nodes")
     return len(nodes) if nodes else wanted.control_planes + wanted.workers
-
-
-def require_local_engine(engine: Engine, cluster: str) -> None:
-    """Raise ToolMissing FG0303 if the engine is on another machine."""
-    if engine.remote_host:
-        raise needs_local_engine(
-            f"KIND cluster {cluster!r}",
-            engine.endpoint,
-            "kind publishes the API server on the loopback interface of the engine's machine",
-            "run Forge in the engine's network namespace (tcp://localhost), or use --runtime embedded",
-        )
 
 
 def environment(outer: Mapping[str, str], engine: Engine, network: str | None) -> dict[str, str]:

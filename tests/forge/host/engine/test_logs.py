@@ -31,6 +31,12 @@ def test_timestamps(stamp, time_ns):
     assert parse_entry("stdout", stamp).time_ns == time_ns
 
 
+def test_podman_chunks_are_joined_and_the_programs_timestamps_kept():
+    own = b"2026-11-30T09:22:22.306000000Z expires 2027-01-01T00:00:00Z "
+    line = STAMP + own + b"a" + b"2026-11-30T09:22:22.400000000Z b\n"
+    assert parse_entry("stdout", line, podman=True).text == f"{own.decode()}ab"
+
+
 def test_a_message_of_the_client_is_no_entry():
     assert parse_entry("stderr", b"Error response from daemon: No such container\n") is None
 

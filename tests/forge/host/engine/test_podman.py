@@ -1,0 +1,45 @@
+"""The engine contract on a real Podman."""
+
+import os
+import threading
+from pathlib import Path
+
+import pytest
+
+from forge.errors import OperationFailed
+from forge.host.engine.host import ContainerHost
+from forge.host.images.pull import ensure_image
+from forge.plan.resources import ImageResource
+from tests.kit.docker_lab import IMAGE, image, make_service, network, owner
+from tests.kit.engine_contract import EngineContract
+from tests.kit.host_contract import free_port, lab, other_owner, program
+from tests.kit.images import python_image
+from tests.kit.registry import registry
+
+__all__ = ["free_port", "image", "lab", "make_service", "network", "other_owner", "owner", "program"]
+
+pytestmark = pytest.mark.docker
+
+
+@pytest.fixture(scope="module")
+def engine(podman):
+    python_image(podman, IMAGE)
+    return podman
+
+
+@pytest.fixture
+def host(engine, tmp_path):
+    return ContainerHost(tmp_path / "state", engine)
+
+
+class TestPodman(EngineContract):
+    def test_a_short_name_is_pulled_from_docker_hub(self, engine):
+        with registry() as source:
+            mirror = (
+                f'[[registry]]\nprefix = "docker.io"\nlocation = "127.0.0.1:{source.port}"\ninsecure = true'
+            )
+            Path(os.environ["CONTAINERS_REGISTRIES_CONF"]).write_text(mirror)
+            name = source.reference.partition("/")[2]
+            assert ensure_image(engine, ImageResource(name), print, threading.Event()) in source.blobs
+            with pytest.raises(OperationFailed, match="cannot be pulled"):
+                ensure_image(engine, ImageResource(f"{name}-missing"), print, threading.Event())
