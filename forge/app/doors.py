@@ -50,7 +50,7 @@ class Doors:
 
     @property
     def material(self) -> KeyMaterial:
-        from forge.host.material.store import open_material
+        from forge.host.key_material import open_material
 
         return self._open("material", lambda: open_material(self._state_dir))
 

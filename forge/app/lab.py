@@ -173,7 +173,7 @@ def _detect(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Can
 def open_host(runtime: str, state_dir: Path) -> Host:
     """The host of a runtime. Raises ToolMissing FG0404 for one that this Forge does not know."""
     if runtime == "embedded":
-        from forge.host.embedded import EmbeddedHost
+        from forge.host.embedded.host import EmbeddedHost
 
         return EmbeddedHost(state_dir)
     if runtime in ("docker", "podman"):

@@ -32,7 +32,7 @@ _WATCHDOG = ("/bin/sh", "-c", "trap '' HUP TERM TTIN TTOU; read _; kill -s KILL 
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class CommandResult:
     """A finished command. code: None if it was cancelled. lines: the tail of its output."""
 
     argv: tuple[str, ...]
@@ -156,7 +156,7 @@ def run(
     cwd: Path | None,
     on_line: Callable[[str], None],
     cancel: Cancel,
-) -> Ended:
+) -> CommandResult:
     """Run a command until it exits or is cancelled, passing each non-empty output line to *on_line*."""
     tail: deque[str] = deque(maxlen=_KEPT_LINES)
     with start(argv, env, cwd) as running:
@@ -164,4 +164,4 @@ def run(
             if text := line.decode("utf-8", "replace").rstrip():
                 tail.append(text)
                 on_line(text)
-    return Ended(tuple(argv), running.code, tuple(tail))
+    return CommandResult(tuple(argv), running.code, tuple(tail))

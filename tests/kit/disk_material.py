@@ -6,7 +6,7 @@ import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from forge.host.material.store import DiskMaterial
+from forge.host.key_material import DiskMaterial
 from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Owner
 from tests.kit.material_contract import DAY

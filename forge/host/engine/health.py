@@ -15,9 +15,9 @@ import sys
 from ipaddress import ip_address, ip_network
 
 from forge.errors import OperationFailed
-from forge.host import probe as probes
 from forge.host.engine.client import Engine
 from forge.host.engine.models import ContainerInfo
+from forge.host.system import probe as probes
 from forge.plan.interfaces.host import ProbeResult
 from forge.plan.resources import HealthCheck, NetworkMode, ProbeType, ServiceResource
 from forge.plan.values import Observed

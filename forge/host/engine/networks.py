@@ -12,13 +12,13 @@ from contextlib import suppress
 from ipaddress import ip_network
 
 from forge.errors import ForgeError, OperationFailed
-from forge.host import survey
 from forge.host.engine import errors
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import network_args
 from forge.host.engine.errors import EngineError
 from forge.host.engine.labels import SPEC_HASH, belongs_to, owner_of, resource_labels
 from forge.host.engine.models import NetworkInfo
+from forge.host.system import host_network
 from forge.plan.resources import NetworkResource
 from forge.plan.values import Key, Observed, Owner
 
@@ -69,7 +69,9 @@ def remove(engine: Engine, observed: Observed) -> None:
 def used_subnets(engine: Engine) -> dict[str, str]:
     """Map each CIDR in use to a description of its host route or engine network."""
     # A full-tunnel VPN overrides the default route with two /1 routes, which contain every subnet.
-    used = {cidr: holder for cidr, holder in survey.host_routes().items() if ip_network(cidr).prefixlen > 1}
+    used = {
+        cidr: holder for cidr, holder in host_network.host_routes().items() if ip_network(cidr).prefixlen > 1
+    }
     for network in engine.networks():
         owner = owner_of(network.labels)
         suffix = f" of environment {owner.environment!r}" if owner else ""

@@ -6,10 +6,10 @@ import re
 from collections.abc import Collection
 from ipaddress import ip_address
 
-from forge.host import survey
 from forge.host.engine.client import Engine
 from forge.host.engine.labels import key_of, owner_of
 from forge.host.engine.models import ContainerInfo
+from forge.host.system import host_network
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ServiceResource
 
@@ -54,4 +54,4 @@ def _holder(engine: Engine, running: Collection[ContainerInfo], bind: str, port:
         if any(p.host == port and binds_overlap(bind, p.bind) for p in container.ports):
             labels = container.labels
             return PortHolder(bind, port, f"container {container.name}", owner_of(labels), key_of(labels))
-    return None if engine.remote_host else survey.port_holder(bind, port)
+    return None if engine.remote_host else host_network.port_holder(bind, port)

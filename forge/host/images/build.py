@@ -15,7 +15,7 @@ from typing import Final
 
 from forge.errors import Interrupted, OperationFailed, ToolMissing
 from forge.host import command
-from forge.host.command import Ended
+from forge.host.command import CommandResult
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.errors import redact
 from forge.host.images.pull import qualify
@@ -96,7 +96,9 @@ def step_reporter(progress: Progress) -> Callable[[str], None]:
     return on_line
 
 
-def _build_failed(reference: str, result: Ended, recipe: BuildRecipe, why: str = "") -> OperationFailed:
+def _build_failed(
+    reference: str, result: CommandResult, recipe: BuildRecipe, why: str = ""
+) -> OperationFailed:
     lines = [redact(line, recipe.args.values()) for line in result.lines[-_ERROR_LINES:]]
     errors = [line for line in lines if line.lower().startswith("error")]
     return OperationFailed(

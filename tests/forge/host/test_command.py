@@ -17,7 +17,9 @@ from tests.kit.desktop import without_linux_calls
 from tests.kit.host_contract import eventually
 
 
-def run(code: str, folder: Path, cancel: threading.Event | None = None) -> tuple[command.Ended, list[str]]:
+def run(
+    code: str, folder: Path, cancel: threading.Event | None = None
+) -> tuple[command.CommandResult, list[str]]:
     told: list[str] = []
     argv = [sys.executable, "-c", code]
     return command.run(argv, os.environ, folder, told.append, cancel or threading.Event()), told

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from forge.errors import OperationFailed, ToolMissing
-from forge.host.command import Ended
+from forge.host.command import CommandResult
 from forge.host.engine import Engine
 from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import ClusterResource
@@ -98,7 +98,7 @@ def progress_parser(progress: Progress) -> Callable[[str], None]:
     return on_line
 
 
-def creation_error(cluster: str, ended: Ended, why: str = "") -> OperationFailed:
+def creation_error(cluster: str, ended: CommandResult, why: str = "") -> OperationFailed:
     """Build an error with kind's command line and last output. *why* overrides the reason in the output."""
     errors = [line for line in ended.lines if line.startswith("ERROR")]
     last = errors[-1] if errors else ended.last_line

@@ -13,7 +13,7 @@ import pytest
 from forge.embedded.process import linux, procfs, spawn
 from forge.embedded.process.client import Client
 from forge.errors import ToolMissing
-from forge.host.embedded import EmbeddedHost
+from forge.host.embedded.host import EmbeddedHost
 from forge.plan.values import Owner
 from tests.kit.processes import DEADLINE_S
 

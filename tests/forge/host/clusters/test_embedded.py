@@ -24,7 +24,7 @@ from forge.embedded.process.client import Client
 from forge.errors import OperationFailed
 from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.drivers import open_clusters
-from forge.host.embedded import EmbeddedHost
+from forge.host.embedded.host import EmbeddedHost
 from forge.host.kube import kubeconfig
 from forge.plan.allocate import block_layout
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters

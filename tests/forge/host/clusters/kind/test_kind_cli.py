@@ -9,7 +9,7 @@ import pytest
 
 from forge.errors import ToolMissing
 from forge.host.clusters.kind import kind_cli
-from forge.host.command import Ended
+from forge.host.command import CommandResult
 from forge.host.engine import Engine
 from forge.plan.resources import ClusterResource, Driver
 
@@ -143,6 +143,6 @@ def test_its_steps_are_told_once_each() -> None:
     ],
 )
 def test_a_failure_is_pasteable_and_says_why(lines: tuple[str, ...], why: str, may_pass: bool) -> None:
-    failed = kind_cli.creation_error("forge-east", Ended(("kind", "create", "a b"), 1, lines))
+    failed = kind_cli.creation_error("forge-east", CommandResult(("kind", "create", "a b"), 1, lines))
     assert (failed.code, failed.why, failed.may_pass, failed.changed) == ("FG0702", why, may_pass, False)
     assert failed.detail == ("$ kind create 'a b'", *lines)

@@ -6,11 +6,11 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
-from forge.host.material import disk
-from forge.host.material.authorities import Authorities
-from forge.host.material.leaves import Leaves, missing
-from forge.host.material.place import Place
-from forge.host.material.secrets import Secrets
+from forge.host.keystore import disk
+from forge.host.keystore.layout import Place
+from forge.host.pki.authorities import Authorities
+from forge.host.pki.leaves import Leaves, missing
+from forge.host.secrets import Secrets
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner

@@ -7,9 +7,9 @@ import hashlib
 import os
 from pathlib import Path
 
-from forge.host.material import disk
-from forge.host.material.place import Place, seen
-from forge.host.material.records import SecretRecord
+from forge.host.keystore import disk
+from forge.host.keystore.layout import Place, seen
+from forge.host.keystore.records import SecretRecord
 from forge.plan.resources import SecretResource
 from forge.plan.values import Key, Observed, Owner
 

@@ -8,16 +8,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from forge.errors import NotOurs, OperationFailed
-from forge.host.material import disk
-from forge.host.material.authorities import Authorities, unsayable
-from forge.host.material.place import Place, seen
-from forge.host.material.records import LeafRecord
+from forge.host.keystore import disk
+from forge.host.keystore.layout import Place, seen
+from forge.host.keystore.records import LeafRecord
+from forge.host.pki.authorities import Authorities, unsayable
 from forge.plan.certificates import renewal_reason
 from forge.plan.resources import LeafResource
 from forge.plan.values import Key, Observed, Owner
 
 if TYPE_CHECKING:
-    from forge.host.material import signing
+    from forge.host.pki import signing
 
 CERTIFICATE, KEY, CA = "tls.crt", "tls.key", "ca.crt"
 NAMES: Final = (CERTIFICATE, KEY, CA)
@@ -111,7 +111,7 @@ class Leaves:
         authority: signing.Authority,
         before: LeafRecord | None,
     ) -> str:
-        from forge.host.material import signing
+        from forge.host.pki import signing
 
         key = signing.new_key()
         made = signing.issue(wanted, key, authority, self._place.now())

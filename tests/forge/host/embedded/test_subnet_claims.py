@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from forge.errors import NotOurs, OperationFailed
-from forge.host import blocks
-from forge.host.blocks import Claim
+from forge.host.embedded import subnet_claims
+from forge.host.embedded.subnet_claims import Claim
 
 
 @pytest.fixture
@@ -35,68 +35,68 @@ def claim(tmp_path: Path, lab: str = "lab", second: int = 77, **fields: str) -> 
 
 def test_a_claim_is_there_until_it_is_released(registry: Path, tmp_path: Path) -> None:
     mine = claim(tmp_path)
-    blocks.take(registry, mine)
-    assert blocks.claims(registry) == [mine]
-    blocks.release(registry, mine.id)
-    blocks.release(registry, mine.id)
-    assert blocks.claims(registry) == []
+    subnet_claims.take(registry, mine)
+    assert subnet_claims.claims(registry) == [mine]
+    subnet_claims.release(registry, mine.id)
+    subnet_claims.release(registry, mine.id)
+    assert subnet_claims.claims(registry) == []
     assert list(registry.glob("*.json")) == []
     assert list((tmp_path / "lab").rglob("*")) == [tmp_path / "lab" / "runtime"]
 
 
 def test_a_machine_without_a_registry_has_no_claims(registry: Path) -> None:
-    assert blocks.claims(registry) == []
-    blocks.release(registry, "any")
+    assert subnet_claims.claims(registry) == []
+    subnet_claims.release(registry, "any")
     assert not registry.exists()
 
 
 def test_another_environments_name_is_refused_whoever_is_first(registry: Path, tmp_path: Path) -> None:
     theirs = claim(tmp_path, "theirs", name="shared")
-    blocks.take(registry, theirs)
+    subnet_claims.take(registry, theirs)
     with pytest.raises(NotOurs, match="FG0508"):
-        blocks.take(registry, claim(tmp_path, "mine", 78, name="shared"))
-    assert blocks.claims(registry) == [theirs]
+        subnet_claims.take(registry, claim(tmp_path, "mine", 78, name="shared"))
+    assert subnet_claims.claims(registry) == [theirs]
 
 
 @pytest.mark.parametrize("subnet", ["127.77.0.0/16", "127.77.4.0/24", "127.76.0.0/15"])
 def test_an_overlapping_block_is_refused(registry: Path, tmp_path: Path, subnet: str) -> None:
-    blocks.take(registry, claim(tmp_path, "theirs"))
+    subnet_claims.take(registry, claim(tmp_path, "theirs"))
     with pytest.raises(OperationFailed, match="FG0509") as failure:
-        blocks.take(registry, claim(tmp_path, "mine", subnet=subnet))
+        subnet_claims.take(registry, claim(tmp_path, "mine", subnet=subnet))
     assert f"environment theirs ({tmp_path}/theirs)" in failure.value.why
 
 
 def test_taking_it_again_replaces_the_own_claim(registry: Path, tmp_path: Path) -> None:
     first = claim(tmp_path)
     second = claim(tmp_path, second=78, id="new")
-    blocks.take(registry, first)
-    blocks.take(registry, second)
-    assert blocks.claims(registry) == [second]
+    subnet_claims.take(registry, first)
+    subnet_claims.take(registry, second)
+    assert subnet_claims.claims(registry) == [second]
     assert not first.half.exists()
 
 
 def test_a_deleted_folder_holds_nothing(registry: Path, tmp_path: Path) -> None:
-    blocks.take(registry, claim(tmp_path, "old"))
+    subnet_claims.take(registry, claim(tmp_path, "old"))
     shutil.rmtree(tmp_path / "old")
-    assert blocks.claims(registry) == []
+    assert subnet_claims.claims(registry) == []
     fresh = claim(tmp_path, "new", name="praxis-forge-old")
-    blocks.take(registry, fresh)
-    assert blocks.claims(registry) == [fresh]
+    subnet_claims.take(registry, fresh)
+    assert subnet_claims.claims(registry) == [fresh]
 
 
 def test_a_folder_made_anew_inherits_nothing(registry: Path, tmp_path: Path) -> None:
-    blocks.take(registry, claim(tmp_path, "lab"))
+    subnet_claims.take(registry, claim(tmp_path, "lab"))
     shutil.rmtree(tmp_path / "lab")
     again = claim(tmp_path, "lab", id="second-life", environment_id="another")
-    blocks.take(registry, again)
-    assert blocks.claims(registry) == [again]
+    subnet_claims.take(registry, again)
+    assert subnet_claims.claims(registry) == [again]
 
 
 def test_what_cannot_be_read_is_no_claim(registry: Path, tmp_path: Path) -> None:
     registry.mkdir()
     (registry / "torn.json").write_text('{"id": "x"')
     (registry / "old.json").write_text('{"id": "x"}')
-    assert blocks.claims(registry) == []
+    assert subnet_claims.claims(registry) == []
 
 
 def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> None:
@@ -104,7 +104,7 @@ def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> N
 
     def take(name: str) -> None:
         try:
-            blocks.take(registry, claim(tmp_path, name))
+            subnet_claims.take(registry, claim(tmp_path, name))
         except OperationFailed:
             return
         won.append(name)
@@ -115,7 +115,7 @@ def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> N
     for thread in threads:
         thread.join(60)
     assert len(won) == 1
-    assert [c.environment for c in blocks.claims(registry)] == won
+    assert [c.environment for c in subnet_claims.claims(registry)] == won
 
 
 @pytest.mark.parametrize(
@@ -131,14 +131,14 @@ def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> N
     ],
 )
 def test_the_registry_is_the_users(environ: dict[str, str], folder: str) -> None:
-    assert blocks.registry(environ) == Path(folder)
+    assert subnet_claims.registry(environ) == Path(folder)
 
 
 def test_a_lab_is_found_where_it_was_claimed_whatever_home_is_now(registry: Path, tmp_path: Path) -> None:
     """Else `sudo`, cron and CI steps saw its network as missing, and `up` made all of it anew."""
     mine = claim(tmp_path)
-    blocks.take(registry, mine)
+    subnet_claims.take(registry, mine)
     elsewhere = {"HOME": str(tmp_path / "other")}
-    assert blocks.registry(elsewhere, Path(mine.state_dir)) == registry
-    blocks.release(registry, mine.id)
-    assert blocks.registry(elsewhere, Path(mine.state_dir)) == blocks.registry(elsewhere)
+    assert subnet_claims.registry(elsewhere, Path(mine.state_dir)) == registry
+    subnet_claims.release(registry, mine.id)
+    assert subnet_claims.registry(elsewhere, Path(mine.state_dir)) == subnet_claims.registry(elsewhere)

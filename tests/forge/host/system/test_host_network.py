@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from forge.host import survey
+from forge.host.system import host_network
 
 ROUTES = """\
 Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT
@@ -48,18 +48,18 @@ def held(address: str, *, v6only: bool = True) -> Iterator[int]:
 
 
 def test_ipv4_routes_are_networks_without_defaults_and_hosts() -> None:
-    assert survey.ipv4_routes(ROUTES) == {
+    assert host_network.ipv4_routes(ROUTES) == {
         "172.17.0.0/16": "a route of this host, eth0",
         "10.64.0.0/10": "a route of this host, tun0",
     }
 
 
 def test_ipv6_routes_leave_out_link_local_and_rejected_ones() -> None:
-    assert survey.ipv6_routes(ROUTES6) == {"fd00::/8": "a route of this host, wg0"}
+    assert host_network.ipv6_routes(ROUTES6) == {"fd00::/8": "a route of this host, wg0"}
 
 
 def test_this_hosts_routes_can_be_read() -> None:
-    assert all("/" in cidr for cidr in survey.host_routes())
+    assert all("/" in cidr for cidr in host_network.host_routes())
 
 
 @pytest.mark.parametrize(
@@ -75,15 +75,15 @@ def test_this_hosts_routes_can_be_read() -> None:
 )
 def test_a_held_port_is_named_with_its_process(holder: str, wanted: str) -> None:
     with held(holder) as port:
-        found = survey.port_holder(wanted, port)
+        found = host_network.port_holder(wanted, port)
     assert found is not None
     assert (found.bind, found.port) == (wanted, port)
-    assert found.holder == f"process {os.getpid()} ({survey.command_name(os.getpid())})"
+    assert found.holder == f"process {os.getpid()} ({host_network.command_name(os.getpid())})"
 
 
 def test_an_ipv6_wildcard_that_takes_ipv4_too_holds_an_ipv4_address() -> None:
     with held("::", v6only=False) as port:
-        found = survey.port_holder("127.0.0.1", port)
+        found = host_network.port_holder("127.0.0.1", port)
     assert found is not None
     assert f"process {os.getpid()} " in found.holder
 
@@ -98,18 +98,18 @@ def test_an_ipv6_wildcard_that_takes_ipv4_too_holds_an_ipv4_address() -> None:
 )
 def test_a_port_on_another_address_is_free(holder: str, wanted: str) -> None:
     with held(holder) as port:
-        assert survey.port_holder(wanted, port) is None
+        assert host_network.port_holder(wanted, port) is None
 
 
 def test_a_port_nobody_listens_on_is_free_though_connections_linger() -> None:
     with held("127.0.0.1") as port, socket.create_connection(("127.0.0.1", port)):
         pass
-    assert survey.port_holder("127.0.0.1", port) is None
+    assert host_network.port_holder("127.0.0.1", port) is None
 
 
 def test_port_zero_is_never_held() -> None:
-    assert survey.port_holder("127.0.0.1", 0) is None
+    assert host_network.port_holder("127.0.0.1", 0) is None
 
 
 def test_listening_fails_with_the_kernels_own_reason() -> None:
-    assert survey.listen_error("192.0.2.7", 8080) == errno.EADDRNOTAVAIL
+    assert host_network.listen_error("192.0.2.7", 8080) == errno.EADDRNOTAVAIL

@@ -1,6 +1,6 @@
 """The embedded runtime as a Host: services are processes of one supervisor daemon an environment.
 
-A network is a block of loopback addresses claimed in a registry (blocks.py), an image is present once
+A network is a block of loopback addresses claimed in a registry (subnet_claims.py), an image is present once
 its mapping was seen, a service is a process (forge/embedded/process). There is no isolation.
 
 Ports: a program listens on its own address, which it is told as POD_IP. A published port is a relay from
@@ -24,7 +24,7 @@ from pathlib import Path
 from forge.embedded.process import environ, linux
 from forge.embedded.process.client import Client
 from forge.errors import ForgeError, OperationFailed, ToolMissing
-from forge.host import as_process, beside, blocks
+from forge.host.embedded import commands, processes, subnet_claims
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ProbeResult
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
@@ -41,18 +41,18 @@ class EmbeddedHost:
         self._state_dir = state_dir.absolute()
         self._runtime = self._state_dir / "runtime"
         self._own = self._runtime / ".supervisor"
-        self._registry = registry or blocks.registry(os.environ, self._state_dir)
+        self._registry = registry or subnet_claims.registry(os.environ, self._state_dir)
         self._client = Client(self._own)
 
     @property
-    def _place(self) -> as_process.Place:
-        from forge.host import survey
+    def _place(self) -> processes.Place:
+        from forge.host.system import host_network
 
-        return as_process.Place(
+        return processes.Place(
             environ=environ.base(os.environ, str(Path(sys.executable).parent)),
             runtime=str(self._runtime),
             group=self._group(),
-            expand=survey.expand,
+            expand=host_network.expand,
         )
 
     def _group(self) -> int:
@@ -88,7 +88,7 @@ class EmbeddedHost:
         images = self._images()
         found |= {key: _image(key, name) for key, name in wanted.items() if name in images}
         for status in self._client.statuses():
-            seen = as_process.observed(status)
+            seen = processes.observed(status)
             if seen.key.kind != "service":
                 continue  # an embedded cluster's daemon: forge/host/clusters looks at those
             if _is_owner(seen, owner) or wanted.get(seen.key) == status.labels.get("container"):
@@ -99,19 +99,19 @@ class EmbeddedHost:
         return None
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
-        from forge.host import neighbours
+        from forge.host.embedded import conflicts
 
-        claims = blocks.claims(self._registry)
+        claims = subnet_claims.claims(self._registry)
         others = {c.subnet: c.holder for c in claims if c.state_dir != str(self._state_dir)}
         folders = self._folders()
-        held = (neighbours.held(bind, port, folders) for bind, port in ports)
+        held = (conflicts.held(bind, port, folders) for bind, port in ports)
         own = {status.address for status in self._client.statuses()}
         return NetworkUsage(
-            {**neighbours.strangers(claims, own), **others}, tuple(h for h in held if h is not None)
+            {**conflicts.strangers(claims, own), **others}, tuple(h for h in held if h is not None)
         )
 
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
-        claim = blocks.Claim(
+        claim = subnet_claims.Claim(
             id=os.urandom(8).hex(),
             name=wanted.name,
             subnet=wanted.subnet,
@@ -121,16 +121,16 @@ class EmbeddedHost:
             fingerprint=fingerprint,
             state_dir=str(self._state_dir),
         )
-        blocks.take(self._registry, claim)
+        subnet_claims.take(self._registry, claim)
         return claim.id
 
     def remove_network(self, observed: Observed) -> None:
-        blocks.release(self._registry, observed.id)
+        subnet_claims.release(self._registry, observed.id)
         _remove_if_empty(self._runtime)
 
     def ensure_image(self, key: Key, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - the port's
         if wanted.process is None:
-            raise as_process.unmapped(wanted.reference)
+            raise processes.unmapped(wanted.reference)
         known = self._images() | {wanted.reference}
         self._own.mkdir(mode=0o700, parents=True, exist_ok=True)
         fresh = self._own / "images.new"
@@ -146,7 +146,7 @@ class EmbeddedHost:
         fingerprint: str,
         cancel: Cancel,  # noqa: ARG002 - it takes milliseconds
     ) -> str:
-        spec = as_process.process_spec(key, wanted, owner, fingerprint, self._place)
+        spec = processes.process_spec(key, wanted, owner, fingerprint, self._place)
         try:
             return self._client.create(spec, owner.environment_id, spec.grace_s).id
         except OperationFailed as error:
@@ -154,7 +154,7 @@ class EmbeddedHost:
 
     def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
         owner = observed.owner or Owner("", "")
-        spec = as_process.process_spec(observed.key, wanted, owner, observed.fingerprint or "", self._place)
+        spec = processes.process_spec(observed.key, wanted, owner, observed.fingerprint or "", self._place)
         try:
             self._client.start(spec, owner.environment_id)
         except OperationFailed as error:
@@ -168,12 +168,12 @@ class EmbeddedHost:
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:  # noqa: ARG002 - names are the daemon's own
         status = self._client.status(key.name)
-        return None if status is None else as_process.observed(status)
+        return None if status is None else processes.observed(status)
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
-        from forge.host import probe
+        from forge.host.system import probe
 
-        address = as_process.address(wanted)
+        address = processes.address(wanted)
         match check.type:
             case ProbeType.TCP:
                 return probe.tcp(address, check.port, check.timeout_s)
@@ -181,7 +181,7 @@ class EmbeddedHost:
                 return probe.http(address, check.port, check.path, check.timeout_s)
             case ProbeType.EXEC:
                 try:
-                    return beside.probe(self._beside(observed, check.command), check.timeout_s)
+                    return commands.probe(self._beside(observed, check.command), check.timeout_s)
                 except OperationFailed as error:
                     return ProbeResult(ok=False, detail=error.why)
 
@@ -207,25 +207,25 @@ class EmbeddedHost:
 
     def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:  # noqa: ARG002 - it has this one
         """Beside the service, with its environment and mounts; on this terminal as it is."""
-        return beside.on_terminal(self._beside(observed, command))
+        return commands.on_terminal(self._beside(observed, command))
 
     def close(self, owner: Owner) -> None:
-        ours = (c for c in blocks.claims(self._registry) if c.environment_id == owner.environment_id)
+        ours = (c for c in subnet_claims.claims(self._registry) if c.environment_id == owner.environment_id)
         if not any(c.state_dir == str(self._state_dir) for c in ours) and self._client.end():
             _remove_if_empty(self._runtime)
 
     def _naming_holder(self, error: OperationFailed, wanted: ServiceResource) -> OperationFailed:
-        from forge.host import neighbours
+        from forge.host.embedded import conflicts
 
-        return neighbours.naming_holder(error, wanted, self._folders())
+        return conflicts.naming_holder(error, wanted, self._folders())
 
     def _folders(self) -> set[str]:
         """State folders of this user's environments, this one's included."""
-        return {str(self._state_dir), *(c.state_dir for c in blocks.claims(self._registry))}
+        return {str(self._state_dir), *(c.state_dir for c in subnet_claims.claims(self._registry))}
 
     def _networks(self, owner: Owner, names: Collection[str]) -> Iterator[Observed]:
         """Ours, and those of a wanted name, whoever has them."""
-        for claim in blocks.claims(self._registry):
+        for claim in subnet_claims.claims(self._registry):
             whose = Owner(claim.environment, claim.environment_id)
             if claim.environment_id == owner.environment_id or claim.name in names:
                 yield Observed(Key.parse(claim.key), whose, claim.fingerprint, Phase.PRESENT, id=claim.id)
@@ -237,7 +237,7 @@ class EmbeddedHost:
         except (OSError, ValueError):
             return set()
 
-    def _beside(self, observed: Observed, command: Collection[str]) -> beside.Command:
+    def _beside(self, observed: Observed, command: Collection[str]) -> commands.Command:
         """What to run for a command beside a service. Raises OperationFailed when there is none."""
         raw = self._client.command(observed.key.name, list(command))
         if raw is None:
@@ -248,7 +248,7 @@ class EmbeddedHost:
                 hint="run `praxis-forge up`, which repairs it",
                 changed=False,
             )
-        return beside.Command(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
+        return commands.Command(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
 
 
 def _image(key: Key, name: str) -> Observed:

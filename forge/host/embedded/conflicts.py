@@ -13,16 +13,17 @@ from pathlib import Path
 from forge.embedded.process.client import Client
 from forge.embedded.process.spec import Status
 from forge.errors import ForgeError, OperationFailed
-from forge.host import as_process, blocks, survey
+from forge.host.embedded import processes, subnet_claims
+from forge.host.system import host_network
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ServiceResource
 
 
-def strangers(claims: Collection[blocks.Claim], own: Collection[str | None]) -> Mapping[str, str]:
+def strangers(claims: Collection[subnet_claims.Claim], own: Collection[str | None]) -> Mapping[str, str]:
     """Blocks nobody claimed but somebody listens in: another user's lab, or none of Forge's."""
     claimed = [IPv4Network(c.subnet) for c in claims]
     found = {}
-    for text in survey.loopback_listeners():
+    for text in host_network.loopback_listeners():
         address = IPv4Address(text)
         if text in own:
             continue
@@ -35,8 +36,8 @@ def strangers(claims: Collection[blocks.Claim], own: Collection[str | None]) -> 
 def held(bind: str, port: int, folders: Collection[str]) -> PortHolder | None:
     """Who has the port, on any of the addresses that bind stands for. folders: state folders of the
     environments whose services can be named."""
-    for address in survey.expand(bind):
-        found = survey.port_holder(address, port)
+    for address in host_network.expand(bind):
+        found = host_network.port_holder(address, port)
         if found is not None:
             status = _publisher(address, port, folders)
             return PortHolder(bind, port, found.holder) if status is None else _service(bind, port, status)
@@ -44,7 +45,7 @@ def held(bind: str, port: int, folders: Collection[str]) -> PortHolder | None:
 
 
 def _service(bind: str, port: int, status: Status) -> PortHolder:
-    seen = as_process.observed(status)
+    seen = processes.observed(status)
     environment = seen.owner.environment if seen.owner else "?"
     return PortHolder(bind, port, f"{seen.key} of environment {environment}", seen.owner, seen.key)
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from forge.host import probe
+from forge.host.system import probe
 
 
 @contextmanager

@@ -18,15 +18,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from forge.errors import OperationFailed
-from forge.host.material import disk
-from forge.host.material.place import Place, seen
-from forge.host.material.records import AuthorityRecord
+from forge.host.keystore import disk
+from forge.host.keystore.layout import Place, seen
+from forge.host.keystore.records import AuthorityRecord
 from forge.plan.certificates import renewal_reason
 from forge.plan.resources import AuthorityResource
 from forge.plan.values import Key, Observed, Owner
 
 if TYPE_CHECKING:
-    from forge.host.material import signing
+    from forge.host.pki import signing
 
 PUBLIC_NAME = "ca.crt"
 
@@ -66,7 +66,7 @@ class Authorities:
 
     def _settled(self, wanted: AuthorityResource) -> signing.Authority:
         """The authority as it is to stand: kept, certified again, or new."""
-        from forge.host.material import signing
+        from forge.host.pki import signing
 
         subject = (wanted.common_name, wanted.organization)
         there = signing.read_certificate(disk.read(self._certificate(wanted.name)))
@@ -86,7 +86,7 @@ class Authorities:
         self, name: str, there: signing.Certificate | None, record: AuthorityRecord | None
     ) -> signing.Key | None:
         """The key on disk, if it is the one that the certificate, or else the record, speaks of."""
-        from forge.host.material import signing
+        from forge.host.pki import signing
 
         key = signing.read_key(disk.read(self._key(name)))
         known = there.key_id if there is not None else record.key_id if record is not None else None
@@ -111,7 +111,7 @@ class Authorities:
 
     def _write(self, wanted: AuthorityResource, fingerprint: str, made: signing.Authority) -> str:
         """The key first: a certificate without its key would be taken for an accident."""
-        from forge.host.material import signing
+        from forge.host.pki import signing
 
         place, certificate, name = self._place, made.certificate, wanted.name
         key_file, pem = self._key(name), certificate.pem
@@ -132,7 +132,7 @@ class Authorities:
 
     @staticmethod
     def _differs(file: Path, key: signing.Key) -> bool:
-        from forge.host.material import signing
+        from forge.host.pki import signing
 
         there = signing.read_key(disk.read(file))
         return there is None or signing.key_id(there) != signing.key_id(key)
@@ -155,7 +155,7 @@ class Authorities:
 
     def open(self, name: str) -> signing.Authority:
         """For signing. Raises OperationFailed FG0773 where it is not there or not whole."""
-        from forge.host.material import signing
+        from forge.host.pki import signing
 
         certificate = signing.read_certificate(disk.read(self._certificate(name)))
         key = signing.read_key(disk.read(self._key(name)))

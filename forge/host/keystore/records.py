@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
-from forge.host.material import disk
+from forge.host.keystore import disk
 
 VERSION = 1
 

@@ -9,8 +9,8 @@ import pytest
 
 from forge.embedded.process.spec import Bind, Phase, ProcessSpec, Publish, Restart, Status
 from forge.errors import OperationFailed
-from forge.host import as_process
-from forge.host.as_process import Place
+from forge.host.embedded import processes
+from forge.host.embedded.processes import Place
 from forge.plan import values
 from forge.plan.resources import Mount, NetworkMode, PortBinding, RestartPolicy, Secret, ServiceResource
 from forge.plan.values import Key, Observed, Owner
@@ -34,7 +34,7 @@ def service(**fields: Any) -> ServiceResource:
 
 
 def spec(**fields: Any) -> ProcessSpec:
-    return as_process.process_spec(WEB, service(**fields), OWNER, "fp", PLACE)
+    return processes.process_spec(WEB, service(**fields), OWNER, "fp", PLACE)
 
 
 def test_a_service_becomes_a_process() -> None:
@@ -161,7 +161,7 @@ def test_a_status_is_observed_as_the_service_it_is() -> None:
         restarts=1,
         exit_code=3,
     )
-    assert as_process.observed(status) == Observed(
+    assert processes.observed(status) == Observed(
         WEB,
         OWNER,
         "fp",
@@ -174,13 +174,13 @@ def test_a_status_is_observed_as_the_service_it_is() -> None:
         address="127.77.1.1",
         detail="publishes 127.0.0.1:8443 by relay",
     )
-    assert as_process.observed(replace(status, detail="not published")).detail == "not published"
-    assert as_process.observed(replace(status, phase=Phase.STOPPED)).detail == ""
+    assert processes.observed(replace(status, detail="not published")).detail == "not published"
+    assert processes.observed(replace(status, phase=Phase.STOPPED)).detail == ""
 
 
 @pytest.mark.parametrize("phase", list(Phase))
 def test_every_phase_has_its_like(phase: Phase) -> None:
-    assert as_process.observed(Status("web.1", "web", phase)).phase.value == phase.value
+    assert processes.observed(Status("web.1", "web", phase)).phase.value == phase.value
 
 
 @pytest.mark.parametrize("policy", list(RestartPolicy))

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from forge.host.material.records import AuthorityRecord, LeafRecord, SecretRecord, Shelf
+from forge.host.keystore.records import AuthorityRecord, LeafRecord, SecretRecord, Shelf
 from forge.plan.values import Key, Observed, Owner, Phase
 
 SECRETS = "secrets"

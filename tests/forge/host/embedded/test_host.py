@@ -18,8 +18,8 @@ import pytest
 
 from forge.embedded.process import procfs
 from forge.errors import ForgeError, OperationFailed, ToolMissing
-from forge.host import embedded
-from forge.host.embedded import EmbeddedHost
+from forge.host.embedded import host as embedded
+from forge.host.embedded.host import EmbeddedHost
 from forge.plan.resources import (
     HealthCheck,
     ImageResource,

@@ -16,7 +16,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from forge.errors import ForgeError, OperationFailed
-from forge.host.material import disk, records
+from forge.host.keystore import disk, records
 from forge.plan.values import Phase
 from tests.kit.disk_material import DiskDesk
 from tests.kit.material_contract import CA, DAY, TOKEN, WEB, F, G, MaterialContract

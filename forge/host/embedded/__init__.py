@@ -1,0 +1,1 @@
+"""The Host interface on the embedded runtime."""

@@ -1,0 +1,1 @@
+"""Queries of the local machine: routes, ports, resource limits and health probes."""
