@@ -1,1 +1,1 @@
-"""The doors to this machine: container engine, processes, probes. Decides nothing."""
+"""Adapters for container engines, clusters, Kubernetes APIs, key material and the local machine."""

@@ -1,4 +1,4 @@
-"""The Material port over one state directory."""
+"""The key material interface on disk: authorities, certificates and secrets."""
 
 from __future__ import annotations
 
@@ -7,32 +7,32 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
 from forge.host.keystore import disk
-from forge.host.keystore.layout import Place
-from forge.host.pki.authorities import Authorities
-from forge.host.pki.leaves import Leaves, missing
-from forge.host.secrets import Secrets
+from forge.host.keystore.layout import KeyStoreLayout
+from forge.host.pki.authorities import AuthorityStore
+from forge.host.pki.leaves import CertificateStore, unreadable_error
+from forge.host.secrets import SecretStore
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.resources import AuthorityResource, LeafResource, SecretResource
 from forge.plan.values import Key, Observed, Owner
 
 
 def open_material(state_dir: Path) -> KeyMaterial:
-    """The material of an environment. state_dir: absolute. Nothing is touched until something is made."""
+    """Open an environment's key material without touching the disk. state_dir: absolute."""
     return DiskMaterial(state_dir)
 
 
 class DiskMaterial:
-    """See forge.plan.lab_ports.Material and this package's docstring."""
+    """Observes by index records and file hashes. Only `read_leaf` and `read_secret` return secret bytes."""
 
     def __init__(self, state_dir: Path, now: Callable[[], float] = time.time) -> None:
-        self._place = Place(state_dir, now)
-        self._authorities = Authorities(self._place)
-        self._leaves = Leaves(self._place, self._authorities)
-        self._secrets = Secrets(self._place)
+        self._layout = KeyStoreLayout(state_dir, now)
+        self._authorities = AuthorityStore(self._layout)
+        self._leaves = CertificateStore(self._layout, self._authorities)
+        self._secrets = SecretStore(self._layout)
 
     def observe(self, owner: Owner, keys: Collection[Key]) -> Mapping[Key, Observed]:
         found = {key: self._observe(owner, key) for key in keys}
-        return {key: seen for key, seen in found.items() if seen is not None}
+        return {key: observed for key, observed in found.items() if observed is not None}
 
     def _observe(self, owner: Owner, key: Key) -> Observed | None:
         match key.kind:
@@ -46,13 +46,13 @@ class DiskMaterial:
                 return None
 
     def make_authority(self, wanted: AuthorityResource, fingerprint: str) -> str:
-        return self._authorities.make(wanted, fingerprint)
+        return self._authorities.ensure(wanted, fingerprint)
 
     def make_leaf(self, wanted: LeafResource, fingerprint: str) -> str:
-        return self._leaves.make(wanted, fingerprint)
+        return self._leaves.ensure(wanted, fingerprint)
 
     def make_secret(self, wanted: SecretResource, fingerprint: str) -> str:
-        return self._secrets.make(wanted, fingerprint)
+        return self._secrets.ensure(wanted, fingerprint)
 
     def remove(self, key: Key) -> None:
         try:
@@ -64,33 +64,33 @@ class DiskMaterial:
                 case "secret":
                     self._secrets.remove(key.name)
                 case other:
-                    raise ValueError(f"{other} is none of what is made here")
+                    raise ValueError(f"unknown kind of key material: {other}")
         except OSError as error:
-            raise disk.cannot_write(self._place.own, error) from error
+            raise disk.cannot_write(self._layout.index_dir, error) from error
         self._prune()
 
     def _prune(self) -> None:
-        """Folders of its own that hold nothing any more."""
-        own = self._place.own
-        disk.remove_empty([*(own / kind for kind in ("authority", "certificate", "secret")), own])
-        disk.remove_empty([self._place.secrets])
+        """Remove the store's empty directories."""
+        index_dir = self._layout.index_dir
+        disk.remove_empty([*(index_dir / kind for kind in ("authority", "certificate", "secret")), index_dir])
+        disk.remove_empty([self._layout.secrets])
 
     def read_leaf(self, name: str) -> tuple[bytes, bytes, bytes]:
         found = self._leaves.read(name)
         if found is None:
-            raise missing(f"certificate {name}")
+            raise unreadable_error(f"certificate {name}")
         return found
 
     def read_secret(self, name: str) -> bytes:
         value = self._secrets.read(name)
         if value is None:
-            raise missing(f"secret {name}")
+            raise unreadable_error(f"secret {name}")
         return value
 
     def fingerprints(self) -> tuple[Mapping[str, str], Mapping[str, str], Mapping[str, str]]:
-        leaves = self._place.leaves.all()
+        leaves = self._layout.leaves.all()
         return (
             {name: record.sha256 for name, record in leaves.items()},
             {name: record.previous for name, record in leaves.items() if record.previous is not None},
-            {name: record.sha256 for name, record in self._place.values.all().items()},
+            {name: record.sha256 for name, record in self._layout.secret_records.all().items()},
         )

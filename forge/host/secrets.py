@@ -1,4 +1,4 @@
-"""Generated secrets: random bytes, made once. A value that a user put there is taken as it is."""
+"""Generate random secrets once. A value that the user supplied is kept."""
 
 from __future__ import annotations
 
@@ -8,77 +8,77 @@ import os
 from pathlib import Path
 
 from forge.host.keystore import disk
-from forge.host.keystore.layout import Place, seen
+from forge.host.keystore.layout import KeyStoreLayout, observation
 from forge.host.keystore.records import SecretRecord
 from forge.plan.resources import SecretResource
 from forge.plan.values import Key, Observed, Owner
 
 
-class Secrets:
-    def __init__(self, place: Place) -> None:
-        self._place = place
+class SecretStore:
+    def __init__(self, layout: KeyStoreLayout) -> None:
+        self._layout = layout
 
     def observe(self, owner: Owner, key: Key) -> Observed | None:
-        record = self._place.values.read(key.name)
+        record = self._layout.secret_records.read(key.name)
         if record is None:
             return None
         found = disk.sha256(Path(record.path))
-        wrong = (
+        problem = (
             ""
             if found == record.sha256
             else "its value is gone"
             if found is None
             else "its value was changed"
         )
-        return seen(owner, key, record.fingerprint, record.sha256, wrong)
+        return observation(owner, key, record.fingerprint, record.sha256, problem)
 
-    def make(self, wanted: SecretResource, fingerprint: str) -> str:
-        """Raises OperationFailed FG0770."""
+    def ensure(self, wanted: SecretResource, fingerprint: str) -> str:
+        """Generate the secret if needed; return its SHA-256. Raises OperationFailed FG0770."""
         path = Path(wanted.path)
         try:
-            value, made = self._value(wanted, fingerprint)
+            value, made = self._choose_value(wanted, fingerprint)
             digest = hashlib.sha256(value).hexdigest()
             record = SecretRecord(fingerprint, digest, made, wanted.path)
             if made and disk.read(path) != value:
-                self._put(path, value, wanted.name, record)
-            self._place.values.write(wanted.name, record)
+                self._store(path, value, wanted.name, record)
+            self._layout.secret_records.write(wanted.name, record)
         except OSError as error:
             raise disk.cannot_write(path, error) from error
         return digest
 
-    def _put(self, path: Path, value: bytes, name: str, record: SecretRecord) -> None:
-        """Gone, noted, there: at no moment is a value of Forge's own taken for a user's."""
+    def _store(self, path: Path, value: bytes, name: str, record: SecretRecord) -> None:
+        """Delete, record, then write, so that a crash never makes a generated value look user-supplied."""
         path.unlink(missing_ok=True)
-        self._place.values.write(name, record)
+        self._layout.secret_records.write(name, record)
         disk.make_folder(path.parent, 0o700)
         disk.write(path, value, disk.PRIVATE)
 
-    def _value(self, wanted: SecretResource, fingerprint: str) -> tuple[bytes, bool]:
-        """The value to stand there, and whether Forge made it."""
-        there, record = disk.read(Path(wanted.path)), self._place.values.read(wanted.name)
-        if not there:
-            return _random(wanted), True
-        made = record is not None and record.made and hashlib.sha256(there).hexdigest() == record.sha256
+    def _choose_value(self, wanted: SecretResource, fingerprint: str) -> tuple[bytes, bool]:
+        """Return the value to store, and whether Forge generated it."""
+        existing, record = disk.read(Path(wanted.path)), self._layout.secret_records.read(wanted.name)
+        if not existing:
+            return _generate(wanted), True
+        made = record is not None and record.made and hashlib.sha256(existing).hexdigest() == record.sha256
         if made and record is not None and record.fingerprint != fingerprint:
-            return _random(wanted), True
-        return there, made
+            return _generate(wanted), True
+        return existing, made
 
     def read(self, name: str) -> bytes | None:
-        record = self._place.values.read(name)
+        record = self._layout.secret_records.read(name)
         return None if record is None else disk.read(Path(record.path))
 
     def remove(self, name: str) -> None:
         """Raises OSError."""
-        record = self._place.values.read(name)
+        record = self._layout.secret_records.read(name)
         if record is not None:
             path = Path(record.path)
             if record.made and disk.sha256(path) in (record.sha256, None):
                 disk.remove(path)
                 disk.remove_empty([path.parent])
-        self._place.values.remove(name)
+        self._layout.secret_records.remove(name)
 
 
-def _random(wanted: SecretResource) -> bytes:
+def _generate(wanted: SecretResource) -> bytes:
     value = os.urandom(wanted.bytes)
     match wanted.encoding:
         case "raw":
@@ -88,4 +88,4 @@ def _random(wanted: SecretResource) -> bytes:
         case "base64":
             return base64.b64encode(value)
         case other:
-            raise ValueError(f"no encoding {other!r}")
+            raise ValueError(f"unknown encoding {other!r}")

@@ -14,7 +14,7 @@ from tests.kit.material_contract import DAY, MaterialContract
 
 
 @dataclass
-class FakeDesk:
+class FakeMaterialHarness:
     owner: Owner = field(default_factory=lambda: Owner("lab", "0123456789abcdef"))
     shelf: Shelf = field(default_factory=Shelf)
 
@@ -67,8 +67,8 @@ class FakeDesk:
 
 
 @pytest.fixture
-def desk() -> FakeDesk:
-    return FakeDesk()
+def desk() -> FakeMaterialHarness:
+    return FakeMaterialHarness()
 
 
 class TestFakeMaterial(MaterialContract):

@@ -76,7 +76,7 @@ def test_addresses_are_of_the_lab_s_own_network_and_disjoint(lab: Two) -> None:
 
 
 def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two) -> None:
-    home = docker_engine.Home(Path(lab.engine.socket_path).parent)
+    home = docker_engine.EngineHome(Path(lab.engine.socket_path).parent)
     docker_engine.halt(home)
     docker_engine.launch(home)
     assert {"start cluster/east", "start cluster/west"} <= set(planned(lab))

@@ -1,15 +1,7 @@
-"""Download kind, kubectl, Kubernetes and helm, without touching what is installed.
+"""Download kind, kubectl, Kubernetes, helm and Podman into the user's cache: `python -m tests.kind.fetch`.
 
-    kind("trixie")                     the path of its binary; from the cache after the first time
-    kubectl("1.37")                    the same
-    kubectls()                         every kubectl that needs no fetching, by version
-    kubernetes()                       the folder with Kubernetes' programs, etcd and helm
-    python -m tests.kind.fetch         fetches all of them and prints where each is
-
-Apt works in folders of its own (lists, cache, status), on the mirror this machine already uses, and
-checks signatures with the archive's keyring as ever; pip installs one wheel into a folder of its own.
-The binaries live in the user's cache folder, one a version, and are put there by a rename, so that two
-runs at once do no harm.
+Nothing installed on the machine changes. apt runs with private state on the machine's mirror and checks
+signatures as usual. Single binaries are moved into place by rename, so concurrent runs are safe.
 """
 
 from __future__ import annotations
@@ -24,10 +16,10 @@ import tempfile
 from pathlib import Path
 
 SUITES = {"trixie": "0.27", "sid": "0.33"}
-"""Debian's suites and the version of kind each is here for."""
+"""The version of kind in each Debian suite."""
 
 KUBECTLS = ("1.32", "1.37")
-"""Versions of kubectl: the release that the embedded API stands for, of Debian trixie; the newest, a wheel."""
+"""The version that matches the embedded API (Debian trixie), and the newest (a wheel)."""
 
 KUBERNETES = "1.34.3"
 """Later kubelets refuse cgroup v1 by default."""
@@ -39,7 +31,7 @@ _TIMEOUT_S = 300.0
 
 
 class CannotFetch(Exception):
-    """This machine cannot get the package, for the reason said. Nothing was changed."""
+    """A package cannot be downloaded on this machine."""
 
 
 def kind(suite: str) -> Path:
@@ -62,7 +54,7 @@ def kubectl(version: str) -> Path:
 
 
 def kubectls() -> dict[str, str]:
-    """version -> binary: what KUBECTL names (separated like PATH), what is cached, what is installed."""
+    """Map versions to the kubectl binaries in KUBECTL (separated like PATH), in the cache and on PATH."""
     named = os.environ.get("KUBECTL", "").split(os.pathsep)
     cached = [str(b) for b in map(_kubectl_of, KUBECTLS) if b.exists()]
     found: dict[str, str] = {}

@@ -1,4 +1,4 @@
-"""An environment's certificates and secrets on disk, in the words of the Material contract."""
+"""The on-disk harness for the key material contract."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.kit.material_contract import DAY
 
 
 @dataclass
-class DiskDesk:
+class DiskMaterialHarness:
     """A project folder with its state directory."""
 
     folder: Path

@@ -1,13 +1,7 @@
-"""A container engine of the tests' own: dockerd with its own data, socket and bridge, gone afterwards.
+"""The `docker` fixture: a private dockerd per pytest worker, with its own data, socket and bridge.
 
-    one a worker     pytest-xdist's workers do not see each other's containers
-    nobody else's    no iptables rule, no default bridge, no forwarding is touched; a user's engine
-                     beside it notices nothing
-    self-healing     what a killed run left (its engine, bridges, mounts) the next run takes away
-    by name          without root or dockerd the tests are skipped, saying why; with
-                     PRAXIS_TEST_DOCKER=require they fail instead
-
-Use the fixture `docker` (an Engine); tests that need it are marked `docker`.
+It leaves iptables, forwarding and docker0 alone, and cleans up after killed runs. Without root or dockerd,
+tests are skipped; with PRAXIS_TEST_DOCKER=require they fail. Mark tests that use it `docker`.
 """
 
 from __future__ import annotations
@@ -43,9 +37,11 @@ _SUBNETS = tuple(f"10.{second}.{third}.1/24" for second in (231, 233) for third 
 
 
 @dataclass(frozen=True, slots=True)
-class Home:
-    """An engine's directory, short since a socket's path has 107 characters at most. The file `user`
-    in it says which pytest process uses it: its pid, and when that was born."""
+class EngineHome:
+    """A test engine's directory, kept short for the 107-byte limit on socket paths.
+
+    Its `user` file holds the pid and start time of the pytest process that owns it.
+    """
 
     path: Path
 
@@ -64,13 +60,13 @@ class Home:
     def is_abandoned(self) -> bool:
         """Whether the process that uses it is dead."""
         try:
-            pid, born = (self.path / "user").read_text(encoding="ascii").split()
+            pid, ticks = (self.path / "user").read_text(encoding="ascii").split()
         except (OSError, ValueError):
             return False  # it is being made
-        return _born(pid) != born
+        return _start_ticks(pid) != ticks
 
     def pid(self) -> int | None:
-        """dockerd's, None when it does not run."""
+        """Return dockerd's pid, or None if it is not running."""
         with contextlib.suppress(OSError, ValueError):
             pid = int((self.path / "pid").read_text(encoding="ascii"))
             if b"dockerd" in Path(f"/proc/{pid}/cmdline").read_bytes():
@@ -78,8 +74,8 @@ class Home:
         return None
 
 
-def _born(pid: str) -> str:
-    """When a process was started, in ticks since the machine was; empty for one that is dead."""
+def _start_ticks(pid: str) -> str:
+    """Return a process's start time in ticks since boot; empty if it is dead."""
     try:
         state, *fields = Path("/proc", pid, "stat").read_text(encoding="ascii").rpartition(")")[2].split()
     except OSError:
@@ -87,8 +83,8 @@ def _born(pid: str) -> str:
     return "" if state in "ZX" else fields[18]
 
 
-class DidNotStart(Exception):
-    """This machine does not let an engine run, a container without rights of its own for one."""
+class EngineStartError(Exception):
+    """dockerd cannot run on this machine, for example in an unprivileged container."""
 
 
 @pytest.fixture(scope="session")
@@ -100,21 +96,21 @@ def docker() -> Iterator[DockerApi]:
     sweep()
     try:
         home = start()
-    except DidNotStart as reason:
-        unavailable(f"no Docker engine of our own: {reason}")
+    except EngineStartError as reason:
+        unavailable(f"cannot start a test engine: {reason}")
     yield home.engine
     end(home)
 
 
 def missing() -> str | None:
-    """What keeps this machine from running an engine for the tests; None for nothing."""
+    """Return the reason why this machine cannot run a test engine, if any."""
     if os.geteuid() != 0:
-        return "no Docker engine of our own: that needs root"
+        return "cannot start a test engine: that needs root"
     for program in ("dockerd", "docker", "ip"):
         if shutil.which(program, path=_path()) is None:
-            return f"no Docker engine of our own: {program} is not installed"
+            return f"cannot start a test engine: {program} is not installed"
     if subprocess.run(["ip", "route", "show", "default"], capture_output=True, check=True).stdout:
-        return "no Docker engine of our own: packets could leave the machine; run under tests/real/isolated"
+        return "cannot start a test engine: packets could leave the machine; run under tests/real/isolated"
     return None
 
 
@@ -126,28 +122,28 @@ def unavailable(why: str) -> NoReturn:
 
 
 @contextlib.contextmanager
-def _alone() -> Iterator[None]:
-    """One process of this machine at a time."""
+def _machine_lock() -> Iterator[None]:
+    """Hold a machine-wide lock."""
     with (Path(tempfile.gettempdir()) / f"{PREFIX}lock").open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield
 
 
 def sweep() -> None:
-    """Ends the engines that nobody uses any more."""
-    with _alone():
+    """Remove the test engines whose pytest process has died."""
+    with _machine_lock():
         for path in Path(tempfile.gettempdir()).glob(f"{PREFIX}*/"):
-            if Home(path).is_abandoned():
-                end(Home(path))
+            if EngineHome(path).is_abandoned():
+                end(EngineHome(path))
 
 
-def start(*flags: str) -> Home:
-    """An engine in a new home, which this process uses."""
-    home = Home(Path(tempfile.mkdtemp(prefix=PREFIX)))
+def start(*flags: str) -> EngineHome:
+    """Start an engine in a new directory. flags: extra dockerd arguments."""
+    home = EngineHome(Path(tempfile.mkdtemp(prefix=PREFIX)))
     pid = str(os.getpid())
-    (home.path / "user").write_text(f"{pid} {_born(pid)}", encoding="ascii")
+    (home.path / "user").write_text(f"{pid} {_start_ticks(pid)}", encoding="ascii")
     try:
-        with _alone():
+        with _machine_lock():
             _make_bridge(home.bridge)
         launch(home, *flags)
     except BaseException:
@@ -160,9 +156,8 @@ def start(*flags: str) -> Home:
     return home
 
 
-def launch(home: Home, *flags: str) -> None:
-    """Starts dockerd in its home and waits until it answers. It is nobody's child, so that whoever
-    sweeps it can see it end."""
+def launch(home: EngineHome, *flags: str) -> None:
+    """Start dockerd and wait for it. It is detached, so that it leaves no zombie when another run stops it."""
     for file in ("pid", "exec/containerd/containerd.pid"):  # of one that died: it would be taken for alive
         (home.path / file).unlink(missing_ok=True)
     _make_bridge(home.bridge)
@@ -179,12 +174,12 @@ def launch(home: Home, *flags: str) -> None:
             return
         if time.monotonic() > until or not Path("/proc", started.stdout.decode().strip()).exists():
             tail = log.read_text(encoding="utf-8", errors="replace")[-2000:]
-            raise DidNotStart(f"dockerd ended, and said:\n{tail}")
+            raise EngineStartError(f"dockerd ended, and said:\n{tail}")
         time.sleep(0.05)
 
 
-def _command(home: Home) -> list[str]:
-    """Its own everything; `--iptables=false`, since two engines fight over one table's chains."""
+def _command(home: EngineHome) -> list[str]:
+    """Build dockerd's argv. iptables is off because two engines would fight over the same chains."""
     (home.path / "daemon.json").write_text(json.dumps(_settings()), encoding="utf-8")
     own = {"data-root": "data", "exec-root": "exec", "pidfile": "pid", "config-file": "daemon.json"}
     return [
@@ -204,7 +199,7 @@ def _settings() -> dict[str, object]:
 
 
 def _may_have_sys_resource() -> bool:
-    """Whether this machine lets a privileged container have all it asks for."""
+    """Whether CAP_SYS_RESOURCE, which privileged containers request, is in the bounding set."""
     for line in Path("/proc/self/status").read_text(encoding="ascii").splitlines():
         if line.startswith("CapBnd:"):
             return bool(int(line.split()[1], 16) >> _CAP_SYS_RESOURCE & 1)
@@ -217,7 +212,7 @@ def _has_interface(name: str) -> bool:
 
 
 def _make_bridge(name: str) -> None:
-    """A default bridge beside docker0, with the first subnet that nobody has a route to."""
+    """Create the engine's default bridge on the first unrouted subnet."""
     if _has_interface(name):
         return
     routes = subprocess.run(["ip", "-4", "route"], capture_output=True, text=True, check=True).stdout
@@ -227,8 +222,8 @@ def _make_bridge(name: str) -> None:
     _ip("link", "set", name, "up")
 
 
-def end(home: Home) -> None:
-    """Removes what the engine runs, ends it and takes its traces away, also of one that was killed."""
+def end(home: EngineHome) -> None:
+    """Stop the engine and remove its containers, bridges, mounts and files, even after a crash."""
     if home.pid() is not None:
         with contextlib.suppress(httpx.HTTPError):  # the rest goes in any case
             empty(home.engine)
@@ -243,8 +238,8 @@ def end(home: Home) -> None:
     shutil.rmtree(home.path, ignore_errors=True)
 
 
-def _kill_leftovers(home: Home) -> None:
-    """Kills what runs without its engine: containers and their shims outlive one that is killed."""
+def _kill_leftovers(home: EngineHome) -> None:
+    """Kill the containers and shims that outlived this engine."""
     name = f"{home.path}/".encode()
     found: list[int] = []
     for process in Path("/proc").glob("[0-9]*"):
@@ -263,16 +258,16 @@ def _children(process: Path) -> list[int]:
     return []
 
 
-def _bridges(home: Home) -> set[str]:
-    """The bridges of all the networks that its books name; an engine that was killed leaves them."""
+def _bridges(home: EngineHome) -> set[str]:
+    """Read bridge names from the engine's network database; a killed engine leaves them behind."""
     with contextlib.suppress(OSError):
-        books = (home.path / "data" / "network" / "files" / "local-kv.db").read_bytes()
-        return {name.decode() for name in re.findall(rb"br-[0-9a-f]{12}", books)}
+        database = (home.path / "data" / "network" / "files" / "local-kv.db").read_bytes()
+        return {name.decode() for name in re.findall(rb"br-[0-9a-f]{12}", database)}
     return set()
 
 
-def halt(home: Home) -> None:
-    """Ends dockerd as an administrator would; kills it when it does not end."""
+def halt(home: EngineHome) -> None:
+    """Stop dockerd with SIGTERM, and SIGKILL after 30 s."""
     pid = home.pid()
     if pid is None:
         return
@@ -308,7 +303,7 @@ def _mounts(path: Path) -> list[str]:
 def _ip(*words: str) -> None:
     done = subprocess.run(["ip", *words], check=False, capture_output=True, text=True)
     if done.returncode:
-        raise DidNotStart(f"ip {' '.join(words)}: {done.stderr.strip()}")
+        raise EngineStartError(f"ip {' '.join(words)}: {done.stderr.strip()}")
 
 
 def _path() -> str:

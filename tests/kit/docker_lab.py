@@ -1,7 +1,4 @@
-"""A lab of its own on the tests' engine: what the tests of the Docker host make their things with.
-
-The subnet is the worker's own, so that tests of two workers never ask for the same one.
-"""
+"""Fixtures for container host tests. Each pytest worker has its own subnet."""
 
 from __future__ import annotations
 
@@ -61,7 +58,7 @@ def make_service(owner: Owner) -> Callable[..., ServiceResource]:
 
 
 def attached(network: NetworkResource, number: int) -> dict[str, Any]:
-    """Fields of a service on that network, with an address of the part that is not the engine's."""
+    """Return service fields for a static address outside the network's dynamic range."""
     return {
         "network": NetworkMode.ENVIRONMENT,
         "network_name": network.name,

@@ -1,9 +1,7 @@
-"""Builds small images for tests out of this machine's own files: no registry is asked.
+"""Build small test images from this machine's files, without a registry.
 
-    python_image(engine, tag)    `python3` with its standard library, `sh`, `cat`, `sleep`, `rm`
-
-The tree is what `docker import` takes: one tar archive, held in memory. Links are followed and
-permissions opened, so that a container's user, whoever it is, can read all of it.
+`python_image` has python3 with its standard library, sh, cat, sleep and rm. Links are resolved and files are
+world-readable, so that any container user can run them.
 """
 
 from __future__ import annotations
@@ -33,7 +31,7 @@ _LIBRARY = re.compile(r"(/\S+\.so\S*) ")
 
 
 def python_image(engine: Engine, tag: str) -> str:
-    """Makes the image present under that tag; gives its id. Quick from the second time on."""
+    """Tag the Python image, importing it on first use; return its id."""
     if image_id := engine.image_id(_BASE):
         engine.client.image.tag(_BASE, tag)
         return image_id
@@ -42,7 +40,7 @@ def python_image(engine: Engine, tag: str) -> str:
 
 
 def import_tree(engine: Engine, tag: str, tree: bytes, *changes: str) -> None:
-    """What `docker import` does. changes: lines of a Containerfile (`USER 1000`), beside the PATH."""
+    """Import a tar archive as an image. changes: Containerfile lines, such as `USER 1000`."""
     lines = (f"ENV PATH={PREFIX}/bin:/usr/bin:/bin", f"ENV LD_LIBRARY_PATH={PREFIX}/lib", *changes)
     engine.run("import", *(f"--change={line}" for line in lines), "-", tag, stdin=tree)
 
@@ -55,7 +53,7 @@ def python_tree() -> bytes:
 
 
 def python_files() -> dict[str, Path]:
-    """What that archive holds: places in the image, and where this machine has their content."""
+    """Map paths in the Python image to their sources on this machine."""
     program = Path(sys.executable).resolve()
     library = Path(sysconfig.get_path("stdlib"))
     modules = [p for p in library.rglob("*") if p.is_file() and not _is_left_out(p.relative_to(library))]
@@ -68,8 +66,7 @@ def python_files() -> dict[str, Path]:
 
 
 def compiled(files: Mapping[str, Path]) -> dict[str, Path]:
-    """The bytecode there is of those modules, beside them: a container's interpreter starts in a third of the
-    time with it."""
+    """Find the modules' cached bytecode, which cuts the interpreter's start-up time to a third."""
     suffix = f".{sys.implementation.cache_tag}.pyc"
     found = {}
     for place, source in files.items():
@@ -107,7 +104,7 @@ def _is_left_out(path: Path) -> bool:
 
 
 def _libraries(binaries: Iterable[Path]) -> Iterator[Path]:
-    """The shared libraries they load, by the names they load them by."""
+    """List the shared libraries that the binaries load."""
     listed = subprocess.run(
         ["ldd", *map(str, binaries)], capture_output=True, text=True, check=False, env=_plain_environment()
     ).stdout
@@ -115,8 +112,7 @@ def _libraries(binaries: Iterable[Path]) -> Iterator[Path]:
 
 
 def _library_place(library: Path) -> str:
-    """A library of the interpreter's own goes beside it; the system's stay where they are, since the
-    loader's own path is written into every program."""
+    """Return a library's path in the image. System libraries keep theirs: binaries embed the loader's."""
     if library.is_relative_to(sys.base_prefix) and sys.base_prefix != "/usr":
         return f"{PREFIX}/lib/{library.name}"
     return str(library)

@@ -26,7 +26,7 @@ TOKEN = Key("secret", "token")
 F, G = "f" * 32, "e" * 32
 
 
-class Desk(Protocol):
+class MaterialHarness(Protocol):
     """One environment's material. Paths are where its resources say."""
 
     owner: Owner
@@ -74,20 +74,20 @@ class Desk(Protocol):
 class MaterialContract:
     """The tests. Each begins with nothing made."""
 
-    def both(self, desk: Desk) -> tuple[str, str]:
+    def both(self, desk: MaterialHarness) -> tuple[str, str]:
         """Makes the authority and the leaf; gives their hashes."""
         authority = desk.open().make_authority(desk.authority(), F)
         return authority, desk.open().make_leaf(desk.leaf(), F)
 
-    def see(self, desk: Desk, key: Key) -> Observed | None:
+    def see(self, desk: MaterialHarness, key: Key) -> Observed | None:
         return desk.open().observe(desk.owner, [key]).get(key)
 
-    def test_nothing_is_there_at_first(self, desk: Desk) -> None:
+    def test_nothing_is_there_at_first(self, desk: MaterialHarness) -> None:
         material = desk.open()
         assert material.observe(desk.owner, [CA, WEB, TOKEN]) == {}
         assert material.fingerprints() == ({}, {}, {})
 
-    def test_what_was_made_is_seen_with_its_hash(self, desk: Desk) -> None:
+    def test_what_was_made_is_seen_with_its_hash(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         token = desk.open().make_secret(desk.secret(), F)
         seen = desk.open().observe(desk.owner, [CA, WEB, TOKEN])
@@ -98,21 +98,21 @@ class MaterialContract:
         }
         assert desk.open().fingerprints() == ({"web": leaf}, {}, {"token": token})
 
-    def test_only_what_is_asked_for_is_told(self, desk: Desk) -> None:
+    def test_only_what_is_asked_for_is_told(self, desk: MaterialHarness) -> None:
         self.both(desk)
         assert set(desk.open().observe(desk.owner, [WEB, TOKEN])) == {WEB}
 
-    def test_an_authority_made_again_is_the_same(self, desk: Desk) -> None:
+    def test_an_authority_made_again_is_the_same(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         assert desk.open().make_authority(desk.authority(), F) == authority
         assert desk.open().make_leaf(desk.leaf(), F) == leaf
 
-    def test_a_leaf_without_its_authority_is_refused(self, desk: Desk) -> None:
+    def test_a_leaf_without_its_authority_is_refused(self, desk: MaterialHarness) -> None:
         with pytest.raises(OperationFailed) as raised:
             desk.open().make_leaf(desk.leaf(), F)
         assert raised.value.code == "FG0773"
 
-    def test_a_changed_leaf_is_issued_anew_and_alone(self, desk: Desk) -> None:
+    def test_a_changed_leaf_is_issued_anew_and_alone(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         other = desk.open().make_leaf(desk.leaf("api"), F)
         changed = replace(desk.leaf(), dns=("web.test", "www.test"))
@@ -125,7 +125,7 @@ class MaterialContract:
             API: other,
         }
 
-    def test_the_files_of_a_leaf_fit(self, desk: Desk) -> None:
+    def test_the_files_of_a_leaf_fit(self, desk: MaterialHarness) -> None:
         self.both(desk)
         certificate, key, ca = desk.open().read_leaf("web")
         desk.open().make_leaf(desk.leaf(), G)
@@ -135,7 +135,9 @@ class MaterialContract:
         assert ca == other_ca
 
     @pytest.mark.parametrize("mishap", ["lose", "spoil"])
-    def test_a_damaged_leaf_is_not_taken_for_whole_and_is_issued_anew(self, desk: Desk, mishap: str) -> None:
+    def test_a_damaged_leaf_is_not_taken_for_whole_and_is_issued_anew(
+        self, desk: MaterialHarness, mishap: str
+    ) -> None:
         authority, leaf = self.both(desk)
         getattr(desk, mishap)(WEB)
         seen = self.see(desk, WEB)
@@ -149,7 +151,7 @@ class MaterialContract:
         assert desk.open().make_authority(desk.authority(), F) == authority
 
     @pytest.mark.parametrize("mishap", ["lose", "spoil"])
-    def test_the_public_file_of_an_authority_is_put_back(self, desk: Desk, mishap: str) -> None:
+    def test_the_public_file_of_an_authority_is_put_back(self, desk: MaterialHarness, mishap: str) -> None:
         authority, leaf = self.both(desk)
         getattr(desk, mishap)(CA)
         seen = self.see(desk, CA)
@@ -161,7 +163,7 @@ class MaterialContract:
         assert whole is not None
         assert whole.phase is Phase.PRESENT
 
-    def test_a_lost_authority_key_stops_it_while_leaves_stand(self, desk: Desk) -> None:
+    def test_a_lost_authority_key_stops_it_while_leaves_stand(self, desk: MaterialHarness) -> None:
         _, leaf = self.both(desk)
         desk.lose_key("ca")
         seen = self.see(desk, CA)
@@ -174,12 +176,12 @@ class MaterialContract:
         assert raised.value.hint
         assert desk.open().fingerprints()[0] == {"web": leaf}
 
-    def test_a_lost_authority_key_that_signed_nothing_is_made_anew(self, desk: Desk) -> None:
+    def test_a_lost_authority_key_that_signed_nothing_is_made_anew(self, desk: MaterialHarness) -> None:
         authority = desk.open().make_authority(desk.authority(), F)
         desk.lose_key("ca")
         assert desk.open().make_authority(desk.authority(), F) != authority
 
-    def test_a_new_lifetime_keeps_the_authority_key_and_its_leaves(self, desk: Desk) -> None:
+    def test_a_new_lifetime_keeps_the_authority_key_and_its_leaves(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         longer = replace(desk.authority(), lifetime_s=7300 * DAY)
         renewed = desk.open().make_authority(longer, G)
@@ -187,7 +189,7 @@ class MaterialContract:
         assert desk.open().make_leaf(desk.leaf(), F) == leaf
         assert desk.open().fingerprints()[1] == {}
 
-    def test_a_leaf_lags_until_it_follows_its_authority(self, desk: Desk) -> None:
+    def test_a_leaf_lags_until_it_follows_its_authority(self, desk: MaterialHarness) -> None:
         self.both(desk)
         desk.open().make_authority(replace(desk.authority(), lifetime_s=7300 * DAY), G)
         seen = self.see(desk, WEB)
@@ -198,7 +200,7 @@ class MaterialContract:
         assert followed is not None
         assert followed.phase is Phase.PRESENT
 
-    def test_a_new_subject_is_a_new_authority_and_new_leaves(self, desk: Desk) -> None:
+    def test_a_new_subject_is_a_new_authority_and_new_leaves(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         renamed = desk.open().make_authority(replace(desk.authority(), common_name="another"), G)
         assert renamed != authority
@@ -207,7 +209,7 @@ class MaterialContract:
         assert seen.phase is Phase.BROKEN
         assert desk.open().make_leaf(desk.leaf(), F) != leaf
 
-    def test_a_leaf_is_renewed_when_a_third_of_its_life_is_left(self, desk: Desk) -> None:
+    def test_a_leaf_is_renewed_when_a_third_of_its_life_is_left(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         desk.later(59 * DAY)
         early = self.see(desk, WEB)
@@ -224,7 +226,7 @@ class MaterialContract:
         assert desk.open().fingerprints() == ({"web": again}, {"web": leaf}, {})
         assert desk.open().make_authority(desk.authority(), F) == authority
 
-    def test_files_of_a_user_are_not_written_over(self, desk: Desk) -> None:
+    def test_files_of_a_user_are_not_written_over(self, desk: MaterialHarness) -> None:
         desk.open().make_authority(desk.authority(), F)
         desk.occupy(desk.leaf())
         with pytest.raises(NotOurs) as raised:
@@ -232,25 +234,25 @@ class MaterialContract:
         assert raised.value.code == "FG0772"
         assert self.see(desk, WEB) is None
 
-    def test_a_secret_is_made_once(self, desk: Desk) -> None:
+    def test_a_secret_is_made_once(self, desk: MaterialHarness) -> None:
         first = desk.open().make_secret(desk.secret(), F)
         value = desk.open().read_secret("token")
         assert desk.open().make_secret(desk.secret(), F) == first
         assert desk.open().read_secret("token") == value
 
-    def test_a_secret_of_another_shape_is_made_anew(self, desk: Desk) -> None:
+    def test_a_secret_of_another_shape_is_made_anew(self, desk: MaterialHarness) -> None:
         first = desk.open().make_secret(desk.secret(bytes=32), F)
         assert desk.open().make_secret(desk.secret(bytes=8), G) != first
         assert len(desk.open().read_secret("token")) == 16
 
-    def test_a_lost_secret_is_made_anew(self, desk: Desk) -> None:
+    def test_a_lost_secret_is_made_anew(self, desk: MaterialHarness) -> None:
         first = desk.open().make_secret(desk.secret(), F)
         desk.lose(TOKEN)
         seen = self.see(desk, TOKEN)
         assert seen is None or (seen.phase is Phase.BROKEN and seen.detail)
         assert desk.open().make_secret(desk.secret(), F) != first
 
-    def test_a_users_own_value_is_taken_and_stays(self, desk: Desk) -> None:
+    def test_a_users_own_value_is_taken_and_stays(self, desk: MaterialHarness) -> None:
         desk.put_secret("token", b"mine")
         assert self.see(desk, TOKEN) is None
         desk.open().make_secret(desk.secret(), F)
@@ -261,7 +263,7 @@ class MaterialContract:
         desk.open().make_secret(desk.secret(), F)
         assert desk.open().read_secret("token") == b"mine"
 
-    def test_a_value_that_a_user_changed_is_noticed_and_taken(self, desk: Desk) -> None:
+    def test_a_value_that_a_user_changed_is_noticed_and_taken(self, desk: MaterialHarness) -> None:
         desk.open().make_secret(desk.secret(), F)
         desk.put_secret("token", b"mine")
         seen = self.see(desk, TOKEN)
@@ -274,7 +276,7 @@ class MaterialContract:
         assert whole is not None
         assert whole.phase is Phase.PRESENT
 
-    def test_removing_takes_away_and_can_be_repeated(self, desk: Desk) -> None:
+    def test_removing_takes_away_and_can_be_repeated(self, desk: MaterialHarness) -> None:
         self.both(desk)
         desk.open().make_secret(desk.secret(), F)
         for _ in range(2):
@@ -283,14 +285,14 @@ class MaterialContract:
         assert desk.open().observe(desk.owner, [CA, WEB, TOKEN]) == {}
         assert desk.open().fingerprints() == ({}, {}, {})
 
-    def test_a_removed_leaf_leaves_its_authority(self, desk: Desk) -> None:
+    def test_a_removed_leaf_leaves_its_authority(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         desk.open().remove(WEB)
         assert desk.open().make_authority(desk.authority(), F) == authority
         assert desk.open().make_leaf(desk.leaf(), F) != leaf
         assert desk.open().fingerprints()[1] == {}
 
-    def test_what_is_not_there_cannot_be_read(self, desk: Desk) -> None:
+    def test_what_is_not_there_cannot_be_read(self, desk: MaterialHarness) -> None:
         for read in (desk.open().read_leaf, desk.open().read_secret):
             with pytest.raises(OperationFailed) as raised:
                 read("web")

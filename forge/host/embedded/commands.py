@@ -1,9 +1,10 @@
-"""A command beside a service of the embedded runtime: on this terminal, or quietly as a health check."""
+"""Run `service exec` commands and exec health checks for embedded services."""
 
 from __future__ import annotations
 
 import os
 import signal
+import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -12,18 +13,16 @@ from forge.plan.interfaces.host import ProbeResult
 
 
 @dataclass(frozen=True, slots=True)
-class Command:
-    """argv and cwd as the service's mounts have them; env: the service's own."""
+class ServiceCommand:
+    """A command with the service's environment, and with paths translated through its mounts."""
 
     argv: tuple[str, ...]
     env: Mapping[str, str] = field(repr=False)
     cwd: str
 
 
-def on_terminal(command: Command) -> int:
-    """Its exit code, 128 and the number for a signal. Raises OperationFailed when it cannot start."""
-    import subprocess
-
+def run_interactive(command: ServiceCommand) -> int:
+    """Run on this terminal; return the exit code (128 + N for signal N). Raises OperationFailed FG0503."""
     try:
         code = subprocess.run(command.argv, env=command.env, cwd=command.cwd, check=False).returncode
     except OSError as error:
@@ -34,10 +33,8 @@ def on_terminal(command: Command) -> int:
     return code if code >= 0 else 128 - code
 
 
-def probe(command: Command, timeout_s: float) -> ProbeResult:
-    """Passes on exit code 0. At its timeout it is killed with all of its group."""
-    import subprocess
-
+def probe(command: ServiceCommand, timeout_s: float) -> ProbeResult:
+    """Pass on exit code 0. A timeout kills the command's process group."""
     quiet = subprocess.DEVNULL
     try:
         with subprocess.Popen(
@@ -53,7 +50,7 @@ def probe(command: Command, timeout_s: float) -> ProbeResult:
                 code = running.wait(timeout_s)
             except subprocess.TimeoutExpired:
                 os.killpg(running.pid, signal.SIGKILL)
-                return ProbeResult(ok=False, detail=f"no end within {timeout_s:g} s")
+                return ProbeResult(ok=False, detail=f"did not exit within {timeout_s:g} s")
     except OSError as error:
         return ProbeResult(ok=False, detail=str(error))
     return ProbeResult(ok=code == 0, detail=f"exit code {code if code >= 0 else 128 - code}")

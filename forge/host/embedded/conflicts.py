@@ -1,7 +1,4 @@
-"""Who else uses this machine's loopback: other labs of the embedded runtime, and programs of nobody's.
-
-Names the holder of a block of addresses or of a port, as a service of an environment where it is one.
-"""
+"""Find the other labs and programs that use a loopback subnet or a host port."""
 
 from __future__ import annotations
 
@@ -19,13 +16,15 @@ from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ServiceResource
 
 
-def strangers(claims: Collection[subnet_claims.Claim], own: Collection[str | None]) -> Mapping[str, str]:
-    """Blocks nobody claimed but somebody listens in: another user's lab, or none of Forge's."""
+def unclaimed_subnets_in_use(
+    claims: Collection[subnet_claims.SubnetClaim], own_addresses: Collection[str | None]
+) -> Mapping[str, str]:
+    """Find unclaimed /16 blocks that have a listener, such as another user's lab."""
     claimed = [IPv4Network(c.subnet) for c in claims]
     found = {}
     for text in host_network.loopback_listeners():
         address = IPv4Address(text)
-        if text in own:
+        if text in own_addresses:
             continue
         block = IPv4Network((int(address) & 0xFFFF0000, 16))
         if block != IPv4Network("127.0.0.0/16") and not any(address in c for c in claimed):
@@ -33,40 +32,43 @@ def strangers(claims: Collection[subnet_claims.Claim], own: Collection[str | Non
     return found
 
 
-def held(bind: str, port: int, folders: Collection[str]) -> PortHolder | None:
-    """Who has the port, on any of the addresses that bind stands for. folders: state folders of the
-    environments whose services can be named."""
+def find_port_holder(bind: str, port: int, state_dirs: Collection[str]) -> PortHolder | None:
+    """Find the holder of a port on any address of *bind*. Services of *state_dirs* are reported by name."""
     for address in host_network.expand(bind):
         found = host_network.port_holder(address, port)
         if found is not None:
-            status = _publisher(address, port, folders)
-            return PortHolder(bind, port, found.holder) if status is None else _service(bind, port, status)
+            status = _find_publisher(address, port, state_dirs)
+            return (
+                PortHolder(bind, port, found.holder)
+                if status is None
+                else _service_holder(bind, port, status)
+            )
     return None
 
 
-def _service(bind: str, port: int, status: Status) -> PortHolder:
-    seen = processes.observed(status)
-    environment = seen.owner.environment if seen.owner else "?"
-    return PortHolder(bind, port, f"{seen.key} of environment {environment}", seen.owner, seen.key)
+def _service_holder(bind: str, port: int, status: Status) -> PortHolder:
+    service = processes.observe_service(status)
+    environment = service.owner.environment if service.owner else "?"
+    return PortHolder(bind, port, f"{service.key} of environment {environment}", service.owner, service.key)
 
 
-def _publisher(address: str, port: int, folders: Collection[str]) -> Status | None:
-    """The service whose relay listens there."""
-    for folder in folders:
-        with contextlib.suppress(ForgeError):  # a supervisor that does not answer names nobody
-            for status in Client(Path(folder) / "runtime" / ".supervisor").statuses():
+def _find_publisher(address: str, port: int, state_dirs: Collection[str]) -> Status | None:
+    """Find the service whose relay listens on the address."""
+    for state_dir in state_dirs:
+        with contextlib.suppress(ForgeError):  # skip supervisors that do not respond
+            for status in Client(Path(state_dir) / "runtime" / ".supervisor").statuses():
                 if (address, port) in status.ports:
                     return status
     return None
 
 
-def naming_holder(
-    error: OperationFailed, wanted: ServiceResource, folders: Collection[str]
+def with_port_holder(
+    error: OperationFailed, service: ServiceResource, state_dirs: Collection[str]
 ) -> OperationFailed:
-    """The error with the name of whoever has the port, where that is what it is about."""
+    """Add the port's holder to a port conflict error (FG0504); return other errors unchanged."""
     if error.code != "FG0504":
         return error
-    found = (held(port.bind, port.host, folders) for port in wanted.ports)
+    found = (find_port_holder(port.bind, port.host, state_dirs) for port in service.ports)
     holder = next((h for h in found if h is not None), None)
     if holder is None:
         return error

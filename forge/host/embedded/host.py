@@ -1,15 +1,12 @@
-"""The embedded runtime as a Host: services are processes of one supervisor daemon an environment.
+"""Run services as processes under one supervisor daemon per environment, without isolation.
 
-A network is a block of loopback addresses claimed in a registry (subnet_claims.py), an image is present once
-its mapping was seen, a service is a process (forge/embedded/process). There is no isolation.
+A network is a claimed block of loopback addresses. An image is present once its process mapping is recorded.
 
-Ports: a program listens on its own address, which it is told as POD_IP. A published port is a relay from
-the host address to that one, unless both are the same, when the program binds it itself. A wildcard is
-the machine's addresses one by one: as a real wildcard it would shut every lab out of that port number. A
-service on the host's network has the address 127.0.0.1.
+Each service listens on its own address, passed as POD_IP; on the host network that is 127.0.0.1. A published
+port is a relay to that address, unless the program binds the host address itself. A wildcard bind is expanded
+to the machine's addresses, because a real wildcard would block that port number for every lab.
 
-Looking at things must be quick: nothing here imports an event loop, what few calls need is imported by
-them, and only a change starts a daemon.
+Read-only calls never start the daemon.
 """
 
 from __future__ import annotations
@@ -22,33 +19,33 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from forge.embedded.process import environ, linux
+from forge.embedded.process import follow as log_files
 from forge.embedded.process.client import Client
 from forge.errors import ForgeError, OperationFailed, ToolMissing
-from forge.host.embedded import commands, processes, subnet_claims
+from forge.host.embedded import commands, conflicts, processes, subnet_claims
+from forge.host.system import host_network, probe
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ProbeResult
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 _TRIAL_ADDRESS = "127.200.200.1"
-"""Linux answers on all of 127.0.0.0/8 without any set-up; other systems on 127.0.0.1 only."""
+"""Linux can bind all of 127.0.0.0/8 without setup; other systems only 127.0.0.1."""
 
 
 class EmbeddedHost:
-    """state_dir: the environment's `.forge`. registry: the folder of claims, the user's by default."""
+    """state_dir: the environment's `.forge`. registry: the directory of subnet claims."""
 
     def __init__(self, state_dir: Path, registry: Path | None = None) -> None:
         self._state_dir = state_dir.absolute()
         self._runtime = self._state_dir / "runtime"
-        self._own = self._runtime / ".supervisor"
-        self._registry = registry or subnet_claims.registry(os.environ, self._state_dir)
-        self._client = Client(self._own)
+        self._supervisor_dir = self._runtime / ".supervisor"
+        self._registry = registry or subnet_claims.registry_dir(os.environ, self._state_dir)
+        self._client = Client(self._supervisor_dir)
 
     @property
-    def _place(self) -> processes.Place:
-        from forge.host.system import host_network
-
-        return processes.Place(
+    def _settings(self) -> processes.HostSettings:
+        return processes.HostSettings(
             environ=environ.base(os.environ, str(Path(sys.executable).parent)),
             runtime=str(self._runtime),
             group=self._group(),
@@ -66,7 +63,7 @@ class EmbeddedHost:
         return "embedded"
 
     def describe(self) -> str:
-        """Raises ToolMissing where every service cannot have an address of its own."""
+        """Describe the runtime. Raises ToolMissing if services cannot get separate loopback addresses."""
         linux.require()
         try:
             with socket.socket() as trial:
@@ -88,30 +85,29 @@ class EmbeddedHost:
         images = self._images()
         found |= {key: _image(key, name) for key, name in wanted.items() if name in images}
         for status in self._client.statuses():
-            seen = processes.observed(status)
-            if seen.key.kind != "service":
-                continue  # an embedded cluster's daemon: forge/host/clusters looks at those
-            if _is_owner(seen, owner) or wanted.get(seen.key) == status.labels.get("container"):
-                found[seen.key] = seen
+            service = processes.observe_service(status)
+            if service.key.kind != "service":
+                continue  # a cluster daemon; forge/host/clusters observes those
+            if _is_owner(service, owner) or wanted.get(service.key) == status.labels.get("container"):
+                found[service.key] = service
         return found
 
     def unsupported(self, resource: object) -> ForgeError | None:  # noqa: ARG002 - part of the interface
         return None
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
-        from forge.host.embedded import conflicts
-
-        claims = subnet_claims.claims(self._registry)
+        claims = subnet_claims.list_claims(self._registry)
         others = {c.subnet: c.holder for c in claims if c.state_dir != str(self._state_dir)}
-        folders = self._folders()
-        held = (conflicts.held(bind, port, folders) for bind, port in ports)
+        state_dirs = self._state_dirs()
+        held = (conflicts.find_port_holder(bind, port, state_dirs) for bind, port in ports)
         own = {status.address for status in self._client.statuses()}
         return NetworkUsage(
-            {**conflicts.strangers(claims, own), **others}, tuple(h for h in held if h is not None)
+            {**conflicts.unclaimed_subnets_in_use(claims, own), **others},
+            tuple(h for h in held if h is not None),
         )
 
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
-        claim = subnet_claims.Claim(
+        claim = subnet_claims.SubnetClaim(
             id=os.urandom(8).hex(),
             name=wanted.name,
             subnet=wanted.subnet,
@@ -121,21 +117,21 @@ class EmbeddedHost:
             fingerprint=fingerprint,
             state_dir=str(self._state_dir),
         )
-        subnet_claims.take(self._registry, claim)
+        subnet_claims.acquire(self._registry, claim)
         return claim.id
 
     def remove_network(self, observed: Observed) -> None:
         subnet_claims.release(self._registry, observed.id)
         _remove_if_empty(self._runtime)
 
-    def ensure_image(self, key: Key, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - the port's
+    def ensure_image(self, key: Key, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
         if wanted.process is None:
-            raise processes.unmapped(wanted.reference)
+            raise processes.no_process_mapping(wanted.reference)
         known = self._images() | {wanted.reference}
-        self._own.mkdir(mode=0o700, parents=True, exist_ok=True)
-        fresh = self._own / "images.new"
-        fresh.write_text(json.dumps(sorted(known)), encoding="utf-8")
-        fresh.replace(self._own / "images")
+        self._supervisor_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        temporary = self._supervisor_dir / "images.new"
+        temporary.write_text(json.dumps(sorted(known)), encoding="utf-8")
+        temporary.replace(self._supervisor_dir / "images")
         return wanted.reference
 
     def create_service(
@@ -146,19 +142,19 @@ class EmbeddedHost:
         fingerprint: str,
         cancel: Cancel,  # noqa: ARG002 - it takes milliseconds
     ) -> str:
-        spec = processes.process_spec(key, wanted, owner, fingerprint, self._place)
+        spec = processes.process_spec(key, wanted, owner, fingerprint, self._settings)
         try:
             return self._client.create(spec, owner.environment_id, spec.grace_s).id
         except OperationFailed as error:
-            raise self._naming_holder(error, wanted) from error
+            raise self._with_port_holder(error, wanted) from error
 
     def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
         owner = observed.owner or Owner("", "")
-        spec = processes.process_spec(observed.key, wanted, owner, observed.fingerprint or "", self._place)
+        spec = processes.process_spec(observed.key, wanted, owner, observed.fingerprint or "", self._settings)
         try:
             self._client.start(spec, owner.environment_id)
         except OperationFailed as error:
-            raise self._naming_holder(error, wanted) from error
+            raise self._with_port_holder(error, wanted) from error
 
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         self._client.stop(observed.key.name, _scope(observed), grace_s)
@@ -166,13 +162,11 @@ class EmbeddedHost:
     def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         self._client.remove(observed.key.name, observed.id, _scope(observed), grace_s)
 
-    def inspect_service(self, key: Key, container: str) -> Observed | None:  # noqa: ARG002 - names are the daemon's own
+    def inspect_service(self, key: Key, container: str) -> Observed | None:  # noqa: ARG002 - the supervisor uses service names
         status = self._client.status(key.name)
-        return None if status is None else processes.observed(status)
+        return None if status is None else processes.observe_service(status)
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
-        from forge.host.system import probe
-
         address = processes.address(wanted)
         match check.type:
             case ProbeType.TCP:
@@ -181,7 +175,7 @@ class EmbeddedHost:
                 return probe.http(address, check.port, check.path, check.timeout_s)
             case ProbeType.EXEC:
                 try:
-                    return commands.probe(self._beside(observed, check.command), check.timeout_s)
+                    return commands.probe(self._service_command(observed, check.command), check.timeout_s)
                 except OperationFailed as error:
                     return ProbeResult(ok=False, detail=error.why)
 
@@ -194,69 +188,69 @@ class EmbeddedHost:
         follow: bool = False,
         cancel: Cancel | None = None,
     ) -> Iterator[LogLine]:
-        from forge.embedded.process import follow as reading
-
         folder = self._client.log_folder(observed.id)
-        kept = (
-            reading.follow(folder, cancel, tail=tail, since=since)
+        lines = (
+            log_files.follow(folder, cancel, tail=tail, since=since)
             if follow
-            else reading.read(folder, tail=tail, since=since)
+            else log_files.read(folder, tail=tail, since=since)
         )
-        for line in kept:
+        for line in lines:
             yield LogLine(observed.key.name, line.at, line.stream, line.text, f"{observed.id}/{line.run}")
 
-    def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:  # noqa: ARG002 - it has this one
-        """Beside the service, with its environment and mounts; on this terminal as it is."""
-        return commands.on_terminal(self._beside(observed, command))
+    def exec(self, observed: Observed, command: Collection[str], *, tty: bool) -> int:  # noqa: ARG002 - the terminal is inherited
+        """Run a command on this terminal with the service's environment and mounts."""
+        return commands.run_interactive(self._service_command(observed, command))
 
     def close(self, owner: Owner) -> None:
-        ours = (c for c in subnet_claims.claims(self._registry) if c.environment_id == owner.environment_id)
+        ours = (
+            c for c in subnet_claims.list_claims(self._registry) if c.environment_id == owner.environment_id
+        )
         if not any(c.state_dir == str(self._state_dir) for c in ours) and self._client.end():
             _remove_if_empty(self._runtime)
 
-    def _naming_holder(self, error: OperationFailed, wanted: ServiceResource) -> OperationFailed:
-        from forge.host.embedded import conflicts
+    def _with_port_holder(self, error: OperationFailed, wanted: ServiceResource) -> OperationFailed:
+        return conflicts.with_port_holder(error, wanted, self._state_dirs())
 
-        return conflicts.naming_holder(error, wanted, self._folders())
-
-    def _folders(self) -> set[str]:
-        """State folders of this user's environments, this one's included."""
-        return {str(self._state_dir), *(c.state_dir for c in subnet_claims.claims(self._registry))}
+    def _state_dirs(self) -> set[str]:
+        """Return the state directories of all of this user's environments."""
+        return {str(self._state_dir), *(c.state_dir for c in subnet_claims.list_claims(self._registry))}
 
     def _networks(self, owner: Owner, names: Collection[str]) -> Iterator[Observed]:
-        """Ours, and those of a wanted name, whoever has them."""
-        for claim in subnet_claims.claims(self._registry):
-            whose = Owner(claim.environment, claim.environment_id)
+        """Yield the owner's networks, and any other network with one of the *names*."""
+        for claim in subnet_claims.list_claims(self._registry):
+            claim_owner = Owner(claim.environment, claim.environment_id)
             if claim.environment_id == owner.environment_id or claim.name in names:
-                yield Observed(Key.parse(claim.key), whose, claim.fingerprint, Phase.PRESENT, id=claim.id)
+                yield Observed(
+                    Key.parse(claim.key), claim_owner, claim.fingerprint, Phase.PRESENT, id=claim.id
+                )
 
     def _images(self) -> set[str]:
-        """References whose mapping was seen."""
+        """Return the image references whose process mapping is recorded."""
         try:
-            return set(json.loads((self._own / "images").read_text(encoding="utf-8")))
+            return set(json.loads((self._supervisor_dir / "images").read_text(encoding="utf-8")))
         except (OSError, ValueError):
             return set()
 
-    def _beside(self, observed: Observed, command: Collection[str]) -> commands.Command:
-        """What to run for a command beside a service. Raises OperationFailed when there is none."""
+    def _service_command(self, observed: Observed, command: Collection[str]) -> commands.ServiceCommand:
+        """Resolve a command against the service's environment and mounts. Raises OperationFailed FG0510."""
         raw = self._client.command(observed.key.name, list(command))
         if raw is None:
             raise OperationFailed(
                 "FG0510",
-                f"cannot run a command beside {observed.key.name!r}",
-                why="its supervisor is gone",
-                hint="run `praxis-forge up`, which repairs it",
+                f"cannot run a command in service {observed.key.name!r}",
+                why="its supervisor is not running",
+                hint="run `praxis-forge up` to restart it",
                 changed=False,
             )
-        return commands.Command(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
+        return commands.ServiceCommand(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
 
 
 def _image(key: Key, name: str) -> Observed:
     return Observed(key, None, None, Phase.PRESENT, id=name)
 
 
-def _is_owner(seen: Observed, owner: Owner) -> bool:
-    return seen.owner is not None and seen.owner.environment_id == owner.environment_id
+def _is_owner(service: Observed, owner: Owner) -> bool:
+    return service.owner is not None and service.owner.environment_id == owner.environment_id
 
 
 def _scope(observed: Observed) -> str:

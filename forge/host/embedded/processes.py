@@ -1,12 +1,4 @@
-"""A service as a process of the supervisor, and a process's status as an observed service. Pure.
-
-resource                                    process
-image's mapping + args                      argv
-env, POD_IP                                 environment on top of the base
-mounts                                      binds below <runtime>/<name>/root
-ports                                       relays, unless the program binds the very port itself
-owner, key, fingerprint, container          labels
-"""
+"""Convert services to supervisor process specs, and process statuses to observed services. No I/O."""
 
 from __future__ import annotations
 
@@ -23,9 +15,12 @@ GRACE_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """What the machine gives: base environment, the runtime folder, the group of the state folder, and
-    what a bind address stands for (a wildcard is several)."""
+class HostSettings:
+    """Host inputs to a process spec.
+
+    environ: the base environment. runtime: the runtime directory. group: the gid of the state directory.
+    expand: resolves a wildcard bind to concrete addresses.
+    """
 
     environ: Mapping[str, str] = field(repr=False)
     runtime: str
@@ -34,40 +29,43 @@ class Place:
 
 
 def process_spec(
-    key: Key, wanted: ServiceResource, owner: Owner, fingerprint: str, place: Place
+    key: Key, service: ServiceResource, owner: Owner, fingerprint: str, settings: HostSettings
 ) -> ProcessSpec:
-    """Raises OperationFailed when the image has no mapping."""
-    if wanted.process is None:
-        raise unmapped(wanted.image)
-    own = {name: value.reveal() for name, value in wanted.env.items()}
-    where = address(wanted)
+    """Build a service's process spec. Raises OperationFailed FG0501 if its image has no process mapping."""
+    if service.process is None:
+        raise no_process_mapping(service.image)
+    env = {name: value.reveal() for name, value in service.env.items()}
+    service_address = address(service)
     return ProcessSpec(
         name=key.name,
-        argv=(*wanted.process, *wanted.args),
-        root=f"{place.runtime}/{wanted.name}/root",
-        env={**place.environ, "POD_IP": where, **own},
-        address=where,
-        mounts=tuple(Bind(m.source, m.target, m.create) for m in wanted.mounts),
-        publish=tuple(p for p in (_publish(port, where, place.expand) for port in wanted.ports) if p.listen),
-        restart=Restart(wanted.restart.value),
+        argv=(*service.process, *service.args),
+        root=f"{settings.runtime}/{service.name}/root",
+        env={**settings.environ, "POD_IP": service_address, **env},
+        address=service_address,
+        mounts=tuple(Bind(m.source, m.target, m.create) for m in service.mounts),
+        publish=tuple(
+            p
+            for p in (_publish(port, service_address, settings.expand) for port in service.ports)
+            if p.listen
+        ),
+        restart=Restart(service.restart.value),
         grace_s=GRACE_S,
-        groups=(place.group,) if wanted.inherit_host_group else (),
+        groups=(settings.group,) if service.inherit_host_group else (),
         labels={
             "kind": key.kind,
-            "container": wanted.container,
+            "container": service.container,
             "environment": owner.environment,
             "owner": owner.environment_id,
             "fingerprint": fingerprint,
-            "published": _said(wanted.ports, where),
+            "published": _describe_ports(service.ports, service_address),
         },
     )
 
 
-def observed(status: Status) -> Observed:
-    """The service a status is of, as the labels say."""
+def observe_service(status: Status) -> Observed:
     labels = status.labels
     owner = labels.get("owner")
-    said = labels.get("published", "") if status.phase.value == Phase.RUNNING.value else ""
+    ports = labels.get("published", "") if status.phase.value == Phase.RUNNING.value else ""
     return Observed(
         key=Key(labels.get("kind", "service"), status.name),
         owner=None if owner is None else Owner(labels.get("environment", ""), owner),
@@ -79,40 +77,42 @@ def observed(status: Status) -> Observed:
         restarts=status.restarts,
         exit_code=status.exit_code,
         address=status.address,
-        detail=status.detail or said,
+        detail=status.detail or ports,
     )
 
 
-def address(wanted: ServiceResource) -> str:
-    """Where the service listens: its own address, or the machine's own loopback on the host's network."""
-    if wanted.network is NetworkMode.HOST or wanted.address is None:
+def address(service: ServiceResource) -> str:
+    """Return the service's listen address; 127.0.0.1 on the host network."""
+    if service.network is NetworkMode.HOST or service.address is None:
         return HOST_ADDRESS
-    return wanted.address
+    return service.address
 
 
-def unmapped(reference: str) -> OperationFailed:
+def no_process_mapping(reference: str) -> OperationFailed:
     return OperationFailed(
         "FG0501",
         f"image {reference!r} has no program on the embedded runtime",
-        why="there is no container engine here, and spec.images maps no process to it",
+        why="this runtime runs no containers, and spec.images maps no process to the image",
         hint=f"add {{name: {reference}, process: [program]}} to spec.images, or use --runtime docker",
         changed=False,
     )
 
 
-def _publish(port: PortBinding, where: str, expand: Callable[[str], tuple[str, ...]]) -> Publish:
-    """A relay on each address the bind stands for, but not where the program itself listens. Of a
-    wildcard's addresses only loopback must be there: an interface may have gone by the time of a start."""
+def _publish(port: PortBinding, service_address: str, expand: Callable[[str], tuple[str, ...]]) -> Publish:
+    """Relay on each address of the bind, except where the program itself listens.
+
+    Of a wildcard's addresses only loopback is required, since an interface may disappear before a restart.
+    """
     addresses = expand(port.bind)
-    taken = tuple(a for a in addresses if not (a == where and port.host == port.container))
-    return Publish(port.host, port.container, taken, tuple(a for a in taken if a != addresses[0]))
+    relayed = tuple(a for a in addresses if not (a == service_address and port.host == port.container))
+    return Publish(port.host, port.container, relayed, tuple(a for a in relayed if a != addresses[0]))
 
 
-def _said(ports: Iterable[PortBinding], where: str) -> str:
-    """`publishes 127.0.0.1:8443 by relay`."""
-    words = []
+def _describe_ports(ports: Iterable[PortBinding], service_address: str) -> str:
+    """Describe published ports: `publishes 127.0.0.1:8443 by relay`."""
+    parts = []
     for port in ports:
         bind = f"[{port.bind}]" if ":" in port.bind else port.bind
-        itself = port.bind == where and port.host == port.container
-        words.append(f"{bind}:{port.host} {'by binding it' if itself else 'by relay'}")
-    return f"publishes {', '.join(words)}" if words else ""
+        is_direct = port.bind == service_address and port.host == port.container
+        parts.append(f"{bind}:{port.host} {'by binding it' if is_direct else 'by relay'}")
+    return f"publishes {', '.join(parts)}" if parts else ""

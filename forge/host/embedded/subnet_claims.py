@@ -1,11 +1,10 @@
-"""Networks of the embedded runtime: blocks of loopback addresses, claimed by name for the whole machine.
+"""The per-user registry of loopback subnets that embedded networks have claimed.
 
-    <registry>/<name>.json                     who has which block
-    <state dir>/runtime/.networks/<id>         the other half, in the environment's folder: where the first is
+    $XDG_STATE_HOME/praxis-forge/networks/<name>.json     the claim
+    <state dir>/runtime/.networks/<id>                    its marker, which holds the registry's path
 
-A claim counts while both halves are there. So deleting an environment's folder gives its block back
-without anybody's doing, and one made anew in its place inherits nothing. The registry is the user's
-($XDG_STATE_HOME/praxis-forge/networks): two users of one machine do not see each other's claims.
+A claim is valid while both files exist. Deleting an environment's directory therefore frees its subnet,
+and a new environment there inherits nothing. Users do not see each other's claims.
 """
 
 from __future__ import annotations
@@ -24,9 +23,8 @@ from forge.errors import NotOurs, OperationFailed
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
-    """name: of the network, unique on the machine. subnet: CIDR. key: as a resource's text form.
-    state_dir: absolute, of the environment that holds it."""
+class SubnetClaim:
+    """name: the network's, unique per user. key: its resource key. state_dir: the owner's, absolute."""
 
     id: str
     name: str
@@ -38,7 +36,7 @@ class Claim:
     state_dir: str
 
     @property
-    def half(self) -> Path:
+    def marker(self) -> Path:
         return Path(self.state_dir) / "runtime" / ".networks" / self.id
 
     @property
@@ -46,12 +44,11 @@ class Claim:
         return f"environment {self.environment} ({self.state_dir})"
 
 
-def registry(environ: Mapping[str, str], state_dir: Path | None = None) -> Path:
-    """The folder of claims of the user whose environment this is; of a lab that has one already, the folder
-    where that is, whatever HOME is now (sudo, cron, another container's shell)."""
-    halves = state_dir / "runtime" / ".networks" if state_dir is not None else None
-    for half in halves.iterdir() if halves is not None and halves.is_dir() else ():
-        known = half.read_text(encoding="utf-8")
+def registry_dir(environ: Mapping[str, str], state_dir: Path | None = None) -> Path:
+    """Return the registry directory. A lab with a claim keeps its registry if HOME changes (sudo, cron)."""
+    markers = state_dir / "runtime" / ".networks" if state_dir is not None else None
+    for marker in markers.iterdir() if markers is not None and markers.is_dir() else ():
+        known = marker.read_text(encoding="utf-8")
         if known and Path(known).is_dir():
             return Path(known)
     state = environ.get("XDG_STATE_HOME", "")
@@ -60,58 +57,57 @@ def registry(environ: Mapping[str, str], state_dir: Path | None = None) -> Path:
     return base / "praxis-forge" / "networks"
 
 
-def claims(folder: Path) -> list[Claim]:
-    """All claims that count, by name. A missing folder has none; an unreadable file is none."""
+def list_claims(folder: Path) -> list[SubnetClaim]:
+    """Return the valid claims, sorted by name. Unreadable files are skipped."""
     found = []
     with contextlib.suppress(FileNotFoundError):
         for file in sorted(folder.glob("*.json")):
             claim = _read(file)
-            if claim is not None and claim.half.exists():
+            if claim is not None and claim.marker.exists():
                 found.append(claim)
     return found
 
 
-def take(folder: Path, wanted: Claim) -> None:
-    """Claims the block. Raises NotOurs when another environment has the name, OperationFailed when one
-    has a part of the block; nothing was changed then."""
+def acquire(folder: Path, claim: SubnetClaim) -> None:
+    """Claim a subnet. Raises NotOurs if the name is taken, and OperationFailed if the subnet overlaps."""
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with _locked(folder):
-        for other in claims(folder):
-            if other.name == wanted.name and other.environment_id != wanted.environment_id:
-                raise _foreign(other)
-            if other.name != wanted.name and IPv4Network(other.subnet).overlaps(IPv4Network(wanted.subnet)):
-                raise _overlaps(wanted, other)
-        wanted.half.parent.mkdir(parents=True, exist_ok=True)
-        wanted.half.write_text(str(folder), encoding="utf-8")
-        file = _file(folder, wanted.name)
-        before = _read(file)
-        fresh = file.with_suffix(".new")
-        fresh.write_text(json.dumps(asdict(wanted)), encoding="utf-8")
-        fresh.replace(file)
-        if before is not None and before.half != wanted.half:
-            _forget(before)
+    with _lock_registry(folder):
+        for other in list_claims(folder):
+            if other.name == claim.name and other.environment_id != claim.environment_id:
+                raise _name_conflict(other)
+            if other.name != claim.name and IPv4Network(other.subnet).overlaps(IPv4Network(claim.subnet)):
+                raise _subnet_conflict(claim, other)
+        claim.marker.parent.mkdir(parents=True, exist_ok=True)
+        claim.marker.write_text(str(folder), encoding="utf-8")
+        file = _file(folder, claim.name)
+        previous = _read(file)
+        temporary = file.with_suffix(".new")
+        temporary.write_text(json.dumps(asdict(claim)), encoding="utf-8")
+        temporary.replace(file)
+        if previous is not None and previous.marker != claim.marker:
+            _remove_marker(previous)
 
 
-def release(folder: Path, identity: str) -> None:
-    """Gives a block back by the claim's id; one that is gone is a success."""
+def release(folder: Path, claim_id: str) -> None:
+    """Release a claim by id. Succeeds if it is already gone."""
     if not folder.is_dir():
         return
-    with _locked(folder):
+    with _lock_registry(folder):
         for file in folder.glob("*.json"):
             claim = _read(file)
-            if claim is not None and claim.id == identity:
-                _forget(claim)
+            if claim is not None and claim.id == claim_id:
+                _remove_marker(claim)
                 file.unlink()
 
 
-def _forget(claim: Claim) -> None:
-    claim.half.unlink(missing_ok=True)
+def _remove_marker(claim: SubnetClaim) -> None:
+    claim.marker.unlink(missing_ok=True)
     with contextlib.suppress(OSError):
-        claim.half.parent.rmdir()
+        claim.marker.parent.rmdir()
 
 
 @contextlib.contextmanager
-def _locked(folder: Path) -> Iterator[None]:
+def _lock_registry(folder: Path) -> Iterator[None]:
     lock = os.open(folder / "lock", os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -124,28 +120,28 @@ def _file(folder: Path, name: str) -> Path:
     return folder / f"{urllib.parse.quote(name, safe='')}.json"
 
 
-def _read(file: Path) -> Claim | None:
+def _read(file: Path) -> SubnetClaim | None:
     try:
-        return Claim(**json.loads(file.read_text(encoding="utf-8")))
+        return SubnetClaim(**json.loads(file.read_text(encoding="utf-8")))
     except (OSError, ValueError, TypeError):
         return None
 
 
-def _foreign(other: Claim) -> NotOurs:
+def _name_conflict(other: SubnetClaim) -> NotOurs:
     return NotOurs(
         "FG0508",
-        f"cannot make network {other.name!r}",
+        f"cannot create network {other.name!r}",
         why=f"it belongs to {other.holder}",
         hint="rename this environment, or take the other one down",
         changed=False,
     )
 
 
-def _overlaps(wanted: Claim, other: Claim) -> OperationFailed:
+def _subnet_conflict(claim: SubnetClaim, other: SubnetClaim) -> OperationFailed:
     return OperationFailed(
         "FG0509",
-        f"cannot make network {wanted.name!r}",
-        why=f"its block {wanted.subnet} overlaps {other.subnet} of {other.holder}",
-        hint="leave out spec.network.subnet and Forge finds a free one",
+        f"cannot create network {claim.name!r}",
+        why=f"its subnet {claim.subnet} overlaps {other.subnet} of {other.holder}",
+        hint="remove spec.network.subnet so that Forge picks a free subnet",
         changed=False,
     )

@@ -1,4 +1,4 @@
-"""Files that are replaced whole or not at all, and folders that are turned to a new content at once."""
+"""Atomic replacement of files, and of sets of files through a `..data` symbolic link."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from forge.errors import OperationFailed
 
 PUBLIC, PRIVATE = 0o644, 0o600
 _DATA: Final = "..data"
-_MARK: Final = "..forge-"
-"""Begins the names of everything else that is made in a folder that is turned."""
+_VERSION_PREFIX: Final = "..forge-"
+"""Prefix of the version directories and temporary links that `publish` creates."""
 
 
 def read(path: Path) -> bytes | None:
-    """The file's bytes; None where it cannot be read."""
+    """Return the file's bytes, or None if it is unreadable."""
     try:
         return path.read_bytes()
     except OSError:
@@ -28,7 +28,7 @@ def read(path: Path) -> bytes | None:
 
 
 def sha256(path: Path) -> str | None:
-    """Of the file's bytes, in hex; None where it cannot be read."""
+    """Return the file's hex digest, or None if it is unreadable."""
     data = read(path)
     return None if data is None else hashlib.sha256(data).hexdigest()
 
@@ -38,14 +38,14 @@ def cannot_write(path: Path, error: OSError) -> OperationFailed:
         "FG0770",
         f"cannot write {path}",
         why=error.strerror or str(error),
-        hint="make room or fix the permissions, then run it again",
+        hint="free disk space or fix the permissions, then run the command again",
     )
 
 
 def write(path: Path, data: bytes, mode: int) -> None:
-    """Replaces the file by rename, with exactly that mode. Raises OSError."""
+    """Replace a file atomically, with exactly this mode. Raises OSError."""
     temporary = _temporary(path)
-    temporary.unlink(missing_ok=True)  # of a run that was killed
+    temporary.unlink(missing_ok=True)  # left by a killed run
     try:
         _write_new(temporary, data, mode)
         temporary.replace(path)
@@ -57,7 +57,7 @@ def write(path: Path, data: bytes, mode: int) -> None:
 
 
 def remove(path: Path) -> None:
-    """Takes the file away, and what a write that was killed left of it. Raises OSError."""
+    """Delete a file and any temporary file from an interrupted write. Raises OSError."""
     for file in (_temporary(path), path):
         file.unlink(missing_ok=True)
 
@@ -67,13 +67,13 @@ def _temporary(path: Path) -> Path:
 
 
 def missing_folders(path: Path) -> tuple[Path, ...]:
-    """It and those above it that are not there, outermost first."""
+    """Return the directories on *path* that do not exist, outermost first."""
     missing = [folder for folder in (path, *path.parents) if not folder.exists()]
     return tuple(reversed(missing))
 
 
 def make_folder(path: Path, mode: int = 0o755) -> None:
-    """Makes it with its parents, each with exactly that mode. Raises OSError."""
+    """Create a directory and its parents, each with exactly this mode. Raises OSError."""
     for folder in missing_folders(path):
         folder.mkdir(exist_ok=True)
         folder.chmod(mode)
@@ -82,61 +82,60 @@ def make_folder(path: Path, mode: int = 0o755) -> None:
 
 
 def publish(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
-    """Turns the folder to these files (name -> bytes and mode) at once; see the package's docstring.
+    """Switch a directory atomically to *files* (name -> content and mode), creating it if needed.
 
-    It is made where it is missing. Nothing is synced: what a power cut may leave is seen by its hash and
-    written anew, and a lab's first `up` should not wait for a disk. Raises OSError; the folder shows
-    what it showed before then.
+    There is no fsync, which would slow the first `up`: hashes reveal damage from a power cut, and the files
+    are rewritten. Raises OSError, leaving the previous version in place.
     """
     make_folder(folder)
-    version = folder / f"{_MARK}{os.urandom(4).hex()}"
+    version = folder / f"{_VERSION_PREFIX}{os.urandom(4).hex()}"
     version.mkdir()
     version.chmod(0o755)
     for name, (data, mode) in files.items():
         _write_new(version / name, data, mode, sync=False)
-    _turn(folder / _DATA, version.name)
+    _replace_link(folder / _DATA, version.name)
     for name in files:
-        _turn(folder / name, f"{_DATA}/{name}")
-    for old in folder.glob(f"{_MARK}*"):
+        _replace_link(folder / name, f"{_DATA}/{name}")
+    for old in folder.glob(f"{_VERSION_PREFIX}*"):
         if old.name != version.name:
-            _drop(old)
+            _delete(old)
 
 
-def content(folder: Path) -> Path:
-    """Where its files are now, for reading several that fit. Raises OSError."""
+def current_version(folder: Path) -> Path:
+    """Resolve the current version directory, for a consistent read of several files. Raises OSError."""
     return (folder / _DATA).resolve(strict=True)
 
 
-def withdraw(folder: Path, names: Iterable[str]) -> None:
-    """Takes away what `publish` made. A file that lies where a link was is not ours, and stays."""
+def unpublish(folder: Path, names: Iterable[str]) -> None:
+    """Remove the links and versions that `publish` created. A regular file that replaced a link stays."""
     for name in names:
         link = folder / name
         if link.is_symlink() and link.readlink() == Path(_DATA, name):
             link.unlink(missing_ok=True)
     data = folder / _DATA
-    if data.is_symlink() and data.readlink().name.startswith(_MARK):
+    if data.is_symlink() and data.readlink().name.startswith(_VERSION_PREFIX):
         data.unlink(missing_ok=True)
-    for old in folder.glob(f"{_MARK}*"):
-        _drop(old)
+    for old in folder.glob(f"{_VERSION_PREFIX}*"):
+        _delete(old)
 
 
 def remove_empty(folders: Iterable[str | Path]) -> None:
-    """Removes those folders that are empty, innermost first."""
+    """Remove the directories that are empty, innermost first."""
     for folder in sorted(map(str, folders), key=len, reverse=True):
-        with suppress(OSError):  # it is not there, or holds what is not ours
+        with suppress(OSError):  # missing or not empty
             Path(folder).rmdir()
 
 
-def _turn(link: Path, target: str) -> None:
-    """Makes it a link to target, whatever it was before."""
+def _replace_link(link: Path, target: str) -> None:
+    """Atomically replace *link* with a symbolic link to *target*."""
     if link.is_symlink() and str(link.readlink()) == target:
         return
-    temporary = link.with_name(f"{_MARK}{os.urandom(4).hex()}.link")
+    temporary = link.with_name(f"{_VERSION_PREFIX}{os.urandom(4).hex()}.link")
     temporary.symlink_to(target)
     temporary.replace(link)
 
 
-def _drop(path: Path) -> None:
+def _delete(path: Path) -> None:
     if path.is_dir() and not path.is_symlink():
         shutil.rmtree(path, ignore_errors=True)
     else:

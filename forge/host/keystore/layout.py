@@ -1,4 +1,4 @@
-"""Where everything of one environment lies, and what its index says."""
+"""Paths and indexes of one environment's key material."""
 
 from __future__ import annotations
 
@@ -7,49 +7,49 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from forge.host.keystore.records import AuthorityRecord, LeafRecord, SecretRecord, Shelf
+from forge.host.keystore.records import AuthorityRecord, LeafRecord, RecordIndex, SecretRecord
 from forge.plan.values import Key, Observed, Owner, Phase
 
 SECRETS = "secrets"
-OWN = "_forge"
-"""A name that no secret of a file can have: theirs are DNS labels."""
+INDEX_DIR = "_forge"
+"""Cannot collide with a secret's name, which is a DNS label."""
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """state_dir: absolute. now: Unix seconds. making: held while folders are made and remembered."""
+class KeyStoreLayout:
+    """state_dir: absolute. now: returns Unix seconds. folder_lock: guards directory creation."""
 
     state_dir: Path
     now: Callable[[], float]
-    making: threading.Lock = field(default_factory=threading.Lock)
+    folder_lock: threading.Lock = field(default_factory=threading.Lock)
 
     @property
     def secrets(self) -> Path:
         return self.state_dir / SECRETS
 
     @property
-    def own(self) -> Path:
-        return self.secrets / OWN
+    def index_dir(self) -> Path:
+        return self.secrets / INDEX_DIR
 
     @property
-    def authorities(self) -> Shelf[AuthorityRecord]:
-        return Shelf(self.own / "authority", AuthorityRecord.parse)
+    def authorities(self) -> RecordIndex[AuthorityRecord]:
+        return RecordIndex(self.index_dir / "authority", AuthorityRecord.parse)
 
     @property
-    def leaves(self) -> Shelf[LeafRecord]:
-        return Shelf(self.own / "certificate", LeafRecord.parse)
+    def leaves(self) -> RecordIndex[LeafRecord]:
+        return RecordIndex(self.index_dir / "certificate", LeafRecord.parse)
 
     @property
-    def values(self) -> Shelf[SecretRecord]:
-        return Shelf(self.own / "secret", SecretRecord.parse)
+    def secret_records(self) -> RecordIndex[SecretRecord]:
+        return RecordIndex(self.index_dir / "secret", SecretRecord.parse)
 
     def is_inside(self, folder: Path) -> bool:
-        """Whether it is below the state directory, where everything is Forge's own."""
+        """Whether *folder* is under the state directory, where Forge owns every file."""
         return folder.is_relative_to(self.state_dir)
 
 
-def seen(owner: Owner, key: Key, fingerprint: str | None, identity: str, detail: str) -> Observed:
-    """detail: what is wrong with it; empty for a whole one."""
+def observation(owner: Owner, key: Key, fingerprint: str | None, identity: str, detail: str) -> Observed:
+    """Build an observation that is BROKEN if *detail* describes a problem, else PRESENT."""
     return Observed(
         key, owner, fingerprint, Phase.BROKEN if detail else Phase.PRESENT, identity, detail=detail
     )

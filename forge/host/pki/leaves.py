@@ -1,107 +1,105 @@
-"""Certificates that authorities sign: issued, judged, renewed and taken away again."""
+"""Issue, check, renew and remove leaf certificates."""
 
 from __future__ import annotations
 
 import hashlib
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from forge.errors import NotOurs, OperationFailed
 from forge.host.keystore import disk
-from forge.host.keystore.layout import Place, seen
+from forge.host.keystore.layout import KeyStoreLayout, observation
 from forge.host.keystore.records import LeafRecord
-from forge.host.pki.authorities import Authorities, unsayable
+from forge.host.pki import signing
+from forge.host.pki.authorities import AuthorityStore, invalid_names_error
 from forge.plan.certificates import renewal_reason
 from forge.plan.resources import LeafResource
 from forge.plan.values import Key, Observed, Owner
-
-if TYPE_CHECKING:
-    from forge.host.pki import signing
 
 CERTIFICATE, KEY, CA = "tls.crt", "tls.key", "ca.crt"
 NAMES: Final = (CERTIFICATE, KEY, CA)
 
 
-class Leaves:
-    def __init__(self, place: Place, authorities: Authorities) -> None:
-        self._place = place
+class CertificateStore:
+    def __init__(self, layout: KeyStoreLayout, authorities: AuthorityStore) -> None:
+        self._layout = layout
         self._authorities = authorities
 
     def observe(self, owner: Owner, key: Key) -> Observed | None:
-        shelf = self._place.leaves
-        record = shelf.read(key.name)
+        index = self._layout.leaves
+        record = index.read(key.name)
         if record is None:
-            there = shelf.path(key.name).exists()
-            return seen(owner, key, None, "", "what was noted of it cannot be read") if there else None
+            existing = index.path(key.name).exists()
+            return observation(owner, key, None, "", "its index record is unreadable") if existing else None
         found = _hashes(Path(record.directory))
-        return seen(owner, key, record.fingerprint, record.sha256, self._wrong(record, found))
+        return observation(owner, key, record.fingerprint, record.sha256, self._find_problem(record, found))
 
-    def _wrong(self, record: LeafRecord, found: dict[str, str | None]) -> str:
-        wrong = [name for name in NAMES if found[name] != record.files.get(name)]
-        if wrong and not record.done:
-            return "it was only half made"
-        if wrong:
-            return f"{', '.join(wrong)} gone or changed"
+    def _find_problem(self, record: LeafRecord, found: dict[str, str | None]) -> str:
+        modified = [name for name in NAMES if found[name] != record.files.get(name)]
+        if modified and not record.done:
+            return "its creation was interrupted"
+        if modified:
+            return f"{', '.join(modified)} gone or changed"
         if record.left:
-            return "it was only half moved"
-        authority = self._place.authorities.read(record.authority)
+            return "its move to another directory was interrupted"
+        authority = self._layout.authorities.read(record.authority)
         if authority is None:
             return f"authority {record.authority} is gone"
         if authority.key_id != record.key_id:
-            return f"authority {record.authority} has another key than when it signed it"
+            return f"authority {record.authority} has a new key"
         if authority.pem != record.files[CA]:
             return f"the certificate of authority {record.authority} was renewed"
-        return renewal_reason(record.made_at, record.not_after, self._place.now())
+        return renewal_reason(record.made_at, record.not_after, self._layout.now())
 
-    def make(self, wanted: LeafResource, fingerprint: str) -> str:
-        """Raises OperationFailed FG0773, FG0770 (disk), FG0775 (names), NotOurs FG0772."""
+    def ensure(self, wanted: LeafResource, fingerprint: str) -> str:
+        """Issue or renew the certificate; return its SHA-256. Raises FG0770, FG0772, FG0773 or FG0775."""
         folder = Path(wanted.directory)
         try:
             authority = self._authorities.open(wanted.authority)
-            record = self._place.leaves.read(wanted.name)
-            self._refuse_foreign(wanted, folder, record)
-            if record is not None and self._may_stay(record, wanted, fingerprint, authority):
-                return self._follow(wanted.name, record, authority)
+            record = self._layout.leaves.read(wanted.name)
+            self._refuse_overwrite(wanted, folder, record)
+            if record is not None and self._is_reusable(record, wanted, fingerprint, authority):
+                return self._refresh_ca(wanted.name, record, authority)
             return self._issue(wanted, fingerprint, authority, record)
         except OSError as error:
             raise disk.cannot_write(folder, error) from error
         except ValueError as error:
-            raise unsayable(f"certificate {wanted.name}", error) from error
+            raise invalid_names_error(f"certificate {wanted.name}", error) from error
 
-    def _refuse_foreign(self, wanted: LeafResource, folder: Path, record: LeafRecord | None) -> None:
-        if self._place.is_inside(folder) or (record is not None and record.directory == wanted.directory):
+    def _refuse_overwrite(self, wanted: LeafResource, folder: Path, record: LeafRecord | None) -> None:
+        if self._layout.is_inside(folder) or (record is not None and record.directory == wanted.directory):
             return
-        there = [name for name in NAMES if (folder / name).exists() or (folder / name).is_symlink()]
-        if there:
+        existing = [name for name in NAMES if (folder / name).exists() or (folder / name).is_symlink()]
+        if existing:
             raise NotOurs(
                 "FG0772",
                 f"certificate {wanted.name} cannot be written",
-                why=f"{folder} holds {', '.join(there)}, which this environment did not put there",
-                hint="name another `directory`, or move those files away",
+                why=f"{folder} holds {', '.join(existing)}, which this environment did not create",
+                hint="choose another `directory`, or move those files away",
                 changed=False,
             )
 
-    def _may_stay(
+    def _is_reusable(
         self, record: LeafRecord, wanted: LeafResource, fingerprint: str, authority: signing.Authority
     ) -> bool:
-        """Whether key and certificate are whole, as wanted, of this authority's key, and good for long."""
+        """Whether the certificate is intact, as desired, signed by this CA key, and not due for renewal."""
         found = _hashes(Path(wanted.directory))
         return (
             record.fingerprint == fingerprint
             and record.directory == wanted.directory
             and record.key_id == authority.key_id
             and all(found[name] == record.files.get(name) for name in (CERTIFICATE, KEY))
-            and not renewal_reason(record.made_at, record.not_after, self._place.now())
+            and not renewal_reason(record.made_at, record.not_after, self._layout.now())
         )
 
-    def _follow(self, name: str, record: LeafRecord, authority: signing.Authority) -> str:
-        """Writes the authority's certificate beside it, where that changed."""
+    def _refresh_ca(self, name: str, record: LeafRecord, authority: signing.Authority) -> str:
+        """Republish the leaf if its authority's certificate has changed."""
         folder, ca = Path(record.directory), authority.certificate.pem
         if _hash(ca) != _hashes(folder)[CA]:
             pair = [(folder / part).read_bytes() for part in (CERTIFICATE, KEY)]
             self._publish(folder, pair[0], pair[1], ca)
-        self._settle(name, replace(record, files={**record.files, CA: _hash(ca)}))
+        self._finish(name, replace(record, files={**record.files, CA: _hash(ca)}))
         return record.sha256
 
     def _issue(
@@ -111,46 +109,44 @@ class Leaves:
         authority: signing.Authority,
         before: LeafRecord | None,
     ) -> str:
-        from forge.host.pki import signing
-
         key = signing.new_key()
-        made = signing.issue(wanted, key, authority, self._place.now())
+        made = signing.issue(wanted, key, authority, self._layout.now())
         files = {CERTIFICATE: made.pem, KEY: signing.key_pem(key), CA: authority.certificate.pem}
-        with self._place.making:
+        with self._layout.folder_lock:
             record = LeafRecord(
                 fingerprint=fingerprint,
                 authority=wanted.authority,
                 key_id=authority.key_id,
                 sha256=made.sha256,
-                previous=_served(before),
+                previous=_last_published(before),
                 files={name: _hash(data) for name, data in files.items()},
                 made_at=made.made_at,
                 not_after=made.not_after,
                 directory=wanted.directory,
-                folders=self._folders(Path(wanted.directory), before),
+                folders=self._created_folders(Path(wanted.directory), before),
                 done=False,
-                left=_left(before, wanted),
+                left=_former_folders(before, wanted),
             )
-            self._place.leaves.write(wanted.name, record)
+            self._layout.leaves.write(wanted.name, record)
             disk.make_folder(Path(wanted.directory))
         self._publish(Path(wanted.directory), *files.values())
-        self._settle(wanted.name, record)
+        self._finish(wanted.name, record)
         return made.sha256
 
-    def _settle(self, name: str, record: LeafRecord) -> None:
-        """Its files stand: takes it out of where it was before, and notes that all is done."""
+    def _finish(self, name: str, record: LeafRecord) -> None:
+        """Clean up the certificate's former directories and mark its record complete."""
         if record.left:
-            with self._place.making:
+            with self._layout.folder_lock:
                 for folder in record.left:
-                    disk.withdraw(Path(folder), NAMES)
-                disk.remove_empty(set(record.folders) - set(_way(record.directory)))
-        self._place.leaves.write(name, replace(record, done=True, left=()))
+                    disk.unpublish(Path(folder), NAMES)
+                disk.remove_empty(set(record.folders) - set(_with_parents(record.directory)))
+        self._layout.leaves.write(name, replace(record, done=True, left=()))
 
-    def _folders(self, folder: Path, before: LeafRecord | None) -> tuple[str, ...]:
-        """Folders on its way that Forge makes, now, or made for another leaf."""
+    def _created_folders(self, folder: Path, before: LeafRecord | None) -> tuple[str, ...]:
+        """Return the directories on this path that Forge creates now or created for any leaf."""
         made = set(map(str, disk.missing_folders(folder)))
-        known = {f for record in self._place.leaves.all().values() for f in record.folders}
-        known &= set(_way(str(folder)))
+        known = {f for record in self._layout.leaves.all().values() for f in record.folders}
+        known &= set(_with_parents(str(folder)))
         own = set(before.folders) if before is not None else set()
         return tuple(sorted(made | known | own))
 
@@ -159,12 +155,12 @@ class Leaves:
         disk.publish(folder, files)
 
     def read(self, name: str) -> tuple[bytes, bytes, bytes] | None:
-        """tls.crt, tls.key, ca.crt, which fit; None where they are not whole."""
-        record = self._place.leaves.read(name)
+        """Return a consistent (tls.crt, tls.key, ca.crt), or None if a file is missing or modified."""
+        record = self._layout.leaves.read(name)
         if record is None:
             return None
         try:
-            folder = disk.content(Path(record.directory))
+            folder = disk.current_version(Path(record.directory))
             certificate, key, ca = ((folder / part).read_bytes() for part in NAMES)
         except OSError:
             return None
@@ -173,44 +169,43 @@ class Leaves:
 
     def remove(self, name: str) -> None:
         """Raises OSError."""
-        record = self._place.leaves.read(name)
-        with self._place.making:
+        record = self._layout.leaves.read(name)
+        with self._layout.folder_lock:
             if record is not None:
-                self._withdraw(record)
-            self._place.leaves.remove(name)
+                self._unpublish(record)
+            self._layout.leaves.remove(name)
 
-    def _withdraw(self, record: LeafRecord) -> None:
+    def _unpublish(self, record: LeafRecord) -> None:
         for folder in (record.directory, *record.left):
-            disk.withdraw(Path(folder), NAMES)
+            disk.unpublish(Path(folder), NAMES)
         disk.remove_empty(record.folders)
 
 
-def _left(before: LeafRecord | None, wanted: LeafResource) -> tuple[str, ...]:
-    """Folders that hold the certificate and shall not any more."""
+def _former_folders(before: LeafRecord | None, wanted: LeafResource) -> tuple[str, ...]:
+    """Return the directories that the certificate is moving out of."""
     if before is None:
         return ()
     return tuple({*before.left, before.directory} - {wanted.directory})
 
 
-def _way(folder: str) -> tuple[str, ...]:
-    """The folder and those above it."""
+def _with_parents(folder: str) -> tuple[str, ...]:
     return (folder, *map(str, Path(folder).parents))
 
 
-def _served(before: LeafRecord | None) -> str | None:
-    """The last certificate that anybody can use. One that was noted and not written whole is none."""
+def _last_published(before: LeafRecord | None) -> str | None:
+    """Return the hash of the last certificate that was completely written."""
     if before is None:
         return None
     written = before.done or _hashes(Path(before.directory)) == before.files
     return before.sha256 if written else before.previous
 
 
-def missing(name: str) -> OperationFailed:
+def unreadable_error(name: str) -> OperationFailed:
     return OperationFailed(
         "FG0774",
         f"{name} cannot be read",
-        why="it is not there, or a file of it was changed",
-        hint="run `praxis-forge up`, which makes it anew",
+        why="it is missing, or one of its files was modified",
+        hint="run `praxis-forge up` to recreate it",
         changed=False,
     )
 

@@ -1,7 +1,7 @@
-"""Keys and certificates: the one place of Forge that loads `cryptography`, when something is signed.
+"""Generate keys and sign X.509 certificates.
 
-ECDSA P-256 throughout: every client of this decade takes it, keys are made in well under a
-millisecond, and a handshake costs a fraction of RSA's.
+All keys are ECDSA P-256: clients support it widely, generation takes under a millisecond, and handshakes
+are cheaper than with RSA.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ Key = ec.EllipticCurvePrivateKey
 Subject = tuple[str, str | None]
 
 BACKDATED: Final = timedelta(minutes=5)
-"""How far before its making a certificate begins: clocks of other machines may lag so much."""
+"""Certificates become valid this long before they are issued, to allow for clock skew."""
 
 _USAGES: Final = {"server": ExtendedKeyUsageOID.SERVER_AUTH, "client": ExtendedKeyUsageOID.CLIENT_AUTH}
 
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """One that was read or made. key_id: of its own public key. made_at, not_after: Unix seconds."""
+    """A parsed certificate. key_id: SHA-256 of its public key. made_at, not_after: Unix seconds."""
 
     pem: bytes
     sha256: str
@@ -50,7 +50,7 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """A certificate and the key it belongs to."""
+    """A CA certificate with its private key."""
 
     certificate: Certificate
     key: Key
@@ -69,7 +69,7 @@ def key_pem(key: Key) -> bytes:
 
 
 def read_key(pem: bytes | None) -> Key | None:
-    """None where it is no private key that can be used here."""
+    """Parse an unencrypted EC private key; None for anything else."""
     if pem is None:
         return None
     try:
@@ -86,7 +86,7 @@ def key_id(key: Key | ec.EllipticCurvePublicKey) -> str:
 
 
 def read_certificate(pem: bytes | None) -> Certificate | None:
-    """None where it is no certificate that this module could have made."""
+    """Parse an EC certificate that has a common name; None for anything else."""
     if pem is None:
         return None
     try:
@@ -95,44 +95,46 @@ def read_certificate(pem: bytes | None) -> Certificate | None:
         return None
 
 
-def _certificate(made: x509.Certificate) -> Certificate:
-    public = made.public_key()
+def _certificate(certificate: x509.Certificate) -> Certificate:
+    public = certificate.public_key()
     if not isinstance(public, ec.EllipticCurvePublicKey):
         raise TypeError("no EC key")
-    organizations = made.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+    organizations = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
     return Certificate(
-        pem=made.public_bytes(Encoding.PEM),
-        sha256=sha256(made.public_bytes(Encoding.DER)).hexdigest(),
+        pem=certificate.public_bytes(Encoding.PEM),
+        sha256=sha256(certificate.public_bytes(Encoding.DER)).hexdigest(),
         key_id=key_id(public),
         subject=(
-            str(made.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value),
+            str(certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value),
             str(organizations[0].value) if organizations else None,
         ),
-        made_at=(made.not_valid_before_utc + BACKDATED).timestamp(),
-        not_after=made.not_valid_after_utc.timestamp(),
+        made_at=(certificate.not_valid_before_utc + BACKDATED).timestamp(),
+        not_after=certificate.not_valid_after_utc.timestamp(),
     )
 
 
 def certify(subject: Subject, key: Key, now: float, lifetime_s: float) -> Certificate:
-    """An authority's own certificate, signed by itself. Raises ValueError for names it cannot carry."""
+    """Create a self-signed CA certificate. Raises ValueError for an invalid name."""
     name = _name(subject)
-    own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     builder = (
         _builder(name, name, key, now, now + lifetime_s)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(signs=True), critical=True)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own), critical=False)
+        .add_extension(
+            x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier), critical=False
+        )
     )
     return _certificate(builder.sign(key, SHA256()))
 
 
 def issue(wanted: LeafResource, key: Key, authority: Authority, now: float) -> Certificate:
-    """A leaf for this key. It ends no later than its authority. Raises ValueError as certify does."""
+    """Sign a leaf certificate that expires no later than its CA. Raises ValueError for an invalid name."""
     signer = x509.load_pem_x509_certificate(authority.certificate.pem)
-    until = min(now + wanted.lifetime_s, authority.certificate.not_after)
+    not_after = min(now + wanted.lifetime_s, authority.certificate.not_after)
     subject = _name((wanted.common_name, wanted.organization))
     builder = (
-        _builder(subject, signer.subject, key, now, until)
+        _builder(subject, signer.subject, key, now, not_after)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(signs=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([_USAGES[u] for u in wanted.usages]), critical=False)
@@ -155,17 +157,17 @@ def _alternative_names(wanted: LeafResource) -> list[x509.GeneralName]:
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, key: Key, now: float, until: float
+    subject: x509.Name, issuer: x509.Name, key: Key, now: float, not_after: float
 ) -> x509.CertificateBuilder:
-    begun = datetime.fromtimestamp(int(now), UTC) - BACKDATED
+    not_before = datetime.fromtimestamp(int(now), UTC) - BACKDATED
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(begun)
-        .not_valid_after(datetime.fromtimestamp(int(until), UTC))
+        .not_valid_before(not_before)
+        .not_valid_after(datetime.fromtimestamp(int(not_after), UTC))
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     )
 

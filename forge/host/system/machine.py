@@ -1,4 +1,4 @@
-"""Reads off this machine what `doctor` wants to know. Everything may be unreadable: then None."""
+"""Resource limits and other host facts for `doctor`. A fact that cannot be read is None."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
+import psutil
+
 
 def system() -> str:
     return platform.system()
 
 
 def disk_free(path: Path) -> int | None:
-    """Bytes free on the file system of path, or of its nearest parent that exists."""
+    """Return the free bytes on the file system of *path*, or of its nearest existing parent."""
     for folder in (path, *path.parents):
         try:
             return shutil.disk_usage(folder).free
@@ -28,18 +30,15 @@ def disk_free(path: Path) -> int | None:
 
 
 def memory_available() -> int | None:
-    """MemAvailable of /proc/meminfo, in bytes."""
+    """Return the available memory in bytes."""
     try:
-        for line in Path("/proc/meminfo").read_text(encoding="ascii").splitlines():
-            if line.startswith("MemAvailable:"):
-                return int(line.split()[1]) * 1024
-    except (OSError, ValueError):
+        return psutil.virtual_memory().available
+    except OSError:
         return None
-    return None
 
 
 def sysctl(name: str) -> int | None:
-    """A kernel parameter that is a number, such as `fs.inotify.max_user_instances`."""
+    """Read a numeric Linux kernel parameter, such as `fs.inotify.max_user_instances`."""
     try:
         return int(Path("/proc/sys", *name.split(".")).read_text(encoding="ascii"))
     except (OSError, ValueError):
@@ -47,27 +46,27 @@ def sysctl(name: str) -> int | None:
 
 
 def file_limit() -> int | None:
-    """The hard limit of open files, which a program may raise its own to; None: no limit."""
+    """Return the hard limit of open files; None if unlimited."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     return None if hard == resource.RLIM_INFINITY else hard
 
 
 def cgroup_version() -> int | None:
-    root = Path("/sys/fs/cgroup")
-    if (root / "cgroup.controllers").exists():
-        return 2
-    return 1 if root.is_dir() and any(root.iterdir()) else None
+    try:
+        names = {entry.name for entry in Path("/sys/fs/cgroup").iterdir()}
+    except OSError:
+        return None
+    return 2 if "cgroup.controllers" in names else 1 if names else None
 
 
 def missing_programs(wanted: Iterable[tuple[str, str]], extra_path: str = "") -> dict[str, str]:
-    """Of (program, who wants it): those that are neither on PATH nor in extra_path."""
+    """Return the (program, required by) pairs whose program is neither on PATH nor in *extra_path*."""
     path = os.pathsep.join(filter(None, (extra_path, os.environ.get("PATH", os.defpath))))
     return {program: who for program, who in wanted if shutil.which(program, path=path) is None}
 
 
 def not_writable(paths: Iterable[Path]) -> str | None:
-    """What keeps Forge from writing to the first of these directories that it cannot write to. The
-    directories need not exist, and are not made: the nearest that does is tried with a file."""
+    """Describe the first unwritable directory. For a missing one, its nearest existing parent is tested."""
     for path in paths:
         folder = next((p for p in (path, *path.parents) if p.exists()), path)
         try:

@@ -1,4 +1,4 @@
-"""Commands are read while they run, end with their children, and keep their last words."""
+"""Subprocess output, cancellation and cleanup."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Certificates and secrets on disk keep the port's contract, and what a disk adds to it."""
+"""The key material contract on disk, with permissions and crash recovery."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from hypothesis import strategies as st
 from forge.errors import ForgeError, OperationFailed
 from forge.host.keystore import disk, records
 from forge.plan.values import Phase
-from tests.kit.disk_material import DiskDesk
+from tests.kit.disk_material import DiskMaterialHarness
 from tests.kit.material_contract import CA, DAY, TOKEN, WEB, F, G, MaterialContract
 
 
 @pytest.fixture
-def desk(tmp_path: Path) -> DiskDesk:
-    return DiskDesk(tmp_path)
+def desk(tmp_path: Path) -> DiskMaterialHarness:
+    return DiskMaterialHarness(tmp_path)
 
 
 @pytest.fixture
-def made(desk: DiskDesk) -> DiskDesk:
+def made(desk: DiskMaterialHarness) -> DiskMaterialHarness:
     """With an authority, a leaf and a secret."""
     desk.open().make_authority(desk.authority(), F)
     desk.open().make_leaf(desk.leaf(), F)
@@ -40,7 +40,7 @@ class TestDiskMaterial(MaterialContract):
     pass
 
 
-def test_what_lies_where_and_who_may_read_it(made: DiskDesk) -> None:
+def test_what_lies_where_and_who_may_read_it(made: DiskMaterialHarness) -> None:
     modes = {
         str(path.relative_to(made.folder)): oct(path.stat().st_mode & 0o777)
         for path in made.folder.rglob("*")
@@ -62,7 +62,7 @@ def test_what_lies_where_and_who_may_read_it(made: DiskDesk) -> None:
         assert (made.folder / folder).stat().st_mode & 0o777 == 0o700
 
 
-def test_a_strict_umask_or_a_loose_one_changes_nothing(desk: DiskDesk) -> None:
+def test_a_strict_umask_or_a_loose_one_changes_nothing(desk: DiskMaterialHarness) -> None:
     for umask, name in ((0o077, "web"), (0o000, "api")):
         before = os.umask(umask)
         try:
@@ -79,14 +79,16 @@ def test_a_strict_umask_or_a_loose_one_changes_nothing(desk: DiskDesk) -> None:
 @pytest.mark.parametrize(
     ("encoding", "length"), [("raw", 24), ("hex", 48), ("base64", 32)], ids=["raw", "hex", "base64"]
 )
-def test_a_secret_has_as_many_random_bytes_as_asked(desk: DiskDesk, encoding: str, length: int) -> None:
+def test_a_secret_has_as_many_random_bytes_as_asked(
+    desk: DiskMaterialHarness, encoding: str, length: int
+) -> None:
     desk.open().make_secret(desk.secret(bytes=24, encoding=encoding), F)
     value = desk.open().read_secret("token")
     assert len(value) == length
     assert value == desk.value().read_bytes()
 
 
-def contexts(desk: DiskDesk, client_leaf: str = "api") -> tuple[ssl.SSLContext, ssl.SSLContext]:
+def contexts(desk: DiskMaterialHarness, client_leaf: str = "api") -> tuple[ssl.SSLContext, ssl.SSLContext]:
     """A server with leaf web that asks for a certificate, and a client with another leaf, both trusting
     the lab's authority alone."""
     found = []
@@ -120,7 +122,7 @@ def shake(server: ssl.SSLContext, client: ssl.SSLContext, name: str) -> None:
     raise AssertionError("the handshake does not end")
 
 
-def with_names(desk: DiskDesk, **fields: object) -> None:
+def with_names(desk: DiskMaterialHarness, **fields: object) -> None:
     """The real clock, an authority, leaf web with these fields and leaf api as the client's."""
     desk.now = __import__("time").time()
     desk.open().make_authority(desk.authority(), F)
@@ -140,7 +142,7 @@ def with_names(desk: DiskDesk, **fields: object) -> None:
     ],
 )
 def test_both_sides_take_each_others_certificates(
-    desk: DiskDesk, fields: dict[str, object], name: str
+    desk: DiskMaterialHarness, fields: dict[str, object], name: str
 ) -> None:
     with_names(desk, **fields)
     shake(*contexts(desk), name)
@@ -155,7 +157,7 @@ def test_both_sides_take_each_others_certificates(
     ],
 )
 def test_what_a_certificate_is_not_for_is_refused(
-    desk: DiskDesk, fields: dict[str, object], client: str, name: str, why: str
+    desk: DiskMaterialHarness, fields: dict[str, object], client: str, name: str, why: str
 ) -> None:
     with_names(desk, **fields)
     if not why:
@@ -165,7 +167,7 @@ def test_what_a_certificate_is_not_for_is_refused(
         shake(*contexts(desk, client), name)
 
 
-def test_leaves_of_another_authority_are_refused(desk: DiskDesk) -> None:
+def test_leaves_of_another_authority_are_refused(desk: DiskMaterialHarness) -> None:
     with_names(desk)
     desk.open().make_authority(desk.authority("other"), F)
     desk.open().make_leaf(desk.leaf("api", "other"), G)
@@ -173,7 +175,7 @@ def test_leaves_of_another_authority_are_refused(desk: DiskDesk) -> None:
         shake(*contexts(desk), "web.test")
 
 
-def test_leaves_stay_good_when_their_authority_is_certified_again(desk: DiskDesk) -> None:
+def test_leaves_stay_good_when_their_authority_is_certified_again(desk: DiskMaterialHarness) -> None:
     with_names(desk)
     old_server, old_client = contexts(desk)
     desk.open().make_authority(replace(desk.authority(), lifetime_s=7300 * DAY), G)
@@ -185,7 +187,7 @@ def test_leaves_stay_good_when_their_authority_is_certified_again(desk: DiskDesk
     shake(server, old_client, "web.test")
 
 
-def test_a_leaf_ends_no_later_than_its_authority(desk: DiskDesk) -> None:
+def test_a_leaf_ends_no_later_than_its_authority(desk: DiskMaterialHarness) -> None:
     desk.open().make_authority(replace(desk.authority(), lifetime_s=30 * DAY), F)
     desk.open().make_leaf(desk.leaf(), F)
     desk.later(19 * DAY)
@@ -198,7 +200,7 @@ def test_a_leaf_ends_no_later_than_its_authority(desk: DiskDesk) -> None:
     }
 
 
-def test_openssl_takes_what_was_made(desk: DiskDesk) -> None:
+def test_openssl_takes_what_was_made(desk: DiskMaterialHarness) -> None:
     with_names(desk)
     folder = Path(desk.leaf().directory)
     done = subprocess.run(
@@ -230,7 +232,7 @@ MISHAPS = ("san", "usage", "lose leaf", "lose file", "spoil", "lose ca", "renew"
 def test_nothing_that_befalls_a_leaf_changes_its_authority(
     tmp_path_factory: pytest.TempPathFactory, mishaps: list[str]
 ) -> None:
-    desk = DiskDesk(tmp_path_factory.mktemp("lab"))
+    desk = DiskMaterialHarness(tmp_path_factory.mktemp("lab"))
     material = desk.open()
     authority = material.make_authority(desk.authority(), F)
     key = desk.key_file().read_bytes()
@@ -280,7 +282,7 @@ def fits(certificate: bytes, key: bytes) -> None:
     assert load_pem_x509_certificate(certificate).public_key() == public
 
 
-def test_whoever_watches_the_folder_never_meets_a_key_that_does_not_fit(made: DiskDesk) -> None:
+def test_whoever_watches_the_folder_never_meets_a_key_that_does_not_fit(made: DiskMaterialHarness) -> None:
     """Reads without a pause while the leaf is issued again and again, as one that resolves ..data."""
     folder, ended, seen = Path(made.leaf().directory), threading.Event(), set()
     wrong: list[BaseException] = []
@@ -309,7 +311,7 @@ def test_whoever_watches_the_folder_never_meets_a_key_that_does_not_fit(made: Di
     assert len(seen) > 1
 
 
-def test_old_versions_and_their_keys_are_gone(made: DiskDesk) -> None:
+def test_old_versions_and_their_keys_are_gone(made: DiskMaterialHarness) -> None:
     for number in range(3):
         made.open().make_leaf(made.leaf(), f"{number:032x}")
     names = {path.name[:8] for path in Path(made.leaf().directory).iterdir()}
@@ -318,7 +320,7 @@ def test_old_versions_and_their_keys_are_gone(made: DiskDesk) -> None:
 
 
 def test_no_private_byte_is_anywhere_but_in_its_file(
-    made: DiskDesk, capfd: pytest.CaptureFixture[str]
+    made: DiskMaterialHarness, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """Nor in what is said when it fails."""
     keys = [made.key_file().read_text(), Path(made.leaf().directory, "tls.key").read_text()]
@@ -345,7 +347,7 @@ def test_no_private_byte_is_anywhere_but_in_its_file(
         assert not any(body in text for text in said)
 
 
-def test_nothing_is_left_of_what_was_removed(desk: DiskDesk) -> None:
+def test_nothing_is_left_of_what_was_removed(desk: DiskMaterialHarness) -> None:
     desk.state_dir.mkdir()
     desk.open().make_authority(desk.authority(), F)
     for name in ("web", "api"):
@@ -356,7 +358,7 @@ def test_nothing_is_left_of_what_was_removed(desk: DiskDesk) -> None:
     assert desk.files() - {".forge/runtime"} == {".forge"}
 
 
-def test_what_a_user_put_beside_it_stays(made: DiskDesk) -> None:
+def test_what_a_user_put_beside_it_stays(made: DiskMaterialHarness) -> None:
     mine = [made.folder / "tls" / "web" / "mine.pem", made.state_dir / "secrets" / "other" / "value"]
     for file in mine:
         file.parent.mkdir(exist_ok=True)
@@ -366,7 +368,7 @@ def test_what_a_user_put_beside_it_stays(made: DiskDesk) -> None:
     assert [file.read_text() for file in mine] == ["mine", "mine"]
 
 
-def test_a_leaf_that_moves_leaves_its_old_folder(made: DiskDesk) -> None:
+def test_a_leaf_that_moves_leaves_its_old_folder(made: DiskMaterialHarness) -> None:
     moved = replace(made.leaf(), directory=str(made.folder / "elsewhere" / "web"))
     before = made.open().fingerprints()[0]["web"]
     made.open().make_leaf(moved, G)
@@ -376,7 +378,7 @@ def test_a_leaf_that_moves_leaves_its_old_folder(made: DiskDesk) -> None:
 
 
 @pytest.mark.parametrize("rubbish", [b"", b"rubbish", b"{}", b'{"version": 99}'], ids=repr)
-def test_an_index_that_cannot_be_read_changes_no_key(made: DiskDesk, rubbish: bytes) -> None:
+def test_an_index_that_cannot_be_read_changes_no_key(made: DiskMaterialHarness, rubbish: bytes) -> None:
     key = made.key_file().read_bytes()
     authority = made.open().observe(made.owner, [CA])[CA].id
     for file in (made.state_dir / "secrets" / "_forge").rglob("*.json"):
@@ -388,7 +390,9 @@ def test_an_index_that_cannot_be_read_changes_no_key(made: DiskDesk, rubbish: by
     assert made.open().observe(made.owner, [CA])[CA].phase is Phase.PRESENT
 
 
-def test_an_authority_whose_certificate_alone_is_gone_certifies_its_key_again(made: DiskDesk) -> None:
+def test_an_authority_whose_certificate_alone_is_gone_certifies_its_key_again(
+    made: DiskMaterialHarness,
+) -> None:
     key = made.key_file().read_bytes()
     made.key_file().with_suffix(".crt").unlink()
     assert made.open().observe(made.owner, [CA])[CA].phase is Phase.BROKEN
@@ -398,7 +402,7 @@ def test_an_authority_whose_certificate_alone_is_gone_certifies_its_key_again(ma
     assert {o.phase for o in made.open().observe(made.owner, [CA, WEB]).values()} == {Phase.PRESENT}
 
 
-def test_removing_key_and_certificate_begins_anew(made: DiskDesk) -> None:
+def test_removing_key_and_certificate_begins_anew(made: DiskMaterialHarness) -> None:
     """What FG0771 tells to do."""
     before = made.open().observe(made.owner, [CA])[CA].id
     made.lose_key("ca")
@@ -412,7 +416,7 @@ def test_removing_key_and_certificate_begins_anew(made: DiskDesk) -> None:
     assert made.open().observe(made.owner, [WEB])[WEB].phase is Phase.PRESENT
 
 
-def test_a_folder_that_cannot_be_written_is_named_and_nothing_is_lost(made: DiskDesk) -> None:
+def test_a_folder_that_cannot_be_written_is_named_and_nothing_is_lost(made: DiskMaterialHarness) -> None:
     before = made.open().read_leaf("web")
     (made.folder / "blocked").write_text("a file where a folder should be")
     moved = replace(made.leaf(), directory=str(made.folder / "blocked" / "web"))
@@ -437,7 +441,7 @@ def test_a_folder_that_cannot_be_written_is_named_and_nothing_is_lost(made: Disk
     ],
 )
 def test_names_that_no_certificate_carries_are_told(
-    made: DiskDesk, call: Callable[[DiskDesk], str], name: str
+    made: DiskMaterialHarness, call: Callable[[DiskMaterialHarness], str], name: str
 ) -> None:
     with pytest.raises(OperationFailed) as raised:
         call(made)
@@ -476,7 +480,7 @@ def test_killed_at_any_point_the_next_run_converges(
 ) -> None:
     """And remove leaves nothing behind, whatever was half done."""
 
-    def run(desk: DiskDesk) -> None:
+    def run(desk: DiskMaterialHarness) -> None:
         authority = desk.authority()
         if what == "renamed":
             authority = replace(authority, common_name="renamed")
@@ -488,7 +492,7 @@ def test_killed_at_any_point_the_next_run_converges(
         desk.open().make_leaf(leaf, mark if what in ("issued again", "moved") else F)
         desk.open().make_secret(desk.secret(), mark if what == "secret again" else F)
 
-    def before(desk: DiskDesk) -> str | None:
+    def before(desk: DiskMaterialHarness) -> str | None:
         desk.state_dir.mkdir(parents=True)
         if what == "first":
             return None
@@ -501,7 +505,7 @@ def test_killed_at_any_point_the_next_run_converges(
     point, killed = 0, True
     while killed:
         for verb in ("up", "down"):
-            desk = DiskDesk(tmp_path / f"{point}-{verb}")
+            desk = DiskMaterialHarness(tmp_path / f"{point}-{verb}")
             served = before(desk)
             with monkeypatch.context() as patched:
                 _killed(patched, point)
@@ -526,7 +530,7 @@ def test_killed_at_any_point_the_next_run_converges(
     assert point > 5
 
 
-def test_records_hold_nothing_of_a_value(made: DiskDesk) -> None:
+def test_records_hold_nothing_of_a_value(made: DiskMaterialHarness) -> None:
     for shelf in (made.state_dir / "secrets" / "_forge").rglob("*.json"):
         assert made.value().read_text() not in shelf.read_text()
     assert records.VERSION == 1

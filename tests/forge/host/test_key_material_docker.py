@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from forge.plan.resources import Mount
-from tests.kit.disk_material import DiskDesk
+from tests.kit.disk_material import DiskMaterialHarness
 from tests.kit.docker_lab import host, image, make_service, network, owner
 from tests.kit.host_contract import Lab, MakeService, eventually, lab, other_owner
 from tests.kit.material_contract import F, G
@@ -37,7 +37,7 @@ while True:
 def test_a_renewed_certificate_reaches_a_running_container(
     lab: Lab, make_service: MakeService, tmp_path: Path
 ) -> None:
-    desk = DiskDesk(tmp_path)
+    desk = DiskMaterialHarness(tmp_path)
     desk.open().make_authority(desk.authority(), F)
     first = desk.open().make_leaf(desk.leaf(), F)
     mount = Mount(desk.leaf().directory, "/tls", read_only=True)

@@ -1,4 +1,4 @@
-"""What an environment left on the engine is found by its labels and taken away; nothing else is."""
+"""Finding and removing an environment's leftovers by label."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A command beside a service gives its exit code, and is killed with its group when its time is over."""
+"""Exit codes and timeouts of commands in embedded services."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ import pytest
 
 from forge.errors import OperationFailed
 from forge.host.embedded import commands
-from forge.host.embedded.commands import Command
+from forge.host.embedded.commands import ServiceCommand
 from tests.kit.processes import eventually, is_gone
 
 
-def command(*argv: str, **env: str) -> Command:
-    return Command(argv, {"PATH": os.environ["PATH"], **env}, "/")
+def command(*argv: str, **env: str) -> ServiceCommand:
+    return ServiceCommand(argv, {"PATH": os.environ["PATH"], **env}, "/")
 
 
 @pytest.mark.parametrize(
@@ -39,20 +39,20 @@ def test_a_check_without_a_program_is_an_answer() -> None:
 def test_a_check_that_does_not_end_is_killed_with_its_group(tmp_path: Path) -> None:
     script = f"sleep 600 & echo $! > {tmp_path}/pid; sleep 600"
     result = commands.probe(command("sh", "-c", script), 2)
-    assert (result.ok, result.detail) == (False, "no end within 2 s")
+    assert (result.ok, result.detail) == (False, "did not exit within 2 s")
     pid = int((tmp_path / "pid").read_text())
     eventually(lambda: is_gone(pid))
 
 
 def test_on_a_terminal_it_has_its_environment_and_exit_code(capfd: pytest.CaptureFixture[str]) -> None:
-    assert commands.on_terminal(command("sh", "-c", "echo $COLOUR; exit 4", COLOUR="green")) == 4
+    assert commands.run_interactive(command("sh", "-c", "echo $COLOUR; exit 4", COLOUR="green")) == 4
     assert capfd.readouterr().out == "green\n"
-    assert commands.on_terminal(command("sh", "-c", "kill -15 $$")) == 143
+    assert commands.run_interactive(command("sh", "-c", "kill -15 $$")) == 143
 
 
 def test_what_cannot_start_is_refused() -> None:
     with pytest.raises(OperationFailed, match="FG0503") as raised:
-        commands.on_terminal(command("nothing-there"))
+        commands.run_interactive(command("nothing-there"))
     assert raised.value.why == "No such file or directory"
 
 

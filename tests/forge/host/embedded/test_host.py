@@ -1,4 +1,4 @@
-"""The embedded runtime keeps the Host contract."""
+"""The Host contract on the embedded runtime."""
 
 from __future__ import annotations
 

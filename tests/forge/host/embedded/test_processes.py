@@ -1,4 +1,4 @@
-"""A service becomes one process as the table in as_process says, and comes back as what it was."""
+"""Converting services to process specs and back."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from forge.embedded.process.spec import Bind, Phase, ProcessSpec, Publish, Restart, Status
 from forge.errors import OperationFailed
 from forge.host.embedded import processes
-from forge.host.embedded.processes import Place
+from forge.host.embedded.processes import HostSettings
 from forge.plan import values
 from forge.plan.resources import Mount, NetworkMode, PortBinding, RestartPolicy, Secret, ServiceResource
 from forge.plan.values import Key, Observed, Owner
@@ -18,7 +18,7 @@ from forge.plan.values import Key, Observed, Owner
 WEB = Key("service", "web")
 OWNER = Owner("lab", "eid")
 WILDCARD = ("127.0.0.1", "10.0.0.5")
-PLACE = Place(
+PLACE = HostSettings(
     {"PATH": "/bin", "COLOUR": "base"},
     "/lab/.forge/runtime",
     7,
@@ -161,7 +161,7 @@ def test_a_status_is_observed_as_the_service_it_is() -> None:
         restarts=1,
         exit_code=3,
     )
-    assert processes.observed(status) == Observed(
+    assert processes.observe_service(status) == Observed(
         WEB,
         OWNER,
         "fp",
@@ -174,13 +174,13 @@ def test_a_status_is_observed_as_the_service_it_is() -> None:
         address="127.77.1.1",
         detail="publishes 127.0.0.1:8443 by relay",
     )
-    assert processes.observed(replace(status, detail="not published")).detail == "not published"
-    assert processes.observed(replace(status, phase=Phase.STOPPED)).detail == ""
+    assert processes.observe_service(replace(status, detail="not published")).detail == "not published"
+    assert processes.observe_service(replace(status, phase=Phase.STOPPED)).detail == ""
 
 
 @pytest.mark.parametrize("phase", list(Phase))
 def test_every_phase_has_its_like(phase: Phase) -> None:
-    assert processes.observed(Status("web.1", "web", phase)).phase.value == phase.value
+    assert processes.observe_service(Status("web.1", "web", phase)).phase.value == phase.value
 
 
 @pytest.mark.parametrize("policy", list(RestartPolicy))

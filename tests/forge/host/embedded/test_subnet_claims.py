@@ -1,4 +1,4 @@
-"""A block belongs to one environment of the machine, and to nobody once that environment's folder is gone."""
+"""Claiming and releasing loopback subnets."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from forge.errors import NotOurs, OperationFailed
 from forge.host.embedded import subnet_claims
-from forge.host.embedded.subnet_claims import Claim
+from forge.host.embedded.subnet_claims import SubnetClaim
 
 
 @pytest.fixture
@@ -19,8 +19,8 @@ def registry(tmp_path: Path) -> Path:
     return tmp_path / "registry"
 
 
-def claim(tmp_path: Path, lab: str = "lab", second: int = 77, **fields: str) -> Claim:
-    it = Claim(
+def claim(tmp_path: Path, lab: str = "lab", second: int = 77, **fields: str) -> SubnetClaim:
+    it = SubnetClaim(
         id=f"id-{lab}",
         name=f"praxis-forge-{lab}",
         subnet=f"127.{second}.0.0/16",
@@ -35,68 +35,68 @@ def claim(tmp_path: Path, lab: str = "lab", second: int = 77, **fields: str) -> 
 
 def test_a_claim_is_there_until_it_is_released(registry: Path, tmp_path: Path) -> None:
     mine = claim(tmp_path)
-    subnet_claims.take(registry, mine)
-    assert subnet_claims.claims(registry) == [mine]
+    subnet_claims.acquire(registry, mine)
+    assert subnet_claims.list_claims(registry) == [mine]
     subnet_claims.release(registry, mine.id)
     subnet_claims.release(registry, mine.id)
-    assert subnet_claims.claims(registry) == []
+    assert subnet_claims.list_claims(registry) == []
     assert list(registry.glob("*.json")) == []
     assert list((tmp_path / "lab").rglob("*")) == [tmp_path / "lab" / "runtime"]
 
 
 def test_a_machine_without_a_registry_has_no_claims(registry: Path) -> None:
-    assert subnet_claims.claims(registry) == []
+    assert subnet_claims.list_claims(registry) == []
     subnet_claims.release(registry, "any")
     assert not registry.exists()
 
 
 def test_another_environments_name_is_refused_whoever_is_first(registry: Path, tmp_path: Path) -> None:
     theirs = claim(tmp_path, "theirs", name="shared")
-    subnet_claims.take(registry, theirs)
+    subnet_claims.acquire(registry, theirs)
     with pytest.raises(NotOurs, match="FG0508"):
-        subnet_claims.take(registry, claim(tmp_path, "mine", 78, name="shared"))
-    assert subnet_claims.claims(registry) == [theirs]
+        subnet_claims.acquire(registry, claim(tmp_path, "mine", 78, name="shared"))
+    assert subnet_claims.list_claims(registry) == [theirs]
 
 
 @pytest.mark.parametrize("subnet", ["127.77.0.0/16", "127.77.4.0/24", "127.76.0.0/15"])
 def test_an_overlapping_block_is_refused(registry: Path, tmp_path: Path, subnet: str) -> None:
-    subnet_claims.take(registry, claim(tmp_path, "theirs"))
+    subnet_claims.acquire(registry, claim(tmp_path, "theirs"))
     with pytest.raises(OperationFailed, match="FG0509") as failure:
-        subnet_claims.take(registry, claim(tmp_path, "mine", subnet=subnet))
+        subnet_claims.acquire(registry, claim(tmp_path, "mine", subnet=subnet))
     assert f"environment theirs ({tmp_path}/theirs)" in failure.value.why
 
 
 def test_taking_it_again_replaces_the_own_claim(registry: Path, tmp_path: Path) -> None:
     first = claim(tmp_path)
     second = claim(tmp_path, second=78, id="new")
-    subnet_claims.take(registry, first)
-    subnet_claims.take(registry, second)
-    assert subnet_claims.claims(registry) == [second]
-    assert not first.half.exists()
+    subnet_claims.acquire(registry, first)
+    subnet_claims.acquire(registry, second)
+    assert subnet_claims.list_claims(registry) == [second]
+    assert not first.marker.exists()
 
 
 def test_a_deleted_folder_holds_nothing(registry: Path, tmp_path: Path) -> None:
-    subnet_claims.take(registry, claim(tmp_path, "old"))
+    subnet_claims.acquire(registry, claim(tmp_path, "old"))
     shutil.rmtree(tmp_path / "old")
-    assert subnet_claims.claims(registry) == []
+    assert subnet_claims.list_claims(registry) == []
     fresh = claim(tmp_path, "new", name="praxis-forge-old")
-    subnet_claims.take(registry, fresh)
-    assert subnet_claims.claims(registry) == [fresh]
+    subnet_claims.acquire(registry, fresh)
+    assert subnet_claims.list_claims(registry) == [fresh]
 
 
 def test_a_folder_made_anew_inherits_nothing(registry: Path, tmp_path: Path) -> None:
-    subnet_claims.take(registry, claim(tmp_path, "lab"))
+    subnet_claims.acquire(registry, claim(tmp_path, "lab"))
     shutil.rmtree(tmp_path / "lab")
     again = claim(tmp_path, "lab", id="second-life", environment_id="another")
-    subnet_claims.take(registry, again)
-    assert subnet_claims.claims(registry) == [again]
+    subnet_claims.acquire(registry, again)
+    assert subnet_claims.list_claims(registry) == [again]
 
 
 def test_what_cannot_be_read_is_no_claim(registry: Path, tmp_path: Path) -> None:
     registry.mkdir()
     (registry / "torn.json").write_text('{"id": "x"')
     (registry / "old.json").write_text('{"id": "x"}')
-    assert subnet_claims.claims(registry) == []
+    assert subnet_claims.list_claims(registry) == []
 
 
 def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> None:
@@ -104,7 +104,7 @@ def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> N
 
     def take(name: str) -> None:
         try:
-            subnet_claims.take(registry, claim(tmp_path, name))
+            subnet_claims.acquire(registry, claim(tmp_path, name))
         except OperationFailed:
             return
         won.append(name)
@@ -115,7 +115,7 @@ def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> N
     for thread in threads:
         thread.join(60)
     assert len(won) == 1
-    assert [c.environment for c in subnet_claims.claims(registry)] == won
+    assert [c.environment for c in subnet_claims.list_claims(registry)] == won
 
 
 @pytest.mark.parametrize(
@@ -131,14 +131,16 @@ def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> N
     ],
 )
 def test_the_registry_is_the_users(environ: dict[str, str], folder: str) -> None:
-    assert subnet_claims.registry(environ) == Path(folder)
+    assert subnet_claims.registry_dir(environ) == Path(folder)
 
 
 def test_a_lab_is_found_where_it_was_claimed_whatever_home_is_now(registry: Path, tmp_path: Path) -> None:
     """Else `sudo`, cron and CI steps saw its network as missing, and `up` made all of it anew."""
     mine = claim(tmp_path)
-    subnet_claims.take(registry, mine)
+    subnet_claims.acquire(registry, mine)
     elsewhere = {"HOME": str(tmp_path / "other")}
-    assert subnet_claims.registry(elsewhere, Path(mine.state_dir)) == registry
+    assert subnet_claims.registry_dir(elsewhere, Path(mine.state_dir)) == registry
     subnet_claims.release(registry, mine.id)
-    assert subnet_claims.registry(elsewhere, Path(mine.state_dir)) == subnet_claims.registry(elsewhere)
+    assert subnet_claims.registry_dir(elsewhere, Path(mine.state_dir)) == subnet_claims.registry_dir(
+        elsewhere
+    )

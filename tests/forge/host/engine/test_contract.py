@@ -1,4 +1,4 @@
-"""A container engine keeps the Host contract."""
+"""The engine contract on a real Docker."""
 
 from __future__ import annotations
 

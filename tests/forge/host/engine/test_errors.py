@@ -1,4 +1,4 @@
-"""An engine's refusal is told without the layers it came through, and without secrets."""
+"""Classifying, shortening and redacting engine errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What only a container engine can show: labels, strangers' things, networks, users, and secrets."""
+"""Labels, foreign objects, networks, users and secrets on a real Docker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A label says whose a thing is and which; what lacks one is nobody's."""
+"""Reading owners and resource keys from labels."""
 
 from __future__ import annotations
 

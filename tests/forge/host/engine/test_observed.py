@@ -1,4 +1,4 @@
-"""What an engine says of a container or network is read into one Observed, whatever state it is in."""
+"""Mapping container and network states to observed resources."""
 
 from __future__ import annotations
 

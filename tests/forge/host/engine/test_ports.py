@@ -1,4 +1,4 @@
-"""What an engine says of a port it could not have is read, whatever its age; anything else is not."""
+"""Parsing port conflicts from the errors of several Docker versions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An engine that restarts, or dies, in the middle of anything is waited for, and nothing is lost."""
+"""Recovery from a Docker restart or crash during an operation."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from forge.host.engine.host import ContainerHost
 from forge.plan.resources import RestartPolicy
 from forge.plan.values import Observed, Phase
 from tests.kit import docker_engine
-from tests.kit.docker_engine import Home, halt, launch
+from tests.kit.docker_engine import EngineHome, halt, launch
 from tests.kit.docker_lab import IMAGE, make_service, owner
 from tests.kit.host_contract import (
     Lab,
@@ -36,7 +36,7 @@ pytestmark = pytest.mark.docker
 
 
 @pytest.fixture(scope="module")
-def home(docker: Engine) -> Iterator[Home]:
+def home(docker: Engine) -> Iterator[EngineHome]:
     """An engine that only this file uses, since it will be ended. docker: says whether there may be one."""
     it = docker_engine.start()
     python_image(it.engine, IMAGE)
@@ -45,7 +45,7 @@ def home(docker: Engine) -> Iterator[Home]:
 
 
 @pytest.fixture
-def host(home: Home, tmp_path: Path) -> ContainerHost:
+def host(home: EngineHome, tmp_path: Path) -> ContainerHost:
     return ContainerHost(tmp_path / "state", home.engine)
 
 
@@ -64,14 +64,14 @@ def in_thread(call: Callable[[], object]) -> tuple[threading.Thread, list[object
     return thread, outcome
 
 
-def kill(home: Home) -> None:
+def kill(home: EngineHome) -> None:
     pid = home.pid()
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
     eventually(lambda: home.pid() is None)
 
 
-def test_a_look_waits_for_an_engine_that_restarts(lab: Lab, home: Home) -> None:
+def test_a_look_waits_for_an_engine_that_restarts(lab: Lab, home: EngineHome) -> None:
     assert lab.host.observe(lab.owner, {}) == {}
     halt(home)
     looking, outcome = in_thread(lambda: lab.host.observe(lab.owner, {}))
@@ -81,7 +81,7 @@ def test_a_look_waits_for_an_engine_that_restarts(lab: Lab, home: Home) -> None:
 
 
 def test_an_engine_that_does_not_come_back_is_missing(
-    lab: Lab, home: Home, monkeypatch: pytest.MonkeyPatch
+    lab: Lab, home: EngineHome, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("forge.host.engine.client._RESTART_S", 0.2)
     assert lab.host.observe(lab.owner, {}) == {}
@@ -94,7 +94,7 @@ def test_an_engine_that_does_not_come_back_is_missing(
 
 
 def test_following_goes_on_over_an_engine_that_restarts(
-    lab: Lab, home: Home, make_service: MakeService, program: Programs
+    lab: Lab, home: EngineHome, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.say("one", "two"), restart=RestartPolicy.ALWAYS)
     seen = lab.create(web)
@@ -108,7 +108,7 @@ def test_following_goes_on_over_an_engine_that_restarts(
 
 
 def test_an_action_that_the_engine_dies_in_may_be_done_again(
-    lab: Lab, home: Home, make_service: MakeService, program: Programs
+    lab: Lab, home: EngineHome, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.ignore_term())
     seen = lab.create(web)

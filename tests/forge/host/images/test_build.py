@@ -1,4 +1,4 @@
-"""A build's lines, its Containerfile and its builder, without an engine."""
+"""Build progress, Containerfile lookup and builder selection."""
 
 from __future__ import annotations
 

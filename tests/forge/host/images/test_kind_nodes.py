@@ -1,4 +1,4 @@
-"""What nodes say of their images is read as containerd means it."""
+"""Image names, ids and snapshotters on KIND nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A reference names one image, and a pull's progress is read in bytes."""
+"""Splitting image references and summing pull progress."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An image that is missing is pulled with progress, with the user's login where one is wanted, until cancelled."""
+"""Pulls from a local registry: progress, login, errors and cancellation."""
 
 from __future__ import annotations
 

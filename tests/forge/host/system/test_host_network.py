@@ -1,4 +1,4 @@
-"""A port is held when the kernel would refuse it, and its holder has a name; routes are read as networks."""
+"""Parsing routes and finding the holders of ports."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import psutil
 import pytest
 
 from forge.host.system import host_network
@@ -78,7 +79,7 @@ def test_a_held_port_is_named_with_its_process(holder: str, wanted: str) -> None
         found = host_network.port_holder(wanted, port)
     assert found is not None
     assert (found.bind, found.port) == (wanted, port)
-    assert found.holder == f"process {os.getpid()} ({host_network.command_name(os.getpid())})"
+    assert found.holder == f"process {os.getpid()} ({psutil.Process().name()})"
 
 
 def test_an_ipv6_wildcard_that_takes_ipv4_too_holds_an_ipv4_address() -> None:
@@ -113,3 +114,12 @@ def test_port_zero_is_never_held() -> None:
 
 def test_listening_fails_with_the_kernels_own_reason() -> None:
     assert host_network.listen_error("192.0.2.7", 8080) == errno.EADDRNOTAVAIL
+
+
+def test_without_procfs_the_interfaces_give_the_routes(monkeypatch, tmp_path) -> None:
+    (loopback,) = (entry for entry in psutil.net_if_addrs()["lo"] if entry.address == "127.0.0.1")
+    interfaces = {"lo0": [loopback], "en0": [loopback._replace(address="10.64.3.7", netmask="255.255.252.0")]}
+    monkeypatch.setattr(psutil, "net_if_addrs", lambda: interfaces)
+    monkeypatch.setattr(host_network, "_PROC", tmp_path)
+    assert host_network.host_routes() == {"10.64.0.0/22": "a route of this host, en0"}
+    assert host_network.expand("0.0.0.0") == ("127.0.0.1", "10.64.3.7")

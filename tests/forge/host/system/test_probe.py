@@ -1,4 +1,4 @@
-"""A probe gives one answer in one line, within its timeout, whatever the peer does."""
+"""Results and timeouts of TCP and HTTP probes."""
 
 from __future__ import annotations
 

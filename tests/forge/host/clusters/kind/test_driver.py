@@ -153,7 +153,7 @@ class TestKindClusters(ClustersContract):
         wanted = make("east", workers=1)
         identity = create(wanted)
         server = clusters.access("east").server
-        home = docker_engine.Home(Path(docker.socket_path).parent)
+        home = docker_engine.EngineHome(Path(docker.socket_path).parent)
         docker_engine.halt(home)
         docker_engine.launch(home)
         found = look(wanted)[EAST]
