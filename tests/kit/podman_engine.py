@@ -61,10 +61,11 @@ def podman() -> Iterator[Engine]:
             home=home, prefix=prefix, files=files, processes=processes
         ),
         "CONTAINERS_STORAGE_CONF": _STORAGE_CONF.format(home=home),
-        "CONTAINERS_REGISTRIES_CONF": "",
     }
     (home / ".config/containers").mkdir(parents=True)
     shutil.copy(prefix / "etc/containers/policy.json", home / ".config/containers")
+    plain_http = '[[registry]]\nlocation = "127.0.0.1"\ninsecure = true\n'
+    (home / ".config/containers/registries.conf").write_text(plain_http)
     (home / "podman").touch(mode=0o755)
     (home / "podman").write_text(f'#!/bin/sh\nHOME="{home}" exec "{prefix}/bin/podman" "$@"\n')
     forwarding = Path("/proc/sys/net/ipv4/ip_forward")  # of the test namespace; netavark turns it on

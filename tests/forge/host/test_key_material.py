@@ -290,7 +290,7 @@ def test_whoever_watches_the_folder_never_meets_a_key_that_does_not_fit(made: Di
     def watch() -> None:
         while not ended.is_set():
             try:
-                now = disk.content(folder)
+                now = disk.current_version(folder)
                 pair = (now / "tls.crt").read_bytes(), (now / "tls.key").read_bytes()
             except FileNotFoundError:
                 continue  # turned in between: a watcher is told of that, and looks again

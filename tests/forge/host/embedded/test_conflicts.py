@@ -43,14 +43,14 @@ def test_the_first_block_is_everybodys() -> None:
 
 
 def test_a_port_of_nobodys_is_held_by_a_process(listener: tuple[str, int]) -> None:
-    held = conflicts.find_port_holder(*listener, folders=[])
+    held = conflicts.find_port_holder(*listener, state_dirs=[])
     assert held is not None
     assert (held.bind, held.port, held.owner, held.key) == (*listener, None, None)
     assert held.holder.startswith("process ")
 
 
 def test_an_environment_without_a_supervisor_names_nobody(listener: tuple[str, int], tmp_path: Path) -> None:
-    held = conflicts.find_port_holder(*listener, folders=[str(tmp_path), "/nowhere"])
+    held = conflicts.find_port_holder(*listener, state_dirs=[str(tmp_path), "/nowhere"])
     assert held is not None
     assert held.owner is None
 

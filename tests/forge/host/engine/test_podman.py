@@ -1,8 +1,6 @@
 """The engine contract on a real Podman."""
 
-import os
 import threading
-from pathlib import Path
 
 import pytest
 
@@ -33,13 +31,9 @@ def host(engine, tmp_path):
 
 
 class TestPodman(EngineContract):
-    def test_a_short_name_is_pulled_from_docker_hub(self, engine):
+    def test_an_image_is_pulled(self, engine):
         with registry() as source:
-            mirror = (
-                f'[[registry]]\nprefix = "docker.io"\nlocation = "127.0.0.1:{source.port}"\ninsecure = true'
-            )
-            Path(os.environ["CONTAINERS_REGISTRIES_CONF"]).write_text(mirror)
-            name = source.reference.partition("/")[2]
+            name = source.reference
             assert ensure_image(engine, ImageResource(name), print, threading.Event()) in source.blobs
             with pytest.raises(OperationFailed, match="cannot be pulled"):
                 ensure_image(engine, ImageResource(f"{name}-missing"), print, threading.Event())

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
 
-from forge.host.images.pull import PullProgress, split_reference
+from forge.errors import OperationFailed
+from forge.host.engine import Engine
+from forge.host.images.pull import PullProgress, ensure_image, split_reference
+from forge.plan.resources import ImageResource
 
 
 @pytest.mark.parametrize(
@@ -40,3 +45,11 @@ def test_progress_is_the_sum_of_the_layers_and_never_said_twice() -> None:
     ]:
         progress.update(event)
     assert said == ["pulling, 1 of 10 MB", "pulling, 3 of 40 MB", "pulling, 13 of 40 MB"]
+
+
+def test_podman_is_given_a_qualified_name(tmp_path, monkeypatch) -> None:
+    (tmp_path / "podman").touch(mode=0o755)
+    (tmp_path / "podman").write_text('#!/bin/sh\n[ "$1" != pull ] || { echo "$@" >&2; exit 1; }')
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(OperationFailed, match=r"pull --quiet -- docker.io/library/app:1$"):
+        ensure_image(Engine("podman"), ImageResource("app:1"), print, threading.Event())
