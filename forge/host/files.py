@@ -1,7 +1,7 @@
-"""Files of an environment by the paths forge.yaml writes: fenced in, replaced whole.
+"""Read and write the files that forge.yaml names.
 
-`.forge/...` is the state directory, wherever that is. Everything else is relative to the file's folder
-and stays inside spec.root, symbolic links followed: a link that leads out is refused, not read.
+`.forge/...` means the state directory, wherever that is. Other paths are relative to forge.yaml and must
+stay inside spec.root after symbolic links are resolved.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from typing import TypeVar
 from forge.errors import OperationFailed
 
 MAX_BYTES = 64 * 1024 * 1024
-"""One file that is read whole; a large manifest has a megabyte."""
+"""Size limit for reading a file into memory; a large manifest is about 1 MB."""
 
 T = TypeVar("T")
 
 
 class LabFiles:
-    """folder: of forge.yaml. fence: the folder that paths stay in, folder itself where it is left out."""
+    """folder: the directory of forge.yaml. boundary: the directory that paths must stay in, if wider."""
 
-    def __init__(self, folder: Path, state_dir: Path, fence: Path | None = None) -> None:
+    def __init__(self, folder: Path, state_dir: Path, boundary: Path | None = None) -> None:
         self._folder = folder
         self._state_dir = state_dir
-        self._fence = fence or folder
+        self._boundary = boundary or folder
 
     def within(self, root: str) -> LabFiles:
-        """The same files with the fence at spec.root (`.`, `..`)."""
+        """Return a view whose paths must stay inside *root*, the value of spec.root."""
         return LabFiles(self._folder, self._state_dir, self._folder / root)
 
     @property
@@ -38,37 +38,37 @@ class LabFiles:
         return self._folder
 
     def path(self, path: str) -> Path:
-        whole, fence = self._place(path)
-        return self._inside(path, whole, fence, whole)
+        full_path, boundary = self._locate(path)
+        return self._require_inside(path, full_path, boundary, full_path)
 
-    def _place(self, path: str) -> tuple[Path, Path]:
-        """The path as it is written, and the folder it must stay in."""
+    def _locate(self, path: str) -> tuple[Path, Path]:
+        """Return the full, unresolved path and the directory that it must stay in."""
         parts = PurePosixPath(path).parts
         if parts[:1] == (".forge",):
             return self._state_dir.joinpath(*parts[1:]), self._state_dir
-        return self._folder / path, self._fence
+        return self._folder / path, self._boundary
 
-    def _inside(self, path: str, whole: Path, fence: Path, checked: Path) -> Path:
-        """*whole*, if *checked* lies inside once links are followed. Raises OperationFailed FG0731."""
+    def _require_inside(self, path: str, full_path: Path, boundary: Path, checked: Path) -> Path:
+        """Return *full_path* if *checked* resolves inside *boundary*. Raises OperationFailed FG0731."""
         try:
-            inside = checked.resolve().is_relative_to(fence.resolve())
-            why = f"it leads out of {fence}"
+            inside = checked.resolve().is_relative_to(boundary.resolve())
+            why = f"it leads out of {boundary}"
         except (OSError, ValueError, RuntimeError) as error:
             inside, why = False, str(error)
         if inside:
-            return whole
+            return full_path
         raise OperationFailed(
             "FG0731",
-            f"the path {path!r} is not used",
+            f"the path {path!r} is not allowed",
             why=why,
-            hint="keep it below that folder, or name a wider one in spec.root",
+            hint="keep it inside that directory, or widen spec.root",
             changed=False,
         )
 
     def read(self, path: str) -> bytes:
-        place = self.path(path)
+        full_path = self.path(path)
         try:
-            with place.open("rb") as file:
+            with full_path.open("rb") as file:
                 data = file.read(MAX_BYTES + 1)
         except OSError as error:
             raise self._unreadable(path, error.strerror or str(error)) from None
@@ -77,9 +77,9 @@ class LabFiles:
         return data
 
     def digest(self, path: str) -> str:
-        place = self.path(path)
+        full_path = self.path(path)
         try:
-            with place.open("rb") as file:
+            with full_path.open("rb") as file:
                 return hashlib.file_digest(file, "sha256").hexdigest()
         except OSError as error:
             raise self._unreadable(path, error.strerror or str(error)) from None
@@ -89,7 +89,7 @@ class LabFiles:
             "FG0732",
             f"cannot read {path!r}",
             why=why,
-            hint="check the path in forge.yaml, and what is to make the file",
+            hint="check the path in forge.yaml, and the step that should create the file",
             changed=False,
         )
 
@@ -100,35 +100,34 @@ class LabFiles:
             return False
 
     def folder(self, path: str) -> tuple[str, ...] | None:
-        place = self.path(path)
+        full_path = self.path(path)
         try:
-            return tuple(sorted(entry.name for entry in place.iterdir()))
+            return tuple(sorted(entry.name for entry in full_path.iterdir()))
         except (FileNotFoundError, NotADirectoryError):
             return None
         except OSError as error:
             raise self._unreadable(path, error.strerror or str(error)) from None
 
     def write(self, path: str, data: bytes, mode: int = 0o644) -> None:
-        whole, fence = self._place(path)
-        self._inside(path, whole, fence, whole.parent)
-        self._written(path, lambda: whole.parent.mkdir(parents=True, exist_ok=True))
-        self._written(path, lambda: _replace(whole, data, mode))
+        full_path, boundary = self._locate(path)
+        self._require_inside(path, full_path, boundary, full_path.parent)
+        self._try_write(path, lambda: full_path.parent.mkdir(parents=True, exist_ok=True))
+        self._try_write(path, lambda: _replace(full_path, data, mode))
 
     def remove(self, path: str) -> None:
-        """Takes a file away, and the folders of the state directory that are empty without it. One that
-        is gone is a success."""
-        whole, fence = self._place(path)
-        self._inside(path, whole, fence, whole.parent)
-        self._written(path, lambda: whole.unlink(missing_ok=True))
-        for folder in whole.parents:
-            if fence != self._state_dir or folder in (fence, *fence.parents, fence / "runtime"):
+        """Delete a file if it exists, and any state subdirectories that become empty."""
+        full_path, boundary = self._locate(path)
+        self._require_inside(path, full_path, boundary, full_path.parent)
+        self._try_write(path, lambda: full_path.unlink(missing_ok=True))
+        for folder in full_path.parents:
+            if boundary != self._state_dir or folder in (boundary, *boundary.parents, boundary / "runtime"):
                 return
             try:
                 folder.rmdir()
             except OSError:
                 return
 
-    def _written(self, path: str, call: Callable[[], T]) -> T:
+    def _try_write(self, path: str, call: Callable[[], T]) -> T:
         try:
             return call()
         except (OSError, ValueError) as error:
@@ -136,13 +135,13 @@ class LabFiles:
                 "FG0756",
                 f"cannot write {path!r}",
                 why=getattr(error, "strerror", None) or str(error),
-                hint="check that its folder is one, and that it may be written",
+                hint="check that its parent is a writable directory",
                 changed=False,
             ) from None
 
 
 def _replace(target: Path, data: bytes, mode: int) -> None:
-    """Never a half-written file, nor one that is readable for more than it should be, even for a moment."""
+    """Replace a file atomically, never exposing it with a wider mode than requested."""
     descriptor, name = tempfile.mkstemp(dir=target.parent, prefix=f".{target.name}.")  # 0600
     try:
         with os.fdopen(descriptor, "wb") as file:

@@ -106,7 +106,7 @@ class AuthorityStore:
         raise OperationFailed(
             "FG0771",
             f"authority {name} cannot sign any more",
-            why=f"its private key {self._key_path(name)} is gone or unusable, and it signed {', '.join(leaves)}",
+            why=f"its private key {self._key_path(name)} is gone or unusable; it signed {', '.join(leaves)}",
             hint=f"restore the key; or remove {certificate} as well, and `up` creates a new authority "
             "and reissues its certificates",
             changed=False,

@@ -1,4 +1,4 @@
-"""Files of an environment are found, fenced in, replaced whole and remembered as they were."""
+"""Path confinement and atomic writes of lab files."""
 
 from __future__ import annotations
 
