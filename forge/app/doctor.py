@@ -13,8 +13,8 @@ from forge.app.lab import Lab
 from forge.app.up import Request
 from forge.app.wish import Opened, Wish
 from forge.errors import ForgeError, ToolMissing
-from forge.host.system import machine
 from forge.host.clusters.kind.preflight import missing_node_images
+from forge.host.system import machine
 from forge.plan.interfaces.host import Host, PortHolder
 from forge.plan.reports.doctor import DoctorFinding, HostFacts, HostRequirements, Severity, diagnose
 from forge.plan.reports.memory import memory_needed
