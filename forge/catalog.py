@@ -27,8 +27,8 @@ from forge.spec.model import Environment
 from forge.stack.dependencies import RERUN_TYPES, with_dependencies
 from forge.stack.flatten import flatten
 
-Settle: TypeAlias = "Callable[[Environment, PlanContext, Key], Desired]"
-"""What a kind whose values may come late has beside its four verbs."""
+Resolver: TypeAlias = "Callable[[Environment, PlanContext, Key], Desired]"
+"""Optional hook of a kind whose values are known only during the run."""
 
 KINDS: Mapping[str, ResourceKind] = {
     "network": network,
@@ -43,37 +43,34 @@ KINDS: Mapping[str, ResourceKind] = {
     "step": step,
     "service": service,
 }
-"""kind -> its module, in the order in which plans list them."""
+"""Each kind's module, in the order that plans list them."""
 
 
 def desire(spec: Environment, context: PlanContext) -> dict[Key, Desired]:
-    """Everything the file asks for, by key, in the order of KINDS, with all it waits for."""
-    desired = {d.key: d for name in _used(spec) for d in KINDS[name].desire(spec, context)}
+    """Build every desired resource with its dependencies, in the order of KINDS."""
+    desired = {d.key: d for name in _used_kinds(spec) for d in KINDS[name].desire(spec, context)}
     return with_dependencies(spec, desired, steps(spec, context.files), context.files)
 
 
 def steps(spec: Environment, files: Files | None = None) -> tuple[tuple[Key, StepResource], ...]:
-    """Every step of every cluster, as the file has it, in the order in which it is applied. files: where
-    template files are read for what they read in turn."""
+    """List every cluster's steps in apply order. *files* is used to scan template files for references."""
     if not spec.spec.clusters:
         return ()
     return flatten(spec, files)
 
 
-def settle(spec: Environment, context: PlanContext, desired: Desired) -> Desired:
-    """The thing with all its values, now that what it is made of is there. Raises ForgeError."""
-    settled: Settle | None = getattr(KINDS[desired.key.kind], "resolve", None)
-    return desired if settled is None else _kept(settled(spec, context, desired.key), desired)
+def resolve(spec: Environment, context: PlanContext, desired: Desired) -> Desired:
+    """Resolve a resource's late values once its dependencies exist. Raises ForgeError."""
+    resolved: Resolver | None = getattr(KINDS[desired.key.kind], "resolve", None)
+    return desired if resolved is None else _with_planned_edges(resolved(spec, context, desired.key), desired)
 
 
 def clusters(desired: Mapping[Key, Desired]) -> dict[Key, ClusterResource]:
-    """The clusters among what is wanted."""
     return {k: d.resource for k, d in desired.items() if isinstance(d.resource, ClusterResource)}
 
 
-def looks(desired: Desired) -> bool:
-    """Whether doing it again may find something new although its own text is the same: a certificate's
-    authority may be another one now."""
+def always_reruns(desired: Desired) -> bool:
+    """Whether an update must run despite an unchanged fingerprint, as after a certificate's CA changed."""
     if desired.key.kind == "certificate":
         return True
     return (
@@ -83,10 +80,9 @@ def looks(desired: Desired) -> bool:
     )
 
 
-def _kept(settled: Desired, planned: Desired) -> Desired:
-    """With the edges that were planned."""
+def _with_planned_edges(resolved: Desired, planned: Desired) -> Desired:
     return replace(
-        settled,
+        resolved,
         needs=planned.needs,
         follows=planned.follows,
         replaces_with=planned.replaces_with,
@@ -94,7 +90,7 @@ def _kept(settled: Desired, planned: Desired) -> Desired:
     )
 
 
-def _used(spec: Environment) -> Iterator[str]:
+def _used_kinds(spec: Environment) -> Iterator[str]:
     wanted = spec.spec
     used = {
         "authority": bool(wanted.certificates and wanted.certificates.authorities),

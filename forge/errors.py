@@ -1,15 +1,7 @@
-"""What Forge says when something stops it: what, why, where and what to do.
+"""User-facing errors and their exit codes.
 
-Every error a user can meet is a ForgeError with a code. The code's page is
-`explain/<CODE>.md`, shown by `praxis-forge explain CODE`; a test keeps pages and codes equal.
-Exit codes are by class, since scripts act on them:
-
-    1 failed, partial state kept    5 lock held                     8 not owned by this environment
-    2 usage or configuration        6 timed out or unhealthy      129 terminal closed, state saved
-    4 doctor found errors           7 engine or tool missing      130 interrupted, state saved
-                                                                  143 terminated, state saved
-
-Programming errors are not here: they escape as they are.
+Every ForgeError has a code with a page in `explain/`, which `praxis-forge explain CODE` prints. The subclass
+sets the exit code. Programming errors are not wrapped.
 """
 
 from __future__ import annotations
@@ -20,7 +12,7 @@ from typing import ClassVar
 
 @dataclass(frozen=True, slots=True, order=True)
 class Place:
-    """Where in a file. line and column count from 1; 0 means the file as a whole."""
+    """A position in a file. Lines and columns count from 1; 0 means the whole file."""
 
     file: str
     line: int = 0
@@ -31,12 +23,14 @@ class Place:
 
 
 class ForgeError(Exception):
-    """One failure a user can act on.
+    """A failure that the user can act on.
 
-    what: what failed, by name. why: the fact that stopped it, quoting the tool. hint: one action
-    to take. changed: whether anything was changed before it failed; None where that goes without
-    saying. place: where in a file the cause stands. detail: lines to show below (a tool's output,
-    a service's last log lines), already free of secrets.
+    what: the operation that failed.
+    why: the cause, quoting the tool if there is one.
+    hint: a suggested fix.
+    changed: whether anything was modified before the failure; None if not worth reporting.
+    place: the file position of the cause.
+    detail: extra lines, such as tool output or logs, already redacted.
     """
 
     exit_code: ClassVar[int] = 1
@@ -63,35 +57,34 @@ class ForgeError(Exception):
 
 
 class OperationFailed(ForgeError):
-    """An action on the machine failed; what was done before it stands in the state.
+    """An action failed; earlier progress is saved in the state.
 
-    may_pass: set to True on an error whose cause may go away by itself (an engine that restarts, a
-    registry that does not answer): such an action is tried again.
+    Set `may_pass` for a transient cause, such as an engine restart, to have the action retried.
     """
 
     may_pass: bool = False
 
 
 class UsageError(ForgeError):
-    """The command's words are off; nothing was changed."""
+    """The command line is invalid; nothing was changed."""
 
     exit_code = 2
 
 
 class DoctorFoundErrors(ForgeError):
-    """doctor found something that would stop `up`."""
+    """`doctor` found a problem that would make `up` fail."""
 
     exit_code = 4
 
 
 class LockHeld(ForgeError):
-    """Another command works on this environment; nothing was changed."""
+    """Another command holds the lab's lock."""
 
     exit_code = 5
 
 
 class Unhealthy(ForgeError):
-    """Something did not become, or is not, healthy in its time."""
+    """A resource is unhealthy or did not become ready in time."""
 
     exit_code = 6
 
@@ -103,13 +96,13 @@ class ToolMissing(ForgeError):
 
 
 class NotOurs(ForgeError):
-    """A thing of that name exists and does not belong to this environment; it was not touched."""
+    """A resource with the required name exists but is not owned by this lab; it was not modified."""
 
     exit_code = 8
 
 
 class Interrupted(ForgeError):
-    """Stopped by a signal, after the state was saved. exit_code is 128 and the signal's number."""
+    """A signal stopped the command after the state was saved. The exit code is 128 plus the signal."""
 
     def __init__(self, code: str, what: str, *, signal_number: int, hint: str = "") -> None:
         super().__init__(code, what, hint=hint, changed=True)

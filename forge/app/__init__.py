@@ -1,2 +1,1 @@
-"""The use cases: plan, up, status, down, the service verbs, doctor, evidence. Each observes, judges,
-then shows or applies; none of them prints, and none decides what the plan decides."""
+"""The use cases behind the commands. They return values and report progress, but never print."""

@@ -1,4 +1,4 @@
-"""The cluster verbs: list, kubeconfig, load-image, kubectl. They change nothing that `up` made."""
+"""The `cluster` commands: list, kubeconfig, load-image and kubectl."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from forge.app import wish as wishes
 from forge.app.lab import Lab
-from forge.app.up import DEFAULTS, Request
+from forge.app.reconcile.desired import load_desired_state
+from forge.app.up import DEFAULTS, RunOptions
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
 from forge.host.kube import kubeconfig as private_kubeconfig
 from forge.host.kube import user_kubeconfig as files
@@ -31,33 +31,33 @@ from forge.state.model import State
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
-    """The clusters of a lab that is up, as recorded."""
-
+class RecordedClusters:
     state: State
-    doors: resource_kind.LabAdapters
+    adapters: resource_kind.LabAdapters
     recorded: Mapping[Key, Recorded]
 
 
-def _found(lab: Lab, request: Request) -> Found:
+def _recorded_clusters(lab: Lab, request: RunOptions) -> RecordedClusters:
     state = lab.state()
-    doors = request.opened(lab, state.owner).doors(state.runtime)
-    return Found(state, doors, {k: r for k, r in state.resources.items() if k.kind == "cluster"})
+    adapters = request.factories(lab, state.owner).adapters(state.runtime)
+    return RecordedClusters(
+        state, adapters, {k: r for k, r in state.resources.items() if k.kind == "cluster"}
+    )
 
 
-def clusters(lab: Lab, request: Request = DEFAULTS) -> tuple[ClusterSummary, ...]:
-    """The clusters that are recorded, as they are now. Raises UsageError FG0401 when nothing is up."""
-    found = _found(lab, request)
+def clusters(lab: Lab, request: RunOptions = DEFAULTS) -> tuple[ClusterSummary, ...]:
+    """Observe the recorded clusters. Raises UsageError FG0401 if the lab is not up."""
+    found = _recorded_clusters(lab, request)
     if not found.recorded:
         return ()
-    live = found.doors.clusters.observe(found.state.owner, {}, found.recorded)
-    return tuple(_line(found, key, live.get(key)) for key in sorted(found.recorded))
+    live = found.adapters.clusters.observe(found.state.owner, {}, found.recorded)
+    return tuple(_summary(found, key, live.get(key)) for key in sorted(found.recorded))
 
 
-def _line(found: Found, key: Key, live: Observed | None) -> ClusterSummary:
+def _summary(found: RecordedClusters, key: Key, live: Observed | None) -> ClusterSummary:
     full_name, pool = found.recorded[key].name, found.state.allocation.pools.get(key.name, "")
     try:
-        access = found.doors.clusters.access(key.name)
+        access = found.adapters.clusters.access(key.name)
     except ForgeError:
         return ClusterSummary(key.name, full_name, live, pool=pool)
     return ClusterSummary(
@@ -66,17 +66,16 @@ def _line(found: Found, key: Key, live: Observed | None) -> ClusterSummary:
 
 
 def kubeconfig(
-    lab: Lab, names: Sequence[str], *, network: bool = False, request: Request = DEFAULTS
+    lab: Lab, names: Sequence[str], *, network: bool = False, request: RunOptions = DEFAULTS
 ) -> KubeconfigDocument:
-    """One document with these clusters, or all. network: with the addresses by which other clusters and
-    services of the lab reach them."""
-    return _document(_found(lab, request), names, network=network)
+    """Build a kubeconfig for the named clusters, or all. *network* selects lab network API addresses."""
+    return _document(_recorded_clusters(lab, request), names, network=network)
 
 
-def _document(found: Found, names: Sequence[str], *, network: bool) -> KubeconfigDocument:
+def _document(found: RecordedClusters, names: Sequence[str], *, network: bool) -> KubeconfigDocument:
     documents = []
-    for name in _chosen(found, names):
-        access = found.doors.clusters.access(name)
+    for name in _select(found, names):
+        access = found.adapters.clusters.access(name)
         config = private_kubeconfig.read(access.kubeconfig, access.context)
         documents.append(
             json.loads((config.with_server(access.network_server) if network else config).text())
@@ -84,17 +83,17 @@ def _document(found: Found, names: Sequence[str], *, network: bool) -> Kubeconfi
     return combine_kubeconfigs(documents)
 
 
-def _chosen(found: Found, names: Sequence[str]) -> tuple[str, ...]:
-    """Raises UsageError FG0784 for one that is not here."""
+def _select(found: RecordedClusters, names: Sequence[str]) -> tuple[str, ...]:
+    """Return the given cluster names, or all. Raises UsageError FG0784 for an unknown name."""
     there = sorted(key.name for key in found.recorded)
     unknown = [name for name in names if name not in there]
     if unknown or not there:
         raise UsageError(
             "FG0784",
-            f"no cluster called {', '.join(map(repr, unknown))} is here"
+            f"this lab has no cluster called {', '.join(map(repr, unknown))}"
             if unknown
-            else "there are no clusters here",
-            hint=f"clusters here: {', '.join(there) or 'none'}",
+            else "this lab has no clusters",
+            hint=f"available clusters: {', '.join(there) or 'none'}",
             changed=False,
         )
     return tuple(dict.fromkeys(names)) or tuple(there)
@@ -106,13 +105,13 @@ def merge(
     *,
     network: bool = False,
     environ: Mapping[str, str] = os.environ,
-    request: Request = DEFAULTS,
+    request: RunOptions = DEFAULTS,
 ) -> tuple[Path, tuple[str, ...]]:
-    """Puts them into the user's kubeconfig; gives that file and their contexts. `down` takes them out.
+    """Merge clusters into the user's kubeconfig until `down`; return its path and the added contexts.
 
-    Raises NotOurs FG0777 where names are taken, OperationFailed FG0778, FG0786; nothing was changed then.
+    Raises NotOurs FG0777 on a name conflict, or OperationFailed FG0778 or FG0786, without changing the file.
     """
-    found = _found(lab, request)
+    found = _recorded_clusters(lab, request)
     owner, new = found.state.owner, _document(found, names, network=network)
     file = files.users_file(environ, Path.home()).absolute()
 
@@ -121,50 +120,49 @@ def merge(
         if taken:
             raise NotOurs(
                 "FG0777",
-                f"{file} has entries of these names already",
-                why=f"{', '.join(taken)} {'is' if len(taken) == 1 else 'are'} not this environment's",
+                f"{file} already has entries with these names",
+                why=f"{', '.join(taken)} {'is' if len(taken) == 1 else 'are'} not owned by this lab",
                 hint="remove them, or use another file: praxis-forge cluster kubeconfig --out-file PATH",
                 changed=False,
             )
         return merge_entries(document, new, owner)
 
-    _remember(lab, file)
+    _record_merge(lab, file)
     files.change(file, into)
     return file, tuple(str(entry["name"]) for entry in new["contexts"])
 
 
-def _note(lab: Lab) -> Path:
-    """Where it is kept into which files clusters were merged."""
+def _merge_list(lab: Lab) -> Path:
+    """Return the file that lists the kubeconfigs this lab was merged into."""
     return lab.state_dir / "cache" / "merged.json"
 
 
-def _remember(lab: Lab, file: Path) -> None:
-    note = _note(lab)
+def _record_merge(lab: Lab, file: Path) -> None:
+    note = _merge_list(lab)
     note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     temporary = note.with_suffix(".tmp")
-    temporary.write_text(json.dumps(sorted({str(file), *_merged_into(lab)})), encoding="utf-8")
+    temporary.write_text(json.dumps(sorted({str(file), *_merged_files(lab)})), encoding="utf-8")
     temporary.replace(note)
 
 
-def _merged_into(lab: Lab) -> tuple[str, ...]:
+def _merged_files(lab: Lab) -> tuple[str, ...]:
     try:
-        found = json.loads(_note(lab).read_text(encoding="utf-8"))
+        found = json.loads(_merge_list(lab).read_text(encoding="utf-8"))
     except (OSError, ValueError):
         return ()
     return tuple(map(str, found)) if isinstance(found, list) else ()
 
 
 def unmerge(lab: Lab, owner: Owner, note: Callable[[str], None]) -> None:
-    """Takes the environment's clusters out of every kubeconfig they were put into. What cannot be
-    changed is told and left: stale entries do no harm to anything that `down` does."""
-    for file in _merged_into(lab):
+    """Remove the lab's entries from merged kubeconfigs. Failures only warn, as stale entries are harmless."""
+    for file in _merged_files(lab):
         try:
             if Path(file).exists():
                 files.change(Path(file), lambda document: remove_entries(document, owner))
         except ForgeError as error:
             note(f"this environment's clusters are still in {file}: {error.why or error.what}")
     with suppress(OSError):
-        _note(lab).unlink()
+        _merge_list(lab).unlink()
 
 
 def load_images(
@@ -173,42 +171,41 @@ def load_images(
     references: Sequence[str],
     note: Callable[[str], None],
     cancel: Cancel,
-    request: Request = DEFAULTS,
+    request: RunOptions = DEFAULTS,
 ) -> tuple[tuple[str, str], ...]:
-    """Brings images of this machine onto every node of a cluster; gives each with its id."""
-    found = _found(lab, request)
-    _chosen(found, [name])
-    opened = request.opened(lab, found.state.owner)
-    wish, _ = wishes.read(lab, found.state, opened, note)
-    cluster = wish.clusters.get(Key("cluster", name))
+    """Load local images onto every node of a cluster; return (reference, id) pairs."""
+    found = _recorded_clusters(lab, request)
+    _select(found, [name])
+    factories = request.factories(lab, found.state.owner)
+    desired_state, _ = load_desired_state(lab, found.state, factories, note)
+    cluster = desired_state.clusters.get(Key("cluster", name))
     if cluster is None:
         raise UsageError(
             "FG0784", f"cluster {name!r} is not in {lab.config} any more", hint="run `up`", changed=False
         )
     loaded = []
     for reference in dict.fromkeys(references):
-        say = _prefixed(note, reference)
-        loaded.append((reference, found.doors.images.load(reference, [cluster], say, cancel)))
+        say = _with_prefix(note, reference)
+        loaded.append((reference, found.adapters.images.load(reference, [cluster], say, cancel)))
     return tuple(loaded)
 
 
-def _prefixed(note: Callable[[str], None], prefix: str) -> Callable[[str], None]:
+def _with_prefix(note: Callable[[str], None], prefix: str) -> Callable[[str], None]:
     return lambda text: note(f"{prefix}: {text}")
 
 
-def kubectl(lab: Lab, name: str, request: Request = DEFAULTS) -> tuple[str, dict[str, str]]:
-    """The user's kubectl, and the environment in which it speaks to a cluster of this lab alone. Raises
-    ToolMissing FG0779."""
-    found = _found(lab, request)
-    (chosen,) = _chosen(found, [name])
-    access = found.doors.clusters.access(chosen)
+def kubectl(lab: Lab, name: str, request: RunOptions = DEFAULTS) -> tuple[str, dict[str, str]]:
+    """Return kubectl's path and an environment that selects the cluster. Raises ToolMissing FG0779."""
+    found = _recorded_clusters(lab, request)
+    (chosen,) = _select(found, [name])
+    access = found.adapters.clusters.access(chosen)
     program = shutil.which("kubectl")
     if program is None:
         raise ToolMissing(
             "FG0779",
-            "kubectl is not there",
+            "kubectl not found",
             why="no program of that name is on PATH",
-            hint="install it; Forge itself needs none",
+            hint="install kubectl and add it to PATH",
             changed=False,
         )
     return program, {**os.environ, "KUBECONFIG": str(access.kubeconfig)}

@@ -1,7 +1,4 @@
-"""`evidence mark` and `evidence diff`: proof that nothing was restarted in between, or what was.
-
-A mark holds every service's id, PID, start time and restart count as the machine tells them.
-"""
+"""`evidence mark` and `evidence diff`: detect service restarts between two points in time."""
 
 from __future__ import annotations
 
@@ -13,7 +10,7 @@ from pathlib import Path
 
 from forge.app import lab as labs
 from forge.app.lab import Lab, now
-from forge.app.services import look
+from forge.app.services import observe_services
 from forge.errors import OperationFailed, UsageError
 from forge.plan.values import Observed
 
@@ -22,8 +19,8 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
 @dataclass(frozen=True, slots=True)
-class Fact:
-    """What cannot stay the same over a restart. started_at: Unix seconds."""
+class ServiceSnapshot:
+    """The fields of a service that a restart changes. `started_at` is in Unix seconds."""
 
     id: str
     pid: int | None
@@ -33,16 +30,16 @@ class Fact:
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
-    """services: name -> its facts at the instant `at`, Unix seconds."""
+class EvidenceMark:
+    """Snapshots by service name, taken at `at` (Unix seconds)."""
 
     at: float
-    services: Mapping[str, Fact]
+    services: Mapping[str, ServiceSnapshot]
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
-    """One field of one service; before or after is None where the service was not there."""
+class ServiceChange:
+    """One changed field of a service. An added or removed service has the field `present`."""
 
     service: str
     field: str
@@ -50,9 +47,9 @@ class Difference:
     after: object
 
 
-def mark(lab: Lab, name: str, open_host: labs.HostOpener = labs.open_host) -> Mark:
-    """Takes the facts now and keeps them under a name, over an older mark of that name."""
-    taken = _take(lab, open_host)
+def mark(lab: Lab, name: str, open_host: labs.HostFactory = labs.open_host) -> EvidenceMark:
+    """Snapshot the services and save them under *name*, replacing any earlier mark."""
+    taken = _snapshot_services(lab, open_host)
     path = _path(lab, name)
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -60,60 +57,66 @@ def mark(lab: Lab, name: str, open_host: labs.HostOpener = labs.open_host) -> Ma
         temporary.write_text(json.dumps(asdict(taken), indent=1), encoding="utf-8")
         temporary.replace(path)
     except OSError as error:
-        raise OperationFailed("FG0410", f"cannot keep the mark {path}", why=str(error)) from error
+        raise OperationFailed("FG0410", f"cannot save the mark {path}", why=str(error)) from error
     return taken
 
 
 def diff(
-    lab: Lab, name: str, open_host: labs.HostOpener = labs.open_host
-) -> tuple[Mark, tuple[Difference, ...]]:
-    """The mark, and what differs now. Raises UsageError FG0411 where there is no such mark."""
+    lab: Lab, name: str, open_host: labs.HostFactory = labs.open_host
+) -> tuple[EvidenceMark, tuple[ServiceChange, ...]]:
+    """Return a saved mark and the changes since. Raises UsageError FG0411 if it is missing."""
     before = _read(lab, name)
-    return before, compare(before.services, _take(lab, open_host).services)
+    return before, compare(before.services, _snapshot_services(lab, open_host).services)
 
 
-def compare(before: Mapping[str, Fact], after: Mapping[str, Fact]) -> tuple[Difference, ...]:
-    """Every field that differs, by service and field. Pure."""
-    found: list[Difference] = []
+def compare(
+    before: Mapping[str, ServiceSnapshot], after: Mapping[str, ServiceSnapshot]
+) -> tuple[ServiceChange, ...]:
+    """Return the changed fields, ordered by service."""
+    found: list[ServiceChange] = []
     for service in sorted(set(before) | set(after)):
         if service not in before or service not in after:
             there = service in before, service in after
-            found.append(Difference(service, "present", *there))
+            found.append(ServiceChange(service, "present", *there))
             continue
         old, new = asdict(before[service]), asdict(after[service])
         found += [
-            Difference(service, field, old[field], new[field]) for field in old if old[field] != new[field]
+            ServiceChange(service, field, old[field], new[field]) for field in old if old[field] != new[field]
         ]
     return tuple(found)
 
 
-def _take(lab: Lab, open_host: labs.HostOpener) -> Mark:
-    return Mark(now(), {name: _fact(thing) for name, thing in look(lab, open_host).live.items()})
+def _snapshot_services(lab: Lab, open_host: labs.HostFactory) -> EvidenceMark:
+    return EvidenceMark(
+        now(), {name: _snapshot(instance) for name, instance in observe_services(lab, open_host).live.items()}
+    )
 
 
-def _fact(thing: Observed) -> Fact:
-    return Fact(thing.id, thing.pid, thing.started_at, thing.restarts, thing.phase.value)
+def _snapshot(instance: Observed) -> ServiceSnapshot:
+    return ServiceSnapshot(
+        instance.id, instance.pid, instance.started_at, instance.restarts, instance.phase.value
+    )
 
 
 def _path(lab: Lab, name: str) -> Path:
     if not _NAME.fullmatch(name):
         raise UsageError(
-            "FG0411", f"{name!r} is no name for a mark", hint="use letters, digits, . _ -", changed=False
+            "FG0411", f"{name!r} is not a valid mark name", hint="use letters, digits, . _ -", changed=False
         )
     return lab.state_dir / "evidence" / f"{name}.json"
 
 
-def _read(lab: Lab, name: str) -> Mark:
+def _read(lab: Lab, name: str) -> EvidenceMark:
     path = _path(lab, name)
     try:
         document = json.loads(path.read_text(encoding="utf-8"))
-        services = {service: Fact(**fact) for service, fact in document["services"].items()}
-        return Mark(float(document["at"]), services)
+        services = {service: ServiceSnapshot(**fact) for service, fact in document["services"].items()}
+        return EvidenceMark(float(document["at"]), services)
     except FileNotFoundError as error:
         raise UsageError(
             "FG0411",
             f"there is no mark called {name!r}",
-            hint="take one first with: praxis-forge evidence mark",
+            hint="save one first with: praxis-forge evidence mark",
             changed=False,
         ) from error
     except (OSError, ValueError, KeyError, TypeError) as error:

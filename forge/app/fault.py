@@ -1,7 +1,4 @@
-"""`fault stop`, `kill`, `restore` and `list`: what is held down on purpose, journaled before it is done.
-
-Restoring is a part of `up`: it does for the named things what `up` does for all.
-"""
+"""The `fault` commands. A fault is journaled before it is injected, and restored by a partial `up`."""
 
 from __future__ import annotations
 
@@ -10,10 +7,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
-from forge.app.act import StepCancel
 from forge.app.lab import Lab, now
-from forge.app.recorder import Recorder
-from forge.app.up import DEFAULTS, Listener, Request, up
+from forge.app.reconcile.executor import StepCancel
+from forge.app.reconcile.journal import Journal
+from forge.app.up import DEFAULTS, RunListener, RunOptions, up
 from forge.errors import ForgeError, UsageError
 from forge.kinds import fault as faults
 from forge.plan.facts import RuntimeFacts
@@ -30,114 +27,118 @@ from forge.state.model import State
 
 
 @dataclass(frozen=True, slots=True)
-class Scene:
-    """What a command on faults works with, while it holds the lock."""
+class FaultContext:
+    """The journal and adapters that a fault command uses while it holds the lock."""
 
-    recorder: Recorder
+    journal: Journal
     host: Host
-    doors: resource_kind.LabAdapters
+    adapters: resource_kind.LabAdapters
     note: Callable[[str], None]
     cancel: Cancel
     grace_s: float = 10.0
 
     @property
     def state(self) -> State:
-        return self.recorder.state
+        return self.journal.state
 
-    def site(self, name: str) -> ApplyContext:
+    def apply_context(self, name: str) -> ApplyContext:
         def progress(text: str) -> None:
             self.note(f"{name}: {text}")
 
-        return ApplyContext(self.host, self.state.owner, progress, self.cancel, self.doors, RuntimeFacts)
+        return ApplyContext(self.host, self.state.owner, progress, self.cancel, self.adapters, RuntimeFacts)
 
 
-def listed(lab: Lab) -> tuple[Fault, ...]:
-    """What is held down, the oldest first. Nothing where nothing is up."""
+def active_faults(lab: Lab) -> tuple[Fault, ...]:
+    """Return the active faults, oldest first."""
     state = lab.store.read()
     return tuple(sorted(state.faults, key=lambda f: f.at)) if state is not None else ()
 
 
-def hold(
+def inject(
     lab: Lab,
     names: Sequence[str],
     how: FaultMode,
-    listener: Listener,
+    listener: RunListener,
     cancel: Cancel,
     *,
     grace_s: float = 10.0,
     timeout_s: float = 600.0,
-    request: Request = DEFAULTS,
+    request: RunOptions = DEFAULTS,
 ) -> tuple[Fault, ...]:
-    """Holds all of these down; gives their faults. Names are all understood before anything is done.
+    """Stop or kill the named targets and return their faults. All names are validated first.
 
-    Raises UsageError FG0780, FG0781, FG0783 (nothing was changed then), Unhealthy FG0782, LockHeld.
-    What was held down before it failed stays held down, and is listed.
+    Raises UsageError FG0780, FG0781 or FG0783 before any change, Unhealthy FG0782, or LockHeld. Faults
+    injected before a failure stay active.
     """
     command = f"praxis-forge fault {how}"
     limit = StepCancel(cancel, time.monotonic() + timeout_s)
-    with _scene(lab, command, listener, limit, grace_s, request) as scene:
-        acts = [_understood(scene, name, how) for name in dict.fromkeys(names)]
+    with _locked_context(lab, command, listener, limit, grace_s, request) as context:
+        acts = [_prepare_injection(context, name, how) for name in dict.fromkeys(names)]
         return tuple(act() for act in acts)
 
 
 def restore(
     lab: Lab,
     names: Sequence[str],
-    listener: Listener,
+    listener: RunListener,
     cancel: Cancel,
     *,
-    request: Request = DEFAULTS,
+    request: RunOptions = DEFAULTS,
 ) -> tuple[Plan, RunOutcome] | None:
-    """Ends these faults, or all where none is named; None where nothing is held down."""
+    """End the named faults, or all. Returns None if there are none."""
     held = lab.state().faults
-    wanted = tuple(f for name in names for f in _meant(held, name)) if names else held
+    wanted = tuple(f for name in names for f in _find_faults(held, name)) if names else held
     if not wanted:
         return None
     keys = tuple(dict.fromkeys(fault.key for fault in wanted))
     return up(lab, listener, cancel, replace(request, only=keys))
 
 
-def let_go(scene: Scene, observed: Mapping[Key, Observed]) -> None:
-    """Before `down`: gives workloads of others, in clusters that stay, their replicas back. What cannot
-    be restored is told: nobody else will remember it."""
-    state = scene.state
+def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Observed]) -> None:
+    """Before `down`, scale other owners' workloads in existing clusters back up.
+
+    A failure is reported with the replica count, because its record is about to be deleted.
+    """
+    state = context.state
     ours = {ref.uid for record in state.resources.values() for ref in record.objects}
     for fault in state.faults:
         cluster = observed.get(Key("cluster", fault.target.cluster))
         if not fault.uid or fault.uid in ours or cluster is None or not cluster.kept:
             continue
         try:
-            faults.restore(fault, scene.site(fault.name))
+            faults.restore(fault, context.apply_context(fault.name))
         except ForgeError as error:
-            scene.note(f"{fault.name} stays without its {fault.replicas} replicas: {error.why or error.what}")
+            context.note(
+                f"cannot scale {fault.name} back to {fault.replicas} replicas: {error.why or error.what}"
+            )
         else:
-            scene.recorder.restored(fault)
+            context.journal.remove_fault(fault)
 
 
-def _meant(held: tuple[Fault, ...], name: str) -> tuple[Fault, ...]:
+def _find_faults(held: tuple[Fault, ...], name: str) -> tuple[Fault, ...]:
     found = matching_faults(held, _target(name))
     if not found:
-        there = ", ".join(fault.name for fault in held) or "nothing"
+        there = ", ".join(fault.name for fault in held) or "none"
         raise UsageError(
             "FG0780",
-            f"{name!r} is not held down",
-            hint=f"what is: {there}",
+            f"{name!r} has no active fault",
+            hint=f"active faults: {there}",
             changed=False,
         )
     return found
 
 
 @contextmanager
-def _scene(
-    lab: Lab, command: str, listener: Listener, cancel: Cancel, grace_s: float, request: Request
-) -> Iterator[Scene]:
+def _locked_context(
+    lab: Lab, command: str, listener: RunListener, cancel: Cancel, grace_s: float, request: RunOptions
+) -> Iterator[FaultContext]:
     environment = lab.state().owner.environment
     with lab.locked(environment, command, listener.note, cancel.is_set):
         state = lab.state()
-        opened = request.opened(lab, state.owner)
-        recorder = Recorder(lab.store, state, now)
-        host, doors = opened.host(state.runtime), opened.doors(state.runtime)
-        yield Scene(recorder, host, doors, listener.note, cancel, grace_s)
+        factories = request.factories(lab, state.owner)
+        journal = Journal(lab.store, state, now)
+        host, adapters = factories.host(state.runtime), factories.adapters(state.runtime)
+        yield FaultContext(journal, host, adapters, listener.note, cancel, grace_s)
 
 
 def _target(name: str) -> FaultTarget:
@@ -146,144 +147,149 @@ def _target(name: str) -> FaultTarget:
     except ValueError as error:
         raise UsageError(
             "FG0780",
-            f"{name!r} names nothing that can be held down",
+            f"{name!r} is not a valid fault target",
             why=str(error),
-            hint="praxis-forge status shows services and clusters, stack status workloads",
+            hint="list targets with `praxis-forge status` or `praxis-forge stack status`",
             changed=False,
         ) from error
 
 
-Act = Callable[[], Fault]
+Injection = Callable[[], Fault]
 
 
-def _understood(scene: Scene, name: str, how: FaultMode) -> Act:
-    """What is to be done for one name. Looks, and changes nothing."""
+def _prepare_injection(context: FaultContext, name: str, how: FaultMode) -> Injection:
+    """Validate one target and return the action that injects its fault."""
     target = _target(name)
     if target.type is TargetType.WORKLOAD:
-        return _workload(scene, target, how)
+        return _workload_injection(context, target, how)
     parts = (TargetType.SERVICE, TargetType.CLUSTER) if target.type is TargetType.EITHER else (target.type,)
     keys = [
         Key(part.value, target.name)
         for part in parts
-        if Key(part.value, target.name) in scene.state.resources
+        if Key(part.value, target.name) in context.state.resources
     ]
     if not keys:
-        raise _unknown(scene, name)
+        raise _unknown_target(context, name)
     if len(keys) > 1:
         raise UsageError(
             "FG0780",
-            f"{name!r} is a service and a cluster",
+            f"{name!r} is both a service and a cluster",
             hint=f"write service/{target.name} or cluster/{target.name}",
             changed=False,
         )
     return (
-        _service(scene, keys[0], how) if keys[0].kind == TargetType.SERVICE else _cluster(scene, keys[0], how)
+        _service_injection(context, keys[0], how)
+        if keys[0].kind == TargetType.SERVICE
+        else _cluster_injection(context, keys[0], how)
     )
 
 
-def _unknown(scene: Scene, name: str) -> UsageError:
+def _unknown_target(context: FaultContext, name: str) -> UsageError:
     kinds = (TargetType.SERVICE, TargetType.CLUSTER)
-    there = ", ".join(sorted(key.name for key in scene.state.resources if key.kind in kinds)) or "none"
+    there = ", ".join(sorted(key.name for key in context.state.resources if key.kind in kinds)) or "none"
     return UsageError(
         "FG0780",
-        f"nothing called {name!r} is here",
-        hint=f"services and clusters here: {there}; a workload is written CLUSTER/KIND/NAME",
+        f"this lab has no service or cluster called {name!r}",
+        hint=f"available services and clusters: {there}; a workload is written CLUSTER/KIND/NAME",
         changed=False,
     )
 
 
-def _is_held(scene: Scene, name: str) -> bool:
-    return any(fault.name == name for fault in scene.state.faults)
+def _has_fault(context: FaultContext, name: str) -> bool:
+    return any(fault.name == name for fault in context.state.faults)
 
 
-def _service(scene: Scene, key: Key, how: FaultMode) -> Act:
-    thing = scene.host.inspect_service(key, scene.state.resources[key].name)
-    runs = thing is not None and thing.phase in (Phase.RUNNING, Phase.STARTING)
-    if not runs and not _is_held(scene, str(key)):
-        raise _nothing_there(str(key), f"it is {thing.phase}" if thing is not None else "it does not exist")
+def _service_injection(context: FaultContext, key: Key, how: FaultMode) -> Injection:
+    instance = context.host.inspect_service(key, context.state.resources[key].name)
+    runs = instance is not None and instance.phase in (Phase.RUNNING, Phase.STARTING)
+    if not runs and not _has_fault(context, str(key)):
+        raise _not_running(
+            str(key), f"it is {instance.phase}" if instance is not None else "it does not exist"
+        )
 
     def act() -> Fault:
-        fault = scene.recorder.faulted(Fault(str(key), how, now()))
-        scene.recorder.stopped(key)
-        if thing is not None and runs:
-            scene.host.stop_service(thing, 0.0 if how is FaultMode.KILL else scene.grace_s)
+        fault = context.journal.add_fault(Fault(str(key), how, now()))
+        context.journal.mark_stopped(key)
+        if instance is not None and runs:
+            context.host.stop_service(instance, 0.0 if how is FaultMode.KILL else context.grace_s)
         return fault
 
     return act
 
 
-def _cluster(scene: Scene, key: Key, how: FaultMode) -> Act:
+def _cluster_injection(context: FaultContext, key: Key, how: FaultMode) -> Injection:
     if how is FaultMode.KILL:
         raise UsageError(
             "FG0783",
             f"{key} can be stopped, not killed",
-            why="a cluster is many programs, on machines of their own",
-            hint=f"praxis-forge fault stop {key.name}; kill its workloads one by one",
+            why="`fault kill` supports only services and workloads",
+            hint=f"run `praxis-forge fault stop {key.name}`, or kill individual workloads",
             changed=False,
         )
-    recorded = {key: scene.state.resources[key]}
-    live = scene.doors.clusters.observe(scene.state.owner, {}, recorded).get(key)
-    if live is None or (live.phase is not Phase.RUNNING and not _is_held(scene, str(key))):
-        raise _nothing_there(str(key), "it does not exist" if live is None else f"it is {live.phase}")
+    recorded = {key: context.state.resources[key]}
+    live = context.adapters.clusters.observe(context.state.owner, {}, recorded).get(key)
+    if live is None or (live.phase is not Phase.RUNNING and not _has_fault(context, str(key))):
+        raise _not_running(str(key), "it does not exist" if live is None else f"it is {live.phase}")
     if live.kept:
         raise UsageError(
             "FG0783",
-            f"{key} is not Forge's to stop",
-            why="it is an existing cluster, which was there before and serves others too",
-            hint="hold its workloads down instead, one by one",
+            f"cannot stop {key}",
+            why="it is an existing cluster, which Forge did not create",
+            hint="stop individual workloads instead",
             changed=False,
         )
 
     def act() -> Fault:
-        fault = scene.recorder.faulted(Fault(str(key), how, now()))
-        scene.recorder.stopped(key)
-        scene.doors.clusters.stop(key, scene.state.resources[key].name)
+        fault = context.journal.add_fault(Fault(str(key), how, now()))
+        context.journal.mark_stopped(key)
+        context.adapters.clusters.stop(key, context.state.resources[key].name)
         return fault
 
     return act
 
 
-def _workload(scene: Scene, target: FaultTarget, how: FaultMode) -> Act:
-    if Key("cluster", target.cluster) not in scene.state.resources:
-        raise _unknown(scene, target.cluster)
-    kube = scene.doors.kube(target.cluster)
-    thing = _found(scene, target, kube)
-    meta = thing["metadata"]
+def _workload_injection(context: FaultContext, target: FaultTarget, how: FaultMode) -> Injection:
+    if Key("cluster", target.cluster) not in context.state.resources:
+        raise _unknown_target(context, target.cluster)
+    kube = context.adapters.kube(target.cluster)
+    instance = _find_workload(context, target, kube)
+    meta = instance["metadata"]
     name = str(replace(target, namespace=meta["namespace"]))
-    count = faults.replicas(thing)
-    if not count and not _is_held(scene, name):
-        raise _nothing_there(name, "it asks for no replicas")
+    count = faults.replicas(instance)
+    if not count and not _has_fault(context, name):
+        raise _not_running(name, "it has 0 replicas")
 
     def act() -> Fault:
-        fault = scene.recorder.faulted(Fault(name, how, now(), count, meta["uid"], faults.generation(thing)))
-        faults.inject(fault, scene.site(name))
+        fault = context.journal.add_fault(
+            Fault(name, how, now(), count, meta["uid"], faults.generation(instance))
+        )
+        faults.inject(fault, context.apply_context(name))
         return fault
 
     return act
 
 
-def _found(scene: Scene, target: FaultTarget, kube: Kube) -> Object:
-    """The workload, in the namespace that was named or wherever this lab has one of that name.
-    Raises UsageError FG0780."""
-    spaces = [target.namespace] if target.namespace else _namespaces(scene.state, target)
+def _find_workload(context: FaultContext, target: FaultTarget, kube: Kube) -> Object:
+    """Fetch a workload from its given or recorded namespace. Raises UsageError FG0780."""
+    spaces = [target.namespace] if target.namespace else _namespaces(context.state, target)
     found = [kube.get(API_VERSION, target.kind, space, target.name) for space in spaces]
-    there = [thing for thing in found if thing is not None]
+    there = [instance for instance in found if instance is not None]
     if len(there) == 1:
         return there[0]
-    names = ", ".join(str(replace(target, namespace=thing["metadata"]["namespace"])) for thing in there)
+    names = ", ".join(str(replace(target, namespace=instance["metadata"]["namespace"])) for instance in there)
     raise UsageError(
         "FG0780",
-        f"{target} is not there" if not there else f"{target} is there more than once",
+        f"{target} was not found" if not there else f"{target} exists in several namespaces",
         why=""
         if there
         else f"cluster {target.cluster} has no {target.kind} {target.name} in {', '.join(spaces)}",
-        hint=f"name one of {names}" if there else "see what is with: praxis-forge stack status",
+        hint=f"name one of {names}" if there else "list workloads with: praxis-forge stack status",
         changed=False,
     )
 
 
 def _namespaces(state: State, target: FaultTarget) -> list[str]:
-    """Where this lab made one of that kind and name; else the default namespace."""
+    """Return the namespaces where the lab created this workload, or `default`."""
     records: Mapping[Key, object] = state.resources
     spaces = {
         ref.namespace: None
@@ -295,11 +301,11 @@ def _namespaces(state: State, target: FaultTarget) -> list[str]:
     return sorted(spaces) or ["default"]
 
 
-def _nothing_there(name: str, why: str) -> UsageError:
+def _not_running(name: str, why: str) -> UsageError:
     return UsageError(
         "FG0781",
-        f"{name} cannot be held down",
+        f"cannot inject a fault into {name}",
         why=why,
-        hint="there is nothing of it that runs",
+        hint="start it first",
         changed=False,
     )

@@ -1,16 +1,15 @@
-"""`graph`: what the file asks for and what waits for what, without looking at what is there."""
+"""`graph`: the dependencies between the resources in forge.yaml."""
 
 from __future__ import annotations
 
-from forge.app import wish as wishes
 from forge.app.lab import Lab
-from forge.app.up import DEFAULTS, Request
-from forge.app.wish import Note, Wish
+from forge.app.reconcile.desired import DesiredState, Note, load_desired_state
+from forge.app.up import DEFAULTS, RunOptions
 from forge.plan.values import Owner
 
 
-def graph(lab: Lab, note: Note, request: Request = DEFAULTS) -> Wish:
-    """The wish of the file as it is now. Changes nothing. Raises what `plan` raises for a file."""
+def graph(lab: Lab, note: Note, request: RunOptions = DEFAULTS) -> DesiredState:
+    """Load the desired state without observing or changing the lab."""
     state = lab.store.read()
-    opened = request.opened(lab, state.owner if state is not None else Owner("", ""))
-    return wishes.read(lab, state, opened, note)[0]
+    factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
+    return load_desired_state(lab, state, factories, note)[0]

@@ -1,6 +1,6 @@
-"""One environment as a command finds it: where its file and state are, and on which runtime it is.
+"""Locate a lab's file and state, and choose its runtime.
 
-Nothing here needs a valid forge.yaml: `down`, `logs` and `stop` work from the state alone.
+A valid forge.yaml is not required: `down`, `logs` and `stop` work from the state alone.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
-from forge.errors import ForgeError, OperationFailed, ToolMissing, UsageError
+from forge.errors import OperationFailed, ToolMissing, UsageError
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.spec.model import EnvironmentSpec
 from forge.state.lock import locked
 from forge.state.model import State
-from forge.state.registry import lost
+from forge.state.registry import recover_state
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
 
@@ -27,8 +27,8 @@ DIRECTORY = ".forge"
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
-    """The global flags. config, state_dir, runtime: None where the flag was not given."""
+class LabOptions:
+    """The global flags; None where a flag was not given."""
 
     config: Path | None = None
     state_dir: Path | None = None
@@ -38,11 +38,11 @@ class Options:
 
 @dataclass(frozen=True, slots=True)
 class Lab:
-    """config: absolute path of forge.yaml, which need not exist. state_dir: absolute path."""
+    """The absolute paths of a lab's forge.yaml, which need not exist, and state directory."""
 
     config: Path
     state_dir: Path
-    options: Options
+    options: LabOptions
 
     @property
     def root(self) -> Path:
@@ -50,15 +50,15 @@ class Lab:
 
     @property
     def store(self) -> StateStore:
-        return StateStore(self.state_dir, lost)
+        return StateStore(self.state_dir, recover_state)
 
     def state(self) -> State:
-        """What is recorded. Raises UsageError FG0401 where nothing is up."""
+        """Read the state. Raises UsageError FG0401 if the lab is not up."""
         state = self.store.read()
         if state is None:
             raise UsageError(
                 "FG0401",
-                "nothing is up here",
+                "the lab is not up",
                 why=f"there is no state in {self.state_dir}",
                 hint="run `praxis-forge up` first, or name the file with --config",
                 changed=False,
@@ -73,7 +73,7 @@ class Lab:
         note: Callable[[str], None],
         is_cancelled: Callable[[], bool] = lambda: False,
     ) -> Iterator[None]:
-        """Holds the environment's locks while something is changed."""
+        """Hold the lab's locks for the duration of a change."""
         with locked(
             self.state_dir,
             environment,
@@ -85,23 +85,25 @@ class Lab:
             yield
 
 
-def find(options: Options, cwd: Path | None = None) -> Lab:
-    """The lab that the flags name, or the nearest forge.yaml from cwd upwards.
+def find(options: LabOptions, cwd: Path | None = None) -> Lab:
+    """Return the lab that the flags select, or the nearest one in *cwd* or a parent.
 
-    Folders are taken as they really are: the same lab, reached by a link and not by it, has the same
-    paths in what it runs, and so nothing of it differs. A forge.yaml that is a link itself stays one.
-    Raises UsageError FG0419 where there is no folder to start from.
+    Directory symlinks are resolved so that fingerprints do not depend on how the lab was reached; a symlinked
+    forge.yaml is not. Raises UsageError FG0419 if the working directory was deleted.
     """
     try:
         return _find(options, cwd)
     except FileNotFoundError as error:
         raise UsageError(
-            "FG0419", "the folder you are in was deleted", hint="change to one that is there", changed=False
+            "FG0419",
+            "the current directory was deleted",
+            hint="change to an existing directory",
+            changed=False,
         ) from error
 
 
-def _find(options: Options, cwd: Path | None) -> Lab:
-    config = (options.config or _nearest(cwd or Path.cwd())).absolute()
+def _find(options: LabOptions, cwd: Path | None) -> Lab:
+    config = (options.config or _nearest_config(cwd or Path.cwd())).absolute()
     if config.is_dir():
         config /= FILE
     config = config.parent.resolve() / config.name
@@ -109,9 +111,8 @@ def _find(options: Options, cwd: Path | None) -> Lab:
     return Lab(config, state_dir, options)
 
 
-def _nearest(cwd: Path) -> Path:
-    """The file of the first folder from *cwd* upwards that has one, or has a lab's state: a lab whose file
-    was deleted is still that lab, and none of another folder's."""
+def _nearest_config(cwd: Path) -> Path:
+    """Search upwards for forge.yaml or a state, so that a deleted file never selects a parent's lab."""
     for folder in (cwd, *cwd.parents):
         if (folder / FILE).is_file() or (folder / DIRECTORY / STATE_FILE).is_file():
             return folder / FILE
@@ -125,30 +126,32 @@ def choose_runtime(
     note: Callable[[str], None],
     pull: Cancel | None = None,
 ) -> str:
-    """The runtime of a run: the flag's, else the file's, else where the lab already is, else what
-    this machine has. spec: None where the file cannot be read. Raises UsageError FG0403 when that is
-    not where the lab is up now. pull: allows `auto` to pull node images, and cancels that."""
+    """Choose the runtime from the flag, the file, the state or auto-detection, in that order.
+
+    *spec* is None if the file is unreadable. *pull* lets `auto` pull node images, and cancels the pull.
+    Raises UsageError FG0403 if the lab is up on another runtime.
+    """
     asked = lab.options.runtime or (spec.runtime.provider if spec is not None else "auto")
     current = state.runtime if state is not None and state.resources else ""
     if asked == "auto":
-        return current or _detect(spec, note, pull)
+        return current or _detect_runtime(spec, note, pull)
     if current and asked != current:
         raise UsageError(
             "FG0403",
-            f"this lab is up on the {current} runtime, and {asked} was asked for",
+            f"this lab is up on the {current} runtime, but {asked} was requested",
             hint=f"run `praxis-forge down` first, or keep {current}",
             changed=False,
         )
     return asked
 
 
-def _detect(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
+def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
     """Choose docker unless the engine, kind or a node image is unavailable, and report the reason."""
     from forge.host.engine import Engine
 
     engine = Engine()
     if not engine.is_reachable():
-        note("runtime: embedded (no container engine answers on this machine)")
+        note("runtime: embedded (no container engine is reachable)")
         return "embedded"
     if engine.remote_host:
         note(f"runtime: embedded (the engine at {engine.endpoint} is remote; --runtime docker uses it)")
@@ -164,14 +167,14 @@ def _detect(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Can
                 else:
                     pull_node_image(image, note, pull)
         except (ToolMissing, OperationFailed) as error:
-            note(f"runtime: embedded (a container engine answers, but {error.what}: {error.why})")
+            note(f"runtime: embedded (a container engine is reachable, but {error.what}: {error.why})")
             return "embedded"
-    note("runtime: docker (a container engine answers)")
+    note("runtime: docker (a container engine is reachable)")
     return "docker"
 
 
 def open_host(runtime: str, state_dir: Path) -> Host:
-    """The host of a runtime. Raises ToolMissing FG0404 for one that this Forge does not know."""
+    """Create a runtime's host adapter. Raises ToolMissing FG0404 for an unknown runtime."""
     if runtime == "embedded":
         from forge.host.embedded.host import EmbeddedHost
 
@@ -189,14 +192,9 @@ def open_host(runtime: str, state_dir: Path) -> Host:
     )
 
 
-HostOpener: TypeAlias = "Callable[[str, Path], Host]"
+HostFactory: TypeAlias = "Callable[[str, Path], Host]"
 
 
 def now() -> float:
-    """Unix seconds: the use cases read the clock here, and hand it down."""
+    """Return the time in Unix seconds, for passing to code that may not read the clock."""
     return time.time()
-
-
-def first_error(errors: list[ForgeError]) -> ForgeError:
-    """The error that stands for several: its exit code is the most telling one."""
-    return max(errors, key=lambda e: (e.exit_code != 1, -errors.index(e)))

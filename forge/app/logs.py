@@ -1,7 +1,7 @@
-"""`service logs`: the lines of several services as one stream, each once.
+"""`service logs`: merge the logs of several services without duplicates.
 
-Without --follow the kept lines are merged by time. With it every service is followed by a thread
-of its own, over restarts and over being made anew, until it is no longer part of the lab.
+Stored lines are merged by time. With --follow, one thread per service streams its log across restarts and
+replacements until the service is removed.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ from dataclasses import dataclass
 
 from forge.app import lab as labs
 from forge.app.lab import Lab
-from forge.app.services import Found, choose, look
+from forge.app.services import LiveServices, observe_services, select_services
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.host import Host, LogLine
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key, Observed, RecordPhase
 
-_MANY_FAILURES = 5
-"""A service being removed and made anew answers with errors for a moment; a broken one for good."""
+_MAX_FAILURES = 5
+"""Consecutive read errors before giving up; a few are normal while a service is replaced."""
 
-_GONE_S = 2.0
-"""How long a service must be gone, and not in the making, until a follower believes it."""
+_REMOVED_AFTER_S = 2.0
+"""Seconds a service must be absent, and not being recreated, before its follower stops."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogRequest:
-    """tail: last lines a service, None for all. since: Unix seconds."""
+    """`tail` is the number of lines per service, or None for all. `since` is in Unix seconds."""
 
     names: tuple[str, ...] = ()
     tail: int | None = None
@@ -38,32 +38,31 @@ class LogRequest:
 
 
 def logs(
-    lab: Lab, request: LogRequest, cancel: Cancel, open_host: labs.HostOpener = labs.open_host
+    lab: Lab, request: LogRequest, cancel: Cancel, open_host: labs.HostFactory = labs.open_host
 ) -> Iterator[LogLine]:
-    """The lines, oldest first; a follower's as they come. Ends when there is nothing more to come
-    or cancel is set. Raises UsageError for a service that is not here."""
-    found = look(lab, open_host)
-    things = choose(found, request.names)
+    """Yield log lines until the logs end or *cancel* is set. Raises UsageError for an unknown service."""
+    found = observe_services(lab, open_host)
+    instances = select_services(found, request.names)
     if not request.follow:
-        sources = [found.host.logs(t, tail=request.tail, since=request.since) for t in things]
+        sources = [found.host.logs(t, tail=request.tail, since=request.since) for t in instances]
         yield from heapq.merge(*sources, key=lambda line: line.at)
         return
-    yield from _follow(lab, found, things, request, cancel)
+    yield from _follow(lab, found, instances, request, cancel)
 
 
-def longest_name(lab: Lab, names: Sequence[str], open_host: labs.HostOpener = labs.open_host) -> int:
-    """The width of the widest prefix, so that the lines stand in one column."""
-    return max((len(t.key.name) for t in choose(look(lab, open_host), names)), default=0)
+def longest_name(lab: Lab, names: Sequence[str], open_host: labs.HostFactory = labs.open_host) -> int:
+    """Return the length of the longest service name, for aligning prefixes."""
+    return max((len(t.key.name) for t in select_services(observe_services(lab, open_host), names)), default=0)
 
 
 def _follow(
-    lab: Lab, found: Found, things: Sequence[Observed], request: LogRequest, cancel: Cancel
+    lab: Lab, found: LiveServices, instances: Sequence[Observed], request: LogRequest, cancel: Cancel
 ) -> Iterator[LogLine]:
     lines: queue.Queue[LogLine | ForgeError | None] = queue.Queue(maxsize=1000)
-    for thing in things:
-        follower = _Follower(lab, found.host, thing, request, cancel, lines)
-        threading.Thread(target=follower.run, name=f"logs {thing.key}", daemon=True).start()
-    open_followers = len(things)
+    for instance in instances:
+        follower = _LogFollower(lab, found.host, instance, request, cancel, lines)
+        threading.Thread(target=follower.run, name=f"logs {instance.key}", daemon=True).start()
+    open_followers = len(instances)
     while open_followers and not cancel.is_set():
         try:
             item = lines.get(timeout=0.2)
@@ -77,41 +76,41 @@ def _follow(
             yield item
 
 
-class _Seen:
-    """The lines of the latest instant so far, so that reading on from it repeats none of them."""
+class _LogCursor:
+    """The lines with the latest timestamp, so that resuming from that time repeats none."""
 
     def __init__(self) -> None:
         self.at: float | None = None
-        self._there: list[LogLine] = []
+        self._lines: list[LogLine] = []
 
     def add(self, line: LogLine) -> None:
         if line.at != self.at:
-            self.at, self._there = line.at, []
-        self._there.append(line)
+            self.at, self._lines = line.at, []
+        self._lines.append(line)
 
     def is_new(self, line: LogLine) -> bool:
-        return self.at is None or line.at > self.at or (line.at == self.at and line not in self._there)
+        return self.at is None or line.at > self.at or (line.at == self.at and line not in self._lines)
 
 
-class _Follower:
-    """Follows one service for as long as it is part of the lab, whatever becomes of its runs."""
+class _LogFollower:
+    """Streams one service's log across restarts and replacements."""
 
     def __init__(
         self,
         lab: Lab,
         host: Host,
-        thing: Observed,
+        instance: Observed,
         request: LogRequest,
         cancel: Cancel,
         lines: queue.Queue[LogLine | ForgeError | None],
     ) -> None:
         self._lab = lab
         self._host = host
-        self._thing = thing
+        self._thing = instance
         self._request = request
         self._cancel = cancel
         self._lines = lines
-        self._last = _Seen()
+        self._last = _LogCursor()
 
     def run(self) -> None:
         try:
@@ -123,22 +122,24 @@ class _Follower:
 
     def _run(self) -> None:
         tail, since, failures = self._request.tail, self._request.since, 0
-        thing: Observed | None = self._thing
-        while thing is not None and not self._cancel.is_set():
-            seen = _Seen()
+        instance: Observed | None = self._thing
+        while instance is not None and not self._cancel.is_set():
+            seen = _LogCursor()
             try:
-                for line in self._host.logs(thing, tail=tail, since=since, follow=True, cancel=self._cancel):
+                for line in self._host.logs(
+                    instance, tail=tail, since=since, follow=True, cancel=self._cancel
+                ):
                     if self._last.is_new(line):
                         seen.add(line)
                         self._put(line)
             except OperationFailed:
                 failures = 0 if seen.at else failures + 1
-                if failures == _MANY_FAILURES:
+                if failures == _MAX_FAILURES:
                     raise
                 self._cancel.wait(0.1)
             self._last = seen if seen.at else self._last
             tail, since = None, self._last.at or since
-            thing = self._successor(thing)
+            instance = self._successor(instance)
 
     def _put(self, item: LogLine | ForgeError | None) -> None:
         while not self._cancel.is_set():
@@ -149,16 +150,15 @@ class _Follower:
             return
 
     def _successor(self, gone: Observed) -> Observed | None:
-        """The service to follow on: itself while it is there, or its like made anew; None once it
-        is clear that there will be none."""
+        """Return the service or its replacement, or None once it is permanently removed."""
         waited = 0.0
-        while waited < _GONE_S and not self._cancel.wait(0.1):
+        while waited < _REMOVED_AFTER_S and not self._cancel.wait(0.1):
             record = self._record(gone.key)
             again = self._host.inspect_service(gone.key, record[1]) if record else None
             if again is not None:
                 return again
-            in_the_making = record is not None and record[0] is not RecordPhase.CREATED
-            waited = 0.0 if in_the_making else waited + 0.1
+            recreating = record is not None and record[0] is not RecordPhase.CREATED
+            waited = 0.0 if recreating else waited + 0.1
         return None
 
     def _record(self, key: Key) -> tuple[RecordPhase, str] | None:

@@ -1,4 +1,4 @@
-"""The stack verbs: list, plan, apply, status. Planning and applying are parts of `plan` and `up`."""
+"""The `stack` commands. `stack plan` and `stack apply` are a partial `plan` and `up`."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from forge.app import up as use_case
-from forge.app import wish as wishes
 from forge.app.lab import Lab
-from forge.app.up import DEFAULTS, Listener, Prepared, Request
-from forge.app.wish import Note
+from forge.app.reconcile.desired import Note, load_desired_state
+from forge.app.up import DEFAULTS, PreparedPlan, RunListener, RunOptions
 from forge.errors import UsageError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
@@ -23,12 +22,12 @@ from forge.stack.conditions import current_pods
 from forge.stack.readiness import ObjectStatus, Readiness, has_pods, readiness
 from forge.stack.workloads import pod_selector
 
-_AT_ONCE = 8
+_MAX_WORKERS = 8
 
 
 @dataclass(frozen=True, slots=True)
-class StackLine:
-    """One stack of the file. clusters: those whose list has it, in order."""
+class StackSummary:
+    """A stack in forge.yaml and the clusters that use it."""
 
     name: str
     description: str
@@ -36,11 +35,11 @@ class StackLine:
     clusters: tuple[str, ...]
 
 
-def stacks(lab: Lab) -> tuple[StackLine, ...]:
-    """The stacks of the file. Raises ConfigErrors."""
+def stacks(lab: Lab) -> tuple[StackSummary, ...]:
+    """List the stacks in forge.yaml. Raises ConfigErrors."""
     spec = load(lab.config, environ=os.environ).environment.spec
     return tuple(
-        StackLine(
+        StackSummary(
             name,
             stack.description or "",
             len(stack.steps),
@@ -51,35 +50,34 @@ def stacks(lab: Lab) -> tuple[StackLine, ...]:
 
 
 def plan(
-    lab: Lab, cluster: str | None, stack: str | None, note: Note, request: Request = DEFAULTS
-) -> Prepared:
-    """What `up` would do for the steps of these stacks, and for what they need."""
-    return use_case.plan(lab, note, _part(lab, cluster, stack, request))
+    lab: Lab, cluster: str | None, stack: str | None, note: Note, request: RunOptions = DEFAULTS
+) -> PreparedPlan:
+    """Plan the selected stacks' steps and their dependencies."""
+    return use_case.plan(lab, note, _only_stacks(lab, cluster, stack, request))
 
 
 def apply(
     lab: Lab,
     cluster: str | None,
     stack: str | None,
-    listener: Listener,
+    listener: RunListener,
     cancel: Cancel,
-    request: Request = DEFAULTS,
+    request: RunOptions = DEFAULTS,
 ) -> tuple[Plan, RunOutcome]:
-    """The part of `up` for these stacks."""
-    part = _part(lab, cluster, stack, request)
+    """Apply the selected stacks' steps and their dependencies."""
+    part = _only_stacks(lab, cluster, stack, request)
     return use_case.up(lab, listener, cancel, part)
 
 
-def _part(lab: Lab, cluster: str | None, stack: str | None, request: Request) -> Request:
+def _only_stacks(lab: Lab, cluster: str | None, stack: str | None, request: RunOptions) -> RunOptions:
     state = lab.store.read()
-    opened = request.opened(lab, state.owner if state is not None else Owner("", ""))
-    wish, _ = wishes.read(lab, state, opened, lambda _: None)
-    return replace(request, only=chosen(tuple(wish.desired), cluster, stack))
+    factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
+    desired_state, _ = load_desired_state(lab, state, factories, lambda _: None)
+    return replace(request, only=select_steps(tuple(desired_state.resources), cluster, stack))
 
 
-def chosen(keys: Sequence[Key], cluster: str | None, stack: str | None) -> tuple[Key, ...]:
-    """The steps of a stack on a cluster; of all stacks, or of all clusters, where none is named.
-    Raises UsageError FG0784, naming what there is."""
+def select_steps(keys: Sequence[Key], cluster: str | None, stack: str | None) -> tuple[Key, ...]:
+    """Select step keys by cluster and stack; None matches all. Raises UsageError FG0784 if none match."""
     steps = [key for key in keys if key.kind == "step"]
     here = [key for key in steps if cluster in (None, key.cluster)]
     found = tuple(key for key in here if stack in (None, stack_of(key)))
@@ -93,58 +91,60 @@ def chosen(keys: Sequence[Key], cluster: str | None, stack: str | None) -> tuple
     raise UsageError(
         "FG0784",
         f"there is no {what}",
-        hint=f"there: {', '.join(there) or 'none'}",
+        hint=f"available: {', '.join(there) or 'none'}",
         changed=False,
     )
 
 
 def stack_of(key: Key) -> str:
-    """The stack of a step's key, by its name in the file."""
+    """Return the stack name in a step's key."""
     return key.name.split("/")[1].partition("~")[0]
 
 
 def status(
-    lab: Lab, cluster: str | None, stack: str | None, request: Request = DEFAULTS
+    lab: Lab, cluster: str | None, stack: str | None, request: RunOptions = DEFAULTS
 ) -> tuple[ObjectStatus, ...]:
-    """Every object that steps of these stacks applied, as it is now. Needs no valid file. Raises
-    UsageError FG0401 where nothing is up, OperationFailed where a cluster does not answer."""
+    """Return the readiness of each object that the selected stacks applied. Needs no forge.yaml.
+
+    Raises UsageError FG0401 if the lab is not up, or OperationFailed if a cluster is unreachable.
+    """
     state = lab.state()
-    doors = request.opened(lab, state.owner).doors(state.runtime)
-    keys = chosen(tuple(state.resources), cluster, stack)
+    adapters = request.factories(lab, state.owner).adapters(state.runtime)
+    keys = select_steps(tuple(state.resources), cluster, stack)
     records: dict[str, dict[Key, Recorded]] = {}
     for key in keys:
         records.setdefault(str(key.cluster), {})[key] = state.resources[key]
-    with ThreadPoolExecutor(_AT_ONCE) as pool:
-        looked = pool.map(lambda name: tuple(_look(doors.kube(name), records[name])), records)
+    with ThreadPoolExecutor(_MAX_WORKERS) as pool:
+        results = pool.map(lambda name: tuple(_object_statuses(adapters.kube(name), records[name])), records)
         held = {fault.uid: f"by {fault}" for fault in state.faults if fault.uid}
-        return tuple(_as_held(line, held) for lines in looked for line in lines)
+        return tuple(_mark_faulted(line, held) for lines in results for line in lines)
 
 
-def _as_held(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:
-    """A workload without replicas is available, as Kubernetes has it; here somebody wanted more."""
+def _mark_faulted(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:
+    """Mark a workload stopped by a fault, since Kubernetes reports zero replicas as available."""
     reason = held.get(line.ref.uid)
     if reason is None or line.readiness is Readiness.GONE:
         return line
     return replace(line, readiness=Readiness.FAULTED, reason=reason)
 
 
-def _look(kube: Kube, records: Mapping[Key, Recorded]) -> Iterator[ObjectStatus]:
+def _object_statuses(kube: Kube, records: Mapping[Key, Recorded]) -> Iterator[ObjectStatus]:
     refs = [(key, ref) for key in sorted(records) for ref in records[key].objects]
-    with ThreadPoolExecutor(_AT_ONCE) as pool:
-        yield from pool.map(lambda pair: _line(kube, *pair), refs)
+    with ThreadPoolExecutor(_MAX_WORKERS) as pool:
+        yield from pool.map(lambda pair: _object_status(kube, *pair), refs)
 
 
-def _line(kube: Kube, key: Key, ref: ObjectRef) -> ObjectStatus:
-    thing = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
-    found = readiness(thing)
-    if thing is not None and not found[0].is_ok and has_pods(ref):
-        found = readiness(thing, _pods(kube, ref.namespace, thing))
+def _object_status(kube: Kube, key: Key, ref: ObjectRef) -> ObjectStatus:
+    instance = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
+    found = readiness(instance)
+    if instance is not None and not found[0].is_ok and has_pods(ref):
+        found = readiness(instance, _pods(kube, ref.namespace, instance))
     return ObjectStatus(key, ref, *found)
 
 
-def _pods(kube: Kube, namespace: str, thing: Object) -> tuple[Object, ...]:
-    selector = pod_selector(thing)
+def _pods(kube: Kube, namespace: str, instance: Object) -> tuple[Object, ...]:
+    selector = pod_selector(instance)
     if not selector:
         return ()
     sets, pods = (kube.find(what, namespace, selector=selector) for what in ("replicasets", "pods"))
-    return current_pods(thing, sets, pods)
+    return current_pods(instance, sets, pods)

@@ -1,4 +1,4 @@
-"""`status`: what is asked for, what is recorded and what is there, side by side, with what differs."""
+"""`status`: the desired, recorded and live state of each resource, with any drift."""
 
 from __future__ import annotations
 
@@ -6,13 +6,12 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from forge.app import wish as wishes
 from forge.app.lab import Lab, now
-from forge.app.look import Sight, look
-from forge.app.restarts import Restarts
-from forge.app.up import DEFAULTS, Request
-from forge.app.wish import Opened, Wish
-from forge.app.workloads import workloads_of
+from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
+from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.reconcile.restarts import RestartTracker
+from forge.app.reconcile.workloads import workloads_of
+from forge.app.up import DEFAULTS, RunOptions
 from forge.errors import ForgeError
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host, ProbeResult
@@ -24,23 +23,28 @@ from forge.stack.readiness import readiness
 from forge.state.model import State
 
 
-def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -> LabStatus:
+def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> LabStatus:
     """Observe the lab, probe services and check rollouts. Takes no lock and changes nothing."""
     state = lab.store.read()
-    opened = request.opened(lab, state.owner if state is not None else Owner("", ""))
-    wish, host, config_error = _wish(lab, state, note, opened)
+    factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
+    desired_state, host, config_error = _try_load(lab, state, note, factories)
     if host is None or state is None:
-        name = wish.environment if wish else state.owner.environment if state else ""
+        name = desired_state.environment if desired_state else state.owner.environment if state else ""
         rows = tuple(
-            resource_status(k, d, None, None, None) for k, d in (wish.desired if wish else {}).items()
+            resource_status(k, d, None, None, None)
+            for k, d in (desired_state.resources if desired_state else {}).items()
         )
-        return LabStatus(name, wish.runtime if wish else "", is_up=False, last_operation="", rows=rows)
-    desired = wish.desired if wish else {}
-    doors = opened.doors(state.runtime or host.runtime)
-    sight = Sight(host, doors, state.owner, now(), state.resources, faulted_uids(state.faults))
-    observed = look(sight, desired, wish.clusters if wish else {})
+        return LabStatus(
+            name, desired_state.runtime if desired_state else "", is_up=False, last_operation="", rows=rows
+        )
+    desired = desired_state.resources if desired_state else {}
+    adapters = factories.adapters(state.runtime or host.runtime)
+    live_state = ObservedState(
+        host, adapters, state.owner, now(), state.resources, faulted_uids(state.faults)
+    )
+    observed = observe_lab(live_state, desired, desired_state.clusters if desired_state else {})
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
-    probes = {**_probe_all(host, desired, live), **_rollouts(sight, live)}
+    probes = {**_probe_all(host, desired, live), **_rollouts(live_state, live)}
     keys = dict.fromkeys([*desired, *state.resources, *live])
     rows = tuple(
         resource_status(
@@ -50,11 +54,13 @@ def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -
             live.get(key),
             probes.get(key),
             state.owner,
-            judged=wish is not None,
+            judged=desired_state is not None,
         )
         for key in keys
     )
-    triggers = Restarts(lab.state_dir, sight, wish, observed).triggers() if wish else []
+    triggers = (
+        RestartTracker(lab.state_dir, live_state, desired_state, observed).triggers() if desired_state else []
+    )
     rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
     last = state.last_operation
     operation = f"{last.command} {last.outcome}" if last is not None else ""
@@ -62,17 +68,17 @@ def status(lab: Lab, note: Callable[[str], None], request: Request = DEFAULTS) -
     return LabStatus(name, state.runtime, bool(state.resources), operation, rows, config_error, state.faults)
 
 
-def _wish(
-    lab: Lab, state: State | None, note: Callable[[str], None], opened: Opened
-) -> tuple[Wish | None, Host | None, ForgeError | None]:
-    """The file's wish with its values where it can be read; the recorded runtime's host anyway."""
+def _try_load(
+    lab: Lab, state: State | None, note: Callable[[str], None], factories: RuntimeFactories
+) -> tuple[DesiredState | None, Host | None, ForgeError | None]:
+    """Load the desired state. If forge.yaml is invalid, return the recorded runtime's host and the error."""
     try:
-        wish, host = wishes.read(lab, state, opened, note)
+        desired_state, host = load_desired_state(lab, state, factories, note)
     except ForgeError as error:
         if state is None or not state.runtime:
             raise
-        return None, opened.host(state.runtime), error
-    return wish, host, None
+        return None, factories.host(state.runtime), error
+    return desired_state, host, None
 
 
 def _with_changed_inputs(resource: ResourceStatus, triggers: list[RestartTrigger]) -> ResourceStatus:
@@ -80,16 +86,16 @@ def _with_changed_inputs(resource: ResourceStatus, triggers: list[RestartTrigger
     return replace(resource, drift=(*resource.drift, *drift))
 
 
-def _rollouts(sight: Sight, live: Mapping[Key, Observed]) -> Mapping[Key, ProbeResult]:
+def _rollouts(live_state: ObservedState, live: Mapping[Key, Observed]) -> Mapping[Key, ProbeResult]:
     """The health of each step with workloads, ignoring those stopped by a fault."""
     running = {
         key.name for key, found in live.items() if key.kind == "cluster" and found.phase is Phase.RUNNING
     }
     results = {}
-    for key, record in sight.recorded.items():
+    for key, record in live_state.recorded.items():
         if key.kind == "step" and key.cluster in running and key in live:
-            workloads = workloads_of(sight.lab.kube(str(key.cluster)), record)
-            states = [readiness(one) for one in workloads if one["metadata"]["uid"] not in sight.held]
+            workloads = workloads_of(live_state.lab.kube(str(key.cluster)), record)
+            states = [readiness(one) for one in workloads if one["metadata"]["uid"] not in live_state.held]
             problems = [reason for state, reason in states if not state.is_ok]
             if states:
                 results[key] = ProbeResult(not problems, "; ".join(problems))
@@ -100,9 +106,9 @@ def _probe_all(
     host: Host, desired: Mapping[Key, Desired], live: Mapping[Key, Observed]
 ) -> Mapping[Key, ProbeResult]:
     jobs = {
-        key: (thing, resource)
-        for key, thing in live.items()
-        if thing.phase is Phase.RUNNING
+        key: (instance, resource)
+        for key, instance in live.items()
+        if instance.phase is Phase.RUNNING
         and key in desired
         and isinstance(resource := desired[key].resource, ServiceResource)
         and resource.health is not None
@@ -111,8 +117,8 @@ def _probe_all(
         return {}
     with ThreadPoolExecutor(max_workers=min(32, len(jobs))) as pool:
         futures = {
-            key: pool.submit(host.probe, thing, resource, resource.health)
-            for key, (thing, resource) in jobs.items()
+            key: pool.submit(host.probe, instance, resource, resource.health)
+            for key, (instance, resource) in jobs.items()
             if resource.health is not None
         }
         return {key: future.result() for key, future in futures.items()}

@@ -1,4 +1,4 @@
-"""Where a command prints: results on stdout, everything else on stderr, in colour or not."""
+"""Command output: results go to stdout, and progress and errors to stderr."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ API_VERSION = "forge.praxis.dev/output/v1alpha1"
 
 
 class Console:
-    """One command's output. Lines may come from several threads."""
+    """Thread-safe output of one command, as text or JSON."""
 
     def __init__(self, flags: GlobalFlags) -> None:
         self.is_json = flags.output == "json"
@@ -33,39 +33,37 @@ class Console:
         self._lock = threading.Lock()
 
     def result(self, lines: Iterable[str], data: dict[str, Any]) -> None:
-        """The command's answer: lines of text, or data as one JSON document."""
+        """Print *lines* in text mode, or *data* as one JSON document."""
         if self.is_json:
             self._json("Success", data)
         else:
             for line in lines:
-                if not streams.say(sys.stdout, line):
+                if not streams.write_result(sys.stdout, line):
                     return
 
     def line(self, text: str) -> None:
-        """One line of text before the result, such as the plan of a run that begins now. Nothing in JSON
-        mode; lost where nobody reads."""
+        """Print a line ahead of the result, in text mode only. Write errors are ignored."""
         if not self.is_json:
             with self._lock:
-                streams.mention(sys.stdout, text)
+                streams.write_progress(sys.stdout, text)
 
     def note(self, text: str) -> None:
-        """Something on the way, for people."""
+        """Print an informational message on stderr."""
         with self._lock:
-            streams.mention(sys.stderr, self.err.paint(text, "dim"))
+            streams.write_progress(sys.stderr, self.err.paint(text, "dim"))
 
     def note_from_signal(self, text: str) -> None:
-        """A note of a signal's handler: past the lock and the stream's buffer, since the line that
-        the signal interrupted may hold either."""
+        """Print from a signal handler, bypassing the lock and buffer that the interrupted code may hold."""
         with suppress(OSError, ValueError):
             os.write(sys.stderr.fileno(), (self.err.paint(text, "dim") + "\n").encode())
 
     def progress(self, text: str) -> None:
-        """A line of progress, already coloured."""
+        """Print an already styled line on stderr."""
         with self._lock:
-            streams.mention(sys.stderr, text)
+            streams.write_progress(sys.stderr, text)
 
     def error(self, error: ForgeError) -> None:
-        """An error as text on stderr, or as JSON on stdout."""
+        """Print an error as text on stderr, or as JSON on stdout."""
         self.annotate(getattr(error, "problems", ()))
         if self.is_json and error.code != "FG0418":
             self._json("Error", self._error_data(error) or error_json(error))
@@ -73,17 +71,17 @@ class Console:
         self.text_error(error)
 
     def annotate(self, problems: Iterable[Problem]) -> None:
-        """On GitHub's runners: shows each problem beside the line of the file it is about."""
+        """Emit a file annotation for each problem when running in GitHub Actions."""
         if os.environ.get("GITHUB_ACTIONS") == "true":
             for problem in problems:
                 self.progress(annotation(problem))
 
     def text_error(self, error: ForgeError) -> None:
         with self._lock:
-            streams.mention(sys.stderr, error_text(error, coloured=self.err.coloured))
+            streams.write_progress(sys.stderr, error_text(error, coloured=self.err.coloured))
 
     def failure(self, data: dict[str, Any]) -> None:
-        """The JSON answer of a command that did something and failed. Nothing in text mode."""
+        """Print the result of a failed run, in JSON mode only."""
         if self.is_json:
             self._json("Error", data)
 
@@ -95,9 +93,9 @@ class Console:
 
     def _json(self, status: str, data: dict[str, Any]) -> None:
         document = {"apiVersion": API_VERSION, "kind": "CommandResult", "status": status, "data": data}
-        streams.say(sys.stdout, json.dumps(document, indent=2, ensure_ascii=False))
+        streams.write_result(sys.stdout, json.dumps(document, indent=2, ensure_ascii=False))
 
 
 def clock() -> str:
-    """The time of day, for lines of progress."""
+    """Return the time of day for progress lines."""
     return time.strftime("%H:%M:%S")

@@ -1,4 +1,4 @@
-"""Shows a run as it goes: a live block of lines on a terminal, one line a transition elsewhere."""
+"""Show run progress: a live table on a terminal, otherwise one line per event."""
 
 from __future__ import annotations
 
@@ -10,36 +10,36 @@ from rich.live import Live
 
 from forge.cli.console import Console, clock
 from forge.plan.reports.run import StepEvent
-from forge.render.live import Board
+from forge.render.live import ProgressTable
 from forge.render.run import event_line
 
 
-class Progress:
-    """Takes the events of a run. The block opens with the first event and stays when closed."""
+class ProgressDisplay:
+    """Event callback of a run. The live table opens on the first event and stays on screen afterwards."""
 
     def __init__(self, console: Console) -> None:
         self._console = console
         self._opening = threading.Lock()
-        self._board: Board | None = None
+        self._board: ProgressTable | None = None
         self._live: Live | None = None
 
     def __call__(self, event: StepEvent) -> None:
         if self._console.is_live:
-            self._opened().take(event)
+            self._table().update(event)
             return
         self._console.progress(event_line(event, clock(), self._console.err))
 
     def close(self) -> None:
-        """Draws the last state and lets the terminal go."""
+        """Draw the final state and release the terminal."""
         if self._live is not None:
             with suppress(OSError):  # the terminal was closed
                 self._live.stop()
             self._live = None
 
-    def _opened(self) -> Board:
+    def _table(self) -> ProgressTable:
         with self._opening:
             if self._board is None:
-                self._board = Board()
+                self._board = ProgressTable()
                 self._live = Live(
                     console=RichConsole(stderr=True), get_renderable=self._board.text, refresh_per_second=10
                 )

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 
 def find_lab(flags: GlobalFlags) -> Lab:
-    from forge.app.lab import Options, find
+    from forge.app.lab import LabOptions, find
 
-    return find(Options(flags.config, flags.state_dir, flags.runtime, flags.lock_timeout))
+    return find(LabOptions(flags.config, flags.state_dir, flags.runtime, flags.lock_timeout))
 
 
 @contextmanager

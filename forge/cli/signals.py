@@ -1,8 +1,7 @@
-"""Ctrl-C, SIGTERM and a terminal that is closed: the first stops cleanly, the second at once.
+"""Handle SIGINT, SIGTERM and SIGHUP during a run.
 
-first    nothing new is begun, what runs is let finish or is cut short, the state is saved
-second   this process's children are killed and it exits; the next run repairs what is left
-last     of a command that is over, and whose exit code is settled: none is heard any more
+The first signal cancels the run and saves the state. The second kills child processes and exits at once,
+leaving the next run to repair the lab.
 """
 
 from __future__ import annotations
@@ -19,19 +18,19 @@ import psutil
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-class Stop(threading.Event):
-    """A cancel that remembers which signal set it; 0 while none did."""
+class SignalCancel(threading.Event):
+    """A cancellation event with the number of the signal that set it, or 0."""
 
     signal_number: int = 0
 
 
 @contextmanager
-def stopping(note: Callable[[str], None]) -> Iterator[Stop]:
-    """A Stop that the signals set while the block runs. Main thread only.
+def cancel_on_signal(note: Callable[[str], None]) -> Iterator[SignalCancel]:
+    """Yield an event that a signal sets. Call from the main thread only.
 
-    note runs inside the handler, so in the middle of any line of the main thread: it may take no lock.
+    *note* runs in the signal handler, so it must not take a lock.
     """
-    stop = Stop()
+    stop = SignalCancel()
 
     def handle(number: int, _frame: FrameType | None) -> None:
         if stop.is_set():
@@ -39,10 +38,10 @@ def stopping(note: Callable[[str], None]) -> Iterator[Stop]:
             os._exit(128 + number)
         stop.signal_number = number
         stop.set()
-        note("stopping: what runs is finished and the state saved; once more to kill")
+        note("stopping: finishing running actions and saving the state; interrupt again to kill")
 
-    heard = [n for n in SIGNALS if n is not signal.SIGHUP or signal.getsignal(n) is not signal.SIG_IGN]
-    before = {number: signal.signal(number, handle) for number in heard}  # under nohup, it stays ignored
+    handled = [n for n in SIGNALS if n is not signal.SIGHUP or signal.getsignal(n) is not signal.SIG_IGN]
+    before = {number: signal.signal(number, handle) for number in handled}  # under nohup, it stays ignored
     try:
         yield stop
     finally:

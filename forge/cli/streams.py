@@ -1,8 +1,7 @@
-"""Standard output and error when nobody reads them any more, or the disk behind them is full.
+"""Write to stdout and stderr despite a closed pipe or a full disk.
 
-A run that changes things goes on: what it would have said is lost, what it does is recorded. A result that
-cannot be written whole is an error, since a script would take half of it for all; one whose reader has
-closed its end (`| head`) is not.
+Failing to write progress never stops a run. A truncated result is an error, because a script could mistake it
+for the whole, unless the reader closed the pipe itself.
 """
 
 from __future__ import annotations
@@ -19,9 +18,8 @@ from forge.errors import OperationFailed
 from forge.render.problems import error_text
 
 
-def say(stream: TextIO, text: str) -> bool:
-    """Writes a line of a result; whether anybody still reads. Raises OperationFailed FG0418 where it cannot
-    be written."""
+def write_result(stream: TextIO, text: str) -> bool:
+    """Write a result line; return False on a closed pipe. Raises FG0418 on other write errors."""
     try:
         print(text, file=stream, flush=True)
     except BrokenPipeError:
@@ -29,25 +27,24 @@ def say(stream: TextIO, text: str) -> bool:
         return False
     except OSError as error:
         _silence(stream)
-        raise _unwritten(error) from error
+        raise _write_error(error) from error
     return True
 
 
-def mention(stream: TextIO, text: str) -> None:
-    """Writes a line on the way, if it can be written."""
+def write_progress(stream: TextIO, text: str) -> None:
+    """Write a line, ignoring write errors."""
     try:
         print(text, file=stream, flush=True)
     except OSError:
         _silence(stream)
 
 
-def when_unread(stream: TextIO, then: Callable[[], None]) -> None:
-    """Calls *then*, from a thread, once the stream's reader has gone. Writing tells it too, but only with the
-    next line, and a quiet service may have none."""
+def on_reader_closed(stream: TextIO, then: Callable[[], None]) -> None:
+    """Call *then* from a thread when the reader closes the pipe, even if nothing more is written."""
 
     def watch() -> None:
         poller = select.poll()
-        poller.register(stream.fileno(), 0)  # errors alone, which are always told
+        poller.register(stream.fileno(), 0)  # errors and hang-ups are always reported
         # macOS cannot poll a terminal and reports POLLNVAL at once.
         if any(events & (select.POLLERR | select.POLLHUP) for _, events in poller.poll()):
             then()
@@ -57,26 +54,26 @@ def when_unread(stream: TextIO, then: Callable[[], None]) -> None:
 
 
 def report_write_error(error: OSError) -> int:
-    """The exit code after standard output refused what the command line itself says (help, a version)."""
+    """Report a failed write of help or version text, and return the exit code."""
     _silence(sys.stdout)
     if isinstance(error, BrokenPipeError):
         return 0
-    mention(sys.stderr, error_text(_unwritten(error), coloured=False))
+    write_progress(sys.stderr, error_text(_write_error(error), coloured=False))
     return OperationFailed.exit_code
 
 
-def _unwritten(error: OSError) -> OperationFailed:
+def _write_error(error: OSError) -> OperationFailed:
     return OperationFailed(
         "FG0418",
-        "the result cannot be written",
+        "cannot write to standard output",
         why=error.strerror or str(error),
-        hint="make room where standard output goes, and run it again",
+        hint="free up disk space and rerun the command",
     )
 
 
 def _silence(stream: TextIO) -> None:
-    """From now on what is written goes nowhere, what is still in its buffer included."""
+    """Redirect the stream, including its buffered data, to /dev/null."""
     with suppress(OSError, ValueError):
-        nowhere = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(nowhere, stream.fileno())
-        os.close(nowhere)
+        devnull = os.open(os.devnull, os.O_WRONLY)
+        os.dup2(devnull, stream.fileno())
+        os.close(devnull)

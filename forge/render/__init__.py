@@ -1,1 +1,1 @@
-"""Plans, statuses, progress and errors as text and JSON. Pure: values in, text out."""
+"""Format plans, status, progress and errors as text and JSON. No I/O."""

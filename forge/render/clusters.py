@@ -1,4 +1,4 @@
-"""Clusters for people and for programs."""
+"""Format `cluster list` as text and JSON."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from forge.render.style import Style
 
 def clusters_lines(lines: Sequence[ClusterSummary], style: Style) -> tuple[str, ...]:
     if not lines:
-        return ("No clusters are recorded here.",)
+        return ("This lab has no clusters.",)
     rows = [(line.name, _state(line), line.full_name, line.server or "-", line.pool or "-") for line in lines]
     heads = ("CLUSTER", "STATE", "NAME", "API", "POOL")
     details = [f"! {line.name}: {line.live.detail}" for line in lines if line.live and line.live.detail]

@@ -1,4 +1,4 @@
-"""`doctor`'s findings: a mark, what was found, and what to do."""
+"""Format the findings of `doctor` as text and JSON."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The environments of a host, for people and for programs."""
+"""Format the labs listed by `ls` and `gc` as text and JSON."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def environments_lines(lines: Sequence[EnvironmentSummary], style: Style) -> tup
     ]
     found = table([("ENVIRONMENT", "STATE", "RUNTIME", "RESOURCES", "LAST", "DIRECTORY"), *rows], style)
     if any(line.state is EnvironmentStatus.ORPHAN for line in lines):
-        return (*found, "Orphans have lost their folder: `praxis-forge gc` takes away what they left.")
+        return (*found, "An orphan's state directory was deleted. `praxis-forge gc` removes its resources.")
     return found
 
 

@@ -1,4 +1,4 @@
-"""What is held down on purpose, for people and for programs."""
+"""Format active faults as text and JSON."""
 
 from __future__ import annotations
 
@@ -7,23 +7,23 @@ from typing import Any
 
 from forge.plan.faults import Fault, TargetType
 from forge.render.style import Style
-from forge.render.style import seconds as in_words
+from forge.render.style import seconds as duration
 
 
 def faults_lines(faults: Sequence[Fault], now: float, style: Style) -> tuple[str, ...]:
-    """A line each: how, what, since when. now: Unix seconds."""
+    """Format each fault's type, target and age. *now* is in Unix seconds."""
     if not faults:
-        return ("Nothing is held down.",)
+        return ("No active faults.",)
     width = max(len(fault.name) for fault in faults)
     lines = [
-        f"{style.paint(fault.mode.value, 'yellow')}  {fault.name:<{width}}  {_about(fault, now)}"
+        f"{style.paint(fault.mode.value, 'yellow')}  {fault.name:<{width}}  {_details(fault, now)}"
         for fault in faults
     ]
-    return (*lines, "`praxis-forge fault restore` or `up` brings it back.")
+    return (*lines, "End them with `praxis-forge fault restore --all` or `up`.")
 
 
-def _about(fault: Fault, now: float) -> str:
-    since = f"for {in_words(max(0.0, now - fault.at))}"
+def _details(fault: Fault, now: float) -> str:
+    since = f"for {duration(max(0.0, now - fault.at))}"
     if fault.target.type is not TargetType.WORKLOAD:
         return since
     return f"{since}, had {fault.replicas} replica{'' if fault.replicas == 1 else 's'}"

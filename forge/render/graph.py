@@ -1,8 +1,4 @@
-"""What waits for what, as a graph: text, Mermaid or Graphviz. Pure, and the same for the same plan.
-
-An edge that follows from others is left out: a step that needs its cluster and the step before it, which
-needs the cluster too, is drawn after that step alone.
-"""
+"""Format the dependency graph as text, Mermaid or Graphviz, omitting transitively implied edges."""
 
 from __future__ import annotations
 
@@ -16,19 +12,19 @@ FORMATS: Final = ("text", "mermaid", "dot")
 
 
 def graph_lines(desired: Mapping[Key, Desired], style: str) -> tuple[str, ...]:
-    """style: one of FORMATS."""
-    needs = reduced(desired)
+    """Format the graph in one of FORMATS."""
+    needs = transitive_reduction(desired)
     match style:
         case "mermaid":
             return _mermaid(needs)
         case "dot":
             return _dot(needs)
         case _:
-            return _text(needs) or ("The file asks for nothing.",)
+            return _text(needs) or ("forge.yaml defines no resources.",)
 
 
 def graph_json(desired: Mapping[Key, Desired]) -> dict[str, Any]:
-    needs = reduced(desired)
+    needs = transitive_reduction(desired)
     return {
         "nodes": [{"key": str(key), "kind": key.kind, "cluster": _group(key)} for key in needs],
         "edges": [
@@ -39,10 +35,11 @@ def graph_json(desired: Mapping[Key, Desired]) -> dict[str, Any]:
     }
 
 
-def reduced(desired: Mapping[Key, Desired]) -> dict[Key, tuple[Need, ...]]:
-    """key -> what it needs directly, in an order in which all could be made one by one. A need that
-    another one brings along is left out, unless it asks for more than that the thing was started."""
-    order = _ordered({key: [n.key for n in d.needs if n.key in desired] for key, d in desired.items()})
+def transitive_reduction(desired: Mapping[Key, Desired]) -> dict[Key, tuple[Need, ...]]:
+    """Return the transitive reduction in topological order, keeping `healthy` and `completed` edges."""
+    order = _topological_order(
+        {key: [n.key for n in d.needs if n.key in desired] for key, d in desired.items()}
+    )
     above: dict[Key, set[Key]] = {}
     found: dict[Key, tuple[Need, ...]] = {}
     for key in order:
@@ -53,8 +50,8 @@ def reduced(desired: Mapping[Key, Desired]) -> dict[Key, tuple[Need, ...]]:
     return found
 
 
-def _ordered(needs: Mapping[Key, list[Key]]) -> list[Key]:
-    """Kahn's order, ties by the mapping's own. Raises ValueError for a circle, which checks refuse."""
+def _topological_order(needs: Mapping[Key, list[Key]]) -> list[Key]:
+    """Sort topologically, breaking ties by input order. Raises ValueError on a cycle."""
     waiting = {key: set(wanted) for key, wanted in needs.items()}
     users: dict[Key, list[Key]] = {key: [] for key in needs}
     for key, wanted in waiting.items():
@@ -72,17 +69,17 @@ def _ordered(needs: Mapping[Key, list[Key]]) -> list[Key]:
                     nxt.append(user)
         ready = nxt
     if len(done) < len(needs):
-        raise ValueError("things wait for each other in a circle")
+        raise ValueError("the dependency graph has a cycle")
     return done
 
 
 def _group(key: Key) -> str:
-    """The cluster it is or stands in; empty for what stands on this machine."""
+    """Return the cluster that a resource belongs to, or an empty string for a host resource."""
     return key.name if key.kind == "cluster" else key.cluster or ""
 
 
 def _label(key: Key) -> str:
-    """As short as it can be inside its group."""
+    """Return a node label without its cluster prefix."""
     return f"{key.kind} {key.name.partition('/')[2]}" if key.cluster and "/" in key.name else str(key)
 
 
@@ -105,9 +102,9 @@ def _mermaid(needs: Mapping[Key, tuple[Need, ...]]) -> tuple[str, ...]:
     names = {key: f"n{number}" for number, key in enumerate(needs, 1)}
     lines = ["graph LR"]
     for group, keys in _groups(needs).items():
-        nodes = [f'{names[key]}["{_escaped(_label(key))}"]' for key in keys]
+        nodes = [f'{names[key]}["{_escape(_label(key))}"]' for key in keys]
         if group:
-            lines += [f'  subgraph {names[keys[0]]}g["cluster {_escaped(group)}"]']
+            lines += [f'  subgraph {names[keys[0]]}g["cluster {_escape(group)}"]']
             lines += [*(f"    {node}" for node in nodes), "  end"]
         else:
             lines += [f"  {node}" for node in nodes]
@@ -118,27 +115,27 @@ def _mermaid(needs: Mapping[Key, tuple[Need, ...]]) -> tuple[str, ...]:
     return tuple(lines)
 
 
-def _escaped(text: str) -> str:
-    """Mermaid takes HTML entities, by number, inside quotes."""
+def _escape(text: str) -> str:
+    """Escape a quoted Mermaid label with entity codes."""
     return text.replace("#", "#35;").replace('"', "#quot;")
 
 
 def _dot(needs: Mapping[Key, tuple[Need, ...]]) -> tuple[str, ...]:
     lines = ["digraph lab {", "  rankdir=LR;", "  node [shape=box];"]
     for number, (group, keys) in enumerate(_groups(needs).items()):
-        nodes = [f"{_quoted(str(key))} [label={_quoted(_label(key))}];" for key in keys]
+        nodes = [f"{_quote(str(key))} [label={_quote(_label(key))}];" for key in keys]
         if group:
-            lines += [f"  subgraph cluster_{number} {{", f"    label={_quoted('cluster ' + group)};"]
+            lines += [f"  subgraph cluster_{number} {{", f"    label={_quote('cluster ' + group)};"]
             lines += [*(f"    {node}" for node in nodes), "  }"]
         else:
             lines += [f"  {node}" for node in nodes]
     for key, wanted in needs.items():
         for need in wanted:
-            mark = "" if need.condition is Condition.STARTED else f" [label={_quoted(need.condition.value)}]"
-            lines.append(f"  {_quoted(str(need.key))} -> {_quoted(str(key))}{mark};")
+            mark = "" if need.condition is Condition.STARTED else f" [label={_quote(need.condition.value)}]"
+            lines.append(f"  {_quote(str(need.key))} -> {_quote(str(key))}{mark};")
     return (*lines, "}")
 
 
-def _quoted(text: str) -> str:
+def _quote(text: str) -> str:
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped}"'

@@ -1,4 +1,4 @@
-"""The live block of a run on a terminal: one line a resource, what it is at and since when."""
+"""The live progress table on a terminal: each resource's current action and elapsed time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rich.text import Text
 
 from forge.plan.reports.run import StepEvent, StepEventType
 from forge.plan.values import Key
-from forge.render.run import doing
+from forge.render.run import describe_event
 from forge.render.style import seconds
 
 _SPINNER: Final = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
@@ -22,8 +22,8 @@ _ENDED: Final = {
     StepEventType.SKIPPED: ("!", "yellow"),
     StepEventType.STOPPED: ("!", "yellow"),
 }
-ROWS: Final = 30
-"""Lines at most: more than a screen would scroll and flicker."""
+MAX_ROWS: Final = 30
+"""Maximum rows; a table taller than the screen would scroll and flicker."""
 
 
 @dataclass(slots=True)
@@ -33,16 +33,15 @@ class _Row:
     ended: float | None = None
 
 
-class Board:
-    """Takes events and shows where every step stands, from any thread. now: seconds, monotonic; the
-    clock of a picture that is drawn ten times a second."""
+class ProgressTable:
+    """Thread-safe table of each step's latest event. *now* is a monotonic clock in seconds."""
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now
         self._rows: dict[Key, _Row] = {}
         self._lock = threading.Lock()
 
-    def take(self, event: StepEvent) -> None:
+    def update(self, event: StepEvent) -> None:
         with self._lock:
             row = self._rows.setdefault(event.key, _Row(event, self._now()))
             row.event = event
@@ -50,13 +49,13 @@ class Board:
                 row.ended = self._now()
 
     def text(self) -> Text:
-        """The block as it stands now: what is still going on first, if it does not all fit."""
+        """Render the table, with running steps first if not all rows fit."""
         with self._lock:
             rows = [(key, replace(row)) for key, row in self._rows.items()]
         hidden = 0
-        if len(rows) > ROWS:
+        if len(rows) > MAX_ROWS:
             rows.sort(key=lambda item: item[1].ended is not None)
-            hidden, rows = len(rows) - ROWS, rows[:ROWS]
+            hidden, rows = len(rows) - MAX_ROWS, rows[:MAX_ROWS]
         width = max((len(str(key)) for key, _ in rows), default=0)
         block = Text("\n").join(self._line(key, row, width) for key, row in rows)
         return Text.assemble(block, (f"\n  ... and {hidden} more", "dim")) if hidden else block
@@ -68,7 +67,7 @@ class Board:
             (f"{mark} ", colour),
             f"{key!s:<{width}}  ",
             (f"{seconds(until - row.started):>9}  ", "dim"),
-            (doing(row.event), colour if row.ended is not None else ""),
+            (describe_event(row.event), colour if row.ended is not None else ""),
         )
 
     def _spinner(self) -> str:

@@ -1,4 +1,4 @@
-"""Log lines of several services in one column, and the reading of `--since`."""
+"""Format service log lines and parse `--since`."""
 
 from __future__ import annotations
 
@@ -18,25 +18,25 @@ _AGE = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)")
 
 @dataclass(frozen=True, slots=True)
 class LogStyle:
-    """width: of the widest service name."""
+    """`width` is the length of the longest service name."""
 
     width: int
     timestamps: bool = False
     prefix: bool = True
 
 
-def log_line(line: LogLine, look: LogStyle, style: Style) -> str:
-    """`web  | text`, with the time and in the service's colour as asked."""
+def log_line(line: LogLine, layout: LogStyle, style: Style) -> str:
+    """Format a log line with an optional coloured service prefix and timestamp."""
     parts = []
-    if look.prefix:
-        parts.append(style.paint(f"{line.service:<{look.width}} |", service_colour(line.service)))
-    if look.timestamps:
+    if layout.prefix:
+        parts.append(style.paint(f"{line.service:<{layout.width}} |", service_colour(line.service)))
+    if layout.timestamps:
         parts.append(style.paint(timestamp(line.at), "dim"))
     return " ".join([*parts, line.text])
 
 
 def log_json(line: LogLine) -> str:
-    """One line as one JSON object."""
+    """Format a log line as a JSON object."""
     document = {
         "service": line.service,
         "time": timestamp(line.at),
@@ -53,7 +53,7 @@ def timestamp(at: float) -> str:
 
 
 def parse_since(text: str, now: float) -> float:
-    """Unix seconds of `10s`, `5m`, ... before now, or of an RFC 3339 instant. Raises UsageError."""
+    """Parse a duration before *now*, or an RFC 3339 time, into Unix seconds. Raises UsageError."""
     age = _AGE.fullmatch(text)
     if age:
         return now - float(age[1]) * _UNITS[age[2]]
@@ -62,7 +62,7 @@ def parse_since(text: str, now: float) -> float:
     except ValueError as error:
         raise UsageError(
             "FG0412",
-            f"--since {text!r} is neither an age nor an instant",
+            f"--since {text!r} is not a duration or a timestamp",
             hint="write 10s, 5m, 2h, 1d, or 2026-01-31T12:00:00Z",
             changed=False,
         ) from error

@@ -1,9 +1,4 @@
-"""A plan for people and for programs.
-
-+ network/lab      create   not found
--/+ service/web    replace  configuration differs
-Plan: 1 to create, 0 to start, 1 to replace, 0 to remove, 3 unchanged.
-"""
+"""Format a plan as text and JSON."""
 
 from __future__ import annotations
 
@@ -34,7 +29,7 @@ _COLOURS: Final = {
 
 
 def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str, ...]:
-    """One line a change, then the counts. Without changes only what says so."""
+    """Format one line per change, followed by the totals."""
     changes = [step.change for step in plan.steps]
     if with_kept:
         changes += plan.kept
@@ -44,14 +39,14 @@ def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str
 
 
 def counts(plan: Plan) -> str:
-    """The last line of a plan, always with every count."""
+    """Format the totals line of a plan."""
     verbs = [step.change.verb for step in plan.steps]
     if not verbs and not plan.kept:
         return "Nothing to do."
     if not verbs:
-        return f"No changes: {_plural(len(plan.kept), 'resource')} as forge.yaml says."
+        return f"No changes: {_plural(len(plan.kept), 'resource')} up to date."
     number = {verb: verbs.count(verb) for verb in Verb}
-    updates = f"{number[Verb.UPDATE]} to bring up to date, " if number[Verb.UPDATE] else ""
+    updates = f"{number[Verb.UPDATE]} to update, " if number[Verb.UPDATE] else ""
     waits = f", {number[Verb.WAIT]} to wait for" if number[Verb.WAIT] else ""
     return (
         f"Plan: {number[Verb.CREATE]} to create, {number[Verb.START]} to start, "

@@ -1,4 +1,4 @@
-"""Problems and errors as people and programs read them: text like rustc's, and plain values for JSON.
+"""Format errors and configuration problems as compiler-style text and as JSON.
 
     error[FG0120]: port 127.0.0.1:8443 is also taken by "edge"
       --> forge.yaml:41:15
@@ -8,7 +8,7 @@
        = at: spec.services[1].ports[0].host
        = help: choose another port
 
-Excerpts come masked; everything else is cleaned of control characters here, so that a name from the
+Excerpts arrive with secrets masked. Control characters are escaped here, so that a name from the
 file cannot move a terminal's cursor.
 """
 
@@ -23,7 +23,7 @@ from forge.spec.problems import ConfigErrors, Excerpt, Problem, Severity
 
 
 def error_text(error: ForgeError, *, coloured: bool = False) -> str:
-    """Any failure as text, without a line end: all problems of a configuration, or the one fact."""
+    """Format an error, or all problems of a ConfigErrors, without a trailing newline."""
     if isinstance(error, ConfigErrors):
         return config_errors_text(error, coloured=coloured)
     style = Style(coloured)
@@ -33,26 +33,26 @@ def error_text(error: ForgeError, *, coloured: bool = False) -> str:
     lines += [
         f"   {style.paint('|', 'blue')} {clean(line)}" for line in (*error.why.splitlines(), *error.detail)
     ]
-    notes = [("help", error.hint), ("note", _changed(error.changed)), ("note", explain_line(error.code))]
+    notes = [("help", error.hint), ("note", _change_note(error.changed)), ("note", explain_line(error.code))]
     lines += [_note(style, "   ", word, text) for word, text in notes if text]
     return "\n".join(lines)
 
 
 def config_errors_text(error: ConfigErrors, *, coloured: bool = False) -> str:
-    """Every problem, then how many there are and that nothing was changed."""
+    """Format every problem, followed by a summary line."""
     codes = [p.code for p in error.problems if p.is_error]
-    last = f"{counted(error.problems)} in {clean(error.file)}; nothing was changed"
-    hint = f"run `praxis-forge explain {codes[0]}` for more on the first"
+    last = f"{count_summary(error.problems)} in {clean(error.file)}; nothing was changed"
+    hint = f"run `praxis-forge explain {codes[0]}` for details of the first error"
     return f"{problems_text(error.problems, coloured=coloured)}\n\n{last}; {hint}"
 
 
 def problems_text(problems: Iterable[Problem], *, coloured: bool = False) -> str:
-    """Problems one below the other, an empty line between."""
+    """Format problems separated by blank lines."""
     return "\n\n".join(problem_text(problem, coloured=coloured) for problem in problems)
 
 
 def problem_text(problem: Problem, *, coloured: bool = False) -> str:
-    """One problem with its excerpt."""
+    """Format a problem with its source excerpt."""
     style = Style(coloured)
     tint = "red" if problem.is_error else "yellow"
     margin = " " * len(str(problem.place.line))
@@ -65,8 +65,8 @@ def problem_text(problem: Problem, *, coloured: bool = False) -> str:
     return "\n".join(lines)
 
 
-def counted(problems: Sequence[Problem]) -> str:
-    """`2 errors, 1 warning`."""
+def count_summary(problems: Sequence[Problem]) -> str:
+    """Summarize problems as `2 errors, 1 warning`."""
     parts = []
     for severity in Severity:
         count = sum(p.severity is severity for p in problems)
@@ -76,7 +76,7 @@ def counted(problems: Sequence[Problem]) -> str:
 
 
 def problem_json(problem: Problem) -> dict[str, object]:
-    """A problem for JSON. line and column are 0 where the whole file is meant; excerpt may be None."""
+    """Encode a problem. `line` and `column` are 0 for the whole file, and `excerpt` may be None."""
     shown = problem.excerpt
     return {
         "code": problem.code,
@@ -92,22 +92,21 @@ def problem_json(problem: Problem) -> dict[str, object]:
 
 
 def annotation(problem: Problem) -> str:
-    """A problem as GitHub's workflow command, which shows it beside the line of the file."""
+    """Format a problem as a GitHub Actions annotation."""
     text = f"{problem.message}: {problem.help}" if problem.help else problem.message
     where = f"file={_property(problem.place.file)}"
     if problem.place.line:
         where += f",line={problem.place.line},col={problem.place.column}"
     title = _property(f"{problem.code} {problem.path}".strip())
-    return f"::{problem.severity.value} {where},title={title}::{_escaped(clean(text))}"
+    return f"::{problem.severity.value} {where},title={title}::{_escape(clean(text))}"
 
 
 def explain_line(code: str) -> str:
-    """Where more is said on a code."""
     return f"run `praxis-forge explain {code}` for details"
 
 
 def clean(text: str) -> str:
-    """The text with control and invisible characters written as escapes, so that it stays one line."""
+    """Escape control and invisible characters, so that the text stays on one line."""
     if text.isprintable():
         return text
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
@@ -135,15 +134,15 @@ def _note(style: Style, margin: str, word: str, text: str) -> str:
     return f"{margin}{style.paint('=', 'blue')} {style.paint(f'{word}:', 'bold')} {clean(text)}"
 
 
-def _changed(changed: bool | None) -> str:
+def _change_note(changed: bool | None) -> str:
     if changed is None:
         return ""
-    return "what was done is kept; run the command again to go on" if changed else "nothing was changed"
+    return "progress was saved; rerun the command to resume" if changed else "nothing was changed"
 
 
-def _escaped(text: str) -> str:
+def _escape(text: str) -> str:
     return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
 
 
 def _property(text: str) -> str:
-    return _escaped(clean(text)).replace(":", "%3A").replace(",", "%2C")
+    return _escape(clean(text)).replace(":", "%3A").replace(",", "%2C")

@@ -1,4 +1,4 @@
-"""A run while it goes, a line a transition, and its summary: timings and the critical path."""
+"""Format a run's progress events and its summary, with timings and the critical path."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from forge.plan.reports.run import RunOutcome, StepEvent, StepEventType, critica
 from forge.plan.values import Key, Verb
 from forge.render.style import Style, seconds
 
-_DOING: Final = {
+_IN_PROGRESS: Final = {
     Verb.CREATE: "creating",
     Verb.START: "starting",
-    Verb.UPDATE: "bringing up to date",
+    Verb.UPDATE: "updating",
     Verb.REPLACE: "replacing",
     Verb.REMOVE: "removing",
     Verb.WAIT: "waiting",
     Verb.KEEP: "keeping",
 }
-_DID: Final = {
+_COMPLETED: Final = {
     Verb.CREATE: "created",
     Verb.START: "started",
     Verb.UPDATE: "up to date",
@@ -30,19 +30,21 @@ _DID: Final = {
 }
 
 
-def doing(event: StepEvent) -> str:
-    """What a step is at, in words: `creating`, `created, waiting: connection refused`."""
+def describe_event(event: StepEvent) -> str:
+    """Describe an event, such as `creating` or `waiting: connection refused`."""
     match event.type:
         case StepEventType.STARTED:
-            return _DOING[event.verb]
+            return _IN_PROGRESS[event.verb]
         case StepEventType.PROGRESS:
-            return f"{_DOING[event.verb]}: {event.text}"
+            return f"{_IN_PROGRESS[event.verb]}: {event.text}"
         case StepEventType.ACTED:
-            return f"{'' if event.verb is Verb.WAIT else _DID[event.verb] + ', '}waiting until it is ready"
+            return (
+                f"{'' if event.verb is Verb.WAIT else _COMPLETED[event.verb] + ', '}waiting until it is ready"
+            )
         case StepEventType.GATE:
             return f"waiting: {event.text}"
         case StepEventType.DONE:
-            return _DID[event.verb]
+            return _COMPLETED[event.verb]
         case StepEventType.FAILED:
             return f"failed: {event.text}"
         case StepEventType.SKIPPED:
@@ -52,8 +54,8 @@ def doing(event: StepEvent) -> str:
 
 
 def event_line(event: StepEvent, clock: str, style: Style) -> str:
-    """One transition, for logs and CI. clock: the time of day, made by whoever reads the clock."""
-    text = doing(event)
+    """Format an event for logs and CI. *clock* is the time of day."""
+    text = describe_event(event)
     match event.type:
         case StepEventType.DONE:
             text = style.paint(text, "green")
@@ -65,12 +67,12 @@ def event_line(event: StepEvent, clock: str, style: Style) -> str:
 
 
 def summary_lines(verb: str, outcome: RunOutcome, took: float, style: Style) -> tuple[str, ...]:
-    """The end of a run: every step's time, slowest first, the critical path, and the verdict."""
+    """Format the step timings (slowest first), the critical path and the result."""
     lines = [*_timing_lines(outcome, style)] if len(outcome.timings) > 1 else []
     if outcome.is_complete:
         lines.append(style.paint(f"{verb} done in {seconds(took)}", "green"))
         return tuple(lines)
-    counts = f"{len(outcome.done)} done, {len(outcome.failed)} failed, {len(outcome.skipped)} not reached"
+    counts = f"{len(outcome.done)} done, {len(outcome.failed)} failed, {len(outcome.skipped)} skipped"
     word = "stopped" if outcome.cancelled else "failed"
     lines.append(style.paint(f"{verb} {word} after {seconds(took)}: {counts}", "red"))
     if outcome.skipped:
@@ -85,14 +87,14 @@ def _timing_lines(outcome: RunOutcome, style: Style) -> tuple[str, ...]:
     lines = [
         f"  {key!s:<{width}}  {seconds(t.took):>9}"
         + (
-            style.paint(f"  (of it {seconds(t.ended - t.acted)} until ready)", "dim")
+            style.paint(f"  ({seconds(t.ended - t.acted)} waiting for readiness)", "dim")
             if t.ended - t.acted > 0.05
             else ""
         )
         for key, t in rows
     ]
     if len(outcome.timings) > len(rows):
-        lines.append(style.paint(f"  ... and {len(outcome.timings) - len(rows)} quicker", "dim"))
+        lines.append(style.paint(f"  ... and {len(outcome.timings) - len(rows)} faster steps", "dim"))
     if len(path) > 1:
         lines.append(f"  critical path: {' -> '.join(map(str, path))}")
     return tuple(lines)

@@ -1,4 +1,4 @@
-"""Stacks and the objects they made, for people and for programs."""
+"""Format `stack status` as text and JSON."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ _COLOURS: Final = {
 
 
 def objects_lines(lines: Sequence[ObjectStatus], style: Style) -> tuple[str, ...]:
-    """A line an object, under the step that made it; then what is not well, with the reason."""
+    """Format one row per object, then the reason for each that is not ready."""
     if not lines:
-        return ("These stacks have made nothing.",)
-    rows = [(_where(line), _name(line), line.readiness.value) for line in lines]
+        return ("These stacks have applied no objects.",)
+    rows = [(_step_name(line), _name(line), line.readiness.value) for line in lines]
     body = table([("STEP", "OBJECT", "STATE"), *rows], style)
-    painted = [_painted(text, line, style) for text, line in zip(body[1:], lines, strict=True)]
+    painted = [_colour_state(text, line, style) for text, line in zip(body[1:], lines, strict=True)]
     wrong = [line for line in lines if not line.readiness.is_ok]
-    reasons = [f"! {_where(line)}: {_name(line)}: {line.reason}" for line in wrong]
-    last = f"{len(lines) - len(wrong)} of {len(lines)} objects are well."
+    reasons = [f"! {_step_name(line)}: {_name(line)}: {line.reason}" for line in wrong]
+    last = f"{len(lines) - len(wrong)} of {len(lines)} objects are ready."
     return (body[0], *painted, *reasons, last)
 
 
-def _painted(text: str, line: ObjectStatus, style: Style) -> str:
+def _colour_state(text: str, line: ObjectStatus, style: Style) -> str:
     state = line.readiness.value
     return text.removesuffix(state) + style.paint(state, _COLOURS[line.readiness])
 
 
-def _where(line: ObjectStatus) -> str:
+def _step_name(line: ObjectStatus) -> str:
     return line.step.name
 
 

@@ -1,4 +1,4 @@
-"""`status`, `service list` and `evidence` as tables and as JSON."""
+"""Format `status` and `service list` as tables and JSON."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from forge.render.style import Style, seconds
 
 
 def table(rows: Sequence[Sequence[str]], style: Style, *, indent: str = "") -> tuple[str, ...]:
-    """Columns in line, the first row as the heading."""
+    """Align rows into columns. The first row is the heading."""
     widths = [max(len(row[i]) for row in rows) for i in range(len(rows[0]))]
     lines = [
         indent + "  ".join(f"{cell:<{width}}" for cell, width in zip(row, widths, strict=True)).rstrip()
@@ -21,7 +21,6 @@ def table(rows: Sequence[Sequence[str]], style: Style, *, indent: str = "") -> t
 
 
 def live_json(live: Observed | None) -> dict[str, Any] | None:
-    """What the machine says of one resource."""
     if live is None:
         return None
     return {
@@ -36,8 +35,8 @@ def live_json(live: Observed | None) -> dict[str, Any] | None:
     }
 
 
-def since(live: Observed | None, now: float) -> str:
-    """How long it has been running, or `-`."""
+def uptime(live: Observed | None, now: float) -> str:
+    """Format a running resource's uptime, or `-`."""
     if live is None or live.started_at is None or live.pid is None:
         return "-"
     return seconds(max(0.0, now - live.started_at))
@@ -56,32 +55,34 @@ _HEADING: tuple[str, ...] = (
 
 
 def status_lines(status: LabStatus, now: float, style: Style) -> tuple[str, ...]:
-    """One row a resource, then everything that differs, a line each. now: Unix seconds."""
+    """Format one row per resource, then its drift and faults. *now* is in Unix seconds."""
     head = f"{status.environment}  runtime {status.runtime or 'not chosen'}"
     if status.last_operation:
         head += f"  last: {status.last_operation}"
     if not status.rows:
-        return (head, "Nothing is up and the file asks for nothing.")
+        return (head, "The lab is not up, and forge.yaml defines no resources.")
     if not status.is_up:
         head += "  not up"
     rows = [_HEADING, *(_cells(row, now) for row in status.rows)]
-    drift = [f"{style.paint('!', 'red')} {row.key}: {text}" for row in status.rows for text in _wrong(row)]
+    drift = [f"{style.paint('!', 'red')} {row.key}: {text}" for row in status.rows for text in _problems(row)]
     drift += [
         f"{style.paint('~', 'yellow')} {row.key}: stopped on request; `up` starts it"
-        for row in _stopped(status)
+        for row in _manually_stopped(status)
         if row.key not in {fault.key for fault in status.faults}
     ]
     drift += [
-        f"{style.paint('~', 'yellow')} {fault.name}: held down by `fault {fault.mode}`; `up` ends that"
+        f"{style.paint('~', 'yellow')} {fault.name}: stopped by `fault {fault.mode}`; `up` restores it"
         for fault in status.faults
     ]
     verdict = (
-        style.paint("All is as forge.yaml says.", "green") if status.is_up and status.ok and not drift else ""
+        style.paint("The lab matches forge.yaml.", "green")
+        if status.is_up and status.ok and not drift
+        else ""
     )
     return (head, *table(rows, style), *drift, *([verdict] if verdict else []))
 
 
-def _stopped(status: LabStatus) -> list[ResourceStatus]:
+def _manually_stopped(status: LabStatus) -> list[ResourceStatus]:
     return [
         row
         for row in status.rows
@@ -102,10 +103,10 @@ def _cells(row: ResourceStatus, now: float) -> tuple[str, ...]:
     health = "-" if row.health is Health.NONE else row.health.value
     restarts = "-" if row.live is None or row.key.kind != "service" else str(row.live.restarts)
     address = (row.live.address or "-") if row.live is not None else "-"
-    return (str(row.key), desired, recorded, live, health, since(row.live, now), restarts, address)
+    return (str(row.key), desired, recorded, live, health, uptime(row.live, now), restarts, address)
 
 
-def _wrong(row: ResourceStatus) -> tuple[str, ...]:
+def _problems(row: ResourceStatus) -> tuple[str, ...]:
     unhealthy = (f"unhealthy: {row.health_detail}",) if row.health is Health.UNHEALTHY else ()
     return (*row.drift, *unhealthy)
 
@@ -137,7 +138,7 @@ def status_json(status: LabStatus) -> dict[str, Any]:
 
 
 def services_lines(rows: Sequence[tuple[str, Observed | None]], now: float, style: Style) -> tuple[str, ...]:
-    """`service list`: name and what the machine says, None for one that is recorded but gone."""
+    """Format `service list` from (name, live state) pairs; None marks a missing service."""
     if not rows:
         return ("No services.",)
     cells = [("NAME", "LIVE", "UP", "RESTARTS", "PID", "ADDRESS")]
@@ -145,7 +146,7 @@ def services_lines(rows: Sequence[tuple[str, Observed | None]], now: float, styl
         (
             name,
             "missing" if live is None else live.phase.value,
-            since(live, now),
+            uptime(live, now),
             "-" if live is None else str(live.restarts),
             "-" if live is None or live.pid is None else str(live.pid),
             "-" if live is None or live.address is None else live.address,

@@ -1,8 +1,4 @@
-"""Colour and marks: plain ANSI, since most commands print a few lines and rich takes 50 ms to load.
-
-Whether to colour is decided once, by the rules people expect: NO_COLOR off, FORCE_COLOR on,
-otherwise on a terminal that is not `dumb`.
-"""
+"""ANSI colours and duration formatting."""
 
 from __future__ import annotations
 
@@ -24,19 +20,19 @@ _CODES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Style:
-    """coloured: whether `paint` adds anything at all."""
+    """Applies ANSI colours if `coloured` is set."""
 
     coloured: bool = False
 
     def paint(self, text: str, *names: str) -> str:
-        """text in the named colours; as it is when colour is off, nothing is named or it is empty."""
+        """Wrap *text* in the named styles, unless colour is off."""
         if not (self.coloured and names and text):
             return text
         return f"\033[{';'.join(_CODES[name] for name in names)}m{text}\033[0m"
 
 
 def wants_colour(env: Mapping[str, str], *, is_terminal: bool) -> bool:
-    """Source: no-color.org and force-color.org; any non-empty value counts."""
+    """Follow NO_COLOR, then FORCE_COLOR (any non-empty value); otherwise colour a capable terminal."""
     if env.get("NO_COLOR"):
         return False
     if env.get("FORCE_COLOR"):
@@ -49,12 +45,12 @@ SERVICE_COLOURS: Final = ("cyan", "green", "magenta", "blue", "bold")
 
 
 def service_colour(name: str) -> str:
-    """The same colour for a name in every run, whatever else is in the file."""
+    """Pick a colour from the name alone, so that it is stable across runs."""
     return SERVICE_COLOURS[sum(name.encode()) % len(SERVICE_COLOURS)]
 
 
 def seconds(value: float) -> str:
-    """A duration as people read it: `0.24 s`, `12.3 s`, `4 min 05 s`."""
+    """Format a duration as `0.24 s`, `12.3 s` or `4 min 05 s`."""
     if value < 10:
         return f"{value:.2f} s"
     if value < 60:

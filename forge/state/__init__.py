@@ -1,1 +1,1 @@
-"""What Forge remembers between runs: the only reader and writer of the state file and its locks."""
+"""Persistent state: the state file, its migrations, locks and the per-user registry of labs."""

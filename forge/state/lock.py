@@ -21,8 +21,8 @@ _POLL_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class Holder:
-    """pid: of the process that holds a lock. since: Unix seconds."""
+class LockHolder:
+    """The process that holds a lock. `since` is in Unix seconds."""
 
     pid: int
     command: str
@@ -45,26 +45,25 @@ def locked(
     on_wait: Callable[[str], None],
     is_cancelled: Callable[[], bool] = lambda: False,
 ) -> Iterator[None]:
-    """Holds both locks. on_wait is called once with who holds one that is not free.
+    """Hold the state directory lock and the name lock, which excludes other checkouts of the lab.
 
-    Raises LockHeld FG0204 after timeout_s, or at once where is_cancelled says so. The host's lock
-    keeps two checkouts of one environment, whose state directories differ, apart.
+    Calls *on_wait* once per competing holder. Raises LockHeld FG0204 on timeout or cancellation.
     """
-    holder = Holder(os.getpid(), command, time.time(), str(directory))
+    holder = LockHolder(os.getpid(), command, time.time(), str(directory))
     deadline = time.monotonic() + timeout_s
-    told: list[str] = []
+    reported: list[str] = []
 
     def wait(path: Path) -> None:
         text = _holder_text(path)
-        if text not in told:
-            told.append(text)
+        if text not in reported:
+            reported.append(text)
             on_wait(text)
         if time.monotonic() >= deadline or is_cancelled():
             raise LockHeld(
                 "FG0204",
                 f"environment {environment!r} is locked",
                 why=f"held by {text}",
-                hint="wait for it to end, or give it longer with --lock-timeout",
+                hint="wait for that command to finish, or raise --lock-timeout",
                 changed=False,
             )
         time.sleep(_POLL_S)
@@ -78,7 +77,7 @@ def locked(
 
 
 def sweep(directory: Path) -> None:
-    """Removes a state directory in which nothing is but the lock of a command that was killed."""
+    """Remove a state directory that is empty or holds only a killed command's lock file."""
     lock = directory / "lock"
     with suppress(OSError):
         if [path.name for path in directory.iterdir()] == [lock.name]:
@@ -88,13 +87,13 @@ def sweep(directory: Path) -> None:
 
 
 def host_directory() -> Path:
-    """Where Forge keeps what concerns all environments of this user on this host."""
+    """Return the per-user directory shared by all labs on this host."""
     base = os.environ.get("XDG_STATE_HOME") or str(Path("~/.local/state").expanduser())
     return Path(base) / "praxis-forge"
 
 
 @contextmanager
-def _hold(path: Path, holder: Holder, wait: Callable[[Path], None]) -> Iterator[None]:
+def _hold(path: Path, holder: LockHolder, wait: Callable[[Path], None]) -> Iterator[None]:
     def write_holder(descriptor: int) -> None:
         with suppress(OSError):  # `down` must work on a full disk
             os.ftruncate(descriptor, 0)
@@ -129,11 +128,11 @@ def _try_acquire(lock: FileLock, path: Path) -> bool:
 
 
 def _holder_text(path: Path) -> str:
-    """Who holds it, as its holder wrote it; it may be between its lock and its writing."""
+    """Describe a lock's holder, which may not have written its details yet."""
     try:
         fields = json.loads(path.read_text(encoding="utf-8"))
         return str(
-            Holder(
+            LockHolder(
                 int(fields["pid"]), str(fields["command"]), float(fields["since"]), str(fields["directory"])
             )
         )

@@ -1,42 +1,28 @@
-"""What Forge remembers of an environment, as a value and as JSON, with its versions.
+"""The state model and its JSON encoding.
 
-The machine says what exists; the record adds what labels cannot hold: that an action was begun,
-what was allocated, what a user stopped. Older versions are brought up to date when read; newer
-ones, and files of another program, are refused and left as they are.
+The state holds what resource labels cannot: actions in progress, address allocations and manual stops.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from forge.errors import ForgeError, OperationFailed
 from forge.plan.faults import Fault, FaultMode, parse
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.values import Allocation, Key, Owner, Recorded, RecordPhase
-
-API_VERSION = "forge.praxis.dev/state/v1alpha1"
-VERSION = 2
-"""Counts changes of the shape below within API_VERSION."""
-
-Migration = Callable[[dict[str, Any]], dict[str, Any]]
-
-
-def _with_clusters(document: dict[str, Any]) -> dict[str, Any]:
-    """Version 1 knew no clusters: what it lacks has its default when it is read."""
-    return document
-
-
-MIGRATIONS: Mapping[int, Migration] = {1: _with_clusters}
-"""version -> how a document of that version becomes one of the next."""
+from forge.state.migrations import API_VERSION, MIGRATIONS, VERSION, Migration, migrate
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """command: `up`, `down`, ... at: Unix seconds. outcome: `running` until it ended, then `done`,
-    `failed` or `interrupted`; a `running` one that nobody runs was killed."""
+    """The last command that changed the lab.
+
+    `at` is in Unix seconds. `outcome` is `running`, `done`, `failed` or `interrupted`; a killed command
+    leaves `running`.
+    """
 
     command: str
     at: float
@@ -45,9 +31,13 @@ class Operation:
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """generation: counts the writes. runtime: what the resources were made on, empty before any.
-    kept: names in the directory's `runtime` that stood there before the first `up`, and stay.
-    faults: what is held down on purpose, until it is restored or `up` ends it."""
+    """The recorded state of one lab.
+
+    generation: the number of writes so far.
+    runtime: empty until the first run.
+    kept: entries of `.forge/runtime` that predate the first `up`, which `down` leaves.
+    faults: active faults, until `fault restore` or `up`.
+    """
 
     owner: Owner
     generation: int = 0
@@ -62,7 +52,7 @@ class State:
         return replace(self, resources={**self.resources, record.key: record})
 
     def without(self, key: Key) -> State:
-        """Without its record, and without those of what stood inside it, if it is a cluster."""
+        """Drop a resource's record and faults; for a cluster, also those of its contents."""
         gone = key.name if key.kind == "cluster" else None
         left = {k: r for k, r in self.resources.items() if k != key and (gone is None or k.cluster != gone)}
         held = tuple(f for f in self.faults if f.key != key and (gone is None or f.target.cluster != gone))
@@ -70,7 +60,7 @@ class State:
 
     @property
     def captures(self) -> dict[str, dict[str, str]]:
-        """cluster -> key -> value, of all steps. They die with the records of their steps."""
+        """Captured values by cluster and key. They are removed with their step's record."""
         found: dict[str, dict[str, str]] = {}
         for key, record in self.resources.items():
             if key.cluster is not None and record.captures:
@@ -79,7 +69,7 @@ class State:
 
 
 def to_json(state: State) -> dict[str, Any]:
-    """The document of a state. It holds names, ids, hashes and instants; never a value of env."""
+    """Encode a state. It holds names, ids, hashes and times, and never `env` values."""
     operation = state.last_operation
     return {
         "apiVersion": API_VERSION,
@@ -106,14 +96,13 @@ def to_json(state: State) -> dict[str, Any]:
 def from_json(
     document: Any, path: str, *, version: int = VERSION, migrations: Mapping[int, Migration] = MIGRATIONS
 ) -> State:
-    """The state of a document. path is for messages.
+    """Decode a state document, migrating it if needed. *path* is for error messages.
 
-    Raises OperationFailed FG0202 for a newer version or another program's file, and ValueError,
-    KeyError or TypeError where the document is not one (the store turns those into FG0201).
+    Raises FG0202 for an unsupported version, and ValueError, KeyError or TypeError for a malformed document.
     """
     if not isinstance(document, dict):
         raise TypeError("not a JSON object")
-    document = _current(document, path, version, migrations)
+    document = migrate(document, path, version, migrations)
     network = document["network"]
     operation = document["lastOperation"]
     return State(
@@ -131,7 +120,7 @@ def from_json(
 
 
 def _allocation(network: Mapping[str, Any]) -> Allocation:
-    """Raises ValueError for what is no address, range or subnet: programs are told them."""
+    """Decode and validate the allocation, because its addresses are passed to other programs."""
     subnet = network["subnet"]
     found = Allocation(
         None if subnet is None else str(subnet),
@@ -145,33 +134,6 @@ def _allocation(network: Mapping[str, Any]) -> Allocation:
     for one in (*found.addresses.values(), *ends):
         ip_address(one)
     return found
-
-
-def _current(
-    document: dict[str, Any], path: str, version: int, migrations: Mapping[int, Migration]
-) -> dict[str, Any]:
-    if document.get("apiVersion") != API_VERSION:
-        raise _not_for_us(
-            path, f"its apiVersion is {document.get('apiVersion')!r}, this Forge reads {API_VERSION!r}"
-        )
-    found = document.get("version")
-    if not isinstance(found, int) or isinstance(found, bool) or found < 1:
-        raise _not_for_us(path, "it carries no version: another program wrote it")
-    if found > version:
-        raise _not_for_us(path, f"it is of version {found}, this Forge reads up to {version}")
-    for step in range(found, version):
-        document = migrations[step](document)
-    return document
-
-
-def _not_for_us(path: str, why: str) -> ForgeError:
-    return OperationFailed(
-        "FG0202",
-        f"cannot use the state file {path}",
-        why=why,
-        hint="use the Forge that wrote it, or point --state-dir elsewhere",
-        changed=False,
-    )
 
 
 def _record_json(record: Recorded) -> dict[str, Any]:
@@ -203,7 +165,7 @@ def _fault_json(fault: Fault) -> dict[str, Any]:
 
 def _fault(value: Mapping[str, Any]) -> Fault:
     name, how, at = str(value["name"]), FaultMode(value["how"]), float(value["at"])
-    _ = parse(name)  # raises ValueError for a name that is none
+    _ = parse(name)  # raises ValueError for an invalid name
     return Fault(name, how, at, int(value["replicas"]), str(value["uid"]), int(value["generation"]))
 
 

@@ -1,5 +1,6 @@
-"""The environments of this user on this host: one small file each, from the first action of `up` to the
-end of `down`. It is how they are found again when nobody knows their folder, or the folder is gone.
+"""Per-user registry of labs, with one file for each from its first `up` until `down`.
+
+It lets Forge find a lab whose directory is unknown or deleted.
 """
 
 from __future__ import annotations
@@ -17,9 +18,8 @@ from forge.state.model import State
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
-    """environment, environment_id: as in Owner. state_dir, config: absolute paths. runtime: `docker` or
-    `embedded`."""
+class RegistryEntry:
+    """A registered lab. `state_dir` and `config` are absolute paths."""
 
     environment: str
     environment_id: str
@@ -28,8 +28,8 @@ class Entry:
     runtime: str
 
 
-def register(entry: Entry) -> None:
-    """Notes it. A failure costs its being found later, nothing else."""
+def register(entry: RegistryEntry) -> None:
+    """Save an entry. Write errors are ignored, because a lab works without one."""
     if _read(_file(entry.environment_id)) == entry:
         return
     with suppress(OSError):
@@ -40,29 +40,28 @@ def register(entry: Entry) -> None:
         fresh.replace(_file(entry.environment_id))
 
 
-def forget(environment_id: str) -> None:
-    """Once nothing of it is left. One that is not there is a success."""
+def unregister(environment_id: str) -> None:
+    """Delete a lab's entry, if it has one."""
     with suppress(OSError):
         _file(environment_id).unlink()
     with suppress(OSError):
         _folder().rmdir()
 
 
-def entries() -> tuple[Entry, ...]:
-    """All that are noted, by name. What cannot be read is left out."""
+def entries() -> tuple[RegistryEntry, ...]:
+    """Return the readable entries, sorted by lab name."""
     return tuple(sorted(_entries(), key=lambda e: (e.environment, e.environment_id)))
 
 
-def lost(state_dir: Path) -> State | None:
-    """The state to go on from where an environment was brought up in this folder and its state file was
-    deleted: whose things there are, and on which runtime. So they are not taken for somebody else's."""
+def recover_state(state_dir: Path) -> State | None:
+    """Recover the owner and runtime of a lab whose state file was deleted, so it keeps its resources."""
     for entry in _entries():
         if entry.state_dir == str(state_dir):
             return State(Owner(entry.environment, entry.environment_id), runtime=entry.runtime)
     return None
 
 
-def _entries() -> Iterator[Entry]:
+def _entries() -> Iterator[RegistryEntry]:
     folder = _folder()
     for file in folder.glob("*.json") if folder.is_dir() else ():
         entry = _read(file)
@@ -78,9 +77,9 @@ def _file(environment_id: str) -> Path:
     return _folder() / f"{environment_id}.json"
 
 
-def _read(file: Path) -> Entry | None:
+def _read(file: Path) -> RegistryEntry | None:
     try:
         found = json.loads(file.read_text(encoding="utf-8"))
-        return Entry(**{name: str(value) for name, value in found.items()})
+        return RegistryEntry(**{name: str(value) for name, value in found.items()})
     except (OSError, ValueError, TypeError, AttributeError):
         return None

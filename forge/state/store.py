@@ -1,10 +1,7 @@
-"""The state file on disk: read, and replaced whole or not at all.
+"""Read and atomically replace the state file.
 
-    state.json.tmp   written, fsynced        state.json.1   the generation before, a hard link
-    state.json       renamed over            the directory  fsynced
-
-A crash at any point leaves state.json of before or of after. Everything is 0600 in a directory
-that is 0700 and that git ignores.
+A write fsyncs a temporary file, hard-links the previous version as state.json.1, renames, and fsyncs the
+directory, so a crash leaves either the old or the new state. Files are 0600 in a git-ignored 0700 directory.
 """
 
 from __future__ import annotations
@@ -27,51 +24,47 @@ _IGNORE_ALL = "*\n"
 
 
 class StateStore:
-    """The one reader and writer of a state directory's state file.
+    """Access to the state file in *directory*, which is created on the first write.
 
-    directory: the environment's `.forge`; it need not exist until something is written. Writers
-    hold the directory's lock (forge.state.lock); readers need none, since replacing is atomic.
-    known: what else tells of an environment here, asked where there is no file.
+    Writers must hold the lab's lock; readers need none. *recover* supplies a state when the file is missing.
     """
 
-    def __init__(self, directory: Path, known: Callable[[Path], State | None] = lambda _: None) -> None:
+    def __init__(self, directory: Path, recover: Callable[[Path], State | None] = lambda _: None) -> None:
         self.directory = directory
-        self._known = known
+        self._recover = recover
         self.path = directory / FILE
         self.backup = directory / BACKUP
 
     def read(self) -> State | None:
-        """The state, or None where there is none. Raises OperationFailed FG0201 for a damaged
-        file, naming the backup and the command that restores it; nothing is changed."""
+        """Return the state, or None if there is none. Raises OperationFailed FG0201 for a damaged file."""
         try:
             text = self.path.read_text(encoding="utf-8")
         except (FileNotFoundError, NotADirectoryError):
-            known = self._known(self.directory)
+            known = self._recover(self.directory)
             return known and replace(known, kept=self.kept())
         except (OSError, UnicodeDecodeError) as error:
             raise self._damaged(str(error)) from error
         try:
             return from_json(json.loads(text), str(self.path))
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-            raise self._damaged(_said(text, error)) from error
+            raise self._damaged(_describe_damage(text, error)) from error
 
     def read_or_new(self, environment: str) -> State:
-        """The state, or a first one with a new id, which is not written yet. One that holds nothing takes
-        the name that the file has now."""
+        """Return the state, or an unsaved one with a new id. An empty state takes the given name."""
         state = self.read() or State(Owner(environment, os.urandom(8).hex()))
         if state.generation and not state.resources:
             return replace(state, owner=replace(state.owner, environment=environment))
         return state
 
     def kept(self) -> tuple[str, ...]:
-        """The names in `runtime` now: asked before the first `up`, what was not made by one."""
+        """List the entries of `runtime`. Before the first `up`, these are the user's own files."""
         folder = self.directory / "runtime"
         return tuple(sorted(path.name for path in folder.iterdir())) if folder.is_dir() else ()
 
     def write(self, state: State) -> State:
-        """Replaces the file; gives the state as written, one generation on.
+        """Save the state and return it with the next generation number.
 
-        Raises OperationFailed FG0203 (disk full, no permission); the file is as it was then.
+        Raises OperationFailed FG0203 and leaves the file unchanged if the write fails.
         """
         written = replace(state, generation=state.generation + 1)
         data = json.dumps(to_json(written), indent=1, ensure_ascii=False).encode() + b"\n"
@@ -89,19 +82,19 @@ class StateStore:
                 "FG0203",
                 f"cannot save the state file {self.path}",
                 why=error.strerror or str(error),
-                hint="make room or fix the permissions, then run it again: it goes on where it stopped",
+                hint="free up disk space or fix the permissions, then rerun the command to resume",
             ) from error
         return written
 
     def prepare(self) -> None:
-        """Makes the directory, private and ignored by git. Raises OSError."""
+        """Create the private, git-ignored state directory. Raises OSError."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         ignore = self.directory / ".gitignore"
         if not ignore.exists():
             ignore.write_text(_IGNORE_ALL, encoding="ascii")
 
-    def forget_ignore(self) -> None:
-        """Removes the .gitignore that prepare wrote; one with other lines is somebody else's."""
+    def remove_gitignore(self) -> None:
+        """Remove the generated .gitignore, unless the user edited it."""
         ignore = self.directory / ".gitignore"
         with suppress(OSError):
             if ignore.read_bytes() == _IGNORE_ALL.encode():
@@ -126,24 +119,23 @@ class StateStore:
         restore = shlex.join(("mv", str(self.backup), str(self.path)))
         away = shlex.join(("mv", str(self.path), f"{self.path}.damaged"))
         hint = (
-            f"the generation before it is kept; restore it with: {restore}"
+            f"restore the previous version with: {restore}"
             if self._can_restore()
-            else f"run it again without the file, what was made is found: {away}"
+            else f"move it away and rerun the command, which finds resources by their labels: {away}"
         )
         return OperationFailed(
             "FG0201", f"the state file {self.path} is damaged", why=why, hint=hint, changed=False
         )
 
 
-def _said(text: str, error: Exception) -> str:
-    """What is wrong with a state file, in words."""
+def _describe_damage(text: str, error: Exception) -> str:
     match error:
         case json.JSONDecodeError():
-            return f"it is no JSON: {error}" if text.strip() else "it is empty"
+            return f"it is not valid JSON: {error}" if text.strip() else "it is empty"
         case KeyError():
             return f"it lacks {error}"
         case RecursionError():
-            return "it is nested too deep"
+            return "it is nested too deeply"
         case _:
             return str(error)
 

@@ -1,4 +1,4 @@
-"""What every test of Forge has: no note of its environments in the files of whoever runs the tests."""
+"""Keep test labs out of the developer's own lab registry."""
 
 from __future__ import annotations
 

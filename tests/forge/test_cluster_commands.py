@@ -1,4 +1,4 @@
-"""The commands round clusters, on a real embedded lab of two, as a user types them."""
+"""The cluster, stack and fault commands on a real embedded lab with two clusters."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ def test_merging_keeps_what_is_there_and_refuses_names_that_are_taken(lab: Forge
     before = taken.read_text()
     refused = Forge(lab.folder, {**lab.env, "KUBECONFIG": str(taken)}, 180.0)
     done = refused("cluster", "kubeconfig", "--merge", check=8)
-    assert "user forge-east is not this environment's" in done.stderr
+    assert "user forge-east is not owned by this lab" in done.stderr
     assert taken.read_text() == before
 
 
@@ -161,7 +161,7 @@ def test_kubectl_runs_with_the_private_access_and_gives_its_code(lab: Forge, tmp
     assert done.stdout == "get pods -A\n"
     assert yaml.safe_load((tmp_path / "seen").read_text())["current-context"] == "forge-west"
     bare = Forge(lab.folder, {**lab.env, "PATH": str(tmp_path / "nothing")}, 180.0)
-    assert "kubectl is not there" in bare("cluster", "kubectl", "west", "--", "version", check=7).stderr
+    assert "kubectl not found" in bare("cluster", "kubectl", "west", "--", "version", check=7).stderr
 
 
 def test_stacks_are_listed_planned_applied_and_looked_at(lab: Forge) -> None:
@@ -187,7 +187,7 @@ def test_what_a_stack_lost_is_seen_and_applied_again(settled: Forge) -> None:
     settled("cluster", "kubeconfig", "west", "--out-file", str(config))
     delete(config, "apis/apps/v1/namespaces/shop/deployments/sim")
     eventually_state(settled, "west/Deployment", "gone")
-    assert settled("stack", "status", "west", check=6).stdout.endswith("1 of 2 objects are well.\n")
+    assert settled("stack", "status", "west", check=6).stdout.endswith("1 of 2 objects are ready.\n")
     settled("stack", "status", "east")
     assert "step/west/app/01-manifest" in settled("stack", "apply", "west", "app").stdout
     assert states(settled)["west/Deployment"] == "ready"
@@ -236,7 +236,7 @@ def test_a_workload_is_held_down_and_restored_as_it_was(settled: Forge, how: str
     found = states(settled)
     assert (found["east/Deployment"], found["west/Deployment"]) == ("held down", "ready")
     told = settled("status").stdout
-    assert f"~ east/{SIM}: held down by `fault {how}`; `up` ends that" in told
+    assert f"~ east/{SIM}: stopped by `fault {how}`; `up` restores it" in told
     assert "changed it" not in told
     assert termed.exists() is (how == "stop"), "SIGTERM is for those that are stopped"
     settled("fault", "restore", "east/deployment/sim")
@@ -302,7 +302,7 @@ def test_the_environment_is_listed_from_anywhere(lab: Forge, tmp_path: Path) -> 
     elsewhere = Forge(tmp_path, lab.env, 180.0)
     (found,) = elsewhere.data("ls")["environments"]
     assert (found["state"], found["stateDir"]) == ("up", str(lab.folder / ".forge"))
-    assert elsewhere("gc").stdout == "Nothing is orphaned.\n"
+    assert elsewhere("gc").stdout == "No orphaned labs.\n"
 
 
 def test_no_key_is_in_state_plan_or_log(lab: Forge) -> None:

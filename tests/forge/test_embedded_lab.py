@@ -1,4 +1,4 @@
-"""A real lab of processes, driven by the real command: comes up, survives everything, goes away."""
+"""The life cycle and crash recovery of a real embedded lab, through the command line."""
 
 from __future__ import annotations
 
@@ -118,13 +118,11 @@ def test_from_nothing_to_an_answer_and_back_to_nothing(lab: Forge) -> None:
     assert lab("plan", "--detailed-exitcode", check=3).stdout.startswith("  + network/lab")
     lab("up")
     assert fetch(lab) == "web says hello"
-    assert lab("plan", "--detailed-exitcode").stdout.endswith(
-        "No changes: 3 resources are as forge.yaml says.\n"
-    )
-    assert "All is as forge.yaml says." in lab("status").stdout
+    assert lab("plan", "--detailed-exitcode").stdout.endswith("No changes: 3 resources are up to date.\n")
+    assert "The lab matches forge.yaml." in lab("status").stdout
     lab("down")
     assert sorted(p.name for p in lab.folder.iterdir()) == before
-    assert lab("down").stdout.startswith("Nothing is up here: there is no state in ")
+    assert lab("down").stdout.startswith("The lab is not up: there is no state in ")
 
 
 def test_up_again_restarts_nothing(lab: Forge) -> None:

@@ -1,4 +1,4 @@
-"""Every code that the source can raise has a page, every page a code, and a page helps."""
+"""Every error code has an explain page, and every page has a code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Forge is generic: no word of the grid stands in its code, its messages or its pages."""
+"""Forge's code, messages and explain pages contain no Grid-specific terms."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Two clusters, their stacks and a service beside them, as a user brings them up: whole, repeatable, gone after."""
+"""The two-clusters lab comes up, is idempotent and leaves nothing behind."""
 
 from __future__ import annotations
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from forge.app import down as down_case
 from forge.app import up as up_case
-from forge.app.lab import Lab, Options, find
-from forge.app.up import Listener, Request
+from forge.app.lab import Lab, LabOptions, find
+from forge.app.up import RunListener, RunOptions
 from forge.plan.interfaces.host import Host
 from forge.plan.reports.run import RunOutcome, StepEvent
 from forge.plan.reports.text import plan_text
@@ -54,7 +54,7 @@ class FakeLab:
 
     @property
     def lab(self) -> Lab:
-        return find(Options(config=self.folder / "forge.yaml", lock_timeout_s=0.2))
+        return find(LabOptions(config=self.folder / "forge.yaml", lock_timeout_s=0.2))
 
     def write(self, text: str) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
@@ -64,14 +64,14 @@ class FakeLab:
         return FakeHost(self.machine, runtime)
 
     @property
-    def request(self) -> Request:
-        return Request(parallel=self.parallel, open_host=self.open_host)
+    def request(self) -> RunOptions:
+        return RunOptions(parallel=self.parallel, open_host=self.open_host)
 
     @property
-    def listener(self) -> Listener:
-        return Listener(self.notes.append, lambda _: None, self.events.append)
+    def listener(self) -> RunListener:
+        return RunListener(self.notes.append, lambda _: None, self.events.append)
 
-    def up(self, request: Request | None = None) -> tuple[Plan, RunOutcome]:
+    def up(self, request: RunOptions | None = None) -> tuple[Plan, RunOutcome]:
         return up_case.up(self.lab, self.listener, self.cancel, request or self.request)
 
     def plan(self) -> str:

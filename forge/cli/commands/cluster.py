@@ -84,9 +84,9 @@ def load_image(
 ) -> None:
     """Load local images onto every node of a cluster."""
     from forge.app import clusters as use_case
-    from forge.cli.signals import stopping
+    from forge.cli.signals import cancel_on_signal
 
-    with session(flags) as (lab, console), stopping(console.note_from_signal) as cancel:
+    with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:
         loaded = use_case.load_images(lab, name, images, console.note, cancel)
         lines = [f"{reference} is on every node of {name}" for reference, _ in loaded]
         console.result(lines, {"images": [{"reference": ref, "id": id_} for ref, id_ in loaded]})

@@ -91,7 +91,7 @@ def _up(flags: GlobalFlags, *, parallel: int, timeout: float, dry_run: bool) -> 
         _show_plan(flags)
         return
     with session(flags) as (lab, console):
-        request = use_case.Request(parallel=parallel, timeout_s=timeout)
+        request = use_case.RunOptions(parallel=parallel, timeout_s=timeout)
         run_plan("up", console, lambda listener, cancel: use_case.up(lab, listener, cancel, request))
 
 
@@ -110,7 +110,7 @@ def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, dry_run: DryRun =
             "down",
             console,
             lambda listener, cancel: use_case.down(lab, listener, cancel, parallel=parallel, dry_run=dry_run),
-            if_nothing=f"Nothing is up here: there is no state in {lab.state_dir}.",
+            if_nothing=f"The lab is not up: there is no state in {lab.state_dir}.",
         )
         use_case.sweep(lab)
 
@@ -168,5 +168,5 @@ def graph(
     from forge.render.graph import graph_json, graph_lines
 
     with session(flags) as (lab, console):
-        wish = use_case(lab, console.note)
-        console.result(graph_lines(wish.desired, style), graph_json(wish.desired))
+        desired_state = use_case(lab, console.note)
+        console.result(graph_lines(desired_state.resources, style), graph_json(desired_state.resources))

@@ -62,14 +62,14 @@ def kill(flags: GlobalFlags, *, names: Targets, timeout: Timeout = TIMEOUT_S) ->
 
 def _inject(flags: GlobalFlags, names: list[str], how: str, timeout: float, grace: float = 10.0) -> None:
     from forge.app import fault as use_case
-    from forge.app.up import Listener
-    from forge.cli.signals import stopping
+    from forge.app.up import RunListener
+    from forge.cli.signals import cancel_on_signal
     from forge.plan.faults import FaultMode
     from forge.render.faults import faults_json
 
-    with session(flags) as (lab, console), stopping(console.note_from_signal) as cancel:
-        listener = Listener(console.note, lambda _: None, lambda _: None)
-        held = use_case.hold(lab, names, FaultMode(how), listener, cancel, grace_s=grace, timeout_s=timeout)
+    with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:
+        listener = RunListener(console.note, lambda _: None, lambda _: None)
+        held = use_case.inject(lab, names, FaultMode(how), listener, cancel, grace_s=grace, timeout_s=timeout)
         console.result([f"{fault.mode} {fault.name}" for fault in held], faults_json(held))
 
 
@@ -87,18 +87,18 @@ def restore(
 ) -> None:
     """End faults and wait until their targets are ready."""
     from forge.app import fault as use_case
-    from forge.app.up import Request
+    from forge.app.up import RunOptions
     from forge.cli.runner import run_plan
 
     with session(flags) as (lab, console):
         if bool(names) == everything:
-            raise UsageError("FG0780", "name what to restore, or give --all", changed=False)
-        request = Request(parallel=parallel, timeout_s=timeout)
+            raise UsageError("FG0780", "pass either fault names or --all", changed=False)
+        request = RunOptions(parallel=parallel, timeout_s=timeout)
         run_plan(
             "restore",
             console,
             lambda listener, cancel: use_case.restore(lab, names or (), listener, cancel, request=request),
-            if_nothing="Nothing is held down.",
+            if_nothing="No active faults.",
         )
 
 
@@ -106,9 +106,9 @@ def restore(
 @global_flags(*LAB, "output")
 def list_(flags: GlobalFlags) -> None:
     """List the active faults."""
-    from forge.app.fault import listed
+    from forge.app.fault import active_faults
     from forge.render.faults import faults_json, faults_lines
 
     with session(flags) as (lab, console):
-        held = listed(lab)
+        held = active_faults(lab)
         console.result(faults_lines(held, time.time(), console.out), faults_json(held))

@@ -33,15 +33,15 @@ def list_environments(flags: GlobalFlags) -> None:
 @global_flags("output")
 def collect_garbage(flags: GlobalFlags, *, dry_run: DryRun = False) -> None:
     """Remove resources of labs whose state directory was deleted."""
-    from forge.app.environments import collect
+    from forge.app.environments import remove_orphans
     from forge.render.environments import environment_json
 
     with session(flags) as (_, console):
-        gone = collect(console.note, dry_run=dry_run)
+        gone = remove_orphans(console.note, dry_run=dry_run)
         word = "would remove" if dry_run else "removed"
         lines = [
-            f"{word} {line.owner.environment}: {', '.join(things) or f'{line.on_engine} things'}"
-            for line, things in gone
+            f"{word} {line.owner.environment}: {', '.join(instances) or f'{line.on_engine} resources'}"
+            for line, instances in gone
         ]
-        data = [{**environment_json(line), "removed": list(things)} for line, things in gone]
-        console.result(lines or ["Nothing is orphaned."], {"orphans": data, "dryRun": dry_run})
+        data = [{**environment_json(line), "removed": list(instances)} for line, instances in gone]
+        console.result(lines or ["No orphaned labs."], {"orphans": data, "dryRun": dry_run})

@@ -47,11 +47,11 @@ def start(
 ) -> None:
     """Start services and their dependencies, and wait until ready."""
     from forge.app import services
-    from forge.app.up import Request
+    from forge.app.up import RunOptions
     from forge.cli.runner import run_plan
 
     with session(flags) as (lab, console):
-        request = Request(parallel=parallel, timeout_s=timeout)
+        request = RunOptions(parallel=parallel, timeout_s=timeout)
         run_plan(
             "start", console, lambda listener, cancel: services.start(lab, names, listener, cancel, request)
         )
@@ -64,11 +64,11 @@ def restart(
 ) -> None:
     """Restart services, leaving their dependencies running."""
     from forge.app import services
-    from forge.app.up import Request
+    from forge.app.up import RunOptions
     from forge.cli.runner import run_plan
 
     with session(flags) as (lab, console):
-        request = Request(parallel=parallel, timeout_s=timeout)
+        request = RunOptions(parallel=parallel, timeout_s=timeout)
         run_plan(
             "restart",
             console,
@@ -88,10 +88,10 @@ def stop(
 ) -> None:
     """Stop services until `up` or `service start`."""
     from forge.app import services
-    from forge.app.up import Listener
+    from forge.app.up import RunListener
 
     with session(flags) as (lab, console):
-        listener = Listener(console.note, lambda _: None, lambda _: None)
+        listener = RunListener(console.note, lambda _: None, lambda _: None)
         stopped = services.stop(lab, names, listener, grace_s=grace)
         lines = [f"stopped {name}" for name in stopped] or ["nothing was running"]
         console.result(lines, {"stopped": list(stopped)})
@@ -122,21 +122,21 @@ def logs(
     """
     from forge.app import logs as use_case
     from forge.cli import streams
-    from forge.cli.signals import stopping
+    from forge.cli.signals import cancel_on_signal
     from forge.render.logs import LogStyle, log_json, log_line, parse_since
 
     with session(flags) as (lab, console):
         instant = None if since is None else parse_since(since, time.time())
         request = use_case.LogRequest(tuple(names or ()), tail, instant, follow)
-        look = LogStyle(
+        layout = LogStyle(
             use_case.longest_name(lab, request.names), timestamps=timestamps, prefix=not no_prefix
         )
-        with stopping(lambda _: None) as stopped:
+        with cancel_on_signal(lambda _: None) as stopped:
             if follow:
-                streams.when_unread(sys.stdout, stopped.set)
+                streams.on_reader_closed(sys.stdout, stopped.set)
             for line in use_case.logs(lab, request, stopped):
-                text = log_json(line) if console.is_json else log_line(line, look, console.out)
-                if not streams.say(sys.stdout, text):
+                text = log_json(line) if console.is_json else log_line(line, layout, console.out)
+                if not streams.write_result(sys.stdout, text):
                     return
     if stopped.signal_number:
         raise typer.Exit(128 + stopped.signal_number)

@@ -92,14 +92,14 @@ def apply_stacks(
     dry_run: bool,
 ) -> None:
     from forge.app import stacks as use_case
-    from forge.app.up import Request
+    from forge.app.up import RunOptions
     from forge.cli.runner import run_plan
 
     if dry_run:
         _plan(flags, cluster, stack)
         return
     with session(flags) as (lab, console):
-        request = Request(parallel=parallel, timeout_s=timeout)
+        request = RunOptions(parallel=parallel, timeout_s=timeout)
         run_plan(
             "apply",
             console,

@@ -1,4 +1,4 @@
-"""Clusters, their load balancers and images through `up` and `down`, cut off at every point on the way."""
+"""`up` and `down` of clusters, load balancers and images, interrupted at every point."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from forge.errors import NotOurs, OperationFailed
-from tests.kit.fake_doors import Clustered
+from tests.kit.fake_adapters import FakeClusterLab
 from tests.kit.fake_host import Killed, Machine
 
 METALLB = Path(__file__).parents[2] / "kind" / "metallb.yaml"
@@ -35,19 +35,19 @@ def _own_host_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.fixture
-def lab(tmp_path: Path) -> Clustered:
-    made = Clustered(tmp_path, Machine())
+def lab(tmp_path: Path) -> FakeClusterLab:
+    made = FakeClusterLab(tmp_path, Machine())
     made.write(SPEC)
     shutil.copy(METALLB, tmp_path / "metallb.yaml")
     return made
 
 
-def clean(lab: Clustered) -> None:
+def clean(lab: FakeClusterLab) -> None:
     lab.down()
     assert lab.inventory() == set()
 
 
-def test_it_comes_up_whole_and_then_there_is_nothing_to_do(lab: Clustered) -> None:
+def test_it_comes_up_whole_and_then_there_is_nothing_to_do(lab: FakeClusterLab) -> None:
     assert lab.up()[1].is_complete
     calls = list(lab.fleet.calls)
     assert sorted(calls[:2]) == ["create_cluster east", "create_cluster west"]
@@ -61,7 +61,7 @@ def test_it_comes_up_whole_and_then_there_is_nothing_to_do(lab: Clustered) -> No
 @pytest.mark.parametrize("at", ["before", "halfway", "after"])
 @pytest.mark.parametrize("call", CALLS)
 def test_killed_at_any_point_the_next_run_goes_on_and_down_leaves_nothing(
-    lab: Clustered, call: str, at: str
+    lab: FakeClusterLab, call: str, at: str
 ) -> None:
     lab.parallel = 1
 
@@ -80,7 +80,7 @@ def test_killed_at_any_point_the_next_run_goes_on_and_down_leaves_nothing(
     clean(lab)
 
 
-def test_one_that_fails_leaves_the_other_and_is_made_by_the_next_run(lab: Clustered) -> None:
+def test_one_that_fails_leaves_the_other_and_is_made_by_the_next_run(lab: FakeClusterLab) -> None:
     lab.fleet.fail["create_cluster west"] = [
         OperationFailed("FG0702", "kind could not make it", changed=False)
     ]
@@ -92,7 +92,7 @@ def test_one_that_fails_leaves_the_other_and_is_made_by_the_next_run(lab: Cluste
     clean(lab)
 
 
-def test_a_half_made_one_goes_first_with_its_cause(lab: Clustered) -> None:
+def test_a_half_made_one_goes_first_with_its_cause(lab: FakeClusterLab) -> None:
     lab.parallel = 1
 
     def kill(now: str) -> None:
@@ -102,10 +102,10 @@ def test_a_half_made_one_goes_first_with_its_cause(lab: Clustered) -> None:
     with pytest.raises(Killed):
         lab.up()
     lab.fleet.halfway = lambda _: None
-    assert "replace cluster/east, it was only half made" in lab.plan()
+    assert "replace cluster/east, its last apply did not finish" in lab.plan()
 
 
-def test_one_that_does_not_answer_is_started_and_keeps_its_identity(lab: Clustered) -> None:
+def test_one_that_does_not_answer_is_started_and_keeps_its_identity(lab: FakeClusterLab) -> None:
     lab.up()
     before = lab.fleet.clusters["forge-east"].id
     lab.fleet.clusters["forge-east"].answers = False
@@ -115,7 +115,7 @@ def test_one_that_does_not_answer_is_started_and_keeps_its_identity(lab: Cluster
     assert "start_cluster east" in lab.fleet.calls
 
 
-def test_one_that_somebody_took_away_is_made_with_all_that_was_in_it(lab: Clustered) -> None:
+def test_one_that_somebody_took_away_is_made_with_all_that_was_in_it(lab: FakeClusterLab) -> None:
     lab.up()
     del lab.fleet.clusters["forge-west"]
     plan = lab.plan()
@@ -125,8 +125,8 @@ def test_one_that_somebody_took_away_is_made_with_all_that_was_in_it(lab: Cluste
     assert lab.up()[1].is_complete
 
 
-def test_a_foreign_one_of_that_name_stops_everything_before_anything(lab: Clustered) -> None:
-    other = Clustered(lab.folder / "other", Machine())
+def test_a_foreign_one_of_that_name_stops_everything_before_anything(lab: FakeClusterLab) -> None:
+    other = FakeClusterLab(lab.folder / "other", Machine())
     other.fleet, other.apis = lab.fleet, lab.apis
     other.write(SPEC.replace("name: lab}", "name: other}"))
     shutil.copy(METALLB, other.folder / "metallb.yaml")
@@ -137,7 +137,7 @@ def test_a_foreign_one_of_that_name_stops_everything_before_anything(lab: Cluste
     assert lab.fleet.calls == calls
 
 
-def test_more_nodes_make_it_anew_with_what_is_inside(lab: Clustered) -> None:
+def test_more_nodes_make_it_anew_with_what_is_inside(lab: FakeClusterLab) -> None:
     lab.up()
     before = lab.fleet.clusters["forge-west"].id
     lab.write(SPEC.replace("{name: east}", "{name: east, nodes: {workers: 2}}"))
@@ -150,7 +150,7 @@ def test_more_nodes_make_it_anew_with_what_is_inside(lab: Clustered) -> None:
     assert lab.up()[0].is_empty
 
 
-def test_another_image_under_the_same_name_is_loaded_again(lab: Clustered) -> None:
+def test_another_image_under_the_same_name_is_loaded_again(lab: FakeClusterLab) -> None:
     lab.up()
     lab.fleet.local["app:1"] = "sha256:app-2"
     assert "create load/east/app:1" in lab.plan()
@@ -158,7 +158,7 @@ def test_another_image_under_the_same_name_is_loaded_again(lab: Clustered) -> No
     assert {c.images["app:1"] for c in lab.fleet.clusters.values()} == {"sha256:app-2"}
 
 
-def test_a_cluster_that_left_the_file_goes_alone(lab: Clustered) -> None:
+def test_a_cluster_that_left_the_file_goes_alone(lab: FakeClusterLab) -> None:
     lab.up()
     lab.write(SPEC.replace(", {name: west}", ""))
     lab.up()

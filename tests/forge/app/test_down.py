@@ -1,4 +1,4 @@
-"""`down` leaves in the state directory what Forge did not put there."""
+"""`down` keeps the user's files in the state directory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Environments are found again from anywhere, and told from those whose folder is gone."""
+"""`ls` and `gc` find labs from any directory and recognize orphans."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ def test_one_whose_folder_is_gone_is_an_orphan_until_it_is_collected(tmp_path: P
     lab(tmp_path / "two", "two")
     shutil.rmtree(tmp_path / "one" / ".forge")
     assert found() == [("one", EnvironmentStatus.ORPHAN, None), ("two", EnvironmentStatus.UP, 2)]
-    assert [line.owner.environment for line, _ in use_case.collect(print, dry_run=True)] == ["one"]
+    assert [line.owner.environment for line, _ in use_case.remove_orphans(print, dry_run=True)] == ["one"]
     assert len(found()) == 2
-    assert [line.owner.environment for line, _ in use_case.collect(print)] == ["one"]
+    assert [line.owner.environment for line, _ in use_case.remove_orphans(print)] == ["one"]
     assert found() == [("two", EnvironmentStatus.UP, 2)]
-    assert use_case.collect(print) == ()
+    assert use_case.remove_orphans(print) == ()
 
 
 def test_another_environment_in_its_folder_makes_an_orphan_of_it(tmp_path: Path) -> None:
@@ -100,7 +100,7 @@ def test_one_whose_state_is_damaged_is_no_orphan(tmp_path: Path) -> None:
     fake = lab(tmp_path / "one", "one")
     (fake.folder / ".forge" / "state.json").write_text("{")
     assert found() == [("one", EnvironmentStatus.UP, None)]
-    assert use_case.collect(print) == ()
+    assert use_case.remove_orphans(print) == ()
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"environment": 1}', '{"x": "y"}'], ids=repr)

@@ -1,4 +1,4 @@
-"""What is held down stays down until it is restored, and comes back as it was, whatever was cut off."""
+"""Faults last until restored, and restore correctly after an interruption."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from forge.app import fault as use_case
-from forge.app.recorder import Recorder
+from forge.app.reconcile.journal import Journal
 from forge.app.status import status
 from forge.errors import UsageError
 from forge.kinds import fault as kinds_fault
@@ -34,7 +34,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeLab:
 
 
 def hold(lab: FakeLab, *names: str, how: FaultMode = FaultMode.STOP) -> tuple[Fault, ...]:
-    return use_case.hold(lab.lab, names, how, lab.listener, lab.cancel, request=lab.request)
+    return use_case.inject(lab.lab, names, how, lab.listener, lab.cancel, request=lab.request)
 
 
 def restore(lab: FakeLab, *names: str) -> bool:
@@ -44,7 +44,7 @@ def restore(lab: FakeLab, *names: str) -> bool:
 
 
 def held(lab: FakeLab) -> list[str]:
-    return [str(fault) for fault in use_case.listed(lab.lab)]
+    return [str(fault) for fault in use_case.active_faults(lab.lab)]
 
 
 @pytest.mark.parametrize("how", list(FaultMode))
@@ -103,11 +103,11 @@ def test_status_does_not_call_it_drift(lab: FakeLab) -> None:
 @pytest.mark.parametrize(
     ("names", "code", "why"),
     [
-        (["wbe"], "FG0780", "nothing called 'wbe'"),
-        (["web", "east/deployment/sim"], "FG0780", "nothing called 'east'"),
-        (["a/b/c/d/e"], "FG0780", "names nothing"),
-        (["cluster/web"], "FG0780", "nothing called"),
-        (["tool"], "FG0780", "nothing called 'tool'"),
+        (["wbe"], "FG0780", "no service or cluster called 'wbe'"),
+        (["web", "east/deployment/sim"], "FG0780", "no service or cluster called 'east'"),
+        (["a/b/c/d/e"], "FG0780", "not a valid fault target"),
+        (["cluster/web"], "FG0780", "no service or cluster called"),
+        (["tool"], "FG0780", "no service or cluster called 'tool'"),
     ],
 )
 def test_a_name_that_means_nothing_changes_nothing(
@@ -131,9 +131,9 @@ def test_what_does_not_run_cannot_be_held_down(lab: FakeLab) -> None:
 
 def test_restoring_what_is_not_held_down_is_refused(lab: FakeLab) -> None:
     hold(lab, "web")
-    with pytest.raises(UsageError, match="'db' is not held down") as raised:
+    with pytest.raises(UsageError, match="'db' has no active fault") as raised:
         restore(lab, "db")
-    assert raised.value.hint == "what is: service/web"
+    assert raised.value.hint == "active faults: service/web"
 
 
 def test_nothing_held_down_is_nothing_to_restore(lab: FakeLab) -> None:
@@ -161,7 +161,7 @@ def test_down_takes_what_is_held_down_too(lab: FakeLab) -> None:
     hold(lab, "web")
     lab.down()
     assert lab.machine.inventory() == set()
-    assert use_case.listed(lab.lab) == ()
+    assert use_case.active_faults(lab.lab) == ()
 
 
 def test_a_service_that_left_the_file_takes_its_fault_along(lab: FakeLab) -> None:
@@ -189,9 +189,11 @@ def test_down_gives_back_what_is_not_ours(tmp_path: Path, kept: bool, ours: bool
     made = (ObjectRef(*SIM, uid=fault.uid),) if ours else ()
     step = Recorded(Key("step", "east/app/01-manifest"), RecordPhase.CREATED, objects=made)
     state = State(Owner("lab", "1"), resources={step.key: step}, faults=(fault,))
-    recorder = Recorder(StateStore(tmp_path), state, lambda: 1.0)
-    scene = use_case.Scene(recorder, FakeHost(Machine()), place, place.said.append, place.cancel)  # type: ignore[arg-type]  # the port it uses
-    use_case.let_go(scene, {EAST: Observed(EAST, Owner("lab", "1"), "f", Phase.RUNNING, kept=kept)})
+    recorder = Journal(StateStore(tmp_path), state, lambda: 1.0)
+    scene = use_case.FaultContext(recorder, FakeHost(Machine()), place, place.said.append, place.cancel)  # type: ignore[arg-type]  # the port it uses
+    use_case.restore_foreign_workloads(
+        scene, {EAST: Observed(EAST, Owner("lab", "1"), "f", Phase.RUNNING, kept=kept)}
+    )
     assert place.thing["spec"]["replicas"] == count
     assert (recorder.state.faults == ()) is (count == 2)
 
@@ -201,7 +203,9 @@ def test_down_goes_on_where_it_cannot_give_back(tmp_path: Path) -> None:
     fault = place.fault()
     kinds_fault.inject(fault, place.site)
     place.cluster.down = True
-    recorder = Recorder(StateStore(tmp_path), State(Owner("lab", "1"), faults=(fault,)), lambda: 1.0)
-    scene = use_case.Scene(recorder, FakeHost(Machine()), place, place.said.append, place.cancel)  # type: ignore[arg-type]  # the port it uses
-    use_case.let_go(scene, {EAST: Observed(EAST, Owner("lab", "1"), "f", Phase.RUNNING, kept=True)})
-    assert "stays without its 2 replicas" in place.said[-1]
+    recorder = Journal(StateStore(tmp_path), State(Owner("lab", "1"), faults=(fault,)), lambda: 1.0)
+    scene = use_case.FaultContext(recorder, FakeHost(Machine()), place, place.said.append, place.cancel)  # type: ignore[arg-type]  # the port it uses
+    use_case.restore_foreign_workloads(
+        scene, {EAST: Observed(EAST, Owner("lab", "1"), "f", Phase.RUNNING, kept=True)}
+    )
+    assert "back to 2 replicas" in place.said[-1]

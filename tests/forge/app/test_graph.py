@@ -1,4 +1,4 @@
-"""The graph of the reference's environments has the waves that were counted by hand."""
+"""The dependency graphs of the reference environments have the expected levels."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from forge.app.graph import graph
-from forge.app.lab import Options, find
-from forge.app.up import Request
+from forge.app.lab import LabOptions, find
+from forge.app.up import RunOptions
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Key
-from forge.render.graph import reduced
+from forge.render.graph import transitive_reduction
 from tests.kit.fake_host import FakeHost, Machine
 
 TOPOLOGIES = Path(__file__).parents[4] / "shared" / "data" / "topologies"
@@ -28,8 +28,8 @@ def waves(folder: str, state_dir: Path) -> list[list[str]]:
     def open_host(runtime: str, _: Path) -> Host:
         return FakeHost(Machine(frozen=True), runtime)
 
-    lab = find(Options(config=TOPOLOGIES / folder / "forge.yaml", state_dir=state_dir, runtime="embedded"))
-    needs = reduced(graph(lab, lambda _: None, Request(open_host=open_host)).desired)
+    lab = find(LabOptions(config=TOPOLOGIES / folder / "forge.yaml", state_dir=state_dir, runtime="embedded"))
+    needs = transitive_reduction(graph(lab, lambda _: None, RunOptions(open_host=open_host)).resources)
     wave: dict[str, int] = {}
     for key, wanted in needs.items():
         if key.kind == "step":

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.app.lab import Options, find
+from forge.app.lab import LabOptions, find
 from forge.errors import UsageError
 
 
@@ -29,7 +29,7 @@ def test_the_nearest_lab(tmp_path: Path, files: tuple[str, ...], of: str) -> Non
     for name in files:
         (here / name).parent.mkdir(exist_ok=True)
         (here / name).touch()
-    assert find(Options(), here).config == (here / of).resolve()
+    assert find(LabOptions(), here).config == (here / of).resolve()
 
 
 def test_a_folder_that_was_deleted_is_no_place_to_start_from(
@@ -40,5 +40,5 @@ def test_a_folder_that_was_deleted_is_no_place_to_start_from(
     monkeypatch.chdir(gone)
     gone.rmdir()
     with pytest.raises(UsageError, match="FG0419"):
-        find(Options())
-    assert find(Options(config=tmp_path / "forge.yaml")).root == tmp_path
+        find(LabOptions())
+    assert find(LabOptions(config=tmp_path / "forge.yaml")).root == tmp_path

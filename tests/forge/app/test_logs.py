@@ -1,4 +1,4 @@
-"""A follower gives every line once, over restarts, recreation and an engine that stumbles."""
+"""Followed logs yield each line once across restarts, replacements and engine errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The service verbs stop nothing that they could not start again, and hear a signal while they wait."""
+"""Service commands validate before stopping anything, and can be cancelled while waiting."""
 
 from __future__ import annotations
 

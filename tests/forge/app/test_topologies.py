@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from forge.app.lab import Options, find
-from forge.app.up import Request, plan
+from forge.app.lab import LabOptions, find
+from forge.app.up import RunOptions, plan
 from forge.plan.interfaces.host import Host
 from forge.plan.reports.text import plan_text
+from tests.kit.fake_adapters import FakeAdapters
 from tests.kit.fake_clusters import Fleet
-from tests.kit.fake_doors import FakeDoors
 from tests.kit.fake_host import FakeHost, Machine
 
 TOPOLOGIES = Path(__file__).parents[4] / "shared" / "data" / "topologies"
@@ -31,8 +31,8 @@ def test_plans_unmodified(file: Path, tmp_path: Path) -> None:
         return FakeHost(machine, runtime)
 
     notes: list[str] = []
-    lab = find(Options(config=file, state_dir=tmp_path, runtime="docker"))
-    request = Request(open_host=open_host, open_doors=lambda lab, *_: FakeDoors(lab, Fleet(), {}))
+    lab = find(LabOptions(config=file, state_dir=tmp_path, runtime="docker"))
+    request = RunOptions(open_host=open_host, open_adapters=lambda lab, *_: FakeAdapters(lab, Fleet(), {}))
     prepared = plan(lab, notes.append, request)
     steps = plan_text(prepared.plan).splitlines()
     assert all(line.startswith("create ") for line in steps)

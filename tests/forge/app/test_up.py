@@ -1,4 +1,4 @@
-"""`up` makes the machine what the file says, says what it does not, and repeats without harm."""
+"""`up` converges on forge.yaml, reports failures and is idempotent."""
 
 from __future__ import annotations
 

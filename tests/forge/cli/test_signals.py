@@ -1,4 +1,4 @@
-"""The first signal is told wherever it comes; the second takes along what any thread started; none kills at the edge."""
+"""The first signal cancels, the second kills all children, and a late one keeps the exit code."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import pytest
 
 SCRIPT = """
 import os, signal, subprocess, threading
-from forge.cli.signals import stopping
+from forge.cli.signals import cancel_on_signal
 started, done = threading.Event(), threading.Event()
 def work():
     global child
     child = subprocess.Popen(["sleep", "600"], start_new_session=%s)
     started.set()
     done.wait()
-with stopping(lambda _: None):
+with cancel_on_signal(lambda _: None):
     threading.Thread(target=work, daemon=True).start()
     started.wait()
     print(child.pid, flush=True)
@@ -41,7 +41,7 @@ IN_A_LINE = """
 import os, signal, sys
 from forge.cli.console import Console
 from forge.cli.options import GlobalFlags
-from forge.cli.signals import stopping
+from forge.cli.signals import cancel_on_signal
 class Interrupted:
     def __init__(self, stream):
         self.stream = stream
@@ -53,7 +53,7 @@ class Interrupted:
         return self.stream.write(text)
 sys.stderr = Interrupted(sys.stderr)
 console = Console(GlobalFlags())
-with stopping(console.note_from_signal) as stop:
+with cancel_on_signal(console.note_from_signal) as stop:
     console.note("a line")
     sys.exit(stop.signal_number)
 """

@@ -1,4 +1,4 @@
-"""A reader that goes away, a full disk, streams that are closed: the work is done, and what is lost is said."""
+"""Commands finish their work despite closed pipes, closed streams and a full disk."""
 
 from __future__ import annotations
 

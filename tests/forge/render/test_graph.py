@@ -1,4 +1,4 @@
-"""A graph shows every thing and only the edges that do not follow from others, in three notations."""
+"""Graph output has every resource and no implied edge, in all three formats."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.plan.values import Condition, Desired, Key, Need
-from forge.render.graph import FORMATS, graph_json, graph_lines, reduced
+from forge.render.graph import FORMATS, graph_json, graph_lines, transitive_reduction
 
 NET, EAST, CA = Key("network", "lab"), Key("cluster", "east"), Key("authority", "ca")
 FIRST, SECOND = Key("step", "east/app/01-manifest"), Key("step", "east/app/02-wait")
@@ -120,8 +120,8 @@ def test_graphviz_takes_it() -> None:
 
 
 def test_a_circle_is_an_error_and_no_endless_loop() -> None:
-    with pytest.raises(ValueError, match="circle"):
-        reduced(wanted({DB: (WEB,), WEB: (DB,)}))
+    with pytest.raises(ValueError, match="cycle"):
+        transitive_reduction(wanted({DB: (WEB,), WEB: (DB,)}))
 
 
 def closure(needs: Mapping[Key, tuple[Need, ...]]) -> set[tuple[Key, Key]]:
@@ -143,7 +143,7 @@ def test_leaving_edges_out_loses_nothing(drawn: tuple[int, set[tuple[int, int]]]
     keys = [Key("service", f"s{i}") for i in range(size)]
     needs = {key: tuple(keys[a] for a, b in sorted(pairs) if b == i and a < i) for i, key in enumerate(keys)}
     full = {key: d.needs for key, d in wanted(needs).items()}
-    few = reduced(wanted(needs))
+    few = transitive_reduction(wanted(needs))
     assert closure(few) == closure(full)
     for key, direct in few.items():
         for need in direct:

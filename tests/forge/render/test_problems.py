@@ -12,7 +12,7 @@ from forge.render.problems import (
     annotation,
     clean,
     config_errors_text,
-    counted,
+    count_summary,
     error_text,
     problem_json,
     problem_text,
@@ -107,7 +107,7 @@ def test_a_configuration_error_lists_all_and_counts_them() -> None:
     assert text.startswith(FULL)
     assert text.endswith(
         "1 error, 1 warning in forge.yaml; nothing was changed; "
-        "run `praxis-forge explain FG0120` for more on the first"
+        "run `praxis-forge explain FG0120` for details of the first error"
     )
 
 
@@ -124,7 +124,7 @@ def test_a_configuration_error_lists_all_and_counts_them() -> None:
             OperationFailed("FG0302", "cannot start web", why="exit code 1\nno such file", changed=True,
                             place=Place("forge.yaml", 3, 4), detail=("last line of its log",)),
             "error[FG0302]: cannot start web\n  --> forge.yaml:3:4\n   | exit code 1\n   | no such file\n"
-            "   | last line of its log\n   = note: what was done is kept; run the command again to go on\n"
+            "   | last line of its log\n   = note: progress was saved; rerun the command to resume\n"
             "   = note: run `praxis-forge explain FG0302` for details",
             id="failed half way",
         ),
@@ -149,7 +149,7 @@ def test_any_error_as_text(error: ForgeError, expected: str) -> None:
     ids=["none", "one", "several"],
 )
 def test_counted(problems: list[Problem], expected: str) -> None:
-    assert counted(problems) == expected
+    assert count_summary(problems) == expected
 
 
 def test_a_problem_as_json() -> None:

@@ -1,4 +1,4 @@
-"""A state survives its JSON; other versions and other programs' files are refused or migrated."""
+"""State round-trips through JSON; other versions are migrated or refused."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from forge.errors import ForgeError
 from forge.plan.values import Allocation, Key, Owner, Recorded, RecordPhase
-from forge.state.model import API_VERSION, Operation, State, from_json, to_json
+from forge.state.migrations import API_VERSION
+from forge.state.model import Operation, State, from_json, to_json
 
 text = st.text(st.characters(codec="utf-8", exclude_categories=["Cs"]), min_size=1, max_size=12)
 keys = st.builds(Key, st.sampled_from(["network", "image", "service"]), text)
@@ -53,7 +54,7 @@ def test_a_state_survives_its_json(state: State) -> None:
 @pytest.mark.parametrize(
     ("change", "why"),
     [
-        pytest.param({"version": 3}, "of version 3, this Forge reads up to 2", id="newer"),
+        pytest.param({"version": 3}, "has version 3, this Forge reads up to 2", id="newer"),
         pytest.param(
             {"apiVersion": "forge.praxis.dev/state/v2"},
             "apiVersion is 'forge.praxis.dev/state/v2'",

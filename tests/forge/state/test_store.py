@@ -89,7 +89,7 @@ def test_a_damaged_file_without_a_good_backup_is_to_be_moved_away(
         store.backup.write_text(backup)
     with pytest.raises(ForgeError, match="damaged") as raised:
         store.read()
-    subprocess.run(shlex.split(raised.value.hint.partition("found: ")[2]), check=True)
+    subprocess.run(shlex.split(raised.value.hint.partition("labels: ")[2]), check=True)
     assert store.read() is None
 
 

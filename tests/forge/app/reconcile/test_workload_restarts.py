@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from forge.app import down, up
-from forge.app.doors import Doors
-from forge.app.lab import Options, find
+from forge.app.adapters import Adapters
+from forge.app.lab import LabOptions, find
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.values import Owner
 from forge.stack.pod_inputs import RESTART_ON_MOUNT_CHANGE
@@ -31,7 +31,7 @@ spec:
 
 MOUNT = {"name": "v", "secret": {"secretName": "early"}}
 PROJECTED = {"name": "v", "projected": {"sources": [{"configMap": {"name": "late"}}]}}
-QUIET = up.Listener(lambda _: None, lambda _: None, lambda _: None)
+QUIET = up.RunListener(lambda _: None, lambda _: None, lambda _: None)
 
 
 def deployment(name, volumes=(), opt_in="false", **container):
@@ -57,19 +57,19 @@ WORKLOADS = [
 
 class EmbeddedLab:
     def __init__(self, folder):
-        self.lab = find(Options(config=folder / "forge.yaml"))
+        self.lab = find(LabOptions(config=folder / "forge.yaml"))
         self.values = {"name": f"r{secrets.token_hex(3)}"}
-        self.doors = Doors(self.lab, "embedded", Owner("", ""))
-        self.request = up.Request(open_doors=self.open_doors)
+        self.adapters = Adapters(self.lab, "embedded", Owner("", ""))
+        self.request = up.RunOptions(open_adapters=self.open_doors)
         self.cancel = threading.Event()
         (folder / "app.yaml").write_text(yaml.safe_dump_all(WORKLOADS))
         self.change("image", "used", "other", "late")
 
-    def open_doors(self, *arguments):
+    def open_adapters(self, *arguments):
         """Fresh adapters that share one API client, so that the fixture can close it."""
-        doors = Doors(*arguments)
-        doors.kube = self.doors.kube
-        return doors
+        adapters = Adapters(*arguments)
+        adapters.kube = self.adapters.kube
+        return adapters
 
     def change(self, *names):
         self.values |= {name: secrets.token_hex(8) for name in names}
@@ -102,7 +102,7 @@ def lab(tmp_path_factory):
         lab = EmbeddedLab(folder)
         try:
             lab.up()
-            lab.kube = lab.doors.kube("east")
+            lab.kube = lab.adapters.kube("east")
             assert "restarted-at" not in str(lab.templates())
             yield lab
         finally:

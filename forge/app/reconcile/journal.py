@@ -1,7 +1,7 @@
-"""The journal of a run: every action is in the state file before it begins and after it ended.
+"""Journal every action in the state file before it starts and after it ends.
 
-Killed between the two, the next run finds a record that says `creating` or `removing` and settles
-it by what the machine shows.
+If Forge is killed in between, the next run finds a `creating` or `removing` record and reconciles it with the
+live resource.
 """
 
 from __future__ import annotations
@@ -19,28 +19,27 @@ from forge.state.model import Operation, State
 from forge.state.store import StateStore
 
 
-class Recorder:
-    """Writes one state, for several threads. now: Unix seconds.
+class Journal:
+    """Thread-safe writer of a lab's state. *now* returns Unix seconds.
 
-    Every method raises OperationFailed when the state cannot be saved; what it was to record is
-    then not recorded, and the caller must not go on to act. Not so where needed is False: what only takes
-    away is found again without a record, and may be what makes room on the disk.
+    Methods raise OperationFailed if the state cannot be saved, and the caller must then not act. With
+    `required=False` write errors are ignored, so that `down` works on a full disk.
     """
 
     def __init__(
-        self, store: StateStore, state: State, now: Callable[[], float], *, needed: bool = True
+        self, store: StateStore, state: State, now: Callable[[], float], *, required: bool = True
     ) -> None:
-        self._needed = needed
+        self._required = required
         self._store = store
         self._now = now
         self._lock = threading.Lock()
         self.state = state
 
-    def began(self, command: str, runtime: str, allocation: Allocation) -> None:
+    def begin_operation(self, command: str, runtime: str, allocation: Allocation) -> None:
         operation = Operation(command, self._now())
         self._write(lambda s: replace(s, runtime=runtime, allocation=allocation, last_operation=operation))
 
-    def ended(self, outcome: str) -> None:
+    def end_operation(self, outcome: str) -> None:
         def close(state: State) -> State:
             operation = state.last_operation
             return (
@@ -51,8 +50,8 @@ class Recorder:
 
         self._write(close)
 
-    def creating(self, desired: Desired) -> None:
-        """What the thing made before stays in its record, so that nothing is forgotten if this fails."""
+    def mark_creating(self, desired: Desired) -> None:
+        """Record the start of an action, keeping earlier objects and releases in case it fails."""
         before = self.state.resources.get(desired.key, Recorded(desired.key, RecordPhase.CREATING))
         record = Recorded(
             desired.key,
@@ -67,8 +66,8 @@ class Recorder:
         )
         self._put(record)
 
-    def intends(self, key: Key, intent: ApplyIntent) -> None:
-        """Beside what the thing had made before in that very cluster. Writes nothing where nothing is new."""
+    def record_intent(self, key: Key, intent: ApplyIntent) -> None:
+        """Add the objects and releases that a step is about to apply. Writes only if some are new."""
 
         def extended(record: Recorded) -> Recorded:
             same = record.id == intent.cluster
@@ -81,9 +80,11 @@ class Recorder:
 
         record = self.state.resources.get(key)
         if record is not None and extended(record) != record:
-            self._write(lambda s: _given(s, key, intent.releases).with_record(extended(s.resources[key])))
+            self._write(
+                lambda s: _take_over_releases(s, key, intent.releases).with_record(extended(s.resources[key]))
+            )
 
-    def created(self, desired: Desired, made: ApplyResult) -> None:
+    def mark_created(self, desired: Desired, made: ApplyResult) -> None:
         record = Recorded(
             desired.key,
             RecordPhase.CREATED,
@@ -98,46 +99,44 @@ class Recorder:
         )
         self._put(record)
 
-    def ready(self, key: Key) -> None:
+    def mark_ready(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, ready=True, at=self._now()))
 
-    def stopped(self, key: Key) -> None:
+    def mark_stopped(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, stopped=True, ready=False))
 
-    def faulted(self, fault: Fault) -> Fault:
-        """Before it is made. Gives it as it is to be ended: with what an earlier one remembered."""
+    def add_fault(self, fault: Fault) -> Fault:
+        """Record a fault before injecting it; return it merged with any earlier fault on that target."""
         self._write(lambda state: replace(state, faults=with_fault(state.faults, fault)))
         return next(f for f in self.state.faults if f.name == fault.name)
 
-    def restored(self, fault: Fault) -> None:
-        """After it was ended."""
+    def remove_fault(self, fault: Fault) -> None:
         self._write(lambda state: replace(state, faults=without_fault(state.faults, fault.name)))
 
-    def left(self, now: Mapping[ObjectRef, ObjectRef]) -> None:
-        """Objects are not as they were recorded, and that is as it should be: whoever recorded them need
-        not look at them again."""
+    def refresh_objects(self, now: Mapping[ObjectRef, ObjectRef]) -> None:
+        """Record expected changes to objects, so that they are not reported as drift."""
         for record in tuple(self.state.resources.values()):
             objects = tuple(now.get(ref, ref) for ref in record.objects)
             if objects != record.objects:
                 self._put(replace(record, objects=objects))
 
-    def removing(self, key: Key) -> None:
+    def mark_removing(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, phase=RecordPhase.REMOVING, at=self._now()))
 
-    def removed(self, key: Key) -> None:
+    def remove_record(self, key: Key) -> None:
         self._write(lambda state: state.without(key))
 
     def _put(self, record: Recorded) -> None:
         self._write(lambda state: state.with_record(record))
 
     def _change(self, key: Key, change: Callable[[Recorded], Recorded]) -> None:
-        """Changes a record that is there; one that is not has nothing to remember."""
+        """Update a record if it exists."""
         record = self.state.resources.get(key)
         if record is not None:
             self._write(lambda state: state.with_record(change(state.resources[key])))
 
     def releases(self, cluster: str | None) -> frozenset[HelmRelease]:
-        """All that Forge had helm install in a cluster."""
+        """Return the helm releases that Forge installed in a cluster."""
         records = self.state.resources.values()
         return frozenset(r for record in records if record.key.cluster == cluster for r in record.releases)
 
@@ -147,14 +146,13 @@ class Recorder:
             try:
                 self.state = self._store.write(changed)
             except OperationFailed:
-                if self._needed:
+                if self._required:
                     raise
                 self.state = changed
 
 
-def _given(state: State, key: Key, releases: tuple[HelmRelease, ...]) -> State:
-    """A release belongs to the step that installs it last: steps are known by their place, and one that is
-    put in moves all after it."""
+def _take_over_releases(state: State, key: Key, releases: tuple[HelmRelease, ...]) -> State:
+    """Remove *releases* from other steps' records. Steps are keyed by position, which an insertion shifts."""
     for other, record in state.resources.items():
         if other != key and other.cluster == key.cluster and set(record.releases) & set(releases):
             left = tuple(r for r in record.releases if r not in releases)

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from forge.app.look import Sight
-from forge.app.wish import Wish
-from forge.app.workload_restarts import WorkloadRestarts
+from forge.app.reconcile.desired import DesiredState
+from forge.app.reconcile.observed import ObservedState
+from forge.app.reconcile.workload_restarts import WorkloadRestarts
 from forge.host.clusters.input_digests import InputDigests
 from forge.host.file_times import changed_since
 from forge.plan.interfaces.progress import Progress
@@ -18,21 +18,29 @@ from forge.plan.values import Desired, Key, Observed, Phase, Recorded, Step
 _FILE_WRITERS = ("authority", "certificate", "secret", "step")
 
 
-class Restarts:
+class RestartTracker:
     """`triggers` serves `plan` and `status`. A run then calls `begin`, and `after` for every action."""
 
-    def __init__(self, state_dir: Path, sight: Sight, wish: Wish, observed: Mapping[Key, Observed]) -> None:
-        self._sight = sight
-        self._desired = wish.desired
+    def __init__(
+        self,
+        state_dir: Path,
+        live_state: ObservedState,
+        desired_state: DesiredState,
+        observed: Mapping[Key, Observed],
+    ) -> None:
+        self._live_state = live_state
+        self._desired = desired_state.resources
         self._observed = observed
         self._pending: set[Key] = set()
         self._image_ids = {key: found.id for key, found in observed.items() if key.kind == "image"}
-        self._clusters = {k.name: WorkloadRestarts(InputDigests(state_dir, k.name)) for k in wish.clusters}
-        for key, cluster in wish.clusters.items():
+        self._clusters = {
+            k.name: WorkloadRestarts(InputDigests(state_dir, k.name)) for k in desired_state.clusters
+        }
+        for key, cluster in desired_state.clusters.items():
             for reference, argv in cluster.images.items():
                 self._clusters[key.name].set_image(reference, repr(argv))  # embedded: the image is its argv
-        for key, desired in wish.desired.items():
-            if key.kind == "load" and (loaded := observed.get(key) or sight.recorded.get(key)):
+        for key, desired in desired_state.resources.items():
+            if key.kind == "load" and (loaded := observed.get(key) or live_state.recorded.get(key)):
                 self._clusters[str(key.cluster)].set_image(desired.name, loaded.id)
 
     def triggers(self) -> list[RestartTrigger]:
@@ -66,18 +74,18 @@ class Restarts:
         keys = [k for k in self._desired if k.cluster == key.cluster] if _writes_inputs(record) else [key]
         steps = [records[k] for k in keys if k.kind == "step" and k in records and k not in self._pending]
         if steps:
-            cluster.restart_changed(self._sight.lab.kube(key.cluster), steps, progress)
+            cluster.restart_changed(self._live_state.lab.kube(key.cluster), steps, progress)
 
     def _of_cluster(self, name: str) -> list[RestartTrigger]:
         cluster = self._observed.get(Key("cluster", name))
-        if cluster is None or cluster.phase is not Phase.RUNNING or cluster.owner != self._sight.owner:
+        if cluster is None or cluster.phase is not Phase.RUNNING or cluster.owner != self._live_state.owner:
             return []
         records = [
             record
-            for key, record in self._sight.recorded.items()
+            for key, record in self._live_state.recorded.items()
             if key.cluster == name and (key in self._desired or key in self._observed)
         ]
-        return self._clusters[name].observe(self._sight.lab.kube(name), records) if records else []
+        return self._clusters[name].observe(self._live_state.lab.kube(name), records) if records else []
 
     def _of_service(self, desired: Desired) -> Iterator[RestartTrigger]:
         found = self._observed.get(desired.key)

@@ -23,44 +23,45 @@ from forge.spec.model import Environment
 from forge.state.model import State
 
 Note = Callable[[str], None]
-Doors = Callable[[str], resource_kind.LabAdapters]
-"""runtime -> the ports beside the host's."""
+AdaptersByRuntime = Callable[[str], resource_kind.LabAdapters]
+"""Returns the adapters of a runtime."""
 
-DEFAULT_POOL = 20
-"""Load-balancer addresses of a cluster where the file says nothing of them."""
+DEFAULT_POOL_SIZE = 20
+"""Default number of load-balancer addresses per cluster."""
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
-    """host, doors: open what belongs to a runtime."""
+class RuntimeFactories:
+    """Factories that take a runtime name."""
 
     host: Callable[[str], Host]
-    doors: Doors
+    adapters: AdaptersByRuntime
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class DesiredState:
     """The resources that forge.yaml describes, with the runtime and addresses chosen for them."""
 
     environment: str
     runtime: str
     allocation: Allocation
-    desired: Mapping[Key, Desired]
+    resources: Mapping[Key, Desired]
     clusters: Mapping[Key, ClusterResource]
     spec: Environment
 
 
-def read(
-    lab: Lab, state: State | None, opened: Opened, note: Note, pull: Cancel | None = None
-) -> tuple[Wish, Host]:
-    """The wish as the file says it now, with every address chosen. Looks at the machine for room
-    only when something new needs some. pull: see `choose_runtime`.
-    Raises ConfigErrors, UsageError, OperationFailed."""
+def load_desired_state(
+    lab: Lab, state: State | None, factories: RuntimeFactories, note: Note, pull: Cancel | None = None
+) -> tuple[DesiredState, Host]:
+    """Load forge.yaml and allocate addresses, surveying the host only if new ones are needed.
+
+    For *pull*, see `choose_runtime`. Raises ConfigErrors, UsageError or OperationFailed.
+    """
     loaded = load(lab.config, environ=os.environ)
     for warning in loaded.warnings:
         note(f"warning: {warning.place}: {warning.message}")
     spec = loaded.environment
-    if state is not None and _holds(state) and state.owner.environment != spec.metadata.name:
+    if state is not None and _may_have_resources(state) and state.owner.environment != spec.metadata.name:
         raise UsageError(
             "FG0405",
             f"this lab is up as {state.owner.environment!r}, and the file says {spec.metadata.name!r}",
@@ -68,44 +69,45 @@ def read(
             changed=False,
         )
     runtime = choose_runtime(lab, spec.spec, state, note, pull)
-    host = opened.host(runtime)
+    host = factories.host(runtime)
     allocation = _allocation(spec, runtime, state, host)
-    doors = opened.doors(runtime)
-    context = context_of(lab, spec, runtime, allocation, state, doors)
+    adapters = factories.adapters(runtime)
+    context = plan_context(lab, spec, runtime, allocation, state, adapters)
     desired = catalog.desire(spec, context)
-    return Wish(spec.metadata.name, runtime, allocation, desired, catalog.clusters(desired), spec), host
+    return DesiredState(
+        spec.metadata.name, runtime, allocation, desired, catalog.clusters(desired), spec
+    ), host
 
 
-def _holds(state: State) -> bool:
-    """Whether something of it may stand: a state that was never written is new, or stands for one that was
-    lost (forge.state.registry), whose things are there without a record."""
+def _may_have_resources(state: State) -> bool:
+    """Whether live resources may exist. A state recovered from the registry has them without records."""
     return bool(state.resources) or not state.generation
 
 
-def context_of(
+def plan_context(
     lab: Lab,
     spec: Environment,
     runtime: str,
     allocation: Allocation,
     state: State | None,
-    doors: resource_kind.LabAdapters,
+    adapters: resource_kind.LabAdapters,
 ) -> PlanContext:
-    """What desires are settled with, as far as it is known now."""
+    """Build the context for resolving resources from the values known so far."""
     made = spec.spec.clusters or spec.spec.certificates or spec.spec.secrets
-    facts = known(state, doors) if made and state is not None else RuntimeFacts()
+    facts = runtime_facts(state, adapters) if made and state is not None else RuntimeFacts()
     facts = replace(facts, addresses=allocation.addresses, pools=allocation.pools)
-    files = doors.files.within(spec.spec.root) if _reads_files(spec) else None
+    files = adapters.files.within(spec.spec.root) if _reads_files(spec) else None
     return PlanContext(str(lab.root), str(lab.state_dir), runtime, allocation, facts, files)
 
 
 def _reads_files(spec: Environment) -> bool:
-    """Whether what is asked for depends on what stands in other files: manifests, a build's context."""
+    """Whether the desired state depends on other files, such as manifests or a build context."""
     return bool(spec.spec.clusters) or any(image.build is not None for image in spec.spec.images)
 
 
-def known(state: State, doors: resource_kind.LabAdapters) -> RuntimeFacts:
-    """What templates may read, of what is there: captures, and the hashes of what Forge made."""
-    fingerprints, previous, secrets = doors.material.fingerprints()
+def runtime_facts(state: State, adapters: resource_kind.LabAdapters) -> RuntimeFacts:
+    """Collect the values available to templates: captures, addresses, and certificate and secret hashes."""
+    fingerprints, previous, secrets = adapters.material.fingerprints()
     return RuntimeFacts(
         captures=state.captures,
         pools=state.allocation.pools,
@@ -117,15 +119,15 @@ def known(state: State, doors: resource_kind.LabAdapters) -> RuntimeFacts:
 
 
 def _allocation(spec: Environment, runtime: str, state: State | None, host: Host) -> Allocation:
-    wanted = _wanted(spec, runtime)
+    wanted = _allocation_request(spec, runtime)
     recorded = state.allocation if state is not None else Allocation()
     if is_allocated(wanted, recorded):
         return allocate(wanted, recorded, {})
     return allocate(wanted, recorded, host.survey(()).subnets)
 
 
-def _wanted(spec: Environment, runtime: str) -> AllocationRequest:
-    """What needs room. KIND clusters are on the lab network, where an embedded one has its block."""
+def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
+    """List what needs addresses. KIND clusters share the lab network; embedded ones get a block each."""
     services = services_with_address(spec, runtime)
     network = spec.spec.network
     own = tuple(c.name for c in spec.spec.clusters if c.driver != "existing")
@@ -139,5 +141,7 @@ def _wanted(spec: Environment, runtime: str) -> AllocationRequest:
         subnet=None if network is None or runtime == "embedded" else network.subnet,
         clusters=own,
         embedded=own if runtime == "embedded" else (),
-        pool_size=(balancer.pool_size if balancer is not None else DEFAULT_POOL) if pooled and own else 0,
+        pool_size=(balancer.pool_size if balancer is not None else DEFAULT_POOL_SIZE)
+        if pooled and own
+        else 0,
     )

@@ -1,27 +1,30 @@
-"""The ports beside the host's, each opened when it is first used: most commands need none of them."""
+"""Lazily created cluster, image and PKI adapters.
+
+Each is imported on first use, because most commands and labs need only some of their client libraries.
+"""
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
+from typing import TypeAlias, TypeVar, cast
 
-if TYPE_CHECKING:
-    from forge.app.lab import Lab
-    from forge.plan.interfaces import resource_kind
-    from forge.plan.interfaces.clusters import Balancers, Clusters, Images
-    from forge.plan.interfaces.files import Files
-    from forge.plan.interfaces.key_material import KeyMaterial
-    from forge.plan.interfaces.kube import Kube
-    from forge.plan.interfaces.tools import Tools
-    from forge.plan.values import Owner
+from forge.app.lab import Lab
+from forge.host.files import LabFiles
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.clusters import Balancers, Clusters, Images
+from forge.plan.interfaces.files import Files
+from forge.plan.interfaces.key_material import KeyMaterial
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.tools import Tools
+from forge.plan.values import Owner
 
 T = TypeVar("T")
 
 
-class Doors:
-    """What forge.plan.kind.Lab asks for, on this machine. May be used from several threads."""
+class Adapters:
+    """The real adapters of one lab. Thread-safe."""
 
     def __init__(self, lab: Lab, runtime: str, owner: Owner) -> None:
         self._lab = lab
@@ -56,8 +59,6 @@ class Doors:
 
     @property
     def files(self) -> Files:
-        from forge.host.files import LabFiles
-
         return self._open("files", lambda: LabFiles(self._lab.root, self._state_dir))
 
     @property
@@ -70,7 +71,7 @@ class Doors:
         from forge.host.kube.client import open_kube
 
         access = self.clusters.access(cluster)
-        made = access.kubeconfig.stat().st_mtime_ns  # another one, where the run has replaced the cluster
+        made = access.kubeconfig.stat().st_mtime_ns  # changes when a run replaces the cluster
         return self._open(f"kube {cluster} {made}", lambda: open_kube(access, cluster))
 
     @property
@@ -81,8 +82,8 @@ class Doors:
         with self._lock:
             if name not in self._opened:
                 self._opened[name] = make()
-            return cast("T", self._opened[name])  # each name has one maker
+            return cast("T", self._opened[name])  # each name has one factory
 
 
-Opener: TypeAlias = "Callable[[Lab, str, Owner], resource_kind.LabAdapters]"
-"""(lab, runtime, owner) -> its doors."""
+AdaptersFactory: TypeAlias = "Callable[[Lab, str, Owner], resource_kind.LabAdapters]"
+"""Creates the adapters from a lab, its runtime and its owner."""

@@ -1,12 +1,8 @@
-"""Walks the steps of a plan with bounded parallelism; decides nothing.
+"""Schedule a plan's steps in dependency order with bounded parallelism.
 
-    a step runs when all it waits for holds     at most `parallel` actions at once; waiting at a
-    a failure fails what depends on it          gate takes no place, so slow starters do not queue
-    everything else goes on                     a cancelled run begins nothing more
-
-What a step does to the machine, and to the record, is the caller's `act`; when a service is ready
-is the caller's `await_gate`. Both run in threads and report to the one thread that walks, so the
-walk itself needs no lock.
+A failed step skips its dependents while other steps continue. After cancellation no new step starts. Waiting
+for readiness does not count against the parallelism limit. Workers report to a single scheduler thread, so
+the scheduler needs no lock.
 """
 
 from __future__ import annotations
@@ -26,58 +22,62 @@ _EVERY_CONDITION = frozenset(Condition)
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
-    """What the walk calls.
+class SchedulerCallbacks:
+    """Callbacks of the scheduler.
 
-    act: does a step; raises ForgeError. await_gate: blocks until the key's condition holds, saying
-    what it sees; raises ForgeError when it cannot hold any more, Interrupted when cancelled.
-    now: seconds, monotonic.
+    act: executes a step; raises ForgeError.
+    await_gate: blocks until a condition holds; raises ForgeError if it never can, Interrupted if cancelled.
+    now: a monotonic clock, in seconds.
     """
 
     act: Callable[[Step, Progress], None]
     await_gate: Callable[[Key, Condition, Progress], None]
-    tell: Callable[[StepEvent], None]
+    on_event: Callable[[StepEvent], None]
     now: Callable[[], float]
 
 
 def apply(
-    steps: tuple[Step, ...], desired: Mapping[Key, Desired], work: Work, *, parallel: int, cancel: Cancel
+    steps: tuple[Step, ...],
+    desired: Mapping[Key, Desired],
+    work: SchedulerCallbacks,
+    *,
+    parallel: int,
+    cancel: Cancel,
 ) -> RunOutcome:
-    """Runs the steps as far as they can be run, and says how each ended.
+    """Run the steps and return the outcome of each.
 
-    A step's ForgeErrors are in the outcome. Anything else that one raises is a bug and comes
-    through once nothing runs any more.
+    ForgeErrors go into the outcome. Any other exception is re-raised once all running steps have ended.
     """
-    walk = _Walk(steps, desired, work, parallel)
+    scheduler = _Scheduler(steps, desired, work, parallel)
     while True:
-        if not (cancel.is_set() or walk.bug):
-            walk.begin_ready()
-        if walk.is_idle:
+        if not (cancel.is_set() or scheduler.bug):
+            scheduler.begin_ready()
+        if scheduler.is_idle:
             break
-        walk.take_next()
-    if walk.bug is not None:
-        raise walk.bug
-    return walk.outcome(cancelled=cancel.is_set())
+        scheduler.handle_next()
+    if scheduler.bug is not None:
+        raise scheduler.bug
+    return scheduler.outcome(cancelled=cancel.is_set())
 
 
 @dataclass(frozen=True, slots=True)
-class _Signal:
-    """From a worker to the walk. condition: the gate that ended, None for the action itself."""
+class _WorkerResult:
+    """A worker's result. `condition` is the awaited condition, or None for the action itself."""
 
     key: Key
     condition: Condition | None
     error: BaseException | None
 
 
-class _Walk:
+class _Scheduler:
     def __init__(
-        self, steps: tuple[Step, ...], desired: Mapping[Key, Desired], work: Work, parallel: int
+        self, steps: tuple[Step, ...], desired: Mapping[Key, Desired], work: SchedulerCallbacks, parallel: int
     ) -> None:
         self._steps = {step.change.key: step for step in steps}
         self._gates = {step.change.key: _gates(step, steps, desired) for step in steps}
         self._work = work
         self._parallel = parallel
-        self._signals: queue.Queue[_Signal] = queue.Queue()
+        self._signals: queue.Queue[_WorkerResult] = queue.Queue()
         self._epoch = work.now()
         self._acting: set[Key] = set()
         self._open: dict[Key, int] = {}
@@ -95,7 +95,7 @@ class _Walk:
         return not self._acting and not any(self._open.values())
 
     def begin_ready(self) -> None:
-        """Begins what can be begun and skips what cannot any more, until nothing changes."""
+        """Start runnable steps and skip those whose dependencies failed."""
         skipped = -1
         while skipped != len(self._skipped):
             skipped = len(self._skipped)
@@ -106,12 +106,12 @@ class _Walk:
     def _consider(self, step: Step) -> None:
         lost = next((n for n in step.after if n.key in self._failed or n.key in self._skipped), None)
         if lost is not None and step.change.verb is not Verb.REMOVE:
-            fate = "failed" if lost.key in self._failed else "was not made"
+            fate = "failed" if lost.key in self._failed else "was skipped"
             self._skip(step, StepEventType.SKIPPED, f"needs {need_text(lost)}, which {fate}")
-        elif len(self._acting) < self._parallel and all(map(self._holds, step.after)):
+        elif len(self._acting) < self._parallel and all(map(self._is_satisfied, step.after)):
             self._begin(step)
 
-    def _holds(self, need: Need) -> bool:
+    def _is_satisfied(self, need: Need) -> bool:
         if need.key not in self._steps:
             return True
         if self._steps[need.key].change.verb is Verb.REMOVE:
@@ -125,15 +125,14 @@ class _Walk:
         if before:
             self._waited_for[key] = max(before, key=lambda k: self._ended[k])
         self._acting.add(key)
-        self._tell(step, StepEventType.STARTED)
+        self._emit(step, StepEventType.STARTED)
         if step.change.verb is Verb.WAIT:
-            self._signals.put(_Signal(key, None, None))
+            self._signals.put(_WorkerResult(key, None, None))
         else:
             self._spawn(key, None, lambda: self._work.act(step, self._progress(step, StepEventType.PROGRESS)))
 
-    def take_next(self) -> None:
-        """Takes in one worker's report: an action that ended opens its gates, a gate that was
-        passed its dependents."""
+    def handle_next(self) -> None:
+        """Handle one worker result: start an action's readiness gates, or record a gate as passed."""
         signal = self._signals.get()
         step, now = self._steps[signal.key], self._elapsed()
         if signal.condition is None:
@@ -142,7 +141,7 @@ class _Walk:
         else:
             self._open[signal.key] -= 1
         if signal.error is not None:
-            self._take_error(step, signal.error, now)
+            self._handle_error(step, signal.error, now)
             return
         if signal.condition is None:
             self._open_gates(step)
@@ -154,9 +153,9 @@ class _Walk:
             and signal.key not in self._skipped
         ):
             self._ended[signal.key] = now
-            self._tell(step, StepEventType.DONE)
+            self._emit(step, StepEventType.DONE)
 
-    def _take_error(self, step: Step, error: BaseException, now: float) -> None:
+    def _handle_error(self, step: Step, error: BaseException, now: float) -> None:
         key = step.change.key
         if isinstance(error, Interrupted):
             self._skip(step, StepEventType.STOPPED, "the run was stopped")
@@ -164,7 +163,7 @@ class _Walk:
             self.bug = self.bug or error
         elif key not in self._failed:
             self._failed[key] = error
-            self._tell(step, StepEventType.FAILED, error.why or error.what)
+            self._emit(step, StepEventType.FAILED, error.why or error.what)
         self._ended.setdefault(key, now)
 
     def _open_gates(self, step: Step) -> None:
@@ -172,7 +171,7 @@ class _Walk:
         if not gates:
             self._reached[key] = _EVERY_CONDITION
             return
-        self._tell(step, StepEventType.ACTED)
+        self._emit(step, StepEventType.ACTED)
         self._open[key] = len(gates)
         for condition in sorted(gates):
             self._spawn(key, condition, lambda c=condition: self._await(step, c))  # type: ignore[misc]
@@ -185,22 +184,22 @@ class _Walk:
             error: BaseException | None = None
             try:
                 call()
-            except BaseException as raised:  # noqa: BLE001 - the walk raises what is no ForgeError
+            except BaseException as raised:  # noqa: BLE001 - the scheduler re-raises unexpected errors
                 error = raised
-            self._signals.put(_Signal(key, condition, error))
+            self._signals.put(_WorkerResult(key, condition, error))
 
         threading.Thread(target=run, name=f"{key} {condition or 'action'}", daemon=True).start()
 
     def _skip(self, step: Step, happening: StepEventType, why: str) -> None:
         if step.change.key not in self._skipped:
             self._skipped[step.change.key] = why
-            self._tell(step, happening, why)
+            self._emit(step, happening, why)
 
     def _progress(self, step: Step, happening: StepEventType) -> Progress:
-        return lambda text: self._tell(step, happening, text)
+        return lambda text: self._emit(step, happening, text)
 
-    def _tell(self, step: Step, happening: StepEventType, text: str = "") -> None:
-        self._work.tell(StepEvent(self._elapsed(), step.change.key, step.change.verb, happening, text))
+    def _emit(self, step: Step, happening: StepEventType, text: str = "") -> None:
+        self._work.on_event(StepEvent(self._elapsed(), step.change.key, step.change.verb, happening, text))
 
     def _elapsed(self) -> float:
         return self._work.now() - self._epoch
@@ -222,8 +221,7 @@ class _Walk:
 
 
 def _gates(step: Step, steps: tuple[Step, ...], desired: Mapping[Key, Desired]) -> frozenset[Condition]:
-    """What is waited for once the step has acted: what its dependents ask, and what `up` itself
-    asks of a service. Nothing for a removal, a network, an image."""
+    """Return the conditions to await after a service's action: its dependents' and its own readiness."""
     key = step.change.key
     wanted = desired.get(key)
     if wanted is None or step.change.verb is Verb.REMOVE or key.kind != "service":

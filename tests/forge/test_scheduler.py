@@ -1,4 +1,4 @@
-"""The walk: order, bounded parallelism, gates, failures that spread, cancelling, times."""
+"""The scheduler: ordering, parallelism, readiness gates, failure propagation, cancellation and timings."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from forge.apply import Work, apply
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.plan.interfaces.progress import Progress
 from forge.plan.order import order
 from forge.plan.reports.run import RunOutcome, StepEvent, StepEventType
 from forge.plan.values import Change, Condition, Desired, Key, Step, Verb
+from forge.scheduler import SchedulerCallbacks, apply
 from tests.kit.plans import need, service, svc
 
 
@@ -47,8 +47,8 @@ class Recording:
             self.calls.append(f"{key.name} {condition}")
 
     @property
-    def work(self) -> Work:
-        return Work(self.act, self.await_gate, self.events.append, time.monotonic)
+    def work(self) -> SchedulerCallbacks:
+        return SchedulerCallbacks(self.act, self.await_gate, self.events.append, time.monotonic)
 
 
 def run(
@@ -102,7 +102,7 @@ def test_a_failure_fails_what_depends_on_it_and_nothing_else() -> None:
     assert set(outcome.failed) == {svc("db")}
     assert outcome.skipped == {
         svc("api"): "needs service/db, which failed",
-        svc("web"): "needs service/api, which was not made",
+        svc("web"): "needs service/api, which was skipped",
     }
     assert outcome.done == (svc("cron"),)
     assert [e.text for e in recording.events if e.type is StepEventType.FAILED] == ["port 5432 is held"]

@@ -1,4 +1,4 @@
-"""The ports beside the host's, over fakes in memory."""
+"""In-memory cluster, image and PKI adapters."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge.app.lab import Lab
-from forge.app.up import Request
+from forge.app.up import RunOptions
 from forge.host.files import LabFiles
 from forge.host.metallb.install import MetalLB
 from forge.host.tools.adapter import LabTools
@@ -24,8 +24,8 @@ from tests.kit.fake_material import FakeMaterial, Shelf
 from tests.kit.labs import FakeLab
 
 
-class FakeDoors:
-    """The ports beside the host's, over a fleet in memory; each cluster has an API of its own."""
+class FakeAdapters:
+    """Fake adapters with a separate in-memory API for each cluster."""
 
     def __init__(
         self, lab: Lab, fleet: Fleet, apis: dict[str, FakeCluster], shelf: Shelf | None = None
@@ -62,7 +62,7 @@ class FakeDoors:
         return FakeKube(self._apis.setdefault(identity, FakeCluster(uid=identity)), cluster)
 
 
-class Clustered(FakeLab):
+class FakeClusterLab(FakeLab):
     """A lab with clusters on a fake machine. apis: what stands in each, by its id. shelf: what is on disk."""
 
     def __init__(self, folder: Path, machine: Machine) -> None:
@@ -71,12 +71,12 @@ class Clustered(FakeLab):
         self.apis: dict[str, FakeCluster] = {}
         self.shelf = Shelf()
 
-    def doors(self, lab: Lab, runtime: str, owner: Owner) -> resource_kind.LabAdapters:
-        return FakeDoors(lab, self.fleet, self.apis, self.shelf)
+    def adapters(self, lab: Lab, runtime: str, owner: Owner) -> resource_kind.LabAdapters:
+        return FakeAdapters(lab, self.fleet, self.apis, self.shelf)
 
     @property
-    def request(self) -> Request:
-        return replace(super().request, open_doors=self.doors)
+    def request(self) -> RunOptions:
+        return replace(super().request, open_adapters=self.adapters)
 
     def inventory(self) -> set[str]:
         return self.machine.inventory() | self.fleet.inventory()

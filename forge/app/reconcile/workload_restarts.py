@@ -10,7 +10,7 @@ from functools import cache
 from typing import Final
 
 from forge.app.lab import now
-from forge.app.workloads import unless_refused, workloads_of
+from forge.app.reconcile.workloads import unless_refused, workloads_of
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Progress

@@ -1,4 +1,4 @@
-"""What Forge put into a cluster that stays goes when nobody asks for it any more, however it came there."""
+"""Objects that forge.yaml no longer lists are pruned from a cluster that remains."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from forge.errors import ToolMissing
 from forge.host.kube import errors
-from tests.kit.fake_doors import Clustered
+from tests.kit.fake_adapters import FakeClusterLab
 from tests.kit.fake_host import Killed, Machine
 from tests.kit.fake_kube_api import FakeCluster
 from tests.kit.kube_contract import thing
@@ -37,23 +37,23 @@ def _own_host_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.fixture
-def lab(tmp_path: Path) -> Clustered:
-    made = Clustered(tmp_path / "lab", Machine())
+def lab(tmp_path: Path) -> FakeClusterLab:
+    made = FakeClusterLab(tmp_path / "lab", Machine())
     made.fleet.contexts["theirs"] = "id-of-theirs"
     made.apis["id-of-theirs"] = FakeCluster(uid="id-of-theirs")
     return made
 
 
 @pytest.fixture
-def cluster(lab: Clustered) -> FakeCluster:
+def cluster(lab: FakeClusterLab) -> FakeCluster:
     return lab.apis["id-of-theirs"]
 
 
-def write(lab: Clustered, *steps: str, more: str = "") -> None:
+def write(lab: FakeClusterLab, *steps: str, more: str = "") -> None:
     lab.write(SPEC % ", ".join(f"{{{step}}}" for step in steps) + more)
 
 
-def manifest(lab: Clustered, name: str, *maps: str) -> str:
+def manifest(lab: FakeClusterLab, name: str, *maps: str) -> str:
     (lab.folder / name).write_text("---\n".join(MAP % one for one in maps))
     return f"type: manifest, path: {name}"
 
@@ -74,7 +74,7 @@ def cut_off(cluster: FakeCluster, what: str) -> None:
     cluster.after = after
 
 
-def test_a_run_that_is_refused_leaves_no_folder(lab: Clustered, cluster: FakeCluster) -> None:
+def test_a_run_that_is_refused_leaves_no_folder(lab: FakeClusterLab, cluster: FakeCluster) -> None:
     write(lab, "type: exec, command: [no-such-program-anywhere]")
     with pytest.raises(ToolMissing, match="FG0741"):
         lab.up()
@@ -83,7 +83,7 @@ def test_a_run_that_is_refused_leaves_no_folder(lab: Clustered, cluster: FakeClu
 
 class TestAStepThatFailedHalfWay:
     @pytest.fixture
-    def half(self, lab: Clustered, cluster: FakeCluster) -> Clustered:
+    def half(self, lab: FakeClusterLab, cluster: FakeCluster) -> FakeClusterLab:
         """one is made, two is refused."""
         lab.folder.mkdir()
         write(lab, manifest(lab, "m.yaml", "one", "two"))
@@ -93,27 +93,27 @@ class TestAStepThatFailedHalfWay:
         cluster.before = lambda _: None
         return lab
 
-    def test_goes_whole_when_the_step_goes(self, half: Clustered, cluster: FakeCluster) -> None:
+    def test_goes_whole_when_the_step_goes(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
         write(half)
         assert "remove step/east/base/01-manifest" in half.plan()
         assert half.up()[1].is_complete
         assert cluster.inventory() == set()
 
-    def test_loses_what_the_manifest_no_longer_has(self, half: Clustered, cluster: FakeCluster) -> None:
+    def test_loses_what_the_manifest_no_longer_has(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
         manifest(half, "m.yaml", "two", "three")
         assert half.up()[1].is_complete
         assert cluster.inventory() == {"ConfigMap default/two", "ConfigMap default/three"}
 
-    def test_goes_with_down(self, half: Clustered, cluster: FakeCluster) -> None:
+    def test_goes_with_down(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
         half.down()
         assert cluster.inventory() == set()
 
-    def test_is_finished_by_the_next_run(self, half: Clustered, cluster: FakeCluster) -> None:
+    def test_is_finished_by_the_next_run(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
         assert half.up()[1].is_complete
         assert half.up()[0].is_empty
         assert cluster.inventory() == {"ConfigMap default/one", "ConfigMap default/two"}
 
-    def test_leaves_what_was_there_before_it(self, lab: Clustered, cluster: FakeCluster) -> None:
+    def test_leaves_what_was_there_before_it(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         lab.folder.mkdir()
         cluster.put(thing("ConfigMap", "one", "default"))
         write(lab, manifest(lab, "m.yaml", "one", "two"))
@@ -123,7 +123,7 @@ class TestAStepThatFailedHalfWay:
         lab.down()
         assert cluster.inventory() == {"ConfigMap default/one"}
 
-    def test_and_was_killed_there_goes_too(self, lab: Clustered, cluster: FakeCluster) -> None:
+    def test_and_was_killed_there_goes_too(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         lab.folder.mkdir()
         write(lab, manifest(lab, "m.yaml", "one", "two"))
         cut_off(cluster, "apply ConfigMap default/one")
@@ -134,7 +134,7 @@ class TestAStepThatFailedHalfWay:
         assert lab.up()[1].is_complete
         assert cluster.inventory() == set()
 
-    def test_takes_its_file_with_it(self, lab: Clustered) -> None:
+    def test_takes_its_file_with_it(self, lab: FakeClusterLab) -> None:
         lab.folder.mkdir()
         (lab.folder / "t").write_text("text\n")
         write(lab, "type: template-file, source: t, target: '.forge/runtime/a/f', retries: 0")
@@ -147,13 +147,13 @@ class TestAStepThatFailedHalfWay:
 
 
 class TestTheNamespaceOfACertificatesSecret:
-    def up(self, lab: Clustered, *secrets: str) -> None:
+    def up(self, lab: FakeClusterLab, *secrets: str) -> None:
         lab.folder.mkdir(exist_ok=True)
         rows = ", ".join(f"{{cluster: east, {one}}}" for one in secrets)
         write(lab, more=CERTIFICATE % rows)
         assert lab.up()[1].is_complete
 
-    def test_goes_with_the_last_secret_in_it(self, lab: Clustered, cluster: FakeCluster) -> None:
+    def test_goes_with_the_last_secret_in_it(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         self.up(lab, "name: one, namespace: shop", "name: two, namespace: shop")
         assert "Namespace shop" in cluster.inventory()
         self.up(lab, "name: two, namespace: shop")
@@ -161,13 +161,13 @@ class TestTheNamespaceOfACertificatesSecret:
         self.up(lab)
         assert cluster.inventory() == set()
 
-    def test_goes_with_down(self, lab: Clustered, cluster: FakeCluster) -> None:
+    def test_goes_with_down(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         self.up(lab, "name: one, namespace: shop", "name: two, namespace: shop")
         lab.down()
         assert cluster.inventory() == set()
 
     def test_stays_for_a_secret_that_takes_the_place_of_another(
-        self, lab: Clustered, cluster: FakeCluster
+        self, lab: FakeClusterLab, cluster: FakeCluster
     ) -> None:
         self.up(lab, "name: one, namespace: shop")
         uid = cluster.objects["v1", "Namespace", "", "shop"]["metadata"]["uid"]
@@ -175,7 +175,9 @@ class TestTheNamespaceOfACertificatesSecret:
         assert cluster.inventory() == {"Namespace shop", "Secret shop/two"}
         assert cluster.objects["v1", "Namespace", "", "shop"]["metadata"]["uid"] == uid
 
-    def test_stays_while_something_of_others_is_in_it(self, lab: Clustered, cluster: FakeCluster) -> None:
+    def test_stays_while_something_of_others_is_in_it(
+        self, lab: FakeClusterLab, cluster: FakeCluster
+    ) -> None:
         self.up(lab, "name: one, namespace: shop")
         cluster.put(thing("ConfigMap", "theirs", "shop"))
         cluster.put(thing("ConfigMap", "kube-root-ca.crt", "shop"))
@@ -183,7 +185,7 @@ class TestTheNamespaceOfACertificatesSecret:
         assert "ConfigMap shop/theirs" in cluster.inventory()
         assert any("keeping namespace shop: it contains ConfigMap theirs" in e.text for e in lab.events)
 
-    def test_stays_when_it_was_there_before(self, lab: Clustered, cluster: FakeCluster) -> None:
+    def test_stays_when_it_was_there_before(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         cluster.put(thing("Namespace", "shop"))
         self.up(lab, "name: one, namespace: shop")
         lab.down()
@@ -221,7 +223,7 @@ class TestAHelmRelease:
         monkeypatch.setenv("PATH", f"{folder}:/usr/bin:/bin")
         return folder
 
-    def up(self, lab: Clustered, *releases: str) -> bool:
+    def up(self, lab: FakeClusterLab, *releases: str) -> bool:
         lab.folder.mkdir(exist_ok=True)
         steps = (
             f"type: helm, release: {one}, chart: 'oci://x.test/op', version: '1.0.0'" for one in releases
@@ -232,7 +234,7 @@ class TestAHelmRelease:
     def releases(self, helm: Path) -> set[str]:
         return {path.name.removeprefix("release-") for path in helm.glob("release-*")}
 
-    def test_is_uninstalled_when_its_step_goes(self, lab: Clustered, helm: Path) -> None:
+    def test_is_uninstalled_when_its_step_goes(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op, namespace: sys", "web")
         assert self.releases(helm) == {"sys-op", "default-web"}
         assert self.up(lab, "op, namespace: sys")
@@ -240,13 +242,13 @@ class TestAHelmRelease:
         assert self.up(lab)
         assert self.releases(helm) == set()
 
-    def test_is_uninstalled_by_down(self, lab: Clustered, helm: Path) -> None:
+    def test_is_uninstalled_by_down(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op, namespace: sys")
         lab.down()
         assert self.releases(helm) == set()
         assert not (lab.folder / ".forge" / "state.json").exists()
 
-    def test_of_another_name_takes_its_place(self, lab: Clustered, helm: Path) -> None:
+    def test_of_another_name_takes_its_place(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op")
         assert self.up(lab, "web")
         assert self.releases(helm) == {"default-web"}
@@ -260,7 +262,7 @@ class TestAHelmRelease:
         ],
     )
     def test_that_moves_to_another_place_stays(
-        self, lab: Clustered, helm: Path, after: tuple[str, ...]
+        self, lab: FakeClusterLab, helm: Path, after: tuple[str, ...]
     ) -> None:
         assert self.up(lab, "op", "web")
         (helm / "said").unlink()
@@ -271,25 +273,25 @@ class TestAHelmRelease:
         assert self.up(lab)
         assert self.releases(helm) == set()
 
-    def test_that_was_there_before_is_never_ours(self, lab: Clustered, helm: Path) -> None:
+    def test_that_was_there_before_is_never_ours(self, lab: FakeClusterLab, helm: Path) -> None:
         (helm / "release-default-op").touch()
         assert self.up(lab, "op")
         lab.down()
         assert self.releases(helm) == {"default-op"}
 
-    def test_that_failed_goes_with_its_step(self, lab: Clustered, helm: Path) -> None:
+    def test_that_failed_goes_with_its_step(self, lab: FakeClusterLab, helm: Path) -> None:
         (helm / "code").write_text("1")
         assert not self.up(lab, "op")
         (helm / "code").unlink()
         assert self.up(lab)
         assert self.releases(helm) == set()
 
-    def test_that_somebody_uninstalled_is_gone(self, lab: Clustered, helm: Path) -> None:
+    def test_that_somebody_uninstalled_is_gone(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op")
         (helm / "release-default-op").unlink()
         assert self.up(lab)
 
-    def test_cannot_go_without_helm_and_says_so(self, lab: Clustered, helm: Path) -> None:
+    def test_cannot_go_without_helm_and_says_so(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op")
         (helm / "helm").unlink()
         outcome = lab.down()

@@ -1,0 +1,276 @@
+"""Execute plan steps, journaling each action before and after, and wait for services to become ready."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeVar
+
+from forge import catalog
+from forge.app.reconcile.journal import Journal
+from forge.app.reconcile.service_monitor import ServiceMonitor, last_log_lines
+from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
+from forge.kinds import fault as faults
+from forge.plan.facts import RuntimeFacts
+from forge.plan.faults import KIND as FAULT
+from forge.plan.faults import Fault
+from forge.plan.health_gate import GateResult, GateState
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters
+from forge.plan.objects import ObjectRef
+from forge.plan.resources import ServiceResource, StepResource
+from forge.plan.values import Change, Condition, Desired, Key, Observed, Phase, Step, Verb
+from forge.spec.fields import seconds
+
+T = TypeVar("T")
+
+_FIRST_POLL_S = 0.02
+_MAX_POLL_S = 0.2
+"""Polling starts fast, as most programs start in milliseconds, and always sees an exit within a second."""
+
+
+class StepCancel:
+    """A cancellation token that is set by the run's token or by a deadline."""
+
+    def __init__(self, cancel: Cancel, deadline: float | None) -> None:
+        self._cancel = cancel
+        self._deadline = deadline
+
+    @property
+    def timed_out(self) -> bool:
+        return self._deadline is not None and time.monotonic() >= self._deadline
+
+    def is_set(self) -> bool:
+        return self._cancel.is_set() or self.timed_out
+
+    def wait(self, timeout: float | None = None) -> bool:
+        if self._deadline is not None:
+            left = max(0.0, self._deadline - time.monotonic())
+            timeout = left if timeout is None else min(timeout, left)
+        return self._cancel.wait(timeout) or self.timed_out
+
+
+@dataclass(frozen=True, slots=True)
+class StepLimits:
+    """`timeout_s` applies to each action and each readiness wait; `retries` to transient failures."""
+
+    timeout_s: float = 600.0
+    retries: int = 2
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorContext:
+    """Dependencies of a StepExecutor.
+
+    resolve: resolves a resource's late values; raises ForgeError if they are still unknown.
+    is_outdated: whether a service's image or watched files changed.
+    """
+
+    host: Host
+    lab: LabAdapters
+    resolve: Callable[[Desired], Desired] = lambda desired: desired
+    facts: Callable[[], RuntimeFacts] = RuntimeFacts
+    is_outdated: Callable[[Desired], bool] = lambda _: False
+
+
+class StepExecutor:
+    """Executes the steps of one run, from several threads. `desired` gains late values as they resolve."""
+
+    def __init__(
+        self,
+        tools: ExecutorContext,
+        journal: Journal,
+        desired: Mapping[Key, Desired],
+        observed: Mapping[Key, Observed],
+        cancel: Cancel,
+        limits: StepLimits = StepLimits(),
+    ) -> None:
+        self._host = tools.host
+        self._tools = tools
+        self._journal = journal
+        self.desired = dict(desired)
+        self._observed = observed
+        self._cancel = cancel
+        self._limits = limits
+
+    def act(self, step: Step, progress: Progress) -> None:
+        """Execute one step. Raises ForgeError, or Interrupted if the run was cancelled."""
+        key = step.change.key
+        limit_s = max(self._limits.timeout_s, _step_timeout_s(self.desired.get(key)))
+        cancel = StepCancel(self._cancel, time.monotonic() + limit_s)
+        try:
+            if step.change.verb is Verb.REMOVE:
+                self._remove(key, progress, cancel)
+            else:
+                self._create_or_update(step, progress, cancel)
+        except ForgeError as error:
+            if self._cancel.is_set() and not isinstance(error, OperationFailed):
+                raise _interrupt_error(key) from error
+            if cancel.timed_out:
+                raise _timeout_error(key, limit_s, error) from error
+            raise
+
+    def _remove(self, key: Key, progress: Progress, cancel: Cancel) -> None:
+        self._journal.mark_removing(key)
+        apply_context = self._with_record(key, self._apply_context(progress, cancel))
+        catalog.KINDS[key.kind].remove(self._observed[key], apply_context)
+        self._journal.remove_record(key)
+
+    def _restore(self, key: Key, progress: Progress, cancel: Cancel) -> None:
+        """End a workload's fault."""
+        for fault in (f for f in self._journal.state.faults if f.key == key):
+            ended = partial(faults.restore, fault, self._apply_context(progress, cancel))
+            if self._retry(ended, progress, cancel) is not None:
+                self._journal.refresh_objects(self._current_refs(fault))
+            self._journal.remove_fault(fault)
+
+    def _current_refs(self, fault: Fault) -> Mapping[ObjectRef, ObjectRef]:
+        """Map a restored workload's recorded reference to its current one."""
+        records = self._journal.state.resources.values()
+        refs = {ref for record in records for ref in record.objects if ref.uid == fault.uid}
+        return self._tools.lab.kube(fault.target.cluster).observe(refs)
+
+    def _create_or_update(self, step: Step, progress: Progress, cancel: Cancel) -> None:
+        if step.change.key.kind == FAULT:
+            self._restore(step.change.key, progress, cancel)
+            return
+        desired = self.desired[step.change.key]
+        if desired.resource is None or step.change.verb is Verb.UPDATE or desired.follows:
+            desired = self.desired[step.change.key] = self._tools.resolve(desired)
+        if step.change.verb is Verb.UPDATE and self._is_up_to_date(desired):
+            progress("unchanged")
+            return
+        apply_context = self._with_record(desired.key, self._apply_context(progress, cancel))
+        self._journal.mark_creating(desired)
+        change = _effective_change(step.change, desired, self._observed.get(desired.key))
+        made = self._retry(lambda: self._apply(change, desired, apply_context), progress, cancel)
+        self._journal.mark_created(desired, made)
+
+    def _with_record(self, key: Key, apply_context: ApplyContext) -> ApplyContext:
+        """Add the resource's recorded objects, releases and file, unless another step writes that file."""
+        records = self._journal.state.resources
+        record = records.get(key)
+        if key.cluster is not None:
+            known = self._journal.releases(key.cluster)
+            apply_context = replace(
+                apply_context, known=known, intend=partial(self._journal.record_intent, key)
+            )
+        if record is None:
+            return apply_context
+        others = {r.name for k, r in records.items() if k.kind == "step" and k != key}
+        wrote = record.name if key.kind == "step" and record.name not in others else ""
+        return replace(apply_context, previous=record.objects, previous_file=wrote, installed=record.releases)
+
+    def _is_up_to_date(self, desired: Desired) -> bool:
+        """Whether the live resource matches the desired one, now that its late values are resolved."""
+        found = self._observed.get(desired.key)
+        if found is None or catalog.always_reruns(desired) or found.phase not in _HEALTHY_PHASES:
+            return False
+        return found.fingerprint == desired.fingerprint and not self._tools.is_outdated(desired)
+
+    def _apply(self, change: Change, desired: Desired, apply_context: ApplyContext) -> ApplyResult:
+        kind = catalog.KINDS[desired.key.kind]
+        found = self._observed.get(desired.key)
+        made = kind.apply(change, desired, found, apply_context)
+        return made if isinstance(made, ApplyResult) else ApplyResult(made)
+
+    def _retry(self, call: Callable[[], T], progress: Progress, cancel: Cancel) -> T:
+        for attempt in range(self._limits.retries):
+            try:
+                return call()
+            except OperationFailed as error:
+                if not error.may_pass or cancel.is_set():
+                    raise
+                progress(f"{error.why or error.what}; retrying")
+                cancel.wait(0.5 * 2**attempt)
+        return call()
+
+    def _apply_context(self, progress: Progress, cancel: Cancel) -> ApplyContext:
+        owner = self._journal.state.owner
+        return ApplyContext(self._host, owner, progress, cancel, self._tools.lab, self._tools.facts)
+
+    def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
+        """Block until a service meets *condition*.
+
+        Raises Unhealthy FG0402 with its last log lines if it fails, or Interrupted if the run is cancelled.
+        """
+        desired = self.desired[key]
+        resource = desired.resource
+        if not isinstance(resource, ServiceResource):
+            return
+        gate = self._wait(key, resource, condition, progress)
+        if gate.state is GateState.FAILED:
+            raise self._unhealthy(key, resource, gate)
+        if condition is Condition.HEALTHY or not desired.gated:
+            self._journal.mark_ready(key)
+
+    def _wait(
+        self, key: Key, resource: ServiceResource, condition: Condition, progress: Progress
+    ) -> GateResult:
+        started = time.monotonic()
+        watch = ServiceMonitor(self._host, key, resource, started)
+        poll, reported = _FIRST_POLL_S, ""
+        while True:
+            gate = watch.poll(condition)
+            if gate.state is not GateState.WAITING:
+                return gate
+            if gate.detail != reported:
+                reported = gate.detail
+                progress(reported)
+            if self._cancel.wait(poll):
+                raise _interrupt_error(key)
+            if time.monotonic() - started > self._limits.timeout_s:
+                detail = f"not ready within {self._limits.timeout_s:g} s (--timeout): {reported}"
+                return GateResult(GateState.FAILED, detail)
+            poll = min(poll * 1.5, _MAX_POLL_S)
+
+    def _unhealthy(self, key: Key, resource: ServiceResource, gate: GateResult) -> Unhealthy:
+        return Unhealthy(
+            "FG0402",
+            f"{key} did not come up",
+            why=gate.detail,
+            hint=f"read its full log with: praxis-forge service logs {key.name}",
+            changed=True,
+            detail=last_log_lines(self._host, key, resource),
+        )
+
+
+_MARGIN_S = 60.0
+"""Added to a stack step's own timeout, for rendering, connecting and applying."""
+
+
+def _step_timeout_s(desired: Desired | None) -> float:
+    """Return a stack step's time limit including retries, or 0 if it sets no timeout."""
+    resource = desired.resource if desired is not None else None
+    timeout = resource.step.timeout if isinstance(resource, StepResource) else None
+    if timeout is None or not isinstance(resource, StepResource):
+        return 0.0
+    return seconds(timeout) * (1 + resource.step.retries) + _MARGIN_S
+
+
+_HEALTHY_PHASES = (Phase.PRESENT, Phase.RUNNING, Phase.COMPLETED)
+
+
+def _effective_change(change: Change, desired: Desired, found: Observed | None) -> Change:
+    """Turn an update into a create or replace if the resource cannot be updated in place."""
+    if change.verb is not Verb.UPDATE or desired.in_place:
+        return change
+    verb = Verb.CREATE if found is None else Verb.REPLACE
+    return replace(change, verb=verb)
+
+
+def _interrupt_error(key: Key) -> Interrupted:
+    return Interrupted("FG0406", f"{key} was stopped", signal_number=2)
+
+
+def _timeout_error(key: Key, limit: float, error: ForgeError) -> Unhealthy:
+    return Unhealthy(
+        "FG0407",
+        f"{key} timed out",
+        why=f"it was stopped after {limit:.0f} s: {error.why or error.what}",
+        hint="raise --timeout",
+        changed=True,
+    )

@@ -1,0 +1,168 @@
+"""Observe a lab's live resources: on the host, in its clusters and on disk.
+
+In-cluster resources are found through the state. One is up to date while the cluster id matches and none of
+its objects has drifted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
+
+from forge.errors import ForgeError
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.host import Host
+from forge.plan.resources import ClusterResource
+from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
+
+_ON_DISK = frozenset({"authority", "certificate", "secret"})
+
+
+@dataclass(frozen=True, slots=True)
+class ObservedState:
+    """A view of one lab's live state, which `observe_lab` reads.
+
+    `now` is in Unix seconds, for expiry checks. `held` has the UIDs of workloads stopped by a fault, whose
+    replica count is not drift.
+    """
+
+    host: Host
+    lab: resource_kind.LabAdapters
+    owner: Owner
+    now: float
+    recorded: Mapping[Key, Recorded] = field(default_factory=dict)
+    held: frozenset[str] = frozenset()
+
+
+def observe_lab(
+    live_state: ObservedState,
+    desired: Mapping[Key, Desired],
+    clusters: Mapping[Key, ClusterResource],
+    *,
+    partial: bool = False,
+) -> dict[Key, Observed]:
+    """Observe every desired, recorded or labelled resource. *partial* skips undesired records."""
+    recorded = {k: r for k, r in live_state.recorded.items() if not partial or k in desired}
+    keys = {*desired, *recorded}
+    names = {d.key: d.name for d in desired.values() if d.key.kind in _HOST_KINDS}
+    names |= {k: r.name for k, r in recorded.items() if k not in names and k.kind in _HOST_KINDS}
+    calls: list[Callable[[], Mapping[Key, Observed]]] = [
+        lambda: live_state.host.observe(live_state.owner, names)
+    ]
+    if any(key.kind == "cluster" for key in keys):
+        calls.append(lambda: _observe_clusters(live_state, clusters, recorded, desired))
+    on_disk = [key for key in keys if key.kind in _ON_DISK]
+    if on_disk:
+        calls.append(lambda: live_state.lab.material.observe(live_state.owner, on_disk))
+    found: dict[Key, Observed] = {}
+    for part in _run_concurrently(calls):
+        found |= part
+    return found
+
+
+_HOST_KINDS = frozenset({"network", "image", "service"})
+
+
+def _observe_clusters(
+    live_state: ObservedState,
+    wanted: Mapping[Key, ClusterResource],
+    recorded: Mapping[Key, Recorded],
+    desired: Mapping[Key, Desired],
+) -> Mapping[Key, Observed]:
+    own = {k: r for k, r in recorded.items() if k.kind == "cluster"}
+    found = dict(live_state.lab.clusters.observe(live_state.owner, wanted, own))
+    inside = [
+        lambda c=cluster: _observe_contents(live_state, c, wanted.get(c.key), recorded, desired)
+        for cluster in tuple(found.values())
+        if cluster.owner == live_state.owner
+    ]
+    for part in _run_concurrently(inside):
+        found |= part
+    return found
+
+
+def _observe_contents(
+    live_state: ObservedState,
+    cluster: Observed,
+    resource: ClusterResource | None,
+    recorded: Mapping[Key, Recorded],
+    desired: Mapping[Key, Desired],
+) -> Mapping[Key, Observed]:
+    """Observe one cluster's contents. For a cluster that is not running, trust the records."""
+    name = cluster.key.name
+    records = {k: r for k, r in recorded.items() if k.cluster == name and k.kind != "load"}
+    wanted = {k.name.partition("/")[2]: k for k in desired if k.kind == "load" and k.cluster == name}
+    seen: dict[Key, Observed] = {}
+    if cluster.phase is Phase.RUNNING:
+        records = {k: r for k, r in records.items() if r.id == cluster.id}
+        seen |= _observe_node_images(live_state, resource, wanted)
+        records = dict(_check_drift(live_state, name, records))
+    for key, record in records.items():
+        seen[key] = _from_record(live_state, key, record)
+    return seen
+
+
+def _observe_node_images(
+    live_state: ObservedState, cluster: ClusterResource | None, wanted: Mapping[str, Key]
+) -> Mapping[Key, Observed]:
+    """Return the desired images that are present on every node."""
+    if cluster is None or not wanted:
+        return {}
+    present = live_state.lab.images.on_nodes(cluster, tuple(wanted))
+    return {
+        wanted[ref]: Observed(wanted[ref], None, None, Phase.PRESENT, id=image)
+        for ref, image in present.items()
+        if ref in wanted
+    }
+
+
+def _check_drift(
+    live_state: ObservedState, cluster: str, records: Mapping[Key, Recorded]
+) -> Iterator[tuple[Key, Recorded]]:
+    """Yield the records that still have live objects, clearing the fingerprint of any that drifted."""
+    refs = {ref for record in records.values() for ref in record.objects}
+    now = live_state.lab.kube(cluster).observe(refs) if refs else {}
+    for key, record in records.items():
+        alive = all(
+            ref in now and (ref.is_unchanged(now[ref]) or now[ref].uid == ref.uid in live_state.held)
+            for ref in record.objects
+        )
+        if alive and (not _writes_file(record) or live_state.lab.files.exists(record.name)):
+            yield key, record
+        elif alive or any(ref in now for ref in record.objects):
+            yield key, replace(record, fingerprint="")
+
+
+def _writes_file(record: Recorded) -> bool:
+    return record.key.kind == "step" and bool(record.name)
+
+
+def _from_record(live_state: ObservedState, key: Key, record: Recorded) -> Observed:
+    """Convert a record to an observation. An empty fingerprint marks drift."""
+    phase = Phase.PRESENT
+    detail = ""
+    if record.phase is not RecordPhase.CREATED:
+        phase, detail = Phase.BROKEN, "its last apply did not finish"
+    elif record.expires_at is not None and record.expires_at <= live_state.now:
+        phase, detail = Phase.BROKEN, "it is due for renewal"
+    elif not record.fingerprint:
+        phase, detail = Phase.BROKEN, "it was modified outside Forge"
+    return Observed(key, live_state.owner, record.fingerprint or None, phase, id=record.id, detail=detail)
+
+
+def _run_concurrently(
+    calls: Collection[Callable[[], Mapping[Key, Observed]]],
+) -> Iterator[Mapping[Key, Observed]]:
+    """Run the calls concurrently and yield their results. Raises the first error after all have ended."""
+    if len(calls) == 1:
+        yield from (call() for call in calls)
+        return
+    if not calls:
+        return
+    with ThreadPoolExecutor(max_workers=len(calls)) as pool:
+        futures = [pool.submit(call) for call in calls]
+    errors = [e for f in futures if isinstance(e := f.exception(), ForgeError)]
+    if errors:
+        raise errors[0]
+    yield from (future.result() for future in futures)

@@ -1,0 +1,51 @@
+"""State format versions, and the migration of older state files when they are read."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from forge.errors import ForgeError, OperationFailed
+
+API_VERSION = "forge.praxis.dev/state/v1alpha1"
+VERSION = 2
+"""The format revision within API_VERSION."""
+
+Migration = Callable[[dict[str, Any]], dict[str, Any]]
+
+
+def _v1_to_v2(document: dict[str, Any]) -> dict[str, Any]:
+    """Version 2 only adds optional cluster fields."""
+    return document
+
+
+MIGRATIONS: Mapping[int, Migration] = {1: _v1_to_v2}
+"""For each version, the function that upgrades a document to the next."""
+
+
+def migrate(
+    document: dict[str, Any], path: str, version: int, migrations: Mapping[int, Migration]
+) -> dict[str, Any]:
+    """Upgrade a document to *version*. Raises FG0202 for a newer version or another program's file."""
+    if document.get("apiVersion") != API_VERSION:
+        raise _unsupported(
+            path, f"its apiVersion is {document.get('apiVersion')!r}, this Forge reads {API_VERSION!r}"
+        )
+    found = document.get("version")
+    if not isinstance(found, int) or isinstance(found, bool) or found < 1:
+        raise _unsupported(path, "it has no version field, so another program wrote it")
+    if found > version:
+        raise _unsupported(path, f"it has version {found}, this Forge reads up to {version}")
+    for step in range(found, version):
+        document = migrations[step](document)
+    return document
+
+
+def _unsupported(path: str, why: str) -> ForgeError:
+    return OperationFailed(
+        "FG0202",
+        f"cannot use the state file {path}",
+        why=why,
+        hint="use the Forge that wrote it, or point --state-dir elsewhere",
+        changed=False,
+    )
