@@ -125,9 +125,9 @@ def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> No
             note(f"warning: port {taken.port} is held by {taken.holder}: stop it, or publish another one")
 
 
-def _unsupported(prepared: Prepared) -> ForgeError | None:
+def _unsupported(prepared: PreparedPlan) -> ForgeError | None:
     """Return the error for the first planned resource that the host cannot run."""
-    planned = (prepared.wish.desired.get(s.change.key) for s in prepared.plan.steps)
+    planned = (prepared.desired_state.resources.get(s.change.key) for s in prepared.plan.steps)
     return next(filter(None, (prepared.host.unsupported(d.resource) for d in planned if d)), None)
 
 

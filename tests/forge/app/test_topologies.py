@@ -36,8 +36,8 @@ def test_plans_unmodified(file: Path, tmp_path: Path) -> None:
     prepared = plan(lab, notes.append, request)
     steps = plan_text(prepared.plan).splitlines()
     assert all(line.startswith("create ") for line in steps)
-    assert prepared.wish.spec is not None
-    asked = prepared.wish.spec.spec.clusters
+    assert prepared.desired_state.spec is not None
+    asked = prepared.desired_state.spec.spec.clusters
     made = [step.change.key.name for step in prepared.plan.steps if step.change.key.kind == "cluster"]
     assert sorted(made) == sorted(cluster.name for cluster in asked)
     stacked = {step.change.key.cluster for step in prepared.plan.steps if step.change.key.kind == "step"}
