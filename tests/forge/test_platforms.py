@@ -154,6 +154,7 @@ def assert_cluster_works(engine, env, kind, make_lab):
 
 
 @pytest.mark.kind
+@pytest.mark.long
 def test_kind_on_podman(podman, kind, make_lab):
     python_image(podman, IMAGE)
     assert_cluster_works(podman, {}, kind, make_lab)
