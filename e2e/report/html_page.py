@@ -43,7 +43,7 @@ def render_page(result: RunReport) -> str:
             f"<style>{_STYLE}</style><h1>{escape(result.environment)}: ",
             f'<span class="{"ok" if result.ok else "bad"}">{verdict}</span></h1>',
             f'<p class="dim">{when} on {escape(result.runtime)}, {escape(result.machine)}. ',
-            f"{len(result.records)} scenarios, ",
+            f"{len(result.records)} scenario{'' if len(result.records) == 1 else 's'}, ",
             f"{passed} of {len(steps)} checks passed, {skipped} skipped.</p>",
             *_limits(result),
             *_failover_table(result),
