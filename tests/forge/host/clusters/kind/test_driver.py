@@ -16,6 +16,7 @@ import pytest
 from forge.errors import Interrupted, NotOurs, OperationFailed, ToolMissing
 from forge.host.clusters.drivers import open_clusters
 from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.engine import Engine
 from forge.host.engine.labels import resource_labels
@@ -25,6 +26,7 @@ from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner, Phase
 from tests.kit import docker_engine
 from tests.kit.clusters_contract import EAST, FINGERPRINT, ClustersContract, Make, silent
+from tests.kit.desktop import block_host_to_bridge
 from tests.kit.host_contract import eventually
 
 pytestmark = pytest.mark.kind
@@ -167,6 +169,17 @@ class TestKindClusters(ClustersContract):
         assert NodeBoot.inspect(docker, present) == booting, "nodes that were only booting were restarted"
         assert (look(wanted)[EAST].phase, look(wanted)[EAST].id) == (Phase.RUNNING, identity)
         assert clusters.access("east").server == server
+
+    def test_addresses_are_probed_with_and_without_a_route_from_the_host(self, create, make, docker):
+        wanted = make("east")
+        create(wanted)
+        present = nodes.find(docker)[wanted.full_name]
+        (container,) = docker.inspect_containers([present[0].id])
+        (address,) = (network.ip_address for network in container.networks.values())
+        probe = AddressProbe(docker, present)
+        for route in (contextlib.nullcontext(), block_host_to_bridge(f"{address}/32")):
+            with route:
+                assert [probe.is_pending(address, port) for port in (6443, 6444)] == [False, True]
 
     def test_a_node_that_stands_still_is_named_and_started(
         self, create: Any, look: Any, make: Make, clusters: Clusters, docker: Engine
