@@ -1,4 +1,4 @@
-# Two regions that serve one model, a control cluster, and two edge gateways that go on answering while
+# Two regions that serve one model, a control cluster, and two edge gateways that keep answering while
 # providers come and go. See README.md for what to try; nothing here is specific to one runtime.
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
@@ -18,7 +18,7 @@ spec:
     - {name: GRID_BASE, default: "python:3.12-slim"}
     - {name: PRAXIS_COMPILE, default: auto}  # 0 builds faster, with an interpreted gateway
   images:
-    # One image holds every entry point. Without an engine it is a name for "run the command itself".
+    # One image holds every entry point. The embedded runtime runs the commands directly.
     - name: praxis-grid/praxis:dev
       build:
         context: ../..
@@ -55,9 +55,9 @@ spec:
         authority: grid-ca
         organization: praxis-grid
         sans: {dns: [edge-eu-west.grid.internal]}
-      # Signed by the grid's authority for somebody else: proof that a certificate alone is not enough.
+      # Signed by the grid's CA but not an edge: the verifier checks that gateways refuse it.
       - {name: stranger, authority: grid-ca, organization: somebody-else, sans: {dns: [stranger.grid.internal]}}
-      # What clients of the public address trust; nobody inside the grid does.
+      # The public server certificate. Clients trust its CA; grid members do not.
       - name: public
         authority: public-ca
         organization: praxis-grid
@@ -84,13 +84,13 @@ spec:
 
   stacks:
     base:
-      description: The grid's kinds of resources, its namespace and its accounts
+      description: Grid's CRDs, namespace and service accounts
       steps:
         - {type: manifest, path: ../../grid/deploy/crds}
         - {type: manifest, path: ../../grid/deploy/rbac}
         - {type: manifest, path: policies}
     swim:
-      description: The address at which this cluster's operator hears of the others
+      description: The operator's gossip address
       steps:
         - {type: manifest, path: ../../grid/deploy/swim}
         - type: capture
@@ -100,7 +100,7 @@ spec:
           key: swim-ip
           timeout: 60s
           interval: 200ms
-    # Where each operator is; what it should do is in the grid's resources.
+    # Each operator's site settings. Routing policy is in the custom resources.
     place-provider-east:
       steps:
         - type: configmap
@@ -131,7 +131,7 @@ spec:
             GRID_SWIM_ADVERTISE: "{{ captures.edge-control.swim-ip }}:7946"
             GRID_LEASE_S: "10"
     keys:
-      description: The key that seals membership
+      description: The gossip encryption key
       steps:
         - type: secret
           name: grid-swim-key
@@ -141,7 +141,7 @@ spec:
       steps:
         - {type: template-manifest, path: manifests/operator.yaml}
     provider-key:
-      description: The credential of the model, which the gateway adds and the model expects
+      description: The backend token that the provider gateway injects
       steps:
         - type: secret
           name: provider-credential
@@ -178,7 +178,7 @@ spec:
           timeout: 30s
           interval: 200ms
     gateway:
-      description: The gateway before the models, for edges with a certificate of the grid only
+      description: The provider gateway, which admits only edges over mutual TLS
       steps:
         - type: configmap
           name: provider-gateway
@@ -193,11 +193,11 @@ spec:
           timeout: 60s
           interval: 200ms
     sites:
-      description: Every site of the grid, with the certificate that proves it
+      description: GridSites with their pinned certificates
       steps:
         - {type: template-manifest, path: manifests/sites.yaml}
     grid:
-      description: The grid as a provider's operator needs it
+      description: The GridNetwork of a provider cluster
       steps:
         - {type: template-manifest, path: manifests/network.yaml}
         - {type: template-manifest, path: manifests/sites.yaml}
@@ -212,14 +212,14 @@ spec:
         - {type: wait, resource: deployment/provider-gateway, namespace: grid-system, condition: available, timeout: 120s}
         - {type: wait, resource: deployment/grid-operator, namespace: grid-system, condition: available, timeout: 120s}
     grid-control:
-      description: The grid with the gateways overlays are rendered for
+      description: The GridNetwork of the control cluster, with its gateways
       steps:
         - {type: template-manifest, path: manifests/network-control.yaml}
         - {type: wait, resource: deployment/grid-operator, namespace: grid-system, condition: available, timeout: 120s}
         - {type: wait, resource: configmap/grid-overlay-production-edge-us-east, namespace: grid-system, condition: exists, timeout: 120s}
         - {type: wait, resource: configmap/grid-overlay-production-edge-eu-west, namespace: grid-system, condition: exists, timeout: 120s}
     edge-config:
-      description: What the edges and their overlay-syncs read
+      description: Configuration for the edges and overlay-sync
       steps:
         - {type: template-file, source: configs/praxis-edge.yaml, target: .forge/runtime/edge-us-east/config/praxis.yaml}
         - {type: template-file, source: configs/praxis-edge.yaml, target: .forge/runtime/edge-eu-west/config/praxis.yaml}

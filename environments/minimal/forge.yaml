@@ -8,7 +8,7 @@ spec:
   runtime:
     provider: auto
   images:
-    # On the embedded runtime this image is a name for "run the service's own arguments".
+    # The embedded runtime runs each service's args directly.
     - name: python:3.12-slim
       process: []
   services:

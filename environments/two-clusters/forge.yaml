@@ -1,5 +1,5 @@
-# Two clusters that know each other's addresses, a certificate in both, and a service beside them that asks
-# the second one, which asks the first. Runs on kind, or without any container engine.
+# Two clusters with a shared certificate, and a service that calls west, which calls east.
+# Runs on KIND, or without a container engine.
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
 metadata:
@@ -37,7 +37,7 @@ spec:
     namespace:
       steps:
         - {type: manifest, path: manifests/namespace.yaml}
-    # West is told where east is, so it waits for east's address.
+    # West's ConfigMap waits for east's captured address.
     peers:
       steps:
         - type: configmap

@@ -1,14 +1,14 @@
-# An edge gateway of the grid: the public's door, in front of the provider gateways.
+# The public edge gateway, in front of the provider gateways.
 #
-# Rendered once a lab has its provider gateways' addresses; the same file serves every edge. What differs from
-# edge to edge is the place it runs in: its address, its names, and the directories that are mounted.
+# Forge fills in the provider gateways' addresses. Every edge uses this file, with its own values of these
+# environment variables:
 #
-#   POD_IP        its own address
-#   GRID_GATEWAY  its name in the GridNetwork, GRID_SITE its GridSite: it takes no other gateway's overlay
+#   POD_IP        listen address
+#   GRID_GATEWAY  its name in the GridNetwork, and GRID_SITE its GridSite; overlays for others are rejected
 #   GRID_DIR      grid-config.json, as overlay-sync writes it
 #   CERTS_DIR     tls.crt, tls.key, ca.crt: this edge's leaf and the grid's CA
-#   PUBLIC_DIR    tls.crt, tls.key: what clients see, from an authority of its own
-#   AFFINITY_DIR  value: the secret of the edges that share where sessions go
+#   PUBLIC_DIR    tls.crt, tls.key: the public server certificate, from a separate CA
+#   AFFINITY_DIR  value: the session-affinity key, shared by all edges
 #   (beside this file)  api-keys.json: hashes of the customers' keys
 
 listeners:
@@ -29,7 +29,7 @@ filter_chains:
       # The verifier follows one request through every hop by this id.
       - filter: request_id
       - filter: access_log
-      # No proxy stands before a lab's edge, so nobody's forwarding headers are believed.
+      # The lab has no proxy in front of the edge, so no forwarding header is trusted.
       - filter: forwarded_headers
         trusted_proxies: []
 
@@ -42,7 +42,7 @@ filter_chains:
       - {filter: concurrency_limit, max_requests: 800, max_per_tenant: 400}
       - {filter: body_limit, max_bytes: 4194304}
       - {filter: json_body_field, field: model, header: X-Model}
-      # It needs the model, which is in the body; nothing is routed before it.
+      # Authorization needs the model from the body, and must run before routing.
       - filter: model_authorization
         tenants:
           demo: ["*"]
@@ -66,7 +66,7 @@ filter_chains:
           secret_file: "${AFFINITY_DIR:-/etc/praxis/affinity}/value"
           algorithm: rendezvous
           max_session_id_bytes: 128
-        # Overlays of the lab live 30 s and are stated anew after 15.
+        # The lab's overlays expire after 30 s and are renewed after 15 s.
         overlay_age:
           degraded_after_seconds: 20
           not_ready_after_seconds: 30
@@ -82,7 +82,7 @@ filter_chains:
           - {name: gateway-provider-west, consecutive_failures: 10, recovery_window_secs: 2}
       - filter: load_balancer
 
-# The topology an overlay may choose from. An overlay never makes an endpoint, a CA or a name to check.
+# The upstream clusters that an overlay may name. An overlay cannot add an endpoint, CA or server name.
 clusters:
   - name: gateway-provider-east
     endpoints: ["{{ captures.provider-east.gateway-ip }}:8443"]
@@ -134,8 +134,8 @@ clusters:
         cert_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.crt"
         key_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.key"
 
-# 9901 is for whoever runs this process, 9902 for the grid's operators, who pin the leaf, 9903 for a traffic
-# manager. Never a wildcard address.
+# 9901 is for administrators, 9902 for Grid operators, which pin the certificate, and 9903 for a traffic
+# manager. Do not bind them to a wildcard address.
 admin:
   address: "${POD_IP:-127.0.0.1}:9901"
   readiness_address: "${POD_IP:-127.0.0.1}:9903"

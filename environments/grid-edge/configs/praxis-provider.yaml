@@ -1,13 +1,13 @@
-# A provider gateway of the grid: lets in the edges it knows, and sends each candidate to its private backend.
+# A provider gateway: authenticates edges and forwards each candidate to its private backend.
 #
-# The same file serves both provider sites, and is not rendered. What differs is the place it runs in:
+# Both provider sites use this file, with their own values of these environment variables:
 #
-#   POD_IP           its own address
+#   POD_IP           listen address
 #   CERTS_DIR        tls.crt, tls.key, ca.crt: the Secret site-tls
 #   CREDENTIALS_DIR  token: the Secret provider-credential
 #   SIM_A_SERVICE_*, SIM_B_SERVICE_*, SIM_SERVICE_*
-#                    as Kubernetes gives them to every pod of a namespace that has these Services. A site that
-#                    has no such Service has nobody at its default, and answers 503.
+#                    set by Kubernetes for each Service in the namespace. Without the Service, nothing
+#                    listens on the default address and requests get 503.
 
 listeners:
   - name: grid
@@ -25,7 +25,7 @@ listeners:
 filter_chains:
   - name: provider
     filters:
-      # A certificate of the grid is not enough: a provider's would do for that. These are the edges.
+      # Providers hold certificates from the same CA, so the edges are listed explicitly.
       - filter: peer_identity_trust
         trusted_peers:
           - {name: edge-us-east, organization: praxis-grid, dns_name: edge-us-east.grid.internal}
@@ -60,7 +60,7 @@ filter_chains:
             paths: [/v1/chat/completions, /v1/completions, /v1/embeddings]
             cluster: sim
             credential: *token
-      # The provider's own token, at the last hop and nowhere before it.
+      # The backend's token is added only at the last hop.
       - filter: credential_inject
         credentials:
           - namespace: grid-system

@@ -1,4 +1,4 @@
-# As grid/deploy/workload, with as many replicas as the cluster wants.
+# grid/deploy/workload, with a replica count per cluster.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -20,13 +20,13 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the library's word
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - inherited signature
         if self.path != "/healthz":
             print(f"{self.address_string()} {format % args}", flush=True)
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # the first process of a container must ask for it
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # PID 1 ignores signals without a handler
     address = os.environ.get("POD_IP", "0.0.0.0")  # noqa: S104 - a container has its own address
     print(f"store listens on {address}:8081", flush=True)
     ThreadingHTTPServer((address, 8081), Handler).serve_forever()

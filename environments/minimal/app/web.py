@@ -1,4 +1,4 @@
-"""A page that asks the store for a number; it cannot answer while the store does not."""
+"""Serve a visitor number from the store, or 503 while the store is down."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the library's word
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - inherited signature
         if self.path != "/healthz":
             print(f"{self.address_string()} {format % args}", flush=True)
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # the first process of a container must ask for it
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # PID 1 ignores signals without a handler
     address = os.environ.get("POD_IP", "0.0.0.0")  # noqa: S104 - a container has its own address
     print(f"web listens on {address}:8080, store at {STORE_URL}", flush=True)
     ThreadingHTTPServer((address, 8080), Handler).serve_forever()

@@ -1,4 +1,4 @@
-"""Says who it is, and what its peer says: `door > west > east`."""
+"""Respond with this server's name and its peer's response: `door > west > east`."""
 
 import os
 import sys
@@ -28,14 +28,14 @@ class Echo(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Quiet: the lab asks it several times a second."""
+        """Skip the access log, which health checks would flood."""
 
 
 def asked() -> str:
-    with urllib.request.urlopen(PEER, timeout=4) as answer:  # noqa: S310 - the lab says where
+    with urllib.request.urlopen(PEER, timeout=4) as answer:  # noqa: S310 - set in forge.yaml
         return str(answer.read().decode().strip())
 
 
 if __name__ == "__main__":
-    address = os.environ.get("POD_IP", "0.0.0.0")  # noqa: S104 - its own in a container
+    address = os.environ.get("POD_IP", "0.0.0.0")  # noqa: S104 - runs in a container
     ThreadingHTTPServer((address, 8080), Echo).serve_forever()
