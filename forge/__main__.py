@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import signal
 import sys
@@ -10,6 +11,8 @@ import sys
 def main() -> None:
     if None in (sys.stdin, sys.stdout, sys.stderr):
         _reopen_closed_streams()
+    if isinstance(sys.stdout, io.TextIOWrapper):  # JSON and YAML are UTF-8 in every locale
+        sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
     try:
         from forge.cli.main import run  # imported here so that an early Ctrl-C prints no traceback
 

@@ -20,7 +20,7 @@ from forge.app.reconcile.executor import ExecutorContext, StepExecutor, StepLimi
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import DEFAULTS, RunListener, RunOptions
-from forge.errors import ForgeError
+from forge.errors import ForgeError, UsageError
 from forge.plan.diff import removal
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.order import removal_order
@@ -68,11 +68,44 @@ def down(
         return plan, _run(lab, state, plan, observed, listener, cancel, parallel, factories)
 
 
-def _plan(state: State, factories: RuntimeFactories) -> tuple[Plan, dict[Key, Observed]]:
+def plan_cluster_deletion(
+    lab: Lab, name: str, request: RunOptions = DEFAULTS
+) -> tuple[Plan, dict[Key, Observed]]:
+    """Plan the removal of one cluster. Raises UsageError FG0784 if the lab has no such cluster."""
+    state = lab.state()
+    clusters = sorted(key.name for key in state.resources if key.kind == "cluster")
+    if name not in clusters:
+        hint = f"available clusters: {', '.join(clusters) or 'none'}"
+        raise UsageError("FG0784", f"this lab has no cluster called {name!r}", hint=hint, changed=False)
+    return _plan(state, request.factories(lab, state.owner), name)
+
+
+def delete_cluster(
+    lab: Lab, name: str, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
+) -> tuple[Plan, RunOutcome]:
+    """Remove one cluster and its records. Its addresses stay allocated for the next `up`."""
+    with lab.locked(
+        lab.state().owner.environment, "praxis-forge cluster delete", listener.note, cancel.is_set
+    ):
+        plan, observed = plan_cluster_deletion(lab, name, request)
+        listener.plan(plan)
+        journal = Journal(lab.store, lab.state(), now)
+        factories = request.factories(lab, journal.state.owner)
+        outcome = _remove(journal, plan, observed, listener, cancel, request.parallel, factories)
+        if plan.is_empty:  # already deleted outside Forge
+            journal.remove_record(Key("cluster", name))
+        return plan, outcome
+
+
+def _plan(
+    state: State, factories: RuntimeFactories, cluster: str | None = None
+) -> tuple[Plan, dict[Key, Observed]]:
     name = state.owner.environment
     if not state.runtime:
         return Plan(name, "", ()), {}
     observed = observe_lab(_observed_state(state, factories), {}, {})
+    if cluster is not None:
+        observed = {k: o for k, o in observed.items() if k.cluster == cluster or k == Key("cluster", cluster)}
     made_at = {key: record.at for key, record in state.resources.items()}
     return Plan(name, state.runtime, removal_order(removal(state.owner, observed), made_at)), observed
 
@@ -97,18 +130,12 @@ def _run(
     if not state.runtime:
         _delete_state(lab.store, state.kept)
         return RunOutcome((), {}, {}, {})
-    host = factories.host(state.runtime)
-    adapters = factories.adapters(state.runtime)
-    restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
-    tools = ExecutorContext(host, adapters)
-    executor = StepExecutor(tools, journal, {}, observed, cancel, StepLimits(timeout_s=120.0))
-    work = SchedulerCallbacks(executor.act, executor.await_gate, listener.event, time.monotonic)
-    outcome = apply(plan.steps, {}, work, parallel=parallel, cancel=cancel)
+    outcome = _remove(journal, plan, observed, listener, cancel, parallel, factories)
     if not outcome.is_complete:
         journal.end_operation("interrupted" if outcome.cancelled else "failed")
         return outcome
     try:
-        host.close(state.owner)
+        factories.host(state.runtime).close(state.owner)
     except ForgeError:
         journal.end_operation("failed")
         raise
@@ -120,6 +147,24 @@ def _run(
     _delete_state(lab.store, state.kept)
     registry.unregister(state.owner.environment_id)
     return outcome
+
+
+def _remove(
+    journal: Journal,
+    plan: Plan,
+    observed: dict[Key, Observed],
+    listener: RunListener,
+    cancel: Cancel,
+    parallel: int,
+    factories: RuntimeFactories,
+) -> RunOutcome:
+    host = factories.host(plan.runtime)
+    adapters = factories.adapters(plan.runtime)
+    restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
+    tools = ExecutorContext(host, adapters)
+    executor = StepExecutor(tools, journal, {}, observed, cancel, StepLimits(timeout_s=120.0))
+    work = SchedulerCallbacks(executor.act, executor.await_gate, listener.event, time.monotonic)
+    return apply(plan.steps, {}, work, parallel=parallel, cancel=cancel)
 
 
 def _delete_state(store: StateStore, kept: Collection[str]) -> None:

@@ -49,6 +49,12 @@ class Lab:
         return self.config.parent
 
     @property
+    def selecting_flags(self) -> tuple[str, ...]:
+        """The flags that select this lab from any directory."""
+        state = () if self.state_dir == self.root / DIRECTORY else ("--state-dir", str(self.state_dir))
+        return ("--config", str(self.config), *state)
+
+    @property
     def store(self) -> StateStore:
         return StateStore(self.state_dir, recover_state)
 

@@ -11,7 +11,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
+from forge.app.lab import Lab
 from forge.cli import streams
+from forge.cli.hints import complete_commands
 from forge.cli.options import GlobalFlags
 from forge.errors import ForgeError
 from forge.render.problems import annotation, error_text, problem_json
@@ -31,6 +33,11 @@ class Console:
         self.err = Style(wants_colour(os.environ, is_terminal=sys.stderr.isatty()))
         self.is_live = sys.stderr.isatty() and os.environ.get("TERM") != "dumb" and not self.is_json
         self._lock = threading.Lock()
+        self.lab: Lab | None = None
+
+    def hint(self, text: str) -> str:
+        """Make the commands in *text* select this lab."""
+        return complete_commands(text, self.lab)
 
     def result(self, lines: Iterable[str], data: dict[str, Any]) -> None:
         """Print *lines* in text mode, or *data* as one JSON document."""
@@ -50,7 +57,7 @@ class Console:
     def note(self, text: str) -> None:
         """Print an informational message on stderr."""
         with self._lock:
-            streams.write_progress(sys.stderr, self.err.paint(text, "dim"))
+            streams.write_progress(sys.stderr, self.err.paint(self.hint(text), "dim"))
 
     def note_from_signal(self, text: str) -> None:
         """Print from a signal handler, bypassing the lock and buffer that the interrupted code may hold."""
@@ -78,7 +85,7 @@ class Console:
 
     def text_error(self, error: ForgeError) -> None:
         with self._lock:
-            streams.write_progress(sys.stderr, error_text(error, coloured=self.err.coloured))
+            streams.write_progress(sys.stderr, self.hint(error_text(error, coloured=self.err.coloured)))
 
     def failure(self, data: dict[str, Any]) -> None:
         """Print the result of a failed run, in JSON mode only."""

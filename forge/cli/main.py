@@ -48,7 +48,7 @@ def _print_version(context: typer.Context, requested: bool) -> None:
 
 
 @app.callback()
-@global_flags(*GLOBAL_FLAGS)
+@global_flags(*GLOBAL_FLAGS, read_only=True)
 def root(
     _flags: GlobalFlags,
     _version: Annotated[

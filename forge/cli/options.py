@@ -12,6 +12,7 @@ import typer
 from typer import Option
 
 Command = Callable[..., None]
+_NEVER_PROMPTS = "Accepted for compatibility; Forge never prompts."
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +49,10 @@ class GlobalFlags:
             help="How long to wait for another command to release the lab's lock.",
         ),
     ] = 300.0
+    dry_run: Annotated[bool, Option("--dry-run", help="Make no changes; preview them if there are any.")] = (
+        False
+    )
+    non_interactive: Annotated[bool, Option("--non-interactive", hidden=True, help=_NEVER_PROMPTS)] = False
 
 
 GLOBAL_FLAGS = get_type_hints(GlobalFlags, include_extras=True)
@@ -75,7 +80,7 @@ Timeout = Annotated[
         help="Time limit for each action, and for each service to become ready.",
     ),
 ]
-DryRun = Annotated[bool, Option("--dry-run", help="Show the changes without making them.")]
+Force = Annotated[bool, Option("--force", help=_NEVER_PROMPTS)]
 
 PARALLEL = 8
 TIMEOUT_S = 600.0
@@ -83,12 +88,19 @@ PASS_THROUGH = {"ignore_unknown_options": True, "allow_interspersed_args": False
 """Context settings of a command that hands its trailing arguments to another program."""
 
 
-def global_flags(*names: str) -> Callable[[Command], Command]:
-    """Add the named global flags to a command, which receives them merged in its first parameter."""
+def global_flags(*names: str, read_only: bool = False) -> Callable[[Command], Command]:
+    """Add the named global flags to a command, which receives them merged in its first parameter.
+
+    A command refuses --dry-run unless it names that flag or is read-only.
+    """
+    names = tuple(dict.fromkeys([*names, *(["dry_run"] if read_only else []), "non_interactive"]))
 
     def decorate(function: Command) -> Command:
         def command(context: typer.Context, **values: Any) -> None:
-            function(read_flags(context), **{k: v for k, v in values.items() if k not in names})
+            flags = read_flags(context)
+            if flags.dry_run and "dry_run" not in names:
+                context.fail("This command does not support --dry-run. Nothing was changed.")
+            function(flags, **{k: v for k, v in values.items() if k not in names})
 
         keyword, defaults = inspect.Parameter.KEYWORD_ONLY, GlobalFlags()
         _, *own = inspect.signature(function, eval_str=True).parameters.values()

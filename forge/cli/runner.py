@@ -37,13 +37,18 @@ def run_plan(verb: str, console: Console, call: RunCall, *, if_nothing: str = "N
         finally:
             progress.close()
     if ended is None:
-        console.result((if_nothing,), {"plan": None})
+        console.result((console.hint(if_nothing),), {"plan": None})
         return
     plan, outcome = ended
     if plan.is_empty and outcome.is_complete:
         console.result((), {"plan": plan_json(plan)})
         return
     _print_outcome(verb, plan, outcome, time.monotonic() - started, console, stop.signal_number)
+
+
+def show_plan(plan: Plan, console: Console) -> None:
+    """Print a plan as the result of a command."""
+    console.result(plan_lines(plan, console.out), plan_json(plan))
 
 
 def _print_plan(plan: Plan, console: Console) -> None:
@@ -57,7 +62,7 @@ def _print_outcome(
     """Print the summary and any errors. Raises Exit if the run is incomplete."""
     data = {"plan": plan_json(plan), "outcome": outcome_json(outcome, took)}
     if outcome.is_complete:
-        lines = [*summary_lines(verb, outcome, took, console.out), *_endpoints(verb, plan)]
+        lines = [*summary_lines(verb, outcome, took, console.out), *map(console.hint, _endpoints(verb, plan))]
         console.result(lines, data)
         return
     for line in summary_lines(verb, outcome, took, console.err):
@@ -67,7 +72,7 @@ def _print_outcome(
     else:
         for error in outcome.failed.values():
             console.text_error(error)
-        console.progress(_resume_hint(verb, outcome))
+        console.progress(console.hint(_resume_hint(verb, outcome)))
     raise Exit(_exit_code(outcome, signal_number))
 
 
@@ -80,17 +85,19 @@ def _exit_code(outcome: RunOutcome, signal_number: int) -> int:
 
 def _resume_hint(verb: str, outcome: RunOutcome) -> str:
     kept = f"{len(outcome.done)} of {len(outcome.done) + len(outcome.failed) + len(outcome.skipped)}"
+    if verb == "delete":
+        return f"{kept} removed; rerun the command to resume"
     if verb == "down":
         return f"{kept} removed; run `praxis-forge down` again to resume"
     return f"{kept} applied; run `praxis-forge up` to resume, or `praxis-forge down` to clean up"
 
 
 def _endpoints(verb: str, plan: Plan) -> list[str]:
-    """List the published ports of the started services."""
-    if verb == "down" or plan.is_empty:
+    """List the published ports of the started services, and the commands to run next."""
+    if verb in ("down", "delete") or plan.is_empty:
         return []
     lines = [line for desired in plan.desired.values() for line in _port_lines(desired)]
-    return [*lines, "inspect: praxis-forge status    stop: praxis-forge down"] if lines else []
+    return [*lines, "inspect: praxis-forge status", "stop: praxis-forge down"]
 
 
 def _port_lines(desired: Desired) -> list[str]:

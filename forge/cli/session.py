@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
@@ -23,13 +23,21 @@ def find_lab(flags: GlobalFlags) -> Lab:
 
 
 @contextmanager
-def session(flags: GlobalFlags) -> Iterator[tuple[Lab, Console]]:
-    """Yield the lab and console. A ForgeError in the block is printed and sets the exit code."""
+def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Iterator[tuple[Lab, Console]]:
+    """Yield the lab and console. A ForgeError in the block is printed and sets the exit code.
+
+    A read-only command passes *search* to fall back on the running lab with resources of those names.
+    """
+    from forge.app.discovery import discover
     from forge.cli.console import Console
 
     console = Console(flags)
     try:
-        yield find_lab(flags), console
+        selected = find_lab(flags)
+        console.lab = selected if search is None else discover(selected, search)
+        if console.lab is not selected:
+            console.note(f"using the running lab {console.lab.config}")
+        yield console.lab, console
     except ForgeError as error:
         console.error(error)
         raise typer.Exit(exit_code(error)) from error

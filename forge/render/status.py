@@ -52,9 +52,10 @@ _HEADING: tuple[str, ...] = (
     "RESTARTS",
     "ADDRESS",
 )
+_DROP_ORDER = ("RECORDED", "DESIRED", "UP", "RESTARTS", "ADDRESS")
 
 
-def status_lines(status: LabStatus, now: float, style: Style) -> tuple[str, ...]:
+def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tuple[str, ...]:
     """Format one row per resource, then its drift and faults. *now* is in Unix seconds."""
     head = f"{status.environment}  runtime {status.runtime or 'not chosen'}"
     if status.last_operation:
@@ -63,7 +64,6 @@ def status_lines(status: LabStatus, now: float, style: Style) -> tuple[str, ...]
         return (head, "The lab is not up, and forge.yaml defines no resources.")
     if not status.is_up:
         head += "  not up"
-    rows = [_HEADING, *(_cells(row, now) for row in status.rows)]
     drift = [f"{style.paint('!', 'red')} {row.key}: {text}" for row in status.rows for text in _problems(row)]
     drift += [
         f"{style.paint('~', 'yellow')} {row.key}: stopped on request; `up` starts it"
@@ -79,7 +79,32 @@ def status_lines(status: LabStatus, now: float, style: Style) -> tuple[str, ...]
         if status.is_up and status.ok and not drift
         else ""
     )
-    return (head, *table(rows, style), *drift, *([verdict] if verdict else []))
+    return (head, *_status_tables(status.rows, now, style, width), *drift, *([verdict] if verdict else []))
+
+
+def _status_tables(rows: Sequence[ResourceStatus], now: float, style: Style, width: int) -> tuple[str, ...]:
+    """Format one table if it fits. Otherwise list cluster contents, whose names are long, separately."""
+    cells = [_HEADING, *(_cells(row, now) for row in rows)]
+    if _fits(cells, width):
+        return table(cells, style)
+    lines: list[str] = []
+    for group in ([r for r in rows if r.key.cluster], [r for r in rows if not r.key.cluster]):
+        if group:
+            lines += ["", *table(_drop_columns([_cells(row, now) for row in group], width), style)]
+    return tuple(lines)
+
+
+def _drop_columns(cells: Sequence[Sequence[str]], width: int) -> list[tuple[str, ...]]:
+    """Add the heading, then drop optional columns, empty ones first, until the rows fit."""
+    columns = {column[0]: column for column in zip(_HEADING, *cells, strict=True)}
+    for name in sorted(_DROP_ORDER, key=lambda name: set(columns[name][1:]) != {"-"}):
+        if not _fits(list(zip(*columns.values(), strict=True)), width):
+            del columns[name]
+    return list(zip(*columns.values(), strict=True))
+
+
+def _fits(rows: Sequence[Sequence[str]], width: int) -> bool:
+    return max(map(len, table(rows, Style()))) <= width
 
 
 def _manually_stopped(status: LabStatus) -> list[ResourceStatus]:

@@ -88,8 +88,8 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
     (folder / "home").mkdir()
     env = {"XDG_STATE_HOME": str(folder / "xdg"), "HOME": str(folder / "home"), "KUBECONFIG": ""}
     forge = Forge(folder, env, timeout_s=180.0)
-    forge("up")
     try:
+        forge("up")
         yield forge
     finally:
         forge("down", check=None)
@@ -319,6 +319,21 @@ def test_no_key_is_in_state_plan_or_log(lab: Forge) -> None:
     said += [p.read_text() for p in (lab.folder / ".forge" / "cache").glob("*")]
     for body in bodies:
         assert not any(body in text for text in said)
+
+
+def test_one_cluster_is_deleted_and_created_again(lab: Forge) -> None:
+    def ids() -> dict[str, str]:
+        return {c["name"]: c["id"] for c in lab.data("cluster", "list")["clusters"]}
+
+    before = ids()
+    assert "FG0784" in lab("cluster", "delete", "north", check=2).stderr
+    assert lab.data("cluster", "delete", "west", "--dry-run")["counts"]["remove"] == 1
+    lab("cluster", "delete", "west", "--force")
+    assert ids() == {"east": before["east"]}
+    assert lab.data("cluster", "create", "west")["outcome"]["done"] == ["cluster/west"]
+    lab("up")
+    objects = lab.data("stack", "status", "--cluster", "west")["objects"]
+    assert {one["step"].partition("/")[0] for one in objects} == {"west"}
 
 
 def test_down_takes_the_clusters_out_of_the_users_kubeconfig(lab: Forge) -> None:

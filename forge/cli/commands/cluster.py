@@ -11,29 +11,59 @@ import typer
 from typer import Argument, Option
 
 from forge.cli.completion import names_of
-from forge.cli.options import (
-    LAB,
-    PASS_THROUGH,
-    GlobalFlags,
-    global_flags,
-)
+from forge.cli.options import LAB, PASS_THROUGH, TIMEOUT_S, Force, GlobalFlags, Timeout, global_flags
 from forge.cli.session import session
 from forge.errors import UsageError
 
-app = typer.Typer(help="List and access clusters, and load images into them.")
+app = typer.Typer(help="Create, delete and access clusters, and load images.")
 ClusterName = Annotated[
     str, Argument(metavar="NAME", help="Cluster name.", autocompletion=names_of("cluster"))
 ]
 
 
+@app.command()
+@global_flags(*LAB, "runtime", "output", "lock_timeout", "dry_run")
+def create(flags: GlobalFlags, *, name: ClusterName, timeout: Timeout = TIMEOUT_S) -> None:
+    """Create one cluster from forge.yaml, without its stacks."""
+    from forge.app import up
+    from forge.cli.runner import run_plan, show_plan
+    from forge.plan.values import Key
+
+    with session(flags) as (lab, console):
+        request = up.RunOptions(timeout_s=timeout, only=(Key("cluster", name),))
+        if flags.dry_run:
+            show_plan(up.plan(lab, console.note, request).plan, console)
+        else:
+            run_plan("create", console, lambda listener, cancel: up.up(lab, listener, cancel, request))
+
+
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout", "dry_run")
+def delete(flags: GlobalFlags, *, name: ClusterName, _force: Force = False) -> None:
+    """Delete one cluster and leave the rest of the lab running.
+
+    From an `existing` cluster, only the objects that Forge applied are removed.
+    """
+    from forge.app import down
+    from forge.cli.runner import run_plan, show_plan
+
+    with session(flags) as (lab, console):
+        if flags.dry_run:
+            show_plan(down.plan_cluster_deletion(lab, name)[0], console)
+        else:
+            run_plan(
+                "delete", console, lambda listener, cancel: down.delete_cluster(lab, name, listener, cancel)
+            )
+
+
 @app.command("list")
-@global_flags(*LAB, "output")
+@global_flags(*LAB, "output", read_only=True)
 def list_(flags: GlobalFlags) -> None:
     """List the lab's clusters and their state."""
     from forge.app.clusters import clusters
     from forge.render.clusters import clusters_json, clusters_lines
 
-    with session(flags) as (lab, console):
+    with session(flags, search=()) as (lab, console):
         lines = clusters(lab)
         console.result(clusters_lines(lines, console.out), clusters_json(lines))
 

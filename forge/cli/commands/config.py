@@ -9,10 +9,7 @@ from typing import Annotated
 import typer
 from typer import Option
 
-from forge.cli.options import (
-    GlobalFlags,
-    global_flags,
-)
+from forge.cli.options import GlobalFlags, global_flags
 from forge.cli.session import session
 from forge.errors import OperationFailed, UsageError
 
@@ -20,7 +17,7 @@ app = typer.Typer(help="Validate, show or create forge.yaml, or print its schema
 
 
 @app.command()
-@global_flags("config", "output")
+@global_flags("config", "output", read_only=True)
 def validate(flags: GlobalFlags) -> None:
     """Check forge.yaml and report every problem with its location."""
     from forge.render.problems import problem_json, problems_text
@@ -36,7 +33,7 @@ def validate(flags: GlobalFlags) -> None:
 
 
 @app.command()
-@global_flags("config", "output")
+@global_flags("config", "output", read_only=True)
 def show(
     flags: GlobalFlags,
     *,
@@ -87,5 +84,5 @@ def init(
             raise OperationFailed(
                 "FG0416", f"cannot write {lab.config}", why=error.strerror or str(error), changed=False
             ) from error
-        lines = (f"wrote {lab.config}", "next: praxis-forge plan, then praxis-forge up")
+        lines = (f"wrote {lab.config}", console.hint("next: `praxis-forge plan`, then `praxis-forge up`"))
         console.result(lines, {"path": str(lab.config)})

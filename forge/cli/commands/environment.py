@@ -2,30 +2,23 @@
 
 from __future__ import annotations
 
+import shutil
 import time
+from dataclasses import replace
 from typing import Annotated, Literal
 
 import typer
 from typer import Option
 
 from forge.cli.commands.stack import ClusterFilter, StackFilter, apply_stacks
-from forge.cli.options import (
-    LAB,
-    PARALLEL,
-    TIMEOUT_S,
-    DryRun,
-    GlobalFlags,
-    Parallel,
-    Timeout,
-    global_flags,
-)
+from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, Force, GlobalFlags, Parallel, Timeout, global_flags
 from forge.cli.session import session
 
 app = typer.Typer()
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output")
+@global_flags(*LAB, "runtime", "output", read_only=True)
 def plan(
     flags: GlobalFlags,
     *,
@@ -41,32 +34,31 @@ def plan(
 def _show_plan(flags: GlobalFlags) -> bool:
     """Print the plan and return whether it has changes."""
     from forge.app import up as use_case
-    from forge.render.plan import plan_json, plan_lines
+    from forge.cli.runner import show_plan
 
     with session(flags) as (lab, console):
         prepared = use_case.plan(lab, console.note)
-        console.result(plan_lines(prepared.plan, console.out), plan_json(prepared.plan))
+        show_plan(prepared.plan, console)
     return not prepared.plan.is_empty
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output", "lock_timeout")
+@global_flags(*LAB, "runtime", "output", "lock_timeout", "dry_run")
 def up(
     flags: GlobalFlags,
     *,
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
-    dry_run: DryRun = False,
 ) -> None:
     """Create or update the lab described in forge.yaml.
 
     Safe to interrupt and to repeat.
     """
-    _up(flags, parallel=parallel, timeout=timeout, dry_run=dry_run)
+    _up(flags, parallel=parallel, timeout=timeout)
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output", "lock_timeout")
+@global_flags(*LAB, "runtime", "output", "lock_timeout", "dry_run")
 def apply(
     flags: GlobalFlags,
     *,
@@ -74,20 +66,19 @@ def apply(
     stack: StackFilter = None,
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
-    dry_run: DryRun = False,
 ) -> None:
     """Same as `up`, or as `stack apply` when given a cluster."""
     if cluster is None:
-        _up(flags, parallel=parallel, timeout=timeout, dry_run=dry_run)
+        _up(flags, parallel=parallel, timeout=timeout)
     else:
-        apply_stacks(flags, cluster, stack, parallel, timeout, dry_run=dry_run)
+        apply_stacks(flags, cluster, stack, parallel, timeout)
 
 
-def _up(flags: GlobalFlags, *, parallel: int, timeout: float, dry_run: bool) -> None:
+def _up(flags: GlobalFlags, *, parallel: int, timeout: float) -> None:
     from forge.app import up as use_case
     from forge.cli.runner import run_plan
 
-    if dry_run:
+    if flags.dry_run:
         _show_plan(flags)
         return
     with session(flags) as (lab, console):
@@ -96,8 +87,8 @@ def _up(flags: GlobalFlags, *, parallel: int, timeout: float, dry_run: bool) -> 
 
 
 @app.command()
-@global_flags(*LAB, "output", "lock_timeout")
-def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, dry_run: DryRun = False) -> None:
+@global_flags(*LAB, "output", "lock_timeout", "dry_run")
+def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, _force: Force = False) -> None:
     """Remove every resource that `up` created.
 
     Works without a valid forge.yaml.
@@ -109,15 +100,20 @@ def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, dry_run: DryRun =
         run_plan(
             "down",
             console,
-            lambda listener, cancel: use_case.down(lab, listener, cancel, parallel=parallel, dry_run=dry_run),
-            if_nothing=f"The lab is not up: there is no state in {lab.state_dir}.",
+            lambda listener, cancel: use_case.down(
+                lab, listener, cancel, parallel=parallel, dry_run=flags.dry_run
+            ),
+            if_nothing=f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`.",
         )
-        use_case.sweep(lab)
+        if not flags.dry_run:
+            use_case.sweep(lab)
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output")
-def status(flags: GlobalFlags) -> None:
+@global_flags(*LAB, "runtime", "output", read_only=True)
+def status(
+    flags: GlobalFlags, *, as_json: Annotated[bool, Option("--json", help="Same as --output json.")] = False
+) -> None:
     """Show the desired and actual state of each resource.
 
     Exits with 6 if a resource is unhealthy or has drifted, and with 2 if forge.yaml is invalid.
@@ -125,11 +121,12 @@ def status(flags: GlobalFlags) -> None:
     from forge.app.status import status as use_case
     from forge.render.status import status_json, status_lines
 
-    with session(flags) as (lab, console):
+    with session(replace(flags, output="json") if as_json else flags, search=()) as (lab, console):
         found = use_case(lab, console.note)
         if found.config_error is not None and not console.is_json:
             console.text_error(found.config_error)
-        console.result(status_lines(found, time.time(), console.out), status_json(found))
+        width = shutil.get_terminal_size().columns
+        console.result(status_lines(found, time.time(), console.out, width), status_json(found))
     if found.config_error is not None:
         raise typer.Exit(found.config_error.exit_code)
     if found.is_up and not found.ok:
@@ -137,7 +134,7 @@ def status(flags: GlobalFlags) -> None:
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output")
+@global_flags(*LAB, "runtime", "output", read_only=True)
 def doctor(flags: GlobalFlags) -> None:
     """Check that this machine can run the lab.
 
@@ -157,7 +154,7 @@ def doctor(flags: GlobalFlags) -> None:
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output")
+@global_flags(*LAB, "runtime", "output", read_only=True)
 def graph(
     flags: GlobalFlags,
     *,

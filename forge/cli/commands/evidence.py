@@ -8,11 +8,7 @@ from typing import Annotated
 import typer
 from typer import Argument
 
-from forge.cli.options import (
-    LAB,
-    GlobalFlags,
-    global_flags,
-)
+from forge.cli.options import LAB, GlobalFlags, global_flags
 from forge.cli.session import session
 
 app = typer.Typer(help="Check whether services restarted since a saved mark.")
@@ -32,7 +28,7 @@ def mark(flags: GlobalFlags, *, name: MarkName = "mark") -> None:
 
 
 @app.command()
-@global_flags(*LAB, "output")
+@global_flags(*LAB, "output", read_only=True)
 def diff(flags: GlobalFlags, *, name: MarkName = "mark") -> None:
     """Compare the services with a mark.
 
@@ -40,7 +36,7 @@ def diff(flags: GlobalFlags, *, name: MarkName = "mark") -> None:
     """
     from forge.app import evidence
 
-    with session(flags) as (lab, console):
+    with session(flags, search=()) as (lab, console):
         before, differences = evidence.diff(lab, name)
         lines = [f"{d.service}: {d.field} was {d.before}, is {d.after}" for d in differences]
         same = f"nothing changed: {len(before.services)} services have the same id, PID, start and restarts"

@@ -8,10 +8,7 @@ from typing import Annotated
 import typer
 from typer import Argument
 
-from forge.cli.options import (
-    GlobalFlags,
-    global_flags,
-)
+from forge.cli.options import GlobalFlags, global_flags
 from forge.cli.session import session
 from forge.errors import UsageError
 
@@ -22,7 +19,7 @@ PAGES = Path(__file__).parents[2] / "explain"
 
 
 @app.command()
-@global_flags("output")
+@global_flags("output", read_only=True)
 def explain(
     flags: GlobalFlags,
     *,

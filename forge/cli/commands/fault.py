@@ -9,15 +9,7 @@ import typer
 from typer import Argument, Option
 
 from forge.cli.completion import names_of
-from forge.cli.options import (
-    LAB,
-    PARALLEL,
-    TIMEOUT_S,
-    GlobalFlags,
-    Parallel,
-    Timeout,
-    global_flags,
-)
+from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, GlobalFlags, Parallel, Timeout, global_flags
 from forge.cli.session import session
 from forge.errors import UsageError
 
@@ -103,12 +95,12 @@ def restore(
 
 
 @app.command("list")
-@global_flags(*LAB, "output")
+@global_flags(*LAB, "output", read_only=True)
 def list_(flags: GlobalFlags) -> None:
     """List the active faults."""
     from forge.app.fault import active_faults
     from forge.render.faults import faults_json, faults_lines
 
-    with session(flags) as (lab, console):
+    with session(flags, search=()) as (lab, console):
         held = active_faults(lab)
-        console.result(faults_lines(held, time.time(), console.out), faults_json(held))
+        console.result(map(console.hint, faults_lines(held, time.time(), console.out)), faults_json(held))

@@ -29,13 +29,13 @@ ServiceNames = Annotated[
 
 
 @app.command("list")
-@global_flags(*LAB, "output")
+@global_flags(*LAB, "output", read_only=True)
 def list_(flags: GlobalFlags) -> None:
     """List the lab's services and their state."""
     from forge.app.services import services
     from forge.render.status import services_json, services_lines
 
-    with session(flags) as (lab, console):
+    with session(flags, search=()) as (lab, console):
         rows = [(line.name, line.live) for line in services(lab)]
         console.result(services_lines(rows, time.time(), console.out), services_json(rows))
 
@@ -98,7 +98,7 @@ def stop(
 
 
 @app.command()
-@global_flags(*LAB, "output")
+@global_flags(*LAB, "output", read_only=True)
 def logs(
     flags: GlobalFlags,
     *,
@@ -125,7 +125,7 @@ def logs(
     from forge.cli.signals import cancel_on_signal
     from forge.render.logs import LogStyle, log_json, log_line, parse_since
 
-    with session(flags) as (lab, console):
+    with session(flags, search=names or ()) as (lab, console):
         instant = None if since is None else parse_since(since, time.time())
         request = use_case.LogRequest(tuple(names or ()), tail, instant, follow)
         layout = LogStyle(

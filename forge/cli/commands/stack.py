@@ -5,19 +5,10 @@ from __future__ import annotations
 from typing import Annotated
 
 import typer
-from typer import Argument
+from typer import Argument, Option
 
 from forge.cli.completion import names_of
-from forge.cli.options import (
-    LAB,
-    PARALLEL,
-    TIMEOUT_S,
-    DryRun,
-    GlobalFlags,
-    Parallel,
-    Timeout,
-    global_flags,
-)
+from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, GlobalFlags, Parallel, Timeout, global_flags
 from forge.cli.session import session
 
 app = typer.Typer(help="Plan, apply and inspect the stacks of each cluster.")
@@ -30,7 +21,7 @@ StackFilter = Annotated[
 
 
 @app.command("list")
-@global_flags("config", "output")
+@global_flags("config", "output", read_only=True)
 def list_(flags: GlobalFlags) -> None:
     """List the stacks in forge.yaml and the clusters that use them."""
     from forge.app.stacks import stacks
@@ -52,7 +43,7 @@ def list_(flags: GlobalFlags) -> None:
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output")
+@global_flags(*LAB, "runtime", "output", read_only=True)
 def plan(flags: GlobalFlags, *, cluster: ClusterFilter = None, stack: StackFilter = None) -> None:
     """Show what `stack apply` would change, and why."""
     _plan(flags, cluster, stack)
@@ -60,15 +51,15 @@ def plan(flags: GlobalFlags, *, cluster: ClusterFilter = None, stack: StackFilte
 
 def _plan(flags: GlobalFlags, cluster: str | None, stack: str | None) -> None:
     from forge.app import stacks as use_case
-    from forge.render.plan import plan_json, plan_lines
+    from forge.cli.runner import show_plan
 
     with session(flags) as (lab, console):
         prepared = use_case.plan(lab, cluster, stack, console.note)
-        console.result(plan_lines(prepared.plan, console.out), plan_json(prepared.plan))
+        show_plan(prepared.plan, console)
 
 
 @app.command()
-@global_flags(*LAB, "runtime", "output", "lock_timeout")
+@global_flags(*LAB, "runtime", "output", "lock_timeout", "dry_run")
 def apply(
     flags: GlobalFlags,
     *,
@@ -76,10 +67,9 @@ def apply(
     stack: StackFilter = None,
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
-    dry_run: DryRun = False,
 ) -> None:
     """Apply stacks and create the resources they depend on."""
-    apply_stacks(flags, cluster, stack, parallel, timeout, dry_run=dry_run)
+    apply_stacks(flags, cluster, stack, parallel, timeout)
 
 
 def apply_stacks(
@@ -88,14 +78,12 @@ def apply_stacks(
     stack: str | None,
     parallel: int,
     timeout: float,
-    *,
-    dry_run: bool,
 ) -> None:
     from forge.app import stacks as use_case
     from forge.app.up import RunOptions
     from forge.cli.runner import run_plan
 
-    if dry_run:
+    if flags.dry_run:
         _plan(flags, cluster, stack)
         return
     with session(flags) as (lab, console):
@@ -108,8 +96,16 @@ def apply_stacks(
 
 
 @app.command()
-@global_flags(*LAB, "output")
-def status(flags: GlobalFlags, *, cluster: ClusterFilter = None, stack: StackFilter = None) -> None:
+@global_flags(*LAB, "output", read_only=True)
+def status(
+    flags: GlobalFlags,
+    *,
+    cluster_flag: Annotated[
+        str | None, Option("--cluster", metavar="NAME", help="Same as the CLUSTER argument.")
+    ] = None,
+    cluster: ClusterFilter = None,
+    stack: StackFilter = None,
+) -> None:
     """Show the readiness of each object that the stacks applied.
 
     Exits with 6 if an object is not ready.
@@ -117,7 +113,8 @@ def status(flags: GlobalFlags, *, cluster: ClusterFilter = None, stack: StackFil
     from forge.app import stacks as use_case
     from forge.render.stacks import objects_json, objects_lines
 
-    with session(flags) as (lab, console):
+    cluster = cluster or cluster_flag
+    with session(flags, search=[cluster] if cluster else []) as (lab, console):
         lines = use_case.status(lab, cluster, stack)
         console.result(objects_lines(lines, console.out), objects_json(lines))
     if not all(line.readiness.is_ok for line in lines):

@@ -131,3 +131,10 @@ def test_under_nohup_a_closed_terminal_stops_nothing(lab: Forge) -> None:
     wait_for(lab, "lastOperation")
     os.kill(process.pid, signal.SIGHUP)
     assert process.wait(60) == 0
+
+
+def test_output_is_utf8_in_an_ascii_locale(tmp_path: Path) -> None:
+    text = FILE + "  clusters: [{name: east, properties: {city: Zürich}}]\n"
+    (tmp_path / "forge.yaml").write_text(text, encoding="utf-8")
+    forge = Forge(tmp_path, {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"})
+    assert "Zürich" in forge("config", "show", "--reveal").stdout

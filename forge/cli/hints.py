@@ -1,0 +1,31 @@
+"""Complete the commands in printed hints, so that they reach the same lab when pasted."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+import sys
+from pathlib import Path
+
+from forge.app.lab import Lab
+
+_PROGRAM = "praxis-forge"
+# A command in parentheses names the holder of a lock and is not a hint.
+_COMMAND = re.compile(
+    rf"(?<![^\s`]){_PROGRAM}(?= (?:(?P<lab>up|down|plan|apply|status|doctor|graph|config|service|cluster"
+    r"|stack|fault|evidence)|explain|ls|gc)\b)"
+)
+
+
+def complete_commands(text: str, lab: Lab | None) -> str:
+    """Add the lab's flags to each command in *text*, and the program's path if it is not on PATH."""
+    if _PROGRAM not in text:
+        return text
+    off_path = Path(sys.argv[0]).name == _PROGRAM and shutil.which(_PROGRAM) is None
+    program = sys.argv[0] if off_path else _PROGRAM
+    flags: list[str] = []
+    if lab is not None:
+        flags += lab.selecting_flags if lab.options.config or lab.options.state_dir else ()
+        flags += ("--runtime", lab.options.runtime) if lab.options.runtime else ()
+    return _COMMAND.sub(lambda match: shlex.join([program, *(flags if match["lab"] else ())]), text)

@@ -1,0 +1,74 @@
+"""Read-only commands find a running lab, changing ones never guess, and hints work when pasted."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+
+import pytest
+
+from forge.cli.main import run
+from tests.kit.labs import FakeLab, file
+from tests.kit.praxis_forge import Forge
+
+FILE = file("name: idle, args: [sleep, '600']") + "  images: [{name: 'app:1', process: []}]\n"
+
+
+@pytest.fixture
+def forge(tmp_path, monkeypatch, capsys):
+    """Run a command line in a directory without a lab, and return its output."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
+
+    def call(line: str, code: int = 0) -> str:
+        result = run(shlex.split(line))
+        out, err = capsys.readouterr()
+        assert result == code, out + err
+        return err if code else out
+
+    return call
+
+
+@pytest.fixture
+def started(forge, tmp_path):
+    """The output of `up` for a lab that needs three flags to select."""
+    FakeLab(tmp_path / "my lab").write(FILE)
+    command, flags = Forge(tmp_path), ("-c", "my lab", "--state-dir", "state", "--runtime", "embedded")
+    yield command(*flags, "up").stdout
+    run([*flags, "down"])
+
+
+def test_printed_hints_reach_the_lab(forge, started, tmp_path) -> None:
+    inspect, stop = (line.partition("praxis-forge ")[2] for line in started.splitlines()[-2:])
+    assert "running" in forge(inspect)
+    save_mark = forge("evidence diff", 2).partition("with: praxis-forge ")[2].splitlines()[0]
+    assert "marked 1" in forge(save_mark)
+    forge(stop)
+    assert not (tmp_path / "state").exists()
+
+
+def test_only_read_only_commands_find_the_lab(forge, started, tmp_path) -> None:
+    assert "not up" in forge("--non-interactive down --force")
+    for line in ("service stop idle", "fault kill idle", "service exec idle true", "service list -c other"):
+        assert "FG0401" in forge(line, 2)
+    assert "remove" in forge("--dry-run --state-dir state down")
+    assert "--dry-run" in forge("--dry-run --state-dir state service stop idle", 2)
+    assert "running" in forge("service list --dry-run --non-interactive")
+    assert json.loads(forge("status --json"))["data"]["ok"]
+
+    other = FakeLab(tmp_path / "other")
+    other.write(file("name: db", name="other"))
+    other.up()
+    forge("service logs idle")
+    assert f"--config {other.lab.config}\n" in forge("service list", 2)
+
+    (tmp_path / "forge.yaml").write_text(FILE)
+    assert "the lab is not up" in forge("service logs idle", 2)
+
+
+def test_hints_use_the_program_path_when_it_is_not_on_path(forge, monkeypatch) -> None:
+    monkeypatch.setenv("PATH", "")
+    monkeypatch.setattr(sys, "argv", [".venv/bin/praxis-forge"])
+    assert "`.venv/bin/praxis-forge explain FG0401`" in forge("service list", 2)
