@@ -70,6 +70,7 @@ class EngineImages:
         self._open_files = ExitStack()
         weakref.finalize(self, self._open_files.close)
         self._lock = threading.Lock()
+        self._node_locks: dict[str, threading.Lock] = {}
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - images have no owner
         return build_image(self._engine, wanted, progress, cancel)
@@ -98,10 +99,15 @@ class EngineImages:
             archive = self._archive(reference, image_id, progress, cancel)
             count = f"{len(stale)} nodes" if len(stale) > 1 else "1 node"
             progress(f"loading {os.fstat(archive.fileno()).st_size / 1e6:.0f} MB into {count}")
-            listings |= _on_each(
-                stale,
-                lambda n: kind_nodes.import_archive(engine, n, inspected[n][1], reference, archive, cancel),
-            )
+
+            def import_into(node: Node) -> dict[str, str]:
+                # Concurrent imports of one image into a node fail with "already exists".
+                with self._node_locks.setdefault(node.id, threading.Lock()):
+                    return kind_nodes.import_archive(
+                        engine, node, inspected[node][1], reference, archive, cancel
+                    )
+
+            listings |= _on_each(stale, import_into)
             if cancel.is_set():
                 raise _interrupted(reference)
         return self._verify(reference, image_id, listings)

@@ -108,7 +108,7 @@ class TestLoad:
         assert images.on_nodes(cluster.resource, (reference,)) == {}
         told: list[str] = []
         assert load(images, cluster, reference, told) == identity(docker, reference)
-        assert told[0] == "saving it"
+        assert told[0] == "saving the image"
         assert told[1].endswith("MB into 3 nodes")
         assert images.on_nodes(cluster.resource, (reference, "other:1")) == {
             reference: identity(docker, reference)
@@ -150,7 +150,7 @@ class TestLoad:
             thread.start()
         for thread in threads:
             thread.join(60)
-        assert told.count("saving it") == 1
+        assert told.count("saving the image") == 1
 
     def test_what_the_engine_does_not_have_is_refused(self, images: Images, cluster: Made) -> None:
         with pytest.raises(OperationFailed) as failed:
@@ -169,7 +169,7 @@ class TestLoad:
         self, images: Images, cluster: Made, docker: Engine, tag: Any
     ) -> None:
         reference, worker = tag("one"), node(cluster, "worker")
-        not_shown = pytest.raises(OperationFailed, match=f"{worker} does not show it")
+        not_shown = pytest.raises(OperationFailed, match=f"{worker}: the node does not list it")
         with broken(docker, worker, "/bin/ctr", code=0), not_shown:
             load(images, cluster, reference)
 
