@@ -19,7 +19,7 @@ from grid.contract.overlay import ADMISSION_ORDER, TIER_ORDER, Admission, Tier
 from grid.scoring.distance import TierCache
 from grid.scoring.gates import Refusal, admitted, refuse
 from grid.scoring.offer import Freshness, GatewayView, Offer
-from grid.scoring.signals import LOCALITY, Weights
+from grid.scoring.signals import LOCALITY, BackendKind, Weights
 
 # About 2% of the maximum score, which is typical noise between scrapes.
 DEAD_BAND = 0.25
@@ -73,7 +73,7 @@ class RankingContext:
 
     def score(self, offer: Offer) -> ScoredOffer:
         """Compute an offer's admission, tier, score and freshness for this gateway."""
-        tier = self.tiers.tier(offer.place)
+        tier = Tier.UNKNOWN if offer.category is _API else self.tiers.tier(offer.place)
         score = offer.base + self.preference.weights.locality * LOCALITY[offer.category][tier]
         return ScoredOffer(offer, admitted(offer, self.view), tier, score, offer.freshness is _FRESH)
 
@@ -83,7 +83,7 @@ class Ranking:
     """One capability's eligible offers, best first, and the excluded ones.
 
     refused: offers rejected by a gate, sorted by stable id.
-    duplicates: offers with the same stable id as a ranked one. The first provider by name wins.
+    duplicates: offers with the same stable id as a ranked one. The most open wins, then the first by name.
 
     Sort keys are not stored: for ten gateways they would take a tenth of the operator's memory.
     """
@@ -104,6 +104,8 @@ class Ranking:
 
 
 _FRESH = Freshness.FRESH
+# A third-party API does not run at the site that declares it, so it gets the last tier.
+_API = BackendKind.API_PROVIDER
 _BY_IDENTITY = attrgetter("stable_id", "provider")
 
 
@@ -130,12 +132,18 @@ def rank(
             continue
         twin = passed.setdefault(offer.stable_id, offer)
         if twin is not offer:
-            passed[offer.stable_id], left_out = sorted((twin, offer), key=_BY_IDENTITY)
+            passed[offer.stable_id], left_out = sorted(
+                (twin, offer), key=lambda each: _duplicate_key(each, view)
+            )
             duplicates.append(left_out)
     refused.sort(key=lambda item: _BY_IDENTITY(item.offer))
     duplicates.sort(key=_BY_IDENTITY)
     ordered = _sort(_rows(passed, context), preference, previous or {})
     return Ranking(context, tuple([row[5] for row in ordered]), tuple(refused), tuple(duplicates))
+
+
+def _duplicate_key(offer: Offer, view: GatewayView) -> tuple[int, bool, str]:
+    return ADMISSION_ORDER[admitted(offer, view)], offer.freshness is not _FRESH, offer.provider
 
 
 def _rows(passed: Mapping[str, Offer], context: RankingContext) -> list[Row]:
@@ -144,7 +152,7 @@ def _rows(passed: Mapping[str, Offer], context: RankingContext) -> list[Row]:
     locality, by_geography = preference.weights.locality, preference.order is RoutingOrder.GEOGRAPHY_FIRST
     rows: list[Row] = []
     for stable_id, offer in passed.items():
-        tier = tiers.tier(offer.place)
+        tier = Tier.UNKNOWN if offer.category is _API else tiers.tier(offer.place)
         negated_score = -(offer.base + locality * LOCALITY[offer.category][tier])
         admission, nearness = ADMISSION_ORDER[admitted(offer, view)], TIER_ORDER[tier]
         stale = 0 if offer.freshness is _FRESH else 1

@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from grid.contract.names import INFERENCE_MODEL
-from grid.contract.overlay import Admission, Candidate
+from grid.contract.overlay import Admission, Candidate, Tier
 from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Membership, ProviderCapacity
 from grid.overlay.render import Offers
@@ -110,7 +110,11 @@ def add_stored_offers(
             continue
         site = sites.get(candidate.site)
         place = location_of(site) if site else SiteLocation(candidate.site)
-        locality = preference.weights.locality * LOCALITY[BackendKind.REMOTE][distance(view.place, place)]
+        tier = distance(view.place, place)
+        # Overlays omit the backend kind, but only an API provider has no tier at a known location.
+        is_api = candidate.tier is Tier.UNKNOWN and tier is not Tier.UNKNOWN
+        category = BackendKind.API_PROVIDER if is_api else BackendKind.REMOTE
+        locality = preference.weights.locality * LOCALITY[category][tier]
         is_open = candidate.admission is Admission.NEW_AND_EXISTING
         offer = Offer(
             kind=candidate.kind,
@@ -118,7 +122,7 @@ def add_stored_offers(
             place=place,
             cluster=candidate.cluster,
             stable_id=candidate.stable_id,
-            category=BackendKind.REMOTE,
+            category=category,
             freshness=Freshness.FRESH if candidate.fresh else Freshness.STALE,
             admission=candidate.admission,
             # A workload gateway would reopen a closed candidate that only awaits a sample.

@@ -1,7 +1,7 @@
 """Extract load signals from Prometheus text. `signalNames` overrides the built-in metric names.
 
-    queue                   a ratio, or a count divided by `queueCapacity`
-    KV cache, prefix hits   ratios, or hits divided by lookups
+    queue                   a ratio, or a count scaled by `queueCapacity` if that is set
+    KV cache, prefix hits   ratios, or counters for `hit_ratio` to compare across scrapes
     errors, health          gauges
     P99 latency             a gauge, or histogram buckets for `latency` to compare across scrapes
 
@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -28,12 +28,25 @@ MAX_BYTES = 1024 * 1024
 # Maximum relevant lines per page. There is typically one series per model or pod.
 MAX_SERIES = 2_000
 
+# Without `queueCapacity`, queue pressure approaches this value: a long queue lowers the rank, but a guessed
+# capacity does not close a provider at the default thresholds.
+_UNSIZED_QUEUE_MAX = 0.7
+# The queue length that reaches half of that.
+_UNSIZED_QUEUE_HALF = 8
+# Labels of data-parallel engines, which share one server's load.
+_REPLICA_LABELS = frozenset({"engine", "dp_rank"})
+# A sample line up to its OpenMetrics exemplar. Quoted label values may contain `#`.
+_WITHOUT_EXEMPLAR = re.compile(r'(?:[^"#]++|"(?:[^"\\]|\\.)*+")*+')
+
 _QUEUE_RATIOS = ("praxis_sim_queue_ratio",)
 _QUEUE_COUNTS = (
     "llm_d_epp_average_queue_size",
     "llm_d_router_epp_average_queue_size",
     "inference_pool_average_queue_size",
     "vllm:num_requests_waiting",
+    "sglang:num_queue_reqs",
+    "tgi_queue_size",
+    "llamacpp:requests_deferred",
 )
 _KV = (
     "llm_d_epp_average_kv_cache_utilization",
@@ -41,20 +54,23 @@ _KV = (
     "inference_pool_average_kv_cache_utilization",
     "vllm:kv_cache_usage_perc",
     "vllm:gpu_cache_usage_perc",
+    "sglang:token_usage",
 )
-_PREFIX_RATIOS = ("praxis_sim_prefix_hit_ratio", "vllm:gpu_prefix_cache_hit_rate")
+_PREFIX_RATIOS = ("praxis_sim_prefix_hit_ratio", "vllm:gpu_prefix_cache_hit_rate", "sglang:cache_hit_rate")
 _PREFIX_COUNTS = (
     ("vllm:prefix_cache_hits_total", "vllm:prefix_cache_queries_total"),
     ("vllm:prefix_cache_hits", "vllm:prefix_cache_queries"),
 )
 _P99_MS = ("praxis_sim_latency_p99_milliseconds",)
-# End-to-end request latency. Pool metrics take precedence over engine metrics, and new names over old.
+# Request latency in seconds. Pool metrics take precedence over engine metrics, and new names over old.
 _DURATIONS = (
     "llm_d_epp_request_duration_seconds",
     "llm_d_router_epp_request_duration_seconds",
     "inference_objective_request_duration_seconds",
     "inference_model_request_duration_seconds",
     "vllm:e2e_request_latency_seconds",
+    "sglang:e2e_request_latency_seconds",
+    "tgi_request_duration",
 )
 _ERRORS = ("praxis_sim_error_ratio",)
 _READY = ("llm_d_epp_ready_endpoints", "llm_d_router_epp_ready_endpoints", "inference_pool_ready_pods")
@@ -86,12 +102,16 @@ class ScrapeResult:
     healthy: None if the page has no health signal.
     buckets: the latency histogram in milliseconds, if there is no P99 gauge.
     sampled_at: the newest sample timestamp in Unix seconds, if any.
+    prefix_counts: lifetime cache (hits, lookups), if there is no ratio gauge.
+    reports_unhealthy: a configured signal or an empty pool shows a failure, which overrides health checks.
     """
 
     signals: Signals
     healthy: bool | None = None
     buckets: Buckets = ()
     sampled_at: float | None = None
+    prefix_counts: tuple[float, float] | None = None
+    reports_unhealthy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,12 +153,33 @@ def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:
     values = _values(samples, config.pool_name)
     signals = Signals(
         queue=_queue(values, config),
-        kv_cache=_first(values, override.kv_cache_utilization, _KV),
-        prefix_hit=_prefix(values, override.prefix_cache_hit_ratio),
+        kv_cache=_first(
+            _values(_average_replicas(samples), config.pool_name), override.kv_cache_utilization, _KV
+        ),
+        prefix_hit=_first(values, override.prefix_cache_hit_ratio, _PREFIX_RATIOS),
         p99_ms=p99_ms,
     )
     stamps = [each.at for each in samples if each.at is not None]
-    return ScrapeResult(signals, _healthy(values, config), counted, max(stamps, default=None))
+    has_gauge = signals.prefix_hit is not None or override.prefix_cache_hit_ratio is not None
+    return ScrapeResult(
+        signals,
+        _healthy(values, config, _ERRORS),
+        counted,
+        max(stamps, default=None),
+        prefix_counts=None if has_gauge else _prefix_counts(values),
+        reports_unhealthy=_healthy(values, config, ()) is False,
+    )
+
+
+def _average_replicas(samples: Iterable[_Sample]) -> Iterator[_Sample]:
+    """Average each series over data-parallel engines, so that one full engine does not close the server."""
+    groups: dict[object, list[_Sample]] = {}
+    for each in samples:
+        if math.isfinite(each.value) and each.value >= 0:
+            labels = frozenset(item for item in each.labels.items() if item[0] not in _REPLICA_LABELS)
+            groups.setdefault((each.name, labels), []).append(each)
+    for group in groups.values():
+        yield replace(group[0], value=sum(each.value for each in group) / len(group))
 
 
 def _values(samples: Iterable[_Sample], pool: str | None) -> _Values:
@@ -156,7 +197,7 @@ def _durations(text: str, override: str | None, pool: str | None) -> Buckets:
     Engines and endpoint pickers omit the pool label here, so unlabelled series count for the pool.
     """
     for name in (override,) if override else _DURATIONS:
-        to_ms = 1000.0 if name.endswith("_seconds") else 1.0
+        to_ms = 1000.0 if name.endswith("_seconds") or name.startswith("tgi_") else 1.0
         found = cumulative(
             (float(each.labels["le"]) * to_ms, each.value)
             for each in _samples(text, {f"{name}_bucket"})
@@ -169,11 +210,16 @@ def _durations(text: str, override: str | None, pool: str | None) -> Buckets:
 
 
 def _samples(text: str, names: Iterable[str]) -> Iterator[_Sample]:
-    wanted = re.compile(rf"^(?:{'|'.join(map(re.escape, sorted(names)))})[ \t{{][^\n]*$", re.MULTILINE)
+    wanted = re.compile(rf"^[ \t]*(?:{'|'.join(map(re.escape, sorted(names)))})[ \t{{][^\n]*$", re.MULTILINE)
     lines = [found.group() for found, _ in zip(wanted.finditer(text), range(MAX_SERIES), strict=False)]
+    # OpenMetrics adds exemplars, and its timestamps are seconds where the parser expects milliseconds.
+    is_openmetrics = text.rstrip().endswith("# EOF")
+    if is_openmetrics:
+        lines = [match.group() for match in map(_WITHOUT_EXEMPLAR.match, lines) if match]
+    scale = 1000 if is_openmetrics else 1
     for family in text_string_to_metric_families("\n".join(lines) + "\n"):
         for sample in family.samples:
-            at = None if sample.timestamp is None else float(sample.timestamp)
+            at = None if sample.timestamp is None else float(sample.timestamp) * scale
             yield _Sample(sample.name, sample.labels, float(sample.value), at)
 
 
@@ -196,28 +242,27 @@ def _queue(values: _Values, config: MetricsConfig) -> float | None:
         ratio = _first(values, None, _QUEUE_RATIOS)
         if ratio is not None:
             return ratio
-    elif capacity is None:
+    elif capacity is None and override not in _QUEUE_COUNTS:
         return _first(values, override, ())
     count = _first(values, override, _QUEUE_COUNTS, sum)
-    return None if count is None or capacity is None else count / capacity
+    if count is None:
+        return None
+    return count / capacity if capacity else _UNSIZED_QUEUE_MAX * count / (count + _UNSIZED_QUEUE_HALF)
 
 
-def _prefix(values: _Values, override: str | None) -> float | None:
-    ratio = _first(values, override, _PREFIX_RATIOS)
-    if ratio is not None or override is not None:
-        return ratio
+def _prefix_counts(values: _Values) -> tuple[float, float] | None:
     for hits, lookups in _PREFIX_COUNTS:
-        if hits in values and sum(values.get(lookups, ())) > 0:
-            return sum(values[hits]) / sum(values[lookups])
+        if hits in values and lookups in values:
+            return sum(values[hits]), sum(values[lookups])
     return None
 
 
-def _healthy(values: _Values, config: MetricsConfig) -> bool | None:
+def _healthy(values: _Values, config: MetricsConfig, error_names: Iterable[str]) -> bool | None:
     """Derive health from the health gauge, else the ready endpoint count, else the error rate."""
     override = config.signal_names
     for name, built_in in ((override.healthy, ()), (None, _READY)):
         found = _first(values, name, built_in)
         if found is not None:
             return found > 0
-    errors = _first(values, override.error_rate, _ERRORS)
+    errors = _first(values, override.error_rate, error_names)
     return None if errors is None else errors < 1.0

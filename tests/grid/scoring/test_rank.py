@@ -319,3 +319,17 @@ def sort_key(placed: ScoredOffer, order: RoutingOrder) -> tuple[object, ...]:
     if order is RoutingOrder.GEOGRAPHY_FIRST:
         return (admission, tier, -placed.score, not placed.fresh, placed.offer.stable_id)
     return (admission, not placed.fresh, -placed.score, tier, placed.offer.stable_id)
+
+
+def test_of_duplicate_providers_the_most_open_is_kept() -> None:
+    offers = [offer(provider="a", admission=Admission.EXISTING_ONLY), offer(provider="b")]
+    assert [each.provider for each in rank(offers, EDGE_EAST, RankingPolicy()).offers] == ["b"]
+
+
+def test_an_api_provider_does_not_take_the_tier_of_its_site() -> None:
+    offers = [offer(EAST, category=BackendKind.API_PROVIDER), offer(WEST)]
+    ranked = rank(offers, EDGE_EAST, RankingPolicy()).ranked
+    assert [(each.offer.place, each.tier) for each in ranked] == [
+        (WEST, Tier.CROSS_REGION),
+        (EAST, Tier.UNKNOWN),
+    ]

@@ -62,8 +62,31 @@ def config(**fields: Any) -> MetricsConfig:
 @pytest.mark.parametrize(
     ("text", "fields", "signals", "healthy"),
     [
-        pytest.param(VLLM, {"queueCapacity": 8}, Signals(0.5, 0.25, 0.25), None, id="vLLM"),
-        pytest.param(VLLM, {}, Signals(None, 0.25, 0.25), None, id="a count without capacity says nothing"),
+        pytest.param(VLLM, {"queueCapacity": 8}, Signals(0.5, 0.25), None, id="vLLM"),
+        pytest.param(VLLM, {}, Signals(0.7 * 4 / 12, 0.25), None, id="a queue without a capacity"),
+        pytest.param(
+            "sglang:num_queue_reqs 0\nsglang:token_usage 0.1\nsglang:cache_hit_rate 0.9\n",
+            {},
+            Signals(0, 0.1, 0.9),
+            None,
+            id="SGLang",
+        ),
+        pytest.param("tgi_queue_size 8\n", {}, Signals(0.35), None, id="TGI"),
+        pytest.param(
+            "tgi_queue_size 8\n",
+            {"signalNames": {"queueDepth": "tgi_queue_size"}},
+            Signals(0.35),
+            None,
+            id="a known count is never a ratio",
+        ),
+        pytest.param("  llamacpp:requests_deferred 0\n", {}, Signals(0), None, id="llama.cpp, indented"),
+        pytest.param(
+            'vllm:kv_cache_usage_perc{engine="0"} 1\nvllm:kv_cache_usage_perc{engine="1"} 0\n',
+            {},
+            Signals(None, 0.5),
+            None,
+            id="data-parallel engines",
+        ),
         pytest.param(SIMULATOR, {}, Signals(0.5, 0.75, 0.125, 40.0), True, id="the simulator, by its ratios"),
         pytest.param(
             EPP, {"queueCapacity": 7, "poolName": "pool-a"}, Signals(0.5), False, id="one pool, not ready"
@@ -160,6 +183,10 @@ def test_signals(text: str, fields: dict[str, Any], signals: Signals, healthy: b
     assert (found.signals, found.healthy) == (signals, healthy)
 
 
+def test_prefix_counters_are_passed_on() -> None:
+    assert read_exposition(VLLM.encode(), config()).prefix_counts == (50, 200)
+
+
 INF = float("inf")
 OWN = {"signalNames": {"latencyP99Ms": "mine"}}
 
@@ -176,6 +203,18 @@ OWN = {"signalNames": {"latencyP99Ms": "mine"}}
             {"poolName": "a"},
             (),
             id="another pool's",
+        ),
+        pytest.param(
+            'tgi_request_duration_bucket{le="2"} 1\ntgi_request_duration_bucket{le="+Inf"} 1\n',
+            {},
+            ((2000.0, 1.0), (INF, 1.0)),
+            id="TGI in seconds",
+        ),
+        pytest.param(
+            'mine_bucket{m="a # b",le="+Inf"} 3 # {trace_id="x"} 9 1.5\n# EOF\n',
+            OWN,
+            ((INF, 3.0),),
+            id="an OpenMetrics exemplar",
         ),
         pytest.param(SIMULATOR + VLLM, {}, (), id="a gauge that says it comes first"),
         pytest.param(
@@ -215,6 +254,7 @@ def test_durations(text: str, fields: dict[str, Any], buckets: tuple[tuple[float
             1_700_000_000.5,
             id="the newest counts",
         ),
+        pytest.param("tgi_queue_size 0 1700000000\n# EOF\n", 1_700_000_000, id="OpenMetrics seconds"),
         pytest.param("other 1 1700000000000\n", None, id="what is not looked at says nothing"),
     ],
 )

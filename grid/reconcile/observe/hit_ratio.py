@@ -1,0 +1,26 @@
+"""Compute the prefix cache hit ratio over the last minute from lifetime counters."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from grid.reconcile.observe.latency import WINDOW_S
+
+
+@dataclass(frozen=True, slots=True)
+class HitRatioWindow:
+    """A sliding window of (time, hits, lookups). `ratio` keeps its last value while there are no lookups."""
+
+    scrapes: tuple[tuple[float, float, float], ...] = ()
+    ratio: float | None = None
+
+    def add(self, hits: float, lookups: float, now: float) -> HitRatioWindow:
+        """Return the window with one more scrape. A counter reset means an empty cache, and restarts it."""
+        scrapes = (*self.scrapes, (now, hits, lookups))
+        if not self.scrapes or hits < self.scrapes[-1][1] or lookups < self.scrapes[-1][2]:
+            return HitRatioWindow(scrapes[-1:])
+        while scrapes[1][0] <= now - WINDOW_S:
+            scrapes = scrapes[1:]
+        _, old_hits, old_lookups = scrapes[0]
+        ratio = (hits - old_hits) / (lookups - old_lookups) if lookups > old_lookups else self.ratio
+        return HitRatioWindow(scrapes, ratio)
