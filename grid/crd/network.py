@@ -10,6 +10,8 @@ from pydantic import Field
 from grid.crd.base import Condition, Count, Duration, Metadata, Ratio, ResourceModel, SecretRef, read
 
 KIND = "GridNetwork"
+# The default of `metricsRefreshInterval`.
+SCRAPE_EVERY_S = 15.0
 Weight = Annotated[float, Field(ge=0, le=1000)]
 Threshold = Annotated[int, Field(ge=1, le=100)]
 

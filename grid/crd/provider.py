@@ -75,7 +75,8 @@ class MetricsConfig(ResourceModel):
 
     pool_name: use only series whose `name` label has this value.
     queue_capacity: the number of waiting requests that counts as a full queue.
-    stale_metrics_seconds: the age at which a sample becomes stale.
+    stale_metrics_seconds: the age at which a sample becomes stale; by default two scrape
+    intervals, and at least 30.
     """
 
     metrics_endpoint: Name | None = None

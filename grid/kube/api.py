@@ -119,9 +119,13 @@ class KubeApi(Protocol):
     async def get(self, kind: ResourceKind, name: str, namespace: str = "") -> Document: ...
 
     async def list(
-        self, kind: ResourceKind, namespace: str = "", selector: Mapping[str, str] | None = None
+        self,
+        kind: ResourceKind,
+        namespace: str = "",
+        selector: Mapping[str, str] | None = None,
+        name: str = "",
     ) -> ObjectList:
-        """List all objects that match the label *selector*, following pagination."""
+        """List all objects that match the label *selector* and optional *name*, following pagination."""
         ...
 
     def watch(

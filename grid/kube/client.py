@@ -6,9 +6,10 @@ Objects stay plain dicts, because the generated models cost a second of start-up
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any
 
 import aiohttp
@@ -26,6 +27,7 @@ WATCH_S = 60
 QUIET_S = 10.0
 # Limit for one watch event. etcd limits an object to 1.5 MiB.
 _MAX_LINE = 4 * 1024 * 1024
+_RELOAD_EVERY_S = 2.0
 _PAGE = 500
 _JSON = "application/json"
 _APPLY = "application/apply-patch+yaml"
@@ -34,23 +36,50 @@ _APPLY = "application/apply-patch+yaml"
 class KubeClient:
     """A connection to one API server. Call `close` when done."""
 
-    def __init__(self, api: Any) -> None:
+    def __init__(self, api: Any, reload: Callable[[], Awaitable[Any]]) -> None:
         self._api = api
+        self._reload = reload
+        self._reloaded_at = -math.inf
+        self._retired: list[tuple[float, Any]] = []
 
     async def close(self) -> None:
+        for _, api in self._retired:
+            await api.close()
         await self._api.close()
+
+    async def _reload_credentials(self) -> None:
+        """Re-read token files and certificates and rerun exec plugins, for the caller's next attempt."""
+        now = asyncio.get_running_loop().time()
+        if now - self._reloaded_at < _RELOAD_EVERY_S:
+            return
+        self._reloaded_at = now
+        # A replaced client stays open until its watches have ended.
+        while self._retired and now - self._retired[0][0] > 2 * WATCH_S:
+            await self._retired.pop(0)[1].close()
+        try:
+            async with asyncio.timeout(DEADLINE_S):
+                api = await self._reload()
+        except (KubeError, TimeoutError):
+            return
+        if api.configuration.host == self._api.configuration.host:  # never follow a context switch
+            api, self._api = self._api, api
+        self._retired.append((now, api))
 
     async def get(self, kind: ResourceKind, name: str, namespace: str = "") -> Document:
         return _object(await self._call("GET", kind.path(namespace, name)))
 
     async def list(
-        self, kind: ResourceKind, namespace: str = "", selector: Mapping[str, str] | None = None
+        self,
+        kind: ResourceKind,
+        namespace: str = "",
+        selector: Mapping[str, str] | None = None,
+        name: str = "",
     ) -> ObjectList:
         items: list[Document] = []
         token = ""
         while True:
             query = {
-                **_selector_query(selector),
+                **_selector_query(selector, name),
                 "limit": str(_PAGE),
                 **({"continue": token} if token else {}),
             }
@@ -74,12 +103,11 @@ class KubeClient:
         name: str = "",
     ) -> AsyncIterator[WatchEvent]:
         query = {
-            **_selector_query(selector),
+            **_selector_query(selector, name),
             "watch": "true",
             "allowWatchBookmarks": "true",
             "resourceVersion": resource_version,
             "timeoutSeconds": str(WATCH_S),
-            **({"fieldSelector": f"metadata.name={name}"} if name else {}),
         }
         limits = aiohttp.ClientTimeout(total=None, sock_connect=DEADLINE_S, sock_read=WATCH_S + QUIET_S)
         response = await self._open("GET", kind.path(namespace), query, limits=limits)
@@ -162,7 +190,10 @@ class KubeClient:
             raise KubeError(0, type(error).__name__) from None
         response: aiohttp.ClientResponse = reply.response
         if response.status >= 400:
-            raise await _api_error(response)
+            failure = await _api_error(response)
+            if failure.status == 401:
+                await self._reload_credentials()
+            raise failure
         return response
 
 
@@ -171,6 +202,10 @@ async def connect(context: str = "", kubeconfig: str = "") -> KubeClient:
 
     Raises KubeError if the configuration is missing or invalid.
     """
+    return KubeClient(await _load(context, kubeconfig), lambda: _load(context, kubeconfig))
+
+
+async def _load(context: str, kubeconfig: str) -> Any:
     settings = client.Configuration()
     settings.retries = None  # callers do their own backoff
     try:
@@ -180,7 +215,7 @@ async def connect(context: str = "", kubeconfig: str = "") -> KubeClient:
             config.load_incluster_config(settings)
         else:
             raise KubeError(0, "not running in a Pod: pass --kubeconfig or --context")
-        return KubeClient(client.ApiClient(configuration=settings))
+        return client.ApiClient(configuration=settings)
     except ssl.SSLError as error:
         raise KubeError(
             0, f"invalid certificates in {kubeconfig or 'the kubeconfig'}: {error.reason}"
@@ -250,7 +285,8 @@ def _is_object(document: Any) -> bool:
     return isinstance(metadata, dict) and "name" in metadata
 
 
-def _selector_query(selector: Mapping[str, str] | None) -> dict[str, str]:
-    if not selector:
-        return {}
-    return {"labelSelector": ",".join(f"{label}={value}" for label, value in sorted(selector.items()))}
+def _selector_query(selector: Mapping[str, str] | None, name: str) -> dict[str, str]:
+    query = {"fieldSelector": f"metadata.name={name}"} if name else {}
+    if selector:
+        query["labelSelector"] = ",".join(f"{label}={value}" for label, value in sorted(selector.items()))
+    return query

@@ -32,7 +32,11 @@ class LeaseTiming:
 
 @dataclass(slots=True)
 class LeaderElector:
-    """Acquires and renews the Lease. `clock` is monotonic; `now` (Unix seconds) only fills timestamps."""
+    """Acquires and renews the Lease. `clock` is monotonic; `now` (Unix seconds) only fills timestamps.
+
+    term: identifies this replica's unbroken tenure, or is None if it is not the last known holder. Unlike
+    `is_leader`, it lasts through an API outage.
+    """
 
     kube: KubeApi
     namespace: str
@@ -42,6 +46,8 @@ class LeaderElector:
     now: Callable[[], float]
     timing: LeaseTiming = field(default_factory=LeaseTiming)
     on_change: Callable[[], None] = lambda: None
+    term: int | None = None
+    _terms: int = 0
     _seen: tuple[str, str] = ("", "")
     _seen_at: float = 0.0
     _renewed_at: float | None = None
@@ -75,7 +81,7 @@ class LeaderElector:
         """Release the Lease for a fast handover. If the API call fails, the Lease expires normally."""
         if not self.is_leader:
             return
-        self._renewed_at = None
+        self.term = self._renewed_at = None
         try:
             lease = await self.kube.get(LEASE, self.name, self.namespace)
             if lease["spec"].get("holderIdentity") == self.identity:
@@ -92,13 +98,19 @@ class LeaderElector:
             if not error.is_missing:
                 raise
             await self.kube.create(LEASE, {"metadata": self._metadata(), "spec": self._spec({})})
-            self._renewed_at = began
+            self._record_renewal(began)
             return
+        if lease.get("spec", {}).get("holderIdentity") != self.identity:
+            self.term = self._renewed_at = None
         if not self._can_acquire(lease):
-            self._renewed_at = None
             return
         await self.kube.replace(LEASE, {**lease, "spec": self._spec(lease.get("spec", {}))})
-        self._renewed_at = began
+        self._record_renewal(began)
+
+    def _record_renewal(self, at: float) -> None:
+        self._renewed_at = at
+        if self.term is None:
+            self.term = self._terms = self._terms + 1
 
     def _can_acquire(self, lease: Document) -> bool:
         spec = lease.get("spec", {})

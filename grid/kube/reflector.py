@@ -43,6 +43,7 @@ class Reflector:
     count: int = 0
     last_error: str = ""
     forbidden: bool = False
+    _written: set[Name] = field(default_factory=set)
 
     async def run(self) -> None:
         """List and watch until cancelled. On errors, keep the cached objects and back off."""
@@ -70,10 +71,12 @@ class Reflector:
 
     def record_write(self, document: Document) -> None:
         """Cache the response to one of our own writes."""
+        self._written.add(_name(document))
         self._put(document)
 
     def record_delete(self, namespace: str, name: str) -> None:
         """Evict an object that we deleted."""
+        self._written.discard((namespace, name))
         if self.objects.pop((namespace, name), None) is not None:
             self._notify()
 
@@ -84,6 +87,7 @@ class Reflector:
             self._notify()
 
     async def _watch(self, backoff: Backoff) -> None:
+        self._written.clear()
         listed = await self.kube.list(self.kind, self.namespace, self.selector)
         self.last_error, self.forbidden = "", False
         self._replace(listed.items)
@@ -104,10 +108,11 @@ class Reflector:
                 self.last_error = ""
 
     def _replace(self, documents: tuple[Document, ...]) -> None:
-        """Replace the cache with a list result, keeping newer versions from our own writes."""
-        found = {_name(document): document for document in documents}
-        for name in self.objects.keys() - found.keys():
-            del self.objects[name]
+        """Replace the cache with a list, even if its versions are lower, as after an etcd restore.
+
+        Only our own writes since the list began can be newer than it.
+        """
+        self.objects = {name: each for name, each in self.objects.items() if name in self._written}
         for document in documents:
             self._put(document)
         self.synced = True

@@ -13,6 +13,9 @@ from typing import Final
 LOOKUP_S: Final = 5.0
 CACHE_TTL_S: Final = 30.0
 """DNS cache lifetime. A seed's name may move to another load balancer."""
+NEGATIVE_TTL_S: Final = 2.0
+"""Cache lifetime of a failed lookup. A headless Service has no records until a Pod is ready."""
+MAX_DNS_RECORDS: Final = 64
 MAX_CACHED: Final = 256
 
 HostPort = tuple[str, int]
@@ -50,7 +53,7 @@ def is_numeric(host: str) -> bool:
 
 
 @lru_cache(maxsize=4096)
-def _numeric(address: str) -> HostPort | None:
+def parse_literal(address: str) -> HostPort | None:
     """Parse a literal IP address, or return None for a host name. Cached: called for every datagram."""
     host_port = split(address)
     return host_port if host_port is not None and is_numeric(host_port[0]) else None
@@ -61,33 +64,35 @@ class AddressResolver:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._cache: dict[str, tuple[float, HostPort | None]] = {}
+        self._cache: dict[str, tuple[float, tuple[HostPort, ...]]] = {}
 
     def cached(self, address: str) -> HostPort | None:
         """Return a literal or cached address without a DNS lookup, or None."""
-        host_port = _numeric(address)
-        if host_port is not None:
-            return host_port
-        until, found = self._cache.get(address, (0.0, None))
-        return found if self._clock() < until else None
+        if literal := parse_literal(address):
+            return literal
+        until, records = self._cache.get(address, (0.0, ()))
+        return records[0] if records and self._clock() < until else None
 
     async def resolve(self, address: str) -> HostPort | None:
-        """Resolve *address*. Return None if it is malformed or the lookup fails or times out."""
-        host_port, known = split(address), self.cached(address)
-        if host_port is None or known is not None:
-            return known
-        until, found = self._cache.get(address, (0.0, None))
-        if self._clock() >= until:
-            found = await self._look_up(*host_port)
+        """Return the first result of `resolve_all`, or None."""
+        return next(iter(await self.resolve_all(address)), None)
+
+    async def resolve_all(self, address: str) -> tuple[HostPort, ...]:
+        """Return all A and AAAA records, or none if *address* is malformed or the lookup fails."""
+        if literal := parse_literal(address):
+            return (literal,)
+        until, records = self._cache.get(address, (0.0, ()))
+        if self._clock() >= until and (host_port := split(address)):
+            records = await self._look_up(*host_port)
             if len(self._cache) >= MAX_CACHED:
                 self._cache.clear()
-            self._cache[address] = self._clock() + CACHE_TTL_S, found
-        return found
+            self._cache[address] = self._clock() + (CACHE_TTL_S if records else NEGATIVE_TTL_S), records
+        return records
 
-    async def _look_up(self, host: str, port: int) -> HostPort | None:
+    async def _look_up(self, host: str, port: int) -> tuple[HostPort, ...]:
         try:
             async with asyncio.timeout(LOOKUP_S):
                 answers = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_DGRAM)
         except (OSError, UnicodeError, TimeoutError):
-            return None
-        return (str(answers[0][4][0]), port) if answers else None
+            return ()
+        return tuple(dict.fromkeys((str(answer[4][0]), port) for answer in answers))[:MAX_DNS_RECORDS]

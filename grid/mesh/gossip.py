@@ -17,7 +17,12 @@ from grid.crdt.lww import Lww
 from grid.crdt.snapshot import Share
 from grid.mesh.lanes import LaneStore, write_metadata, write_state
 from grid.mesh.model import Membership, ProviderCapacity, SiteMember, SiteMetadata
-from grid.mesh.state_codec import MAX_RECORDS, InvalidProviderRecord, decode_capacities, encode_capacities
+from grid.mesh.state_codec import (
+    MAX_RECORDS,
+    InvalidProviderRecord,
+    decode_capacities,
+    encode_record,
+)
 from grid.swim.messages import (
     Event,
     FactReceived,
@@ -56,7 +61,7 @@ _STATE_BY_EVENT = {
 class GossipReceiver:
     """Builds a network's members and capacities from SWIM events.
 
-    refused: the number of invalid state payloads.
+    refused: the number of invalid provider records.
     taken: the address of a node that uses our site name, and when it was seen.
     """
 
@@ -125,30 +130,27 @@ class GossipReceiver:
     def _handle_fact(self, fact: FactReceived, age_s: float, now: float) -> bool:
         changed = self.heard.handle(fact)
         if fact.lane is Lane.STATE:
-            return self._update_capacities(fact.origin, age_s, now) and changed
+            self._update_capacities(fact.origin, age_s, now)
+            return changed
         if changed and (member := self.members.get(fact.origin)) is not None:
             address, facts = self._site_info(fact.origin)
             self.members[fact.origin] = replace(member, address=address, facts=facts)
         return changed
 
-    def _update_capacities(self, site: str, age_s: float, now: float) -> bool:
-        """Decode a site's provider records. If any is invalid, keep the previous ones until they go stale."""
-        try:
-            found = tuple(self._records(site, age_s, now))
-        except InvalidProviderRecord:
-            self.refused += 1
-            return False
-        self._offered[site] = found
-        self._all = None
-        return True
-
-    def _records(self, site: str, age_s: float, now: float) -> Iterator[ProviderCapacity]:
-        live = sorted(self.heard.providers(site).items())
-        for name, record in live[:MAX_RECORDS]:
-            capacities = decode_capacities(record, self.network, site, age_s, now)
-            if [each.provider for each in capacities] != [name]:
-                raise InvalidProviderRecord("the record's provider name does not match its key")
-            yield from capacities
+    def _update_capacities(self, site: str, age_s: float, now: float) -> None:
+        """Decode a site's records. A provider with an invalid record keeps its last one, which goes stale."""
+        previous = {each.provider: each for each in self._offered.get(site, ())}
+        capacities: list[ProviderCapacity] = []
+        for name, record in sorted(self.heard.providers(site).items())[:MAX_RECORDS]:
+            try:
+                decoded = decode_capacities(record, self.network, site, age_s, now)
+            except InvalidProviderRecord:
+                decoded = ()
+            if [each.provider for each in decoded] != [name]:
+                self.refused += 1
+                decoded = (previous[name],) if name in previous else ()
+            capacities += decoded
+        self._offered[site], self._all = tuple(capacities), None
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,7 +207,8 @@ class GossipPublisher:
     def _state(self, capacities: tuple[ProviderCapacity, ...], revision: int, now: float) -> bytes:
         before, self._records = self._records, {}
         for each in capacities[:MAX_RECORDS]:
-            record = encode_capacities([each], now)
+            if (record := encode_record(each, now)) is None:
+                continue
             known = before.get(each.provider)
             same = known is not None and known.value == record
             self._records[each.provider] = known if known and same else Lww(record, revision, self.site)

@@ -51,6 +51,10 @@ class GossipMesh(Protocol):
         """Return each (network, site) whose provider list has arrived, even if it is empty."""
         ...
 
+    def rival_updates(self) -> int:
+        """Count the membership updates in which another process took over this site's name."""
+        ...
+
     def has_synced(self) -> bool:
         """Check whether every network has completed a first exchange or has no peers to contact."""
         ...
@@ -91,6 +95,9 @@ class NullMesh:
 
     def has_synced(self) -> bool:
         return True
+
+    def rival_updates(self) -> int:
+        return 0
 
     def publish(self, capacities: tuple[ProviderCapacity, ...], own: LocalSiteInfo) -> None:
         """Discard the state, since there are no peers."""

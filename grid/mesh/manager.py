@@ -21,6 +21,7 @@ from grid.mesh.gossip import LocalSiteInfo
 from grid.mesh.leader_label import LeaderLabel
 from grid.mesh.model import Membership, MeshStatus, ProviderCapacity, SiteMember
 from grid.mesh.networks import (
+    KEY_MISSING,
     POLL_S,
     NetworkConfig,
     NetworkSession,
@@ -62,6 +63,7 @@ class MeshManager:
     nonce: Callable[[], bytes]
     opened: MeshTransport | None = None
     cut: frozenset[str] = frozenset()
+    is_leader: Callable[[], bool] = lambda: True
     _configs: dict[str, NetworkConfig] = field(default_factory=dict)
     _unread: frozenset[str] = frozenset()
     _sessions: dict[str, NetworkSession] = field(default_factory=dict)
@@ -142,9 +144,13 @@ class MeshManager:
                 return False
         return True
 
+    def rival_updates(self) -> int:
+        return sum(session.node.view.counts["rival_updates"] for session in self._sessions.values())
+
     def statuses(self) -> Mapping[str, MeshStatus]:
         now = self.now()
-        return {
+        keyless = [name for name, config in self._configs.items() if config.seeds and config.key is None]
+        return dict.fromkeys(keyless, KEY_MISSING) | {
             name: _current_status(found, self._sessions[name], now) if name in self._sessions else found
             for name, found in self._statuses.items()
             if name in self._configs
@@ -204,7 +210,7 @@ class MeshManager:
                     await self._changed.wait()
 
     async def _label(self) -> None:
-        if self.now() - self._marked_at < POLL_S:
+        if not self.is_leader() or self.now() - self._marked_at < POLL_S:
             return
         try:
             await LeaderLabel(self.kube, self.namespace, self.settings.pod).ensure()

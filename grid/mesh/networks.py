@@ -29,6 +29,11 @@ from grid.swim.node import NodeCheckpoint, SwimNode
 from grid.swim.tuning import DEFAULT, Tuning, tuned
 
 log = logging.getLogger("grid.reconcile.hosting")  # the released value of the `log` field
+KEY_MISSING: Final = MeshStatus(
+    running=False,
+    reason="SwimKeyMissing",
+    message="spec.seeds requires spec.tls.swimKeyRef, because gossip is always encrypted",
+)
 POLL_S: Final = 10.0
 """Poll interval for the key Secret. RBAC allows a get by name but no watch."""
 
@@ -154,10 +159,7 @@ class NetworkSupervisor:
     async def _ensure_node(self, name: str, config: NetworkConfig, index: int) -> MeshStatus | None:
         """Start or update one network's node and return its status."""
         if config.key is None:
-            missing = "spec.seeds requires spec.tls.swimKeyRef, because gossip is always encrypted"
-            return (
-                MeshStatus(running=False, reason="SwimKeyMissing", message=missing) if config.seeds else None
-            )
+            return KEY_MISSING if config.seeds else None
         if index >= MAX_NETWORKS:
             return MeshStatus(
                 running=False,

@@ -13,6 +13,7 @@ from typing import Annotated
 import msgspec
 
 from grid.contract.overlay import is_identifier
+from grid.mesh.lanes import MAX_RECORD
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.scoring.health import ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
@@ -49,13 +50,23 @@ _decoder = msgspec.msgpack.Decoder(_Records)
 
 
 class InvalidProviderRecord(Exception):
-    """A gossiped provider record is invalid. The site's previous records stay in use until stale."""
+    """A gossiped provider record is invalid. The provider's previous record stays in use until stale."""
 
 
 def encode_capacities(capacities: Iterable[ProviderCapacity], now: float) -> bytes:
     """Encode one network's local capacities, sorted by provider name."""
     records = [_record(each, now) for each in sorted(capacities, key=lambda each: each.provider)]
     return msgspec.msgpack.encode(records[:MAX_RECORDS])
+
+
+def encode_record(capacity: ProviderCapacity, now: float) -> bytes | None:
+    """Encode one provider, or return None if peers would reject the record."""
+    record = encode_capacities([capacity], now)
+    try:
+        decode_capacities(record, capacity.network, capacity.site, 0.0, now)
+    except InvalidProviderRecord:
+        return None
+    return record if len(record) <= MAX_RECORD else None
 
 
 def decode_capacities(
@@ -88,7 +99,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         _round(signals.kv_cache),
         _round(signals.prefix_hit),
         _round(signals.p99_ms),
-        signals.cost_usd_per_1k,
+        signals.cost_usd_per_1k and max(0.0, signals.cost_usd_per_1k),  # a negative price scores as free
         round(max(0.0, capacity.age_s + now - capacity.at), 1) if known else 0.0,
         capacity.fresh_for_s if math.isfinite(capacity.fresh_for_s) else FRESH_FOR_S,
     )

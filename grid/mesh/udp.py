@@ -15,10 +15,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Final, assert_never
 
-from grid.mesh.addresses import AddressResolver, HostPort
+from grid.mesh.addresses import AddressResolver, HostPort, parse_literal
 from grid.mesh.pushpull import MAX_FRAME, FrameTooLarge, PushPullServer, push_pull
 from grid.seal.aead import MAX_DATAGRAM, DecryptedMessage, DropReason, Keyring
-from grid.swim.codec import decode_exchange
+from grid.swim.codec import decode_exchange, is_join
 from grid.swim.messages import DecodeFailure, Event, Lane, Notify, Output, SendTo, StartPushPull, WakeAt
 from grid.swim.node import SwimNode
 
@@ -199,17 +199,19 @@ class MeshTransport(asyncio.DatagramProtocol):
             self.counts["cut"] += 1
             return
         sealed = hosted.keyring.seal(output.text)
-        destination = self._addresses.cached(output.address)
+        # A seed may be a headless Service, so a join goes to all of its addresses.
+        to_all = is_join(output.text)
+        destination = parse_literal(output.address) if to_all else self._addresses.cached(output.address)
         if destination is not None:
             self._send_sealed(sealed, destination)
         else:
-            self._spawn(self._find_and_send(sealed, output.address))
+            self._spawn(self._resolve_and_send(sealed, output.address, to_all=to_all))
 
-    async def _find_and_send(self, sealed: bytes, address: str) -> None:
-        destination = await self._addresses.resolve(address)
-        if destination is None:
+    async def _resolve_and_send(self, sealed: bytes, address: str, *, to_all: bool) -> None:
+        destinations = await self._addresses.resolve_all(address)
+        if not destinations:
             self.counts["unknown_address"] += 1
-        else:
+        for destination in destinations if to_all else destinations[:1]:
             self._send_sealed(sealed, destination)
 
     def _send_sealed(self, sealed: bytes, destination: HostPort) -> None:

@@ -1,4 +1,4 @@
-"""The level-triggered reconcile loop. Only the leader acts.
+"""The level-triggered reconcile loop. Only the leader writes to the API.
 
 A burst of events causes one reconcile of the whole state. The loop also runs on a timer, because hold-downs,
 staleness and overlay validity depend on time alone.
@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
+from grid.kube.leader_election import LeaderElector
 from grid.mesh.interface import GossipMesh
 from grid.reconcile.apply.applier import ActionApplier
 from grid.reconcile.decide import policy
@@ -40,14 +41,15 @@ class ReconcileLoop:
     applier: ActionApplier
     mesh: GossipMesh
     metrics: OperatorMetrics
-    is_leader: Callable[[], bool]
+    elector: LeaderElector
     now: Callable[[], float]
     woken: asyncio.Event
     tick_s: float = TICK_S
     memory: ReconcileState = field(default_factory=ReconcileState)
     last: Decision | None = None
     reconciled_at: float = 0.0
-    _leading: bool = False
+    _term: int | None = None
+    _rival_updates: int = 0
     _took_s: float = 0.0
 
     async def run(self) -> None:
@@ -63,14 +65,14 @@ class ReconcileLoop:
                 await self._reconcile(group)
 
     async def _reconcile(self, group: asyncio.TaskGroup) -> None:
-        if not self.is_leader():
+        if not self._is_active():
             self._step_down()
             return
         self.observer.sync_targets(group)
         if not self.observer.synced:
             return
-        if not self._leading:
-            self._leading, self.observer.started_at = True, self.now()
+        if self._term is None:
+            self._term, self.observer.started_at = self.elector.term, self.now()
         self.observer.sync_mesh(group)
         began = time.perf_counter()
         observed = self.observer.snapshot(self.applier.write_errors, self.memory.configmaps)
@@ -80,13 +82,25 @@ class ReconcileLoop:
         self.memory, self.last, self.reconciled_at = decision.memory, decision, self.now()
         if observed.settled or self.reconciled_at - self.observer.started_at >= UNSETTLED_S:
             self.mesh.publish(decision.published, self.observer.local_site_info())
-        if not await self.applier.apply(decision.actions):
+        if self.elector.is_leader and not await self.applier.apply(decision.actions):
             self.woken.set()
+
+    def _is_active(self) -> bool:
+        """Check whether this replica should probe and gossip.
+
+        A leader that cannot renew its Lease continues read-only, because an API outage says nothing about its
+        providers. It stops when the Lease or the mesh shows a successor.
+        """
+        if self._term not in {None, self.elector.term}:
+            return False
+        if self.elector.is_leader:
+            self._rival_updates = self.mesh.rival_updates()
+            return True
+        return self._term is not None and self.mesh.rival_updates() <= self._rival_updates
 
     def _step_down(self) -> None:
         """Drop leader state and stop probing. A new leader restores its state from the API."""
-        if self._leading:
-            self._leading, self.memory, self.last = False, ReconcileState(), None
+        self._term, self.memory, self.last = None, ReconcileState(), None
         self.observer.stop()
 
     def not_ready(self) -> Iterator[str]:
@@ -95,8 +109,8 @@ class ReconcileLoop:
             yield "waiting for the first list from the Kubernetes API"
         yield from self.observer.watch_errors()
         if (
-            self.is_leader()
-            and self._leading
+            self.elector.is_leader
+            and self._term is not None
             and self.now() - self.reconciled_at > max(10.0, 5 * self.tick_s)
         ):
             yield "the reconcile loop is stalled"
@@ -108,7 +122,7 @@ class ReconcileLoop:
         )
         return {
             "site": self.observer.site,
-            "leads": self.is_leader(),
+            "leads": self.elector.is_leader,
             "mesh": self.mesh.describe(),
             "overlays": [
                 {

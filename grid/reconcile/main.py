@@ -158,6 +158,7 @@ async def _operate(settings: OperatorSettings, kube: KubeClient, http: aiohttp.C
         now=monotonic_now,
         chance=random.SystemRandom(),
         nonce=lambda: os.urandom(NONCE_BYTES),
+        is_leader=lambda: elector.is_leader,
     )
     loop = assemble(settings, kube, http, elector, woken, mesh)
     MeshMetrics(loop.metrics.metrics, lambda: mesh.opened)
@@ -222,7 +223,7 @@ def assemble(
         metrics.actions.add,
         clock_offset=clock_offset,
     )
-    return ReconcileLoop(observer, applier, mesh, metrics, lambda: elector.is_leader, monotonic_now, woken)
+    return ReconcileLoop(observer, applier, mesh, metrics, elector, monotonic_now, woken)
 
 
 def _admin_routes(loop: ReconcileLoop, elector: LeaderElector) -> list[admin.AdminRoute]:

@@ -106,7 +106,7 @@ class ObservedState:
     site, namespace: the operator's own.
     networks, sites, providers: the custom resources, sorted by name.
     unreadable: parse errors by `Kind name`.
-    health, readings, scrape_errors: probe results of local providers, by name.
+    health, reported_unhealthy, readings, scrape_errors: probe results of local providers, by name.
     capacities: the providers of other sites.
     members, certificates: gossiped membership and PEM, by (network, site).
     site_probes: gateway probe results by site.
@@ -129,6 +129,7 @@ class ObservedState:
     providers: tuple[InferenceProvider, ...] = ()
     unreadable: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     health: Mapping[str, HealthState] = field(default_factory=dict)
+    reported_unhealthy: frozenset[str] = frozenset()
     readings: Mapping[str, MetricsSample] = field(default_factory=dict)
     scrape_errors: Mapping[str, str] = field(default_factory=dict)
     capacities: tuple[ProviderCapacity, ...] = ()

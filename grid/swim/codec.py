@@ -139,6 +139,11 @@ def decode(text: bytes, limit: int = MAX_TEXT) -> Message | DecodeFailure:
         return DecodeFailure.MALFORMED
 
 
+def is_join(text: bytes) -> bool:
+    """Check the kind of a message that this node encoded."""
+    return text[1] == MessageKind.JOIN
+
+
 def decode_exchange(text: bytes) -> Message | DecodeFailure:
     return decode(text, MAX_EXCHANGE)
 

@@ -216,8 +216,11 @@ class MembershipView:
             or update.incarnation >= MAX_COUNT
         ):
             return
-        if update.instance != self.me.instance and not self._may_refute_instance(update, now):
-            return
+        # Yield the name only to a live instance. If that one fails, take the name back.
+        if update.instance != self.me.instance and update.state is MemberState.ALIVE:
+            self.counts["rival_updates"] += 1
+            if not self._may_refute_instance(update, now):
+                return
         self.set_local_state(self.me.address, update.incarnation + 1, now)
         self.counts["refutations"] += 1
         self.notify(SuspicionRefuted(self.me.incarnation))

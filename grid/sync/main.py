@@ -19,6 +19,7 @@ from pathlib import Path
 
 from grid.contract.names import OVERLAY_KEY
 from grid.contract.overlay import Scope
+from grid.contract.reasons import RejectReason
 from grid.kube.api import KubeError
 from grid.kube.client import KubeClient, connect
 from grid.mesh.addresses import HostPort, split
@@ -92,7 +93,8 @@ async def _start(kube: KubeClient, args: argparse.Namespace, address: HostPort |
         return _fail(f"cannot read {args.output}: {error.strerror}")
     if syncer.write_error:
         return _fail(f"cannot write {args.output}: {syncer.write_error}")
-    if step.outcome is SyncOutcome.REJECTED:
+    # A future-dated overlay becomes valid once the clock catches up, so keep running.
+    if step.outcome is SyncOutcome.REJECTED and (args.once or step.detail != RejectReason.CLOCK_SKEW):
         return _fail(f"no valid overlay in {source.namespace}/{source.configmap}: {step.detail}")
     return 0 if args.once else await _serve(syncer, address)
 

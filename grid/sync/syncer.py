@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from grid.contract.overlay import Scope
+from grid.contract.reasons import RejectReason
 from grid.kube.api import CONFIG_MAP, Document, KubeApi, KubeError
 from grid.kube.backoff import Backoff
 from grid.sync import file
@@ -57,6 +58,7 @@ class OverlaySyncer:
     recheck_s: float = RECHECK_S
     state: SyncState = field(default_factory=SyncState)
     write_error: str = ""
+    _text: str | None = None
     _pending: SyncStep | None = None
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -98,33 +100,36 @@ class OverlaySyncer:
     async def _watch_once(self) -> None:
         """Fetch the ConfigMap, then process watch events until the stream ends."""
         source = self.source
-        version = await self._get()
+        version = await self._list()
         async for change in self.kube.watch(CONFIG_MAP, version, source.namespace, name=source.configmap):
             if change.verb == "DELETED":
                 await self._apply(on_delete(self.state))
             elif change.verb != "BOOKMARK":
                 await self._handle_document(change.document)
 
-    async def _get(self) -> str:
-        """Process the current ConfigMap, or its absence, and return the resourceVersion to watch from."""
-        source = self.source
-        try:
-            document = await self.kube.get(CONFIG_MAP, source.configmap, source.namespace)
-        except KubeError as error:
-            if not error.is_missing:
-                raise
+    async def _list(self) -> str:
+        """Process the current ConfigMap, or its absence, and return the list's resourceVersion.
+
+        The object's own version may be older than the server's watch cache, which would cause endless 410s.
+        """
+        listed = await self.kube.list(CONFIG_MAP, self.source.namespace, name=self.source.configmap)
+        if listed.items:
+            await self._handle_document(listed.items[0])
+        else:
             await self._apply(on_delete(self.state))
-            return (await self.kube.list(CONFIG_MAP, source.namespace)).resource_version
-        await self._handle_document(document)
-        return str(document["metadata"]["resourceVersion"])
+        return listed.resource_version
 
     async def _recheck(self) -> None:
-        """Periodically retry a failed write and revert external changes to the file."""
+        """Periodically retry a failed write or a future-dated overlay, and revert changes to the file."""
         while True:
             await asyncio.sleep(self.recheck_s)
             async with self._lock:
                 if self._pending is not None:
                     await self._commit(self._pending)
+            if self.state.problem == RejectReason.CLOCK_SKEW:
+                step = on_document(self.state, self._text, self.source.expected, self.now())
+                if step.outcome is SyncOutcome.ACCEPTED:
+                    await self._apply(step)
             await self._check()
 
     async def _check(self) -> None:
@@ -137,7 +142,7 @@ class OverlaySyncer:
             await self._apply(step)
 
     async def _handle_document(self, document: Document) -> SyncStep:
-        text = (document.get("data") or {}).get(self.source.key)
+        text = self._text = (document.get("data") or {}).get(self.source.key)
         step = on_document(self.state, text, self.source.expected, self.now())
         await self._apply(step)
         await self._check()

@@ -40,7 +40,11 @@ class FakeKube:
         return copy.deepcopy(self._found((kind.plural, namespace, name)))
 
     async def list(
-        self, kind: ResourceKind, namespace: str = "", selector: Mapping[str, str] | None = None
+        self,
+        kind: ResourceKind,
+        namespace: str = "",
+        selector: Mapping[str, str] | None = None,
+        name: str = "",
     ) -> ObjectList:
         self._called("list", kind)
         if namespace in self.closed:
@@ -48,7 +52,7 @@ class FakeKube:
         items = tuple(
             copy.deepcopy(document)
             for key, document in sorted(self._objects.items())
-            if _fits(key, document, kind, namespace, selector)
+            if _fits(key, document, kind, namespace, selector) and name in {"", key[2]}
         )
         return ObjectList(items, str(self._version))
 

@@ -245,7 +245,7 @@ spec:
                 description: 'Prometheus scrape of `path` on `metricsEndpoint`, which defaults to the provider''s
                   endpoint. poolName: use only series whose `name` label has this value. queueCapacity: the number
                   of waiting requests that counts as a full queue. staleMetricsSeconds: the age at which a sample
-                  becomes stale.'
+                  becomes stale; by default two scrape intervals, and at least 30.'
                 type: object
                 properties:
                   metricsEndpoint:

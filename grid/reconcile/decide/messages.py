@@ -18,7 +18,7 @@ ADMISSION: Final[Mapping[AdmissionReason, str]] = {
     ),
     AdmissionReason.RECOVERING: "the provider reopens after the network's recoveryHoldDown",
     AdmissionReason.PENDING: "waiting for more health check results",
-    AdmissionReason.DEGRADED: "health checks return an error or a redirect",
+    AdmissionReason.DEGRADED: "health checks or metrics report an error",
     AdmissionReason.UNHEALTHY: "health checks get no response",
     AdmissionReason.STALE: "the provider's last report is stale",
     AdmissionReason.EXPIRED: "the last report has been stale for longer than staleCandidateTtlSeconds",

@@ -15,10 +15,11 @@ from urllib.parse import urlsplit
 from grid.contract.overlay import Credential, is_identifier
 from grid.crd.base import EndpointTls
 from grid.crd.durations import MIN_INTERVAL_S, is_duration, seconds
-from grid.crd.network import GridNetwork
+from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
 from grid.crd.provider import Auth, InferenceProvider
 from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
+from grid.mesh.state_codec import encode_record
 from grid.reconcile.decide.messages import NO_TLS
 from grid.reconcile.observed_state import CA_KEY, SITE_SECRET, ObservedState
 from grid.scoring.health import ProbeResult, ProviderPhase
@@ -37,6 +38,7 @@ class ProviderState:
     sites: the names of the sites that host it.
     read: whether scrapes succeed; None before the first or without metricsConfig.
     scrape_error: why scrapes fail.
+    warnings: spec problems that depend on its network.
     """
 
     provider: InferenceProvider
@@ -47,6 +49,7 @@ class ProviderState:
     capacities: tuple[ProviderCapacity, ...] = ()
     read: bool | None = None
     scrape_error: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 def evaluate_providers(observed: ObservedState) -> list[ProviderState]:
@@ -80,13 +83,30 @@ def evaluate_provider(
     models = tuple(dict.fromkeys(model.name for model in provider.spec.models if is_identifier(model.name)))
     error = _spec_error(provider) or _tls_error(provider, observed.namespace)
     phase, reason, message = error or _health_phase(provider, observed)
-    offered = tuple(_capacity(provider, site, models, phase, observed) for site in matching)
+    if phase is ProviderPhase.AVAILABLE and provider.metadata.name in observed.reported_unhealthy:
+        phase, reason = ProviderPhase.DEGRADED, "HealthCheckError"
+        message = "the provider's metrics report that it is unhealthy or has no ready endpoints"
+    interval_s = seconds(networks[reference].spec.metrics_refresh_interval, SCRAPE_EVERY_S)
+    offered = tuple(_capacity(provider, site, models, phase, observed, interval_s) for site in matching)
     name = provider.metadata.name
     scrape_error = "" if error else observed.scrape_errors.get(name, "")
     read = False if scrape_error else True if name in observed.readings else None
+    warnings = () if error else tuple(_network_warnings(offered[0], interval_s, observed))
     return ProviderState(
-        provider, phase, reason, message, matching, () if error else offered, read, scrape_error
+        provider, phase, reason, message, matching, () if error else offered, read, scrape_error, warnings
     )
+
+
+def _network_warnings(
+    capacity: ProviderCapacity, interval_s: float, observed: ObservedState
+) -> Iterator[str]:
+    if capacity.fresh_for_s <= interval_s:
+        yield "metricsConfig.staleMetricsSeconds must exceed the network's metricsRefreshInterval"
+    if observed.has_mesh(capacity.network) and encode_record(capacity, capacity.at) is None:
+        yield (
+            "not published to other sites: gossip allows at most 256 models, 64 accessPolicy labels of "
+            "up to 256 printable bytes, and 64 KiB per provider"
+        )
 
 
 def spec_warnings(provider: InferenceProvider) -> Iterator[str]:
@@ -155,6 +175,10 @@ def _is_http_url(text: str) -> bool:
 
 
 def _auth_error(auth: Auth | None) -> tuple[ProviderPhase, str, str] | None:
+    credential = _credential(auth)
+    if credential and not all(map(is_identifier, (credential.namespace, credential.name, credential.key))):
+        why = "auth.secretRef fields must be 1 to 256 bytes without newlines or other control characters"
+        return ProviderPhase.UNAVAILABLE, "CredentialSecretRefInvalid", why
     if auth is None or auth.manual or auth.strategy == "mtls_only":
         return None
     if auth.strategy != "bearer_token":
@@ -251,6 +275,7 @@ def _capacity(
     models: tuple[str, ...],
     phase: ProviderPhase,
     observed: ObservedState,
+    interval_s: float,
 ) -> ProviderCapacity:
     spec, reading = provider.spec, observed.readings.get(provider.metadata.name)
     cost = None if spec.cost is None else spec.cost.per_million_input_tokens * _PER_1K
@@ -268,14 +293,16 @@ def _capacity(
         reading=reading.number if reading else None,
         signals=replace(reading.signals if reading else Signals(), cost_usd_per_1k=cost),
         at=reading.at if reading else 0.0,
-        fresh_for_s=_fresh_for_s(provider) if reading else math.inf,
+        fresh_for_s=_fresh_for_s(provider, interval_s) if reading else math.inf,
         credential=_credential(spec.auth),
     )
 
 
-def _fresh_for_s(provider: InferenceProvider) -> float:
+def _fresh_for_s(provider: InferenceProvider, interval_s: float) -> float:
     config = provider.spec.metrics_config
-    return float(config.stale_metrics_seconds) if config and config.stale_metrics_seconds else FRESH_FOR_S
+    if config and config.stale_metrics_seconds:
+        return float(config.stale_metrics_seconds)
+    return max(FRESH_FOR_S, 2 * interval_s)
 
 
 def _credential(auth: Auth | None) -> Credential | None:

@@ -144,7 +144,7 @@ def provider_status(
             "Ready", state.phase is ProviderPhase.AVAILABLE, state.reason or "Available", state.message
         )
     ]
-    problems = list(spec_warnings(provider))
+    problems = [*spec_warnings(provider), *state.warnings]
     updates.append(
         ConditionUpdate(
             "SpecHonoured", not problems, "SpecInvalid" if problems else "AllHonoured", _names(problems)

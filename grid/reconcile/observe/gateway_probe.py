@@ -112,15 +112,19 @@ class GatewayProber:
 
     def sync(self, group: asyncio.TaskGroup, wanted: Mapping[TargetKey, ProbeTarget]) -> None:
         """Probe exactly the *wanted* targets, and discard the results of others."""
+        for key, old in self._tasks.plans().items():
+            if wanted.get(key) != old:
+                if old.proves:
+                    self.site_probes.pop(old.site, None)
+                if old.gateway is not None:
+                    self.gateways.pop(old.gateway, None)
         self._tasks.sync(group, wanted)
-        for site in self.site_probes.keys() - {target.site for target in wanted.values() if target.proves}:
-            del self.site_probes[site]
-        asked = {target.gateway for target in wanted.values()}
-        for gateway in self.gateways.keys() - asked:
-            del self.gateways[gateway]
 
     def stop(self) -> None:
+        """Stop probing and discard all results, which would be stale if this replica leads again."""
         self._tasks.stop()
+        self.site_probes.clear()
+        self.gateways.clear()
 
     async def _probe(self, _: TargetKey, target: ProbeTarget) -> None:
         found, status = await probe_gateway(target, self.identity)

@@ -16,8 +16,9 @@ import aiohttp
 
 from grid.crd.base import EndpointTls
 from grid.crd.durations import MIN_INTERVAL_S, seconds
-from grid.crd.network import GridNetwork
+from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
 from grid.crd.provider import InferenceProvider, MetricsConfig
+from grid.reconcile.observe.hit_ratio import HitRatioWindow
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.latency import LatencyWindow
 from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, ScrapeResult, read_exposition
@@ -31,11 +32,11 @@ from grid.scoring.health import (
     initial_health,
     record_probe,
 )
+from grid.scoring.signals import Signals
 
 log = logging.getLogger("grid.reconcile.scrape")  # the released value of the `log` field
 HEALTH_EVERY_S = 5.0
 HEALTH_TIMEOUT_S = 5.0
-SCRAPE_EVERY_S = 15.0
 SCRAPE_TIMEOUT_S = 2.0
 # Larger pages are parsed in a thread. For smaller ones the hand-off costs more than parsing.
 _LARGE = 64 * 1024
@@ -60,6 +61,12 @@ class ProviderProbe:
     config: MetricsConfig | None = None
     sets_health: bool = True
     tls: EndpointTls | None = None
+
+    @property
+    def source(self) -> tuple[object, ...]:
+        """The settings that determine what is measured. Results survive changes to the others."""
+        series = (self.config.pool_name, self.config.signal_names) if self.config else None
+        return self.url, self.tls, series
 
 
 def provider_probes(
@@ -131,6 +138,8 @@ class ProviderScraper:
     health: dict[str, HealthState] = field(default_factory=dict)
     readings: dict[str, MetricsSample] = field(default_factory=dict)
     latencies: dict[str, LatencyWindow] = field(default_factory=dict)
+    prefix_hits: dict[str, HitRatioWindow] = field(default_factory=dict)
+    _reported: dict[str, HealthState] = field(default_factory=dict)
     _tasks: PeriodicTasks[tuple[str, str], ProviderProbe] = field(init=False)
     _completed: set[tuple[str, str]] = field(default_factory=set)
 
@@ -138,20 +147,39 @@ class ProviderScraper:
         self._tasks = PeriodicTasks(self._probe, lambda probe: probe.every_s, self.random)
 
     def sync(self, group: asyncio.TaskGroup, wanted: Mapping[tuple[str, str], ProviderProbe]) -> None:
-        """Run exactly the *wanted* probes, and discard the results of other providers."""
+        """Run exactly the *wanted* probes, and discard results that no longer describe their target."""
+        for key, old in self._tasks.plans().items():
+            if (new := wanted.get(key)) is None or new.source != old.source:
+                self._discard(key, old, removed=new is None)
         self._tasks.sync(group, wanted)
-        names = {name for name, _ in wanted}
-        for known in (self.health, self.readings, self.latencies, self.failing):
-            for name in known.keys() - names:
-                del known[name]
-        self._completed &= wanted.keys()
 
     def stop(self) -> None:
+        """Stop probing and discard all results, which would be stale if this replica leads again."""
+        for key, probe in self._tasks.plans().items():
+            self._discard(key, probe, removed=True)
         self._tasks.stop()
+
+    def _discard(self, key: tuple[str, str], probe: ProviderProbe, *, removed: bool) -> None:
+        name = key[0]
+        self._completed.discard(key)
+        if probe.sets_health:
+            self.health.pop(name, None)
+        if probe.config is not None:
+            for results in (self.latencies, self.prefix_hits, self.failing, self._reported):
+                results.pop(name, None)
+            if (sample := self.readings.pop(name, None)) and not removed:
+                # Keep the timestamp, so that the provider goes stale if the new target never responds.
+                self.readings[name] = replace(sample, signals=Signals())
+
+    def reported_unhealthy(self) -> frozenset[str]:
+        """Return the providers whose own metrics have repeatedly reported them unhealthy."""
+        return frozenset(
+            name for name, each in self._reported.items() if each.phase is ProviderPhase.DEGRADED
+        )
 
     def has_synced(self) -> bool:
         """Check whether every probe has run at least once."""
-        return self._completed.issuperset(self._tasks.keys())
+        return self._completed.issuperset(self._tasks.plans())
 
     async def _probe(self, key: tuple[str, str], probe: ProviderProbe) -> None:
         name = key[0]
@@ -197,6 +225,9 @@ class ProviderScraper:
         self.on_scrape("ok")
         self.failing.pop(name, None)
         self._store_sample(name, found)
+        result = ProbeResult.ERROR if found.reports_unhealthy else ProbeResult.OK
+        before = self._reported.get(name) or initial_health(self.now())
+        self._reported[name] = record_probe(before, result, probe.thresholds, self.now())
         self._update_health(name, ProbeResult.ERROR if found.healthy is False else ProbeResult.OK, probe)
 
     def _record_failure(self, name: str, why: str) -> None:
@@ -210,6 +241,10 @@ class ProviderScraper:
             latency = self.latencies.get(name, LatencyWindow()).add(found.buckets, now)
             self.latencies[name] = latency
             signals = replace(signals, p99_ms=latency.p99)
+        if found.prefix_counts:
+            window = self.prefix_hits.get(name, HitRatioWindow()).add(*found.prefix_counts, now)
+            self.prefix_hits[name] = window
+            signals = replace(signals, prefix_hit=window.ratio)
         at = now if found.sampled_at is None else min(now, found.sampled_at - self.clock_offset())
         if before is None or found.sampled_at is None or before.at != at:
             self.readings[name] = MetricsSample(before.number + 1 if before else 1, at, signals)

@@ -187,6 +187,7 @@ class Observer:
             providers=self.providers,
             unreadable={who: why for cache in self._caches for who, why in cache.broken.items()},
             health=dict(self.scraper.health),
+            reported_unhealthy=self.scraper.reported_unhealthy(),
             readings=dict(self.scraper.readings),
             scrape_errors=self.scraper.scrape_errors(),
             capacities=self.mesh.capacities(),

@@ -33,8 +33,8 @@ class PeriodicTasks(Generic[K, P]):
             if key not in self._running:
                 self._running[key] = (plan, group.create_task(self._repeat(key, plan)))
 
-    def keys(self) -> set[K]:
-        return set(self._running)
+    def plans(self) -> dict[K, P]:
+        return {key: plan for key, (plan, _) in self._running.items()}
 
     def stop(self) -> None:
         for _, task in self._running.values():

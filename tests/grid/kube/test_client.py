@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from grid.kube.api import CONFIG_MAP, KubeError, WatchEvent
 from grid.kube.client import KubeClient, connect
@@ -202,3 +204,28 @@ async def test_outside_a_cluster_it_says_what_to_give(monkeypatch: pytest.Monkey
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     with pytest.raises(KubeError, match="pass --kubeconfig or --context"):
         await connect()
+
+
+async def test_credentials_are_reloaded_after_a_401(tmp_path: Path) -> None:
+    async def handle(request: web.BaseRequest) -> web.Response:
+        status = 200 if request.headers["Authorization"] == "Bearer new" else 401
+        return web.json_response({"metadata": {"name": "a"}}, status=status)
+
+    token, file = tmp_path / "token", tmp_path / "config"
+    token.write_text("old")
+    async with RawTestServer(handle) as server:
+        config = {
+            "current-context": "c",
+            "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
+            "clusters": [{"name": "c", "cluster": {"server": f"http://127.0.0.1:{server.port}"}}],
+            "users": [{"name": "u", "user": {"tokenFile": str(token)}}],
+        }
+        file.write_text(yaml.safe_dump(config))
+        client = await connect("c", str(file))
+        token.write_text("new")
+        try:
+            with pytest.raises(KubeError, match="401"):
+                await client.get(CONFIG_MAP, "a", "default")
+            assert await client.get(CONFIG_MAP, "a", "default") == {"metadata": {"name": "a"}}
+        finally:
+            await client.close()

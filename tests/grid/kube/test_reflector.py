@@ -220,3 +220,15 @@ async def test_versions_that_are_no_numbers_are_only_told_apart() -> None:
             {"metadata": {"name": "n", "resourceVersion": version}, "data": {"k": version}}
         )
     assert held(reflector) == {"n": "b"}
+
+
+async def test_a_relist_after_an_etcd_restore_replaces_newer_versions() -> None:
+    kube, restored = FakeKube(), FakeKube()
+    await put(restored, "a")
+    await put(kube, "a")
+    async with mirrored(kube) as reflector:
+        reflector.record_write(await put(kube, "a", "2"))
+        restored.faults.append(KubeError(504, "Timeout"))
+        reflector.kube = restored
+        await kube.end_streams()
+        await eventually(lambda: held(reflector) == {"a": "1"}, "the restored object")

@@ -20,6 +20,7 @@ from grid.mesh.gossip import (
 )
 from grid.mesh.lanes import write_state
 from grid.mesh.model import Drain, Membership, ProviderCapacity, SiteMetadata
+from grid.mesh.state_codec import encode_record
 from grid.scoring.health import ProviderPhase
 from grid.scoring.signals import Signals
 from grid.swim.messages import (
@@ -111,13 +112,28 @@ def test_what_left_offers_nothing_and_what_is_forgotten_is_gone() -> None:
     assert (made.members, made.heard.snapshot.shares) == ({}, {})
 
 
-def test_one_bad_record_leaves_what_was_known() -> None:
-    made = listener(UP, told(capacity()))
-
-    bad = write_state(Share({"sim-a": Lww(b"nothing", 2, EAST)}), EAST)
-    assert not made.handle(FactReceived(Lane.STATE, EAST, 2, bad, changed=True), 0.0, NOW)
-    assert [each.provider for each in made.capacities()] == ["sim-a"]
+def test_an_invalid_record_affects_only_its_provider() -> None:
+    made = listener(UP, told(capacity(), capacity(provider="removed")))
+    good = encode_record(capacity(provider="sim-b"), NOW)
+    state = write_state(Share({"sim-a": Lww(b"nothing", 2, EAST), "sim-b": Lww(good, 2, EAST)}), EAST)
+    assert made.handle(FactReceived(Lane.STATE, EAST, 2, state, changed=True), 0.0, NOW + 5)
+    assert [(each.provider, each.at) for each in made.capacities()] == [("sim-a", NOW), ("sim-b", NOW + 5)]
     assert made.refused == 1
+
+
+@pytest.mark.parametrize(
+    ("changes", "received"),
+    [
+        ({"models": tuple(map(str, range(257)))}, ["sim-a"]),
+        ({"models": tuple(f"{n:0256}" for n in range(256))}, ["sim-a"]),
+        ({"access": tuple((str(n), "x") for n in range(65))}, ["sim-a"]),
+        ({"access": (("team", "a\n"),)}, ["sim-a"]),
+        ({"signals": Signals(cost_usd_per_1k=-1.0)}, ["odd", "sim-a"]),
+    ],
+)
+def test_nothing_is_published_that_peers_would_reject(changes, received) -> None:
+    made = listener(UP, told(capacity(provider="odd", **changes), capacity()))
+    assert ([each.provider for each in made.capacities()], made.refused) == (received, 0)
 
 
 def test_a_name_is_taken_for_a_while() -> None:

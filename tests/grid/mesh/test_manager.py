@@ -398,3 +398,22 @@ async def test_an_api_that_does_not_answer_holds_nothing_up_that_runs() -> None:
         west.mesh.publish((capacity("west", "sim-a"),), PLACE)
         await eventually(lambda: len(east.mesh.capacities()) == 1, "it is heard")
         assert east.reason() == "Running"
+
+
+async def test_seeds_without_a_key_are_reported_when_no_network_has_a_key() -> None:
+    async with site("east") as east:
+        east.sync(wanted(east.address, tls={}))
+        assert east.reason() == "SwimKeyMissing"
+
+
+async def test_a_seed_name_is_tried_at_all_its_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def headless(host, port, **_):
+        return [(socket.AF_INET, socket.SOCK_DGRAM, 0, "", (ip, port)) for ip in ("127.0.0.2", "127.0.0.1")]
+
+    monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", headless)
+    async with site("east") as east, site("west") as west:
+        with socket.socket(type=socket.SOCK_DGRAM) as silent:
+            silent.bind(("127.0.0.2", east.mesh.settings.port))
+            east.sync(wanted())
+            west.sync(wanted(f"seeds.test:{east.mesh.settings.port}"))
+            await eventually(lambda: west.sees("east") is Membership.ALIVE, "a join at the second address")

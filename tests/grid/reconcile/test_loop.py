@@ -21,6 +21,7 @@ from grid.kube.api import (
     GRID_NETWORK,
     GRID_SITE,
     INFERENCE_PROVIDER,
+    LEASE,
     KubeError,
     ResourceKind,
 )
@@ -320,3 +321,43 @@ def test_the_same_event_has_the_same_name() -> None:
     assert event(emit, "one", 1.2) == event(emit, "one", 1.9)
     assert event(emit, "one", 2.0)["metadata"]["name"] != event(emit, "one", 1.0)["metadata"]["name"]
     assert len(event(emit, "one", 1.0)["metadata"]["name"]) <= 63
+
+
+class RecordingMesh(NullMesh):
+    publishes = stops = rivals = 0
+
+    def publish(self, capacities, own) -> None:
+        self.publishes += 1
+
+    def stop(self) -> None:
+        self.stops += 1
+
+    def rival_updates(self) -> int:
+        return self.rivals
+
+
+@pytest.mark.parametrize("successor", ["none", "holds the Lease", "came and went", "gossips"])
+async def test_a_leader_without_the_api_gossips_until_it_sees_a_successor(
+    tmp_path: Path, successor: str
+) -> None:
+    async with running(tmp_path) as operator:
+        kube, mesh = operator.kube, RecordingMesh()
+        await eventually(lambda: operator.stored() is not None, "an overlay")
+        operator.loop.mesh = operator.loop.observer.mesh = mesh
+        await kube.delete(CONFIG_MAP, NAME, SYSTEM)
+        kube.down, operator.elector.clock = True, lambda: time.monotonic() + 100
+        await eventually(lambda: mesh.publishes >= 1, "a reconcile without the Lease")
+        writes = writes_of(operator)
+        await eventually(lambda: mesh.publishes >= 4, "gossip continues")
+        assert (operator.elector.is_leader, mesh.stops, writes_of(operator)) == (False, 0, writes)
+
+        kube.down, mesh.rivals = successor == "gossips", int(successor == "gossips")
+        if successor == "none":
+            await eventually(lambda: operator.stored() is not None, "writes resume")
+            assert mesh.stops == 0
+            return
+        if not kube.down:
+            lease = kube.shown(LEASE, "grid-operator", SYSTEM)
+            lease["spec"]["holderIdentity"] = "two" if successor == "holds the Lease" else ""
+            await kube.replace(LEASE, lease)
+        await eventually(lambda: mesh.stops > 0, "the old term ends")

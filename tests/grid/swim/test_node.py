@@ -363,3 +363,13 @@ def test_whatever_members_say_the_node_goes_on(history: list[tuple[Message, floa
         assert all(o.instant >= 0 for o in outputs if isinstance(o, WakeAt))
         assert subject.view.me.state is MemberState.ALIVE
     assert isinstance(decode_exchange(subject.offer(now)), Message)
+
+
+@pytest.mark.parametrize("state", [MemberState.SUSPECT, MemberState.DEAD, MemberState.LEFT])
+def test_a_node_takes_its_name_back_when_the_other_instance_fails(state: MemberState) -> None:
+    subject = node()
+    for incarnation in (2, 4, 6):
+        subject.receive(message(MessageKind.GOSSIP, updates=(here(incarnation, MemberState.ALIVE, 5),)), 0.1)
+    assert (subject.view.me.incarnation, subject.view.counts["rival_updates"]) == (5, 3)
+    outputs = subject.receive(message(MessageKind.GOSSIP, updates=(here(6, state, 5),)), 0.2)
+    assert events(outputs) == [SuspicionRefuted(7)]

@@ -227,3 +227,27 @@ async def test_status_and_metrics_say_what_is_in_the_file(output: Path) -> None:
     exposition = made.metrics.metrics.scrape().decode()
     assert "grid_overlay_sync_revision 42.0" in exposition
     assert 'grid_overlay_sync_events_total{outcome="accepted"} 1.0' in exposition
+
+
+async def test_a_configmap_older_than_the_watch_cache_causes_no_410(tmp_path: Path) -> None:
+    kube, output = FakeKube(), tmp_path / KEY
+    await put(kube, numbered(1))
+    await kube.apply(CONFIG_MAP, {"metadata": {"name": "another", "namespace": NAMESPACE}})
+    kube.compact()
+    async with running(syncer(kube, output)) as made:
+        await eventually(lambda: ("watch", "ConfigMap", NAME) in kube.calls, "a watch")
+        await put(kube, numbered(2))
+        await holds(output, 2)
+        assert made.metrics.reconnects.value("gone") == 0
+
+
+async def test_a_future_overlay_is_written_once_the_clock_catches_up(tmp_path: Path) -> None:
+    kube, output = FakeKube(), tmp_path / KEY
+    await put(kube, numbered(1))
+    made = syncer(kube, output, recheck_s=0.01)
+    made.now = lambda: GENERATED_AT_S - 100
+    async with running(made):
+        await eventually(lambda: made.state.problem == "clock_skew", "the rejection")
+        assert revision(output) is None
+        made.now = lambda: GENERATED_AT_S
+        await holds(output, 1)

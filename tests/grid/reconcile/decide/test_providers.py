@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -316,3 +317,35 @@ def test_a_probe_gets_the_tls_it_asks_for_or_is_not_made(spec: dict[str, Any], r
     found = judged(**spec)
     assert (found.reason, found.phase is ProviderPhase.UNAVAILABLE) == (reason, reason != "AwaitingProbe")
     assert (found.capacities == ()) is (found.phase is ProviderPhase.UNAVAILABLE)
+
+
+@pytest.mark.parametrize("auth", [{"strategy": "bearer_token"}, {"strategy": "api_key", "manual": True}])
+@pytest.mark.parametrize("field", ["namespace", "name", "key"])
+@pytest.mark.parametrize("value", ["token\n", "x" * 257], ids=["newline", "too long"])
+def test_a_secret_reference_that_gateways_would_reject_is_not_offered(auth, field, value) -> None:
+    state = judged(auth={**auth, "secretRef": {**SECRET, field: value}})
+    assert (state.reason, state.capacities) == ("CredentialSecretRefInvalid", ())
+
+
+@pytest.mark.parametrize(
+    ("interval", "stale", "fresh_for_s", "warnings"),
+    [("15s", None, 30, 0), ("60s", None, 120, 0), ("60s", 45, 45, 1)],
+)
+def test_freshness_follows_the_scrape_interval(interval, stale, fresh_for_s, warnings) -> None:
+    networks = {"production": read_network(network(metricsRefreshInterval=interval))}
+    observed = ObservedState(site="here", readings={"sim": MetricsSample(1, 0.0, Signals())})
+    resource = read_provider(provider("sim", metricsConfig={"staleMetricsSeconds": stale}))
+    state = evaluate_provider(resource, networks, SITES, observed)
+    assert (state.capacities[0].fresh_for_s, len(state.warnings)) == (fresh_for_s, warnings)
+
+
+def test_a_provider_too_large_for_gossip_is_offered_locally_with_a_warning() -> None:
+    observed = ObservedState(site="here", networks=(read_network(network(tls={"swimKeyRef": SECRET})),))
+    state = judged(observed, models=[{"name": str(n)} for n in range(257)])
+    assert len(state.capacities[0].models) == 257
+    assert "at most 256 models" in state.warnings[0]
+
+
+def test_unhealthy_metrics_override_a_passing_health_check() -> None:
+    observed = replace(probed(ProviderPhase.AVAILABLE), reported_unhealthy=frozenset({"sim"}))
+    assert judged(observed, healthCheck={}, metricsConfig={}).phase is ProviderPhase.DEGRADED

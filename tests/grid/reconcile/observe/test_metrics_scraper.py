@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -354,3 +355,26 @@ def test_plans_are_the_resources() -> None:
     assert {name for name, _ in found} == {"p"}
     alone = read_provider(provider("q", metricsConfig={}))
     assert provider_probes([alone], {})["q", "metrics"].sets_health
+
+
+@pytest.mark.parametrize(
+    ("change", "signals"),
+    [("interval", [Signals(kv_cache=0.5)]), ("url", [Signals()]), ("removed", []), ("stopped", [])],
+)
+async def test_results_last_only_as_long_as_their_target(change: str, signals: list[Signals]) -> None:
+    async with serving(said("200 OK", b"vllm:kv_cache_usage_perc 0.5\nllm_d_epp_ready_endpoints 0\n")) as url:
+        probe, key = ProviderProbe(url, 60, 30, ONCE, MetricsConfig()), ("sim", "metrics")
+        edits = {
+            "interval": {key: replace(probe, every_s=90)},
+            "url": {key: replace(probe, url=f"{url}/other")},
+            "removed": {("sim", "health"): ProviderProbe(url, 60, 30)},
+        }
+        async with asking(sim=probe) as scraper, asyncio.TaskGroup() as group:
+            scraper.stop() if change == "stopped" else scraper.sync(group, edits[change])
+            assert [each.signals for each in scraper.readings.values()] == signals
+            assert (
+                set(scraper.health)
+                == scraper.reported_unhealthy()
+                == ({"sim"} if change == "interval" else set())
+            )
+            scraper.stop()
