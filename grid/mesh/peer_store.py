@@ -72,10 +72,10 @@ class PeerStore:
         document = self._document(memory)
         if self._version:
             document["metadata"]["resourceVersion"] = self._version
-            made = await self.kube.replace(CONFIG_MAP, document)
+            saved = await self.kube.replace(CONFIG_MAP, document)
         else:
-            made = await self.kube.create(CONFIG_MAP, document)
-        self._version, self._saved = str(made["metadata"]["resourceVersion"]), memory
+            saved = await self.kube.create(CONFIG_MAP, document)
+        self._version, self._saved = str(saved["metadata"]["resourceVersion"]), memory
 
     def _document(self, memory: NodeCheckpoint) -> Document:
         name, uid = self.owner

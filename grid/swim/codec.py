@@ -1,8 +1,8 @@
 """The binary wire format of SWIM messages.
 
     version 1 (1) | kind (1) | digest (4) | seq (4) | sender | about | at | sections
-    section   type (1) | bytes (4) | content          1: claims   2: facts
-    claim     bytes (1) | state (1) | incarnation (8) | instance (4) | site | address | ...
+    section   type (1) | bytes (4) | content          1: updates   2: facts
+    update    bytes (1) | state (1) | incarnation (8) | instance (4) | site | address | ...
     fact      bytes (4) | lane (1) | flags (1) | revision (8) | age in ms (4) | digest (8) | origin | payload
     name      bytes (1) | UTF-8
 

@@ -86,7 +86,7 @@ def _admission(policy: AdmissionPolicy | None) -> HysteresisPolicy:
     if policy is None:
         return HysteresisPolicy()
     pressure = policy.pressure
-    made = HysteresisPolicy(
+    hysteresis = HysteresisPolicy(
         enter=pressure.enter_threshold,
         exit=pressure.exit_threshold,
         failures=pressure.failure_threshold,
@@ -95,4 +95,4 @@ def _admission(policy: AdmissionPolicy | None) -> HysteresisPolicy:
         hold_down_s=seconds(pressure.recovery_hold_down, 30.0),
         missing=_MISSING[policy.missing_metrics],
     )
-    return instantaneous(made) if policy.mode == "instantaneous" else made
+    return instantaneous(hysteresis) if policy.mode == "instantaneous" else hysteresis

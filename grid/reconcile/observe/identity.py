@@ -62,16 +62,16 @@ class SiteIdentity:
         Raises OSError, including SSLError, if the files are unusable.
         """
         self._refresh()
-        made = self._contexts.get((check_name, client_certificate))
-        if made is None:
-            made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            made.minimum_version = ssl.TLSVersion.TLSv1_2
-            made.check_hostname = check_name
-            made.load_verify_locations(self.folder / CA)
+        context = self._contexts.get((check_name, client_certificate))
+        if context is None:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.minimum_version = ssl.TLSVersion.TLSv1_2
+            context.check_hostname = check_name
+            context.load_verify_locations(self.folder / CA)
             if client_certificate:
-                made.load_cert_chain(self.folder / CERTIFICATE, self.folder / KEY)
-            self._contexts[check_name, client_certificate] = made
-        return made
+                context.load_cert_chain(self.folder / CERTIFICATE, self.folder / KEY)
+            self._contexts[check_name, client_certificate] = context
+        return context
 
     def check(self, site: GridSite, now: float) -> IdentityCheck:
         """Verify the certificate against *site*'s name and pins, at wall-clock time *now*."""

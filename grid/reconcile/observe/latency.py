@@ -47,11 +47,11 @@ def cumulative(counted: Iterable[tuple[float, float]]) -> Buckets:
         found[bound] = found.get(bound, 0.0) + count
     if math.inf not in found:
         return ()
-    highest, made = 0.0, []
+    highest, buckets = 0.0, []
     for bound in sorted(found):
         highest = max(highest, found[bound])
-        made.append((bound, highest))
-    return tuple(made)
+        buckets.append((bound, highest))
+    return tuple(buckets)
 
 
 def quantile(buckets: Buckets, share: float) -> float | None:

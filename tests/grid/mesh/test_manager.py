@@ -267,7 +267,7 @@ async def test_seeds_without_a_key_are_no_mesh() -> None:
     async with site("east") as east, site("west") as west:
         east.sync(wanted("127.0.0.1:1", tls={}), wanted(name="other"))
         await eventually(lambda: east.reason() == "SwimKeyMissing", "it is said")
-        assert east.reason("other") == "Running"
+        await eventually(lambda: east.reason("other") == "Running", "the other network starts")
         west.sync(wanted(tls={}))
         assert west.mesh.has_synced()
         assert west.mesh.opened is None

@@ -307,8 +307,9 @@ async def test_probes_over_the_grids_tls(
         probe = dataclasses.replace(health(url), tls=EndpointTls.model_validate(tls))
         scraper.sync(group, {("p", "health"): probe})
         await eventually(scraper.has_synced, "asked once")
+        result = scraper.health["p"]
         scraper.stop()
-    assert scraper.health["p"].phase is phase
+    assert result.phase is phase
 
 
 async def test_a_certificate_nobody_here_trusts_is_told_from_silence(tmp_path: Path) -> None:
