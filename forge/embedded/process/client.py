@@ -19,7 +19,7 @@ from typing import Any
 import forge
 from forge.embedded.process import linux, record, wire
 from forge.embedded.process.procfs import MARKER
-from forge.embedded.process.spec import ProcessSpec, Status, to_json
+from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
 from forge.errors import OperationFailed
 
 _ATTEMPTS = 3
@@ -29,40 +29,42 @@ _RESPONSE_S = 30.0
 _START_S = 60.0
 
 
-class Client:
+class SupervisorClient:
     """A client for the daemon in *folder*. Mutating calls take a *scope* in case they must start it."""
 
     def __init__(self, folder: Path) -> None:
         self._files = wire.SupervisorPaths(folder)
 
-    def statuses(self) -> list[Status]:
+    def statuses(self) -> list[ProcessStatus]:
         """List all processes, reading the on-disk records if no daemon is running."""
         raw = self._request({"op": "list"})
         if raw is None:
             return self._recorded_statuses()
-        return [Status.parse(one) for one in raw["ok"]]
+        return [ProcessStatus.parse(one) for one in raw["ok"]]
 
-    def _recorded_statuses(self) -> list[Status]:
+    def _recorded_statuses(self) -> list[ProcessStatus]:
         if not self._files.services.is_dir():
             return []
         return [record.orphaned_status(one.status) for one in record.load(self._files.services)]
 
-    def status(self, name: str) -> Status | None:
+    def status(self, name: str) -> ProcessStatus | None:
         return next((s for s in self.statuses() if s.name == name), None)
 
     def log_folder(self, identity: str) -> Path:
         return self._files.services / identity
 
-    def create(self, spec: ProcessSpec, scope: str, grace_s: float) -> Status:
+    def create(self, spec: ProcessSpec, scope: str, grace_s: float) -> ProcessStatus:
         """Create and start a process, replacing one with the same owner.
 
         Raises OperationFailed or NotOurs.
         """
         request = {"op": "create", "name": spec.name, "spec": to_json(spec), "grace_s": grace_s}
-        return Status.parse(self._change(request, scope, grace_s))
+        return ProcessStatus.parse(self._change(request, scope, grace_s))
 
-    def start(self, spec: ProcessSpec, scope: str) -> Status:
-        return Status.parse(self._change({"op": "start", "name": spec.name, "spec": to_json(spec)}, scope))
+    def start(self, spec: ProcessSpec, scope: str) -> ProcessStatus:
+        return ProcessStatus.parse(
+            self._change({"op": "start", "name": spec.name, "spec": to_json(spec)}, scope)
+        )
 
     def stop(self, name: str, scope: str, grace_s: float) -> None:
         self._change({"op": "stop", "name": name, "grace_s": grace_s}, scope, grace_s)

@@ -19,7 +19,7 @@ from dataclasses import asdict
 from typing import Any
 
 from forge.embedded.process import wire
-from forge.embedded.process.spec import ProcessSpec, Status, to_json
+from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import ForgeError, NotOurs, OperationFailed
 
@@ -139,7 +139,7 @@ class SupervisorDaemon:
             case op:
                 raise ValueError(f"no such operation: {op}")
 
-    async def _create(self, spec: ProcessSpec, grace_s: float) -> Status:
+    async def _create(self, spec: ProcessSpec, grace_s: float) -> ProcessStatus:
         """Create a process, replacing an existing one only if its owner label matches."""
         found = self._supervisor.status(spec.name)
         if found is not None:

@@ -20,7 +20,7 @@ import shutil
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
-from forge.embedded.process.spec import Bind
+from forge.embedded.process.spec import BindMount
 from forge.errors import OperationFailed
 
 _DELIMITERS = r"""\s=:,;@|&<>()\[\]{}"'"""
@@ -39,7 +39,7 @@ def rewriter(root: str, targets: Iterable[str]) -> Callable[[str], str]:
     return lambda word: pattern.sub(lambda found: root + found.group(), word)
 
 
-def materialise(root: str, mounts: Sequence[Bind]) -> None:
+def materialise(root: str, mounts: Sequence[BindMount]) -> None:
     """Create the mounts under *root*, replacing earlier ones and keeping other files.
 
     Raises OperationFailed for a missing source, a duplicate target or a filesystem error.
@@ -80,7 +80,7 @@ def _normal(target: str) -> str:
     return posixpath.normpath("/" + target.lstrip("/"))
 
 
-def _ensure_source(mount: Bind) -> None:
+def _ensure_source(mount: BindMount) -> None:
     source = Path(mount.source)
     if source.exists():
         return

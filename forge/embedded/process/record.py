@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from forge.embedded.process import procfs
-from forge.embedded.process.spec import Phase, Status, to_json
+from forge.embedded.process.spec import ProcessPhase, ProcessStatus, to_json
 
 _FILE = "record.json"
 
@@ -22,7 +22,7 @@ _FILE = "record.json"
 class ProcessRecord:
     """A process's last status and mount root, with the writer's scope and boot ID."""
 
-    status: Status
+    status: ProcessStatus
     root: str
     scope: str
     boot: str
@@ -51,13 +51,13 @@ def load(folder: Path) -> Iterator[ProcessRecord]:
             yield record
 
 
-def orphaned_status(status: Status) -> Status:
+def orphaned_status(status: ProcessStatus) -> ProcessStatus:
     """Adjust a status for a dead supervisor: running and starting processes become BROKEN."""
-    if status.phase not in (Phase.RUNNING, Phase.STARTING):
+    if status.phase not in (ProcessPhase.RUNNING, ProcessPhase.STARTING):
         return replace(status, pid=None, ticks=None, ports=())
     return replace(
         status,
-        phase=Phase.BROKEN,
+        phase=ProcessPhase.BROKEN,
         pid=None,
         ticks=None,
         ports=(),
@@ -87,6 +87,6 @@ def recover(folder: Path, scope: str) -> list[ProcessRecord]:
 def _read(file: Path) -> ProcessRecord | None:
     try:
         raw = json.loads(file.read_text(encoding="utf-8"))
-        return ProcessRecord(Status.parse(raw["status"]), raw["root"], raw["scope"], raw["boot"])
+        return ProcessRecord(ProcessStatus.parse(raw["status"]), raw["root"], raw["scope"], raw["boot"])
     except (OSError, ValueError, KeyError, TypeError):
         return None

@@ -5,23 +5,23 @@ The delay doubles after each short run, up to a cap, and resets after a stable r
 
 from __future__ import annotations
 
-from forge.embedded.process.spec import Backoff, Phase, Restart
+from forge.embedded.process.spec import Backoff, ProcessPhase, ProcessRestartPolicy
 
 
-def should_restart(policy: Restart, exit_code: int) -> bool:
+def should_restart(policy: ProcessRestartPolicy, exit_code: int) -> bool:
     """Return whether the policy restarts a process after this exit code."""
     match policy:
-        case Restart.NO:
+        case ProcessRestartPolicy.NO:
             return False
-        case Restart.ON_FAILURE:
+        case ProcessRestartPolicy.ON_FAILURE:
             return exit_code != 0
-        case Restart.ALWAYS | Restart.UNLESS_STOPPED:
+        case ProcessRestartPolicy.ALWAYS | ProcessRestartPolicy.UNLESS_STOPPED:
             return True
 
 
-def final_phase(exit_code: int) -> Phase:
+def final_phase(exit_code: int) -> ProcessPhase:
     """Return the phase of a process that will not be restarted."""
-    return Phase.COMPLETED if exit_code == 0 else Phase.FAILED
+    return ProcessPhase.COMPLETED if exit_code == 0 else ProcessPhase.FAILED
 
 
 def count_quick_exits(before: int, ran_s: float, backoff: Backoff) -> int:

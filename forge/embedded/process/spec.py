@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Any
 
 
-class Restart(StrEnum):
+class ProcessRestartPolicy(StrEnum):
     """A restart policy. UNLESS_STOPPED equals ALWAYS, since a new supervisor starts nothing by itself."""
 
     NO = "no"
@@ -20,7 +20,7 @@ class Restart(StrEnum):
     UNLESS_STOPPED = "unless-stopped"
 
 
-class Phase(StrEnum):
+class ProcessPhase(StrEnum):
     """The lifecycle phase of a process."""
 
     RUNNING = "running"
@@ -55,7 +55,7 @@ class LogBounds:
 
 
 @dataclass(frozen=True, slots=True)
-class Bind:
+class BindMount:
     """A mount of the absolute host path `source` at `target`. `create` makes a missing source directory."""
 
     source: str
@@ -64,7 +64,7 @@ class Bind:
 
 
 @dataclass(frozen=True, slots=True)
-class Publish:
+class PortForward:
     """A host port relayed to the process from each `listen` address. The host may lack `optional` ones."""
 
     port: int
@@ -94,9 +94,9 @@ class ProcessSpec:
     base: Mapping[str, str] = field(default_factory=dict, repr=False)
     cwd: str | None = None
     address: str | None = None
-    mounts: tuple[Bind, ...] = ()
-    publish: tuple[Publish, ...] = ()
-    restart: Restart = Restart.NO
+    mounts: tuple[BindMount, ...] = ()
+    publish: tuple[PortForward, ...] = ()
+    restart: ProcessRestartPolicy = ProcessRestartPolicy.NO
     backoff: Backoff = field(default_factory=Backoff)
     log: LogBounds = field(default_factory=LogBounds)
     grace_s: float = 10.0
@@ -108,12 +108,12 @@ class ProcessSpec:
         """Parse the output of `to_json`. Raises KeyError, TypeError or ValueError."""
         own = dict(raw)
         own["argv"] = tuple(raw["argv"])
-        own["mounts"] = tuple(Bind(**m) for m in raw["mounts"])
+        own["mounts"] = tuple(BindMount(**m) for m in raw["mounts"])
         own["publish"] = tuple(
-            Publish(p["port"], p["container"], tuple(p["listen"]), tuple(p["optional"]))
+            PortForward(p["port"], p["container"], tuple(p["listen"]), tuple(p["optional"]))
             for p in raw["publish"]
         )
-        own["restart"] = Restart(raw["restart"])
+        own["restart"] = ProcessRestartPolicy(raw["restart"])
         own["backoff"] = Backoff(**raw["backoff"])
         own["log"] = LogBounds(**raw["log"])
         own["groups"] = tuple(raw["groups"])
@@ -121,7 +121,7 @@ class ProcessSpec:
 
 
 @dataclass(frozen=True, slots=True)
-class Status:
+class ProcessStatus:
     """The state of a supervised process.
 
     id: a unique instance ID, which also names its log directory.
@@ -135,7 +135,7 @@ class Status:
 
     id: str
     name: str
-    phase: Phase
+    phase: ProcessPhase
     labels: Mapping[str, str] = field(default_factory=dict)
     address: str | None = None
     pid: int | None = None
@@ -149,14 +149,14 @@ class Status:
     ports: tuple[tuple[str, int], ...] = ()
 
     @classmethod
-    def parse(cls, raw: Mapping[str, Any]) -> Status:
+    def parse(cls, raw: Mapping[str, Any]) -> ProcessStatus:
         """Parse the output of `to_json`. Raises KeyError, TypeError or ValueError."""
         own = dict(raw)
-        own["phase"] = Phase(raw["phase"])
+        own["phase"] = ProcessPhase(raw["phase"])
         own["ports"] = tuple((str(a), int(p)) for a, p in raw["ports"])
         return cls(**own)
 
 
-def to_json(value: ProcessSpec | Status) -> dict[str, Any]:
+def to_json(value: ProcessSpec | ProcessStatus) -> dict[str, Any]:
     """Convert to JSON-compatible data. A spec includes its environment, so never log or store it."""
     return asdict(value)

@@ -21,7 +21,7 @@ from typing import Any
 
 from forge.embedded.process import logs, mounts, procfs, record, restart, spawn
 from forge.embedded.process.relay import TcpRelay
-from forge.embedded.process.spec import Phase, ProcessSpec, Publish, Status
+from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus
 from forge.errors import OperationFailed
 
 _READ = 64 * 1024
@@ -52,7 +52,12 @@ class SupervisedProcess:
     """
 
     def __init__(
-        self, spec: ProcessSpec, status: Status, folder: Path, scope: str, changed: Callable[[Status], None]
+        self,
+        spec: ProcessSpec,
+        status: ProcessStatus,
+        folder: Path,
+        scope: str,
+        changed: Callable[[ProcessStatus], None],
     ) -> None:
         self._scope = scope
         self.spec = spec
@@ -105,8 +110,8 @@ class SupervisedProcess:
         self._stopping = True
         self._cancel_timer()
         if self._child is None:
-            if self.status.phase is Phase.STARTING:
-                self._set(phase=Phase.STOPPED, detail="")
+            if self.status.phase is ProcessPhase.STARTING:
+                self._set(phase=ProcessPhase.STOPPED, detail="")
             return
         if grace_s > 0:
             self._child.signal(signal.SIGTERM)
@@ -140,7 +145,7 @@ class SupervisedProcess:
             self._loop.add_reader(fd, self._log_output, stream, fd)
         self._loop.add_reader(child.exited, self._on_exit)
         self._set(
-            phase=Phase.RUNNING,
+            phase=ProcessPhase.RUNNING,
             pid=child.pid,
             ticks=procfs.start_ticks(child.pid),
             run=self.status.run + 1,
@@ -191,14 +196,16 @@ class SupervisedProcess:
         """Record an exit and apply the restart policy."""
         over = {"pid": None, "ticks": None, "exit_code": code, "ended_at": time.time(), "detail": detail}
         if self._stopping:
-            self._set(phase=Phase.STOPPED, **over)
+            self._set(phase=ProcessPhase.STOPPED, **over)
         elif not restart.should_restart(self.spec.restart, code):
             self._set(phase=restart.final_phase(code), **over)
         else:
             self._quick_exits = restart.count_quick_exits(self._quick_exits, ran_s, self.spec.backoff)
             wait_s = restart.delay_s(self._quick_exits, self.spec.backoff)
             message = detail or f"exited with {code}"
-            self._set(phase=Phase.STARTING, **{**over, "detail": f"{message}, restarting in {wait_s:g} s"})
+            self._set(
+                phase=ProcessPhase.STARTING, **{**over, "detail": f"{message}, restarting in {wait_s:g} s"}
+            )
             self._timer = self._loop.call_later(wait_s, self._restart)
 
     def _restart(self) -> None:
@@ -214,10 +221,10 @@ class SupervisedProcess:
             self._log.write(self.status.run, logs.STDERR, f"[{failure.why}]\n".encode(), time.time())
             self._apply_policy(NOT_STARTED, 0.0, failure.why)
 
-    def _relay(self, publish: Publish) -> TcpRelay:
+    def _relay(self, publish: PortForward) -> TcpRelay:
         return TcpRelay(self._loop, [(address, publish.port) for address in publish.listen], publish.optional)
 
-    def _endpoints(self, publish: Publish) -> list[tuple[str, int]]:
+    def _endpoints(self, publish: PortForward) -> list[tuple[str, int]]:
         return [(self.spec.address or "127.0.0.1", publish.container)]
 
     def _open_ports(self) -> None:

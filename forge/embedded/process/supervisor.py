@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge.embedded.process import mounts, procfs, record
-from forge.embedded.process.spec import Phase, ProcessSpec, Status
+from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
 from forge.embedded.process.supervised import ResolvedCommand, SupervisedProcess
 from forge.errors import OperationFailed
 
@@ -29,19 +29,19 @@ class Supervisor:
         self._scope = scope
         self._live: dict[str, SupervisedProcess] = {}
         self._recovered = {r.status.name: r for r in record.recover(folder, scope)}
-        self._watchers: list[Callable[[Status], None]] = []
+        self._watchers: list[Callable[[ProcessStatus], None]] = []
 
-    def subscribe(self, watcher: Callable[[Status], None]) -> Callable[[], None]:
+    def subscribe(self, watcher: Callable[[ProcessStatus], None]) -> Callable[[], None]:
         """Call *watcher* with every status change, in order. Returns a function that unsubscribes."""
         self._watchers.append(watcher)
         return lambda: self._watchers.remove(watcher)
 
-    def status(self, name: str) -> Status | None:
+    def status(self, name: str) -> ProcessStatus | None:
         if name in self._live:
             return self._live[name].status
         return self._recovered[name].status if name in self._recovered else None
 
-    def statuses(self) -> list[Status]:
+    def statuses(self) -> list[ProcessStatus]:
         """List all statuses, sorted by name."""
         return [s for name in sorted({*self._live, *self._recovered}) if (s := self.status(name))]
 
@@ -50,7 +50,7 @@ class Supervisor:
         status = self.status(name)
         return None if status is None else self._folder / status.id
 
-    def create(self, spec: ProcessSpec) -> Status:
+    def create(self, spec: ProcessSpec) -> ProcessStatus:
         """Create and start a process, cleaning up on failure.
 
         Raises OperationFailed if it cannot start, OSError if its files cannot be created, or ValueError if
@@ -58,10 +58,10 @@ class Supervisor:
         """
         if self.status(spec.name) is not None:
             raise ValueError(f"{spec.name} exists")
-        status = Status(
+        status = ProcessStatus(
             f"{spec.name}.{os.urandom(6).hex()}",
             spec.name,
-            Phase.BROKEN,
+            ProcessPhase.BROKEN,
             labels=dict(spec.labels),
             address=spec.address,
             detail="it never started",
@@ -74,7 +74,7 @@ class Supervisor:
             self._clear(status.id, spec.root)
             raise
 
-    def start(self, name: str, spec: ProcessSpec | None = None) -> Status:
+    def start(self, name: str, spec: ProcessSpec | None = None) -> ProcessStatus:
         """Start an existing process again.
 
         *spec* is required for a recovered process, and otherwise replaces the current spec if it publishes
@@ -84,7 +84,7 @@ class Supervisor:
             process = self._live[name]
             if (
                 spec is not None
-                and process.status.phase is not Phase.RUNNING
+                and process.status.phase is not ProcessPhase.RUNNING
                 and process.spec.publish == spec.publish
             ):
                 process.spec = spec
@@ -103,9 +103,9 @@ class Supervisor:
             await self._live[name].stop(grace_s)
         elif name not in self._recovered:
             raise unknown_process(name)
-        elif self._recovered[name].status.phase is Phase.BROKEN:
+        elif self._recovered[name].status.phase is ProcessPhase.BROKEN:
             recovered = self._recovered[name]
-            stopped = replace(recovered.status, phase=Phase.STOPPED, detail="")
+            stopped = replace(recovered.status, phase=ProcessPhase.STOPPED, detail="")
             self._recovered[name] = replace(recovered, status=stopped)
             record.write(self._folder, self._recovered[name])
 
@@ -133,7 +133,7 @@ class Supervisor:
             for process in self._live.values():
                 group.create_task(_end(process))
 
-    def _begin(self, spec: ProcessSpec, status: Status) -> Status:
+    def _begin(self, spec: ProcessSpec, status: ProcessStatus) -> ProcessStatus:
         process = SupervisedProcess(spec, status, self._folder, self._scope, self._notify)
         try:
             process.start()
@@ -143,13 +143,13 @@ class Supervisor:
         self._live[spec.name] = process
         return process.status
 
-    def _notify(self, status: Status) -> None:
+    def _notify(self, status: ProcessStatus) -> None:
         """Notify watchers on the next loop iteration, so that a failing one affects nothing else."""
         loop = asyncio.get_running_loop()
         for watcher in tuple(self._watchers):
             loop.call_soon(self._notify_one, watcher, status)
 
-    def _notify_one(self, watcher: Callable[[Status], None], status: Status) -> None:
+    def _notify_one(self, watcher: Callable[[ProcessStatus], None], status: ProcessStatus) -> None:
         if watcher in self._watchers:
             watcher(status)
 

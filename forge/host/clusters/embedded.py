@@ -19,9 +19,14 @@ from pathlib import Path
 import forge
 from forge.embedded import cel_support
 from forge.embedded.process import environ, follow, linux
-from forge.embedded.process.client import Client
-from forge.embedded.process.spec import Backoff, ProcessSpec, Restart, Status
-from forge.embedded.process.spec import Phase as ProcessPhase
+from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.spec import (
+    Backoff,
+    ProcessPhase,
+    ProcessRestartPolicy,
+    ProcessSpec,
+    ProcessStatus,
+)
 from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import owner_marker, readiness, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
@@ -55,7 +60,7 @@ class EmbeddedClusters:
 
     def __init__(self, state_dir: Path, *, owns_supervisor: bool) -> None:
         self._state_dir = state_dir
-        self._client = Client(state_dir / "runtime" / ".supervisor")
+        self._client = SupervisorClient(state_dir / "runtime" / ".supervisor")
         self._owns_supervisor = owns_supervisor
 
     def observe(self, owner: Owner, clusters: Sequence[ClusterTarget]) -> dict[Key, Observed]:  # noqa: ARG002 - the metadata names the owner
@@ -125,7 +130,7 @@ class EmbeddedClusters:
         self,
         folder: ClusterDirectory,
         wanted: ClusterResource,
-        status: Status,
+        status: ProcessStatus,
         progress: Progress,
         cancel: Cancel,
     ) -> ClusterApi:
@@ -146,7 +151,7 @@ class EmbeddedClusters:
         return api
 
     def _wait_for_kubeconfig(
-        self, folder: ClusterDirectory, wanted: ClusterResource, status: Status, cancel: Cancel
+        self, folder: ClusterDirectory, wanted: ClusterResource, status: ProcessStatus, cancel: Cancel
     ) -> kubeconfig.KubeContext:
         deadline, pause = time.monotonic() + _START_S, 0.005
         while True:
@@ -161,7 +166,7 @@ class EmbeddedClusters:
                 raise readiness.interrupted(wanted.name)
             pause = min(0.05, pause * 1.5)
 
-    def _startup_failure(self, name: str, started: Status) -> ForgeError | None:
+    def _startup_failure(self, name: str, started: ProcessStatus) -> ForgeError | None:
         """Return an error if the daemon has failed for good, or None while it may still start."""
         now = self._client.status(_process_name(name))
         if now is None or now.id != started.id:
@@ -269,7 +274,7 @@ def _spec(folder: ClusterDirectory, wanted: ClusterResource, metadata: ClusterMe
         root=str(folder.path / "process" / "root"),
         base={**base, "PYTHONPATH": str(Path(forge.__file__).parent.parent)},
         address=addresses.api,
-        restart=Restart.ALWAYS,
+        restart=ProcessRestartPolicy.ALWAYS,
         backoff=Backoff(first_s=0.05, cap_s=2.0),
         grace_s=_GRACE_S,
         labels={
@@ -282,7 +287,7 @@ def _spec(folder: ClusterDirectory, wanted: ClusterResource, metadata: ClusterMe
     )
 
 
-def _observe_one(target: ClusterTarget, status: Status | None) -> Observed:
+def _observe_one(target: ClusterTarget, status: ProcessStatus | None) -> Observed:
     metadata = target.metadata
     if metadata is None:
         raise ValueError(f"no metadata for {target.key}")
@@ -312,7 +317,7 @@ def _observe_one(target: ClusterTarget, status: Status | None) -> Observed:
     )
 
 
-def _read_marker(api: ClusterApi, status: Status) -> owner_marker.OwnerMarker | None:
+def _read_marker(api: ClusterApi, status: ProcessStatus) -> owner_marker.OwnerMarker | None:
     """Read the owner marker, waiting briefly for a starting daemon. Raises ApiUnreachable, WrongCluster."""
     just_started = status.started_at is None or time.time() - status.started_at < _RECENT_START_S
     deadline = time.monotonic() + (_GRACE_S if just_started or status.phase is ProcessPhase.STARTING else 0.0)

@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
-from forge.embedded.process.client import Client
-from forge.embedded.process.spec import Status
+from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.spec import ProcessStatus
 from forge.errors import ForgeError, OperationFailed
 from forge.host.embedded import processes, subnet_claims
 from forge.host.system import host_network
@@ -46,17 +46,17 @@ def find_port_holder(bind: str, port: int, state_dirs: Collection[str]) -> PortH
     return None
 
 
-def _service_holder(bind: str, port: int, status: Status) -> PortHolder:
+def _service_holder(bind: str, port: int, status: ProcessStatus) -> PortHolder:
     service = processes.observe_service(status)
     environment = service.owner.environment if service.owner else "?"
     return PortHolder(bind, port, f"{service.key} of environment {environment}", service.owner, service.key)
 
 
-def _find_publisher(address: str, port: int, state_dirs: Collection[str]) -> Status | None:
+def _find_publisher(address: str, port: int, state_dirs: Collection[str]) -> ProcessStatus | None:
     """Find the service whose relay listens on the address."""
     for state_dir in state_dirs:
         with contextlib.suppress(ForgeError):  # skip supervisors that do not respond
-            for status in Client(Path(state_dir) / "runtime" / ".supervisor").statuses():
+            for status in SupervisorClient(Path(state_dir) / "runtime" / ".supervisor").statuses():
                 if (address, port) in status.ports:
                     return status
     return None

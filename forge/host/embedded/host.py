@@ -20,7 +20,7 @@ from pathlib import Path
 
 from forge.embedded.process import environ, linux
 from forge.embedded.process import follow as log_files
-from forge.embedded.process.client import Client
+from forge.embedded.process.client import SupervisorClient
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.system import host_network, probe
@@ -41,7 +41,7 @@ class EmbeddedHost:
         self._runtime = self._state_dir / "runtime"
         self._supervisor_dir = self._runtime / ".supervisor"
         self._registry = registry or subnet_claims.registry_dir(os.environ, self._state_dir)
-        self._client = Client(self._supervisor_dir)
+        self._client = SupervisorClient(self._supervisor_dir)
 
     @property
     def _settings(self) -> processes.HostSettings:

@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from forge.embedded.process.spec import Bind, ProcessSpec, Publish, Restart, Status
+from forge.embedded.process.spec import (
+    BindMount,
+    PortForward,
+    ProcessRestartPolicy,
+    ProcessSpec,
+    ProcessStatus,
+)
 from forge.errors import OperationFailed
 from forge.plan.resources import NetworkMode, PortBinding, ServiceResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -42,13 +48,13 @@ def process_spec(
         root=f"{settings.runtime}/{service.name}/root",
         env={**settings.environ, "POD_IP": service_address, **env},
         address=service_address,
-        mounts=tuple(Bind(m.source, m.target, m.create) for m in service.mounts),
+        mounts=tuple(BindMount(m.source, m.target, m.create) for m in service.mounts),
         publish=tuple(
             p
             for p in (_publish(port, service_address, settings.expand) for port in service.ports)
             if p.listen
         ),
-        restart=Restart(service.restart.value),
+        restart=ProcessRestartPolicy(service.restart.value),
         grace_s=GRACE_S,
         groups=(settings.group,) if service.inherit_host_group else (),
         labels={
@@ -62,7 +68,7 @@ def process_spec(
     )
 
 
-def observe_service(status: Status) -> Observed:
+def observe_service(status: ProcessStatus) -> Observed:
     labels = status.labels
     owner = labels.get("owner")
     ports = labels.get("published", "") if status.phase.value == Phase.RUNNING.value else ""
@@ -98,14 +104,16 @@ def no_process_mapping(reference: str) -> OperationFailed:
     )
 
 
-def _publish(port: PortBinding, service_address: str, expand: Callable[[str], tuple[str, ...]]) -> Publish:
+def _publish(
+    port: PortBinding, service_address: str, expand: Callable[[str], tuple[str, ...]]
+) -> PortForward:
     """Relay on each address of the bind, except where the program itself listens.
 
     Of a wildcard's addresses only loopback is required, since an interface may disappear before a restart.
     """
     addresses = expand(port.bind)
     relayed = tuple(a for a in addresses if not (a == service_address and port.host == port.container))
-    return Publish(port.host, port.container, relayed, tuple(a for a in relayed if a != addresses[0]))
+    return PortForward(port.host, port.container, relayed, tuple(a for a in relayed if a != addresses[0]))
 
 
 def _describe_ports(ports: Iterable[PortBinding], service_address: str) -> str:

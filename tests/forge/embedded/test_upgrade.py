@@ -5,8 +5,8 @@ import subprocess
 import sys
 
 from forge.embedded.process import record
-from forge.embedded.process.client import Client
-from forge.embedded.process.spec import Phase, ProcessSpec
+from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.spec import ProcessPhase, ProcessSpec
 from tests.kit import release
 from tests.kit.embedded_cluster import definition, running, until
 
@@ -46,11 +46,11 @@ def test_supervisor_serves_the_new_client(tmp_path):
         cwd=tree,
         check=True,
     )
-    client = Client(folder)
+    client = SupervisorClient(folder)
     try:
         upgrade(tree)
         spec = ProcessSpec("idle", ("sleep", "60"), str(tmp_path / "idle" / "root"))
-        assert client.create(spec, "upgrade", 0).phase is Phase.RUNNING
+        assert client.create(spec, "upgrade", 0).phase is ProcessPhase.RUNNING
         client.stop("idle", "upgrade", 0)
         assert client.start(spec, "upgrade").run == 2
         assert [entry.status for entry in record.load(folder / "services")] == client.statuses()

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.process import restart
-from forge.embedded.process.spec import Backoff, Phase, Status
+from forge.embedded.process.spec import Backoff, ProcessPhase, ProcessStatus
 
 BACKOFF = Backoff(first_s=0.5, cap_s=60.0, stable_s=10.0)
 """Shorter than the kubelet's back-off (10 s doubling to 5 min), to keep labs fast."""
@@ -20,7 +20,7 @@ RETRY_S = 3.0
 """The retry interval for an unmapped image or a program that failed to start."""
 
 KILLED = 137
-_ENDED = (Phase.COMPLETED, Phase.FAILED, Phase.STOPPED, Phase.BROKEN)
+_ENDED = (ProcessPhase.COMPLETED, ProcessPhase.FAILED, ProcessPhase.STOPPED, ProcessPhase.BROKEN)
 
 
 @dataclass(slots=True)
@@ -58,33 +58,33 @@ class ContainerAction:
     wait_s: float | None = None
 
 
-def is_running(status: Status | None) -> bool:
-    return status is not None and status.phase is Phase.RUNNING
+def is_running(status: ProcessStatus | None) -> bool:
+    return status is not None and status.phase is ProcessPhase.RUNNING
 
 
-def has_ended(status: Status | None) -> bool:
+def has_ended(status: ProcessStatus | None) -> bool:
     """Return whether the container has run and exited."""
     return status is not None and status.phase in _ENDED and status.run > 0
 
 
-def has_succeeded(status: Status | None) -> bool:
+def has_succeeded(status: ProcessStatus | None) -> bool:
     return status is not None and has_ended(status) and exit_code(status) == 0
 
 
-def exit_code(status: Status) -> int:
-    if status.phase is Phase.BROKEN or status.exit_code is None:
+def exit_code(status: ProcessStatus) -> int:
+    if status.phase is ProcessPhase.BROKEN or status.exit_code is None:
         return KILLED
     return status.exit_code
 
 
-def is_finished(status: Status | None, policy: str) -> bool:
+def is_finished(status: ProcessStatus | None, policy: str) -> bool:
     """Return whether the container has exited and the restart policy will not restart it."""
     if status is None or not has_ended(status):
         return False
     return policy == "Never" or (policy == "OnFailure" and exit_code(status) == 0)
 
 
-def record_exit(tracked: ContainerState, status: Status, now: float) -> bool:
+def record_exit(tracked: ContainerState, status: ProcessStatus, now: float) -> bool:
     """Process an exit and schedule the restart. Returns False if there is no new exit.
 
     A container that died with the daemon restarts without back-off.
@@ -94,7 +94,7 @@ def record_exit(tracked: ContainerState, status: Status, now: float) -> bool:
     tracked.seen = status.run
     tracked.ready = tracked.started = False
     ran_s = (status.ended_at or now) - (status.started_at or now)
-    if status.phase is Phase.BROKEN or not tracked.image:
+    if status.phase is ProcessPhase.BROKEN or not tracked.image:
         tracked.quick, tracked.due_at = 0, 0.0
     else:
         tracked.quick = restart.count_quick_exits(tracked.quick, ran_s, BACKOFF)
@@ -102,7 +102,7 @@ def record_exit(tracked: ContainerState, status: Status, now: float) -> bool:
     return True
 
 
-def step(status: Status | None, policy: str, tracked: ContainerState, now: float) -> ContainerAction:
+def step(status: ProcessStatus | None, policy: str, tracked: ContainerState, now: float) -> ContainerAction:
     """Decide the next action for a container whose init containers are done."""
     if is_running(status) or is_finished(status, policy):
         return ContainerAction()
@@ -112,7 +112,7 @@ def step(status: Status | None, policy: str, tracked: ContainerState, now: float
 
 
 def describe(
-    container: Json, status: Status | None, policy: str, tracked: ContainerState, now: float
+    container: Json, status: ProcessStatus | None, policy: str, tracked: ContainerState, now: float
 ) -> Json:
     """Build a containerStatuses entry."""
     state, last = _state(container, status, policy, tracked, now), tracked.last
@@ -133,12 +133,14 @@ def describe(
     return described
 
 
-def container_id(status: Status) -> str:
+def container_id(status: ProcessStatus) -> str:
     """Return the container ID of the current run."""
     return f"process://{status.id}-{status.run}"
 
 
-def _state(container: Json, status: Status | None, policy: str, tracked: ContainerState, now: float) -> Json:
+def _state(
+    container: Json, status: ProcessStatus | None, policy: str, tracked: ContainerState, now: float
+) -> Json:
     if status is not None and is_running(status):
         return {"running": {"startedAt": format_timestamp(status.started_at or now)}}
     if status is None or not has_ended(status):
@@ -158,7 +160,7 @@ def _waiting(reason: str, message: str) -> Json:
     return {"reason": reason, "message": message} if message else {"reason": reason}
 
 
-def terminated_state(status: Status, why: str = "") -> Json:
+def terminated_state(status: ProcessStatus, why: str = "") -> Json:
     """Build the last run's terminated state. *why* is the kubelet's reason for stopping it."""
     code = exit_code(status)
     state: Json = {
@@ -169,7 +171,9 @@ def terminated_state(status: Status, why: str = "") -> Json:
         "containerID": container_id(status),
     }
     message = (
-        "the container was killed when the cluster daemon exited" if status.phase is Phase.BROKEN else why
+        "the container was killed when the cluster daemon exited"
+        if status.phase is ProcessPhase.BROKEN
+        else why
     )
     if message:
         state["message"] = message

@@ -26,7 +26,7 @@ from forge.embedded.node.objects import CONFIG_MAPS, NODES, PODS, SECRETS, Objec
 from forge.embedded.node.recorder import EventRecorder
 from forge.embedded.node.runtime.images import ImageMap
 from forge.embedded.process import environ, procfs
-from forge.embedded.process.spec import Status
+from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
 
 log = logging.getLogger("forge.embedded.node.kubelet")  # a stable name: it appears in the JSON log
@@ -168,7 +168,7 @@ class Kubelet:
             for worker in self._workers.values():
                 worker.wakeup.set()
 
-    def _process_changed(self, status: Status) -> None:
+    def _process_changed(self, status: ProcessStatus) -> None:
         worker = self._workers.get(status.name.partition(".")[0])
         if worker is not None:
             worker.wakeup.set()

@@ -23,7 +23,7 @@ from forge.embedded.node.objects import name_of, uid_of
 from forge.embedded.node.runtime import downward_api
 from forge.embedded.process import follow
 from forge.embedded.process.follow import LogLine, LogReader
-from forge.embedded.process.spec import Status
+from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
 
 _POLL_S = 0.05
@@ -163,7 +163,9 @@ def _waiting(pod: Json, container: str) -> str:
 class LogFollower(Watcher):
     """Stream one run's log lines through the Watcher interface."""
 
-    def __init__(self, reader: LogReader, supervisor: Supervisor, of: Status, opts: PodLogOptions) -> None:
+    def __init__(
+        self, reader: LogReader, supervisor: Supervisor, of: ProcessStatus, opts: PodLogOptions
+    ) -> None:
         super().__init__(table.ObjectEncoder("log"), None)
         self._reader = reader
         self._supervisor = supervisor

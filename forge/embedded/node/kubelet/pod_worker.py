@@ -24,7 +24,7 @@ from forge.embedded.node.probes.prober import PodProber
 from forge.embedded.node.runtime import process_spec
 from forge.embedded.node.runtime.downward_api import containers as all_containers
 from forge.embedded.node.runtime.volume_manager import VolumeManager
-from forge.embedded.process.spec import Status
+from forge.embedded.process.spec import ProcessStatus
 from forge.errors import OperationFailed
 
 log = logging.getLogger("forge.embedded.node.worker")  # a stable name: it appears in the JSON log
@@ -83,7 +83,7 @@ class PodWorker:
     def process_name(self, container: str) -> str:
         return process_spec.process_name(self.uid, container)
 
-    def status_of(self, container: str) -> Status | None:
+    def status_of(self, container: str) -> ProcessStatus | None:
         return self.deps.supervisor.status(self.process_name(container))
 
     def _reconcile(self) -> tuple[bool, float | None]:

@@ -18,7 +18,7 @@ from forge.embedded.node.kubelet.dependencies import (
 )
 from forge.embedded.node.objects import namespace_of, uid_of
 from forge.embedded.node.runtime import atomic_writer, volumes
-from forge.embedded.process.spec import Bind
+from forge.embedded.process.spec import BindMount
 
 _RENEWED_AT = 0.8
 
@@ -60,7 +60,7 @@ class VolumeManager:
         times = [at for _, at in self.tokens.values()]
         return max(0.0, min(times) - self.deps.now()) if times else None
 
-    def binds(self, pod: Json, container: Json) -> tuple[Bind, ...]:
+    def binds(self, pod: Json, container: Json) -> tuple[BindMount, ...]:
         known = {volume["name"]: volume for volume in pod["spec"].get("volumes") or []}
         return tuple(
             self._bind(pod, known[mount["name"]], mount) for mount in container.get("volumeMounts") or []
@@ -82,11 +82,11 @@ class VolumeManager:
         names = {m["name"] for m in mounts if m["mountPath"] == ACCESS_PATH}
         return next((v for v in pod["spec"].get("volumes") or [] if v["name"] in names), None)
 
-    def _bind(self, pod: Json, volume: Json, mount: Json) -> Bind:
+    def _bind(self, pod: Json, volume: Json, mount: Json) -> BindMount:
         location = self._volume_path(pod, volume)
         inner = str(mount.get("subPath") or "").strip("/")
         result = "emptyDir" in volume or (volume.get("hostPath") or {}).get("type") == "DirectoryOrCreate"
-        return Bind(str(location / inner) if inner else str(location), mount["mountPath"], create=result)
+        return BindMount(str(location / inner) if inner else str(location), mount["mountPath"], create=result)
 
     def _volume_path(self, pod: Json, volume: Json) -> Path:
         if "hostPath" in volume:

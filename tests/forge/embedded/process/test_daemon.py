@@ -19,8 +19,8 @@ import pytest
 
 from forge.embedded.process import client as client_module
 from forge.embedded.process import procfs, wire
-from forge.embedded.process.client import Client
-from forge.embedded.process.spec import Phase, ProcessSpec, Status
+from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
 from forge.errors import NotOurs, OperationFailed
 from tests.kit.processes import DEADLINE_S, STAY, eventually, is_gone, python, spec
 
@@ -38,8 +38,8 @@ def folder(tmp_path: Path) -> Iterator[Path]:
 
 
 @pytest.fixture
-def client(folder: Path) -> Client:
-    return Client(folder)
+def client(folder: Path) -> SupervisorClient:
+    return SupervisorClient(folder)
 
 
 def daemon_pid(folder: Path) -> int | None:
@@ -65,7 +65,7 @@ def web(tmp_path: Path, argv: tuple[str, ...] = STAY, **fields: Any) -> ProcessS
     return spec(tmp_path, argv, labels={"owner": SCOPE}, **fields)
 
 
-def look(client: Client) -> Status:
+def look(client: SupervisorClient) -> ProcessStatus:
     found = client.status("web")
     assert found is not None
     return found
@@ -82,7 +82,7 @@ def raw(folder: Path, *lines: bytes) -> list[dict[str, Any]]:
         return [json.loads(line) for line in answers]
 
 
-def test_looking_starts_nothing(client: Client, folder: Path) -> None:
+def test_looking_starts_nothing(client: SupervisorClient, folder: Path) -> None:
     assert client.statuses() == []
     assert client.status("web") is None
     assert client.command("web", ["true"]) is None
@@ -92,7 +92,7 @@ def test_looking_starts_nothing(client: Client, folder: Path) -> None:
 
 
 def test_a_daemon_is_nobodys_child_and_in_no_terminals_session(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
     pid = pid_of(folder)
@@ -106,7 +106,7 @@ def test_a_daemon_is_nobodys_child_and_in_no_terminals_session(
 
 
 def test_everything_is_the_users_alone_and_no_value_is_on_disk(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     env = {"PATH": os.environ["PATH"], "TOKEN": "hunter2-hunter2"}
     client.create(web(tmp_path, env=env), SCOPE, 1)
@@ -123,15 +123,15 @@ def test_everything_is_the_users_alone_and_no_value_is_on_disk(
 
 def test_a_long_path_is_no_trouble(tmp_path: Path) -> None:
     deep = tmp_path / ("d" * 100) / ("e" * 100) / ".supervisor"
-    client = Client(deep)
+    client = SupervisorClient(deep)
     client.create(web(tmp_path), SCOPE, 1)
-    assert look(client).phase is Phase.RUNNING
+    assert look(client).phase is ProcessPhase.RUNNING
     client.remove("web", look(client).id, SCOPE, 1)
     assert client.end()
     assert not deep.exists()
 
 
-def test_ending_needs_an_empty_daemon(client: Client, folder: Path, tmp_path: Path) -> None:
+def test_ending_needs_an_empty_daemon(client: SupervisorClient, folder: Path, tmp_path: Path) -> None:
     made = client.create(web(tmp_path), SCOPE, 1)
     assert not client.end()
     assert look(client).pid == made.pid
@@ -142,14 +142,16 @@ def test_ending_needs_an_empty_daemon(client: Client, folder: Path, tmp_path: Pa
     assert not folder.exists()
 
 
-def test_an_older_instance_is_not_mistaken_for_the_present_one(client: Client, tmp_path: Path) -> None:
+def test_an_older_instance_is_not_mistaken_for_the_present_one(
+    client: SupervisorClient, tmp_path: Path
+) -> None:
     old = client.create(web(tmp_path), SCOPE, 1)
     new = client.create(web(tmp_path), SCOPE, 1)
     client.remove("web", old.id, SCOPE, 1)
     assert look(client).id == new.id
 
 
-def test_an_error_comes_back_as_it_was_raised(client: Client, tmp_path: Path) -> None:
+def test_an_error_comes_back_as_it_was_raised(client: SupervisorClient, tmp_path: Path) -> None:
     with pytest.raises(OperationFailed) as failure:
         client.create(web(tmp_path, ("no-such",)), SCOPE, 1)
     assert (failure.value.code, failure.value.changed) == ("FG0503", False)
@@ -158,14 +160,14 @@ def test_an_error_comes_back_as_it_was_raised(client: Client, tmp_path: Path) ->
         client.create(spec(tmp_path, labels={"owner": "else"}), SCOPE, 1)
 
 
-def test_a_daemon_has_room_for_connections(client: Client, folder: Path, tmp_path: Path) -> None:
+def test_a_daemon_has_room_for_connections(client: SupervisorClient, folder: Path, tmp_path: Path) -> None:
     client.create(web(tmp_path), SCOPE, 1)
     soft, hard = resource.prlimit(pid_of(folder), resource.RLIMIT_NOFILE)
     assert soft >= (min(hard, 65_536) if hard != resource.RLIM_INFINITY else 65_536)
 
 
 def test_a_daemon_that_hangs_is_named(
-    client: Client, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    client: SupervisorClient, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
     monkeypatch.setattr(client_module, "_RESPONSE_S", 0.2)
@@ -180,12 +182,14 @@ def test_a_daemon_that_hangs_is_named(
     assert failure.value.why == f"process {pid} did not respond within 0.2 s"
 
 
-def test_many_clients_at_once_share_one_daemon(client: Client, folder: Path, tmp_path: Path) -> None:
+def test_many_clients_at_once_share_one_daemon(
+    client: SupervisorClient, folder: Path, tmp_path: Path
+) -> None:
     failures: list[Exception] = []
 
     def create(n: int) -> None:
         try:
-            Client(folder).create(web(tmp_path, name=f"web{n}"), SCOPE, 1)
+            SupervisorClient(folder).create(web(tmp_path, name=f"web{n}"), SCOPE, 1)
         except Exception as error:  # noqa: BLE001 - told by the assertion below
             failures.append(error)
 
@@ -199,7 +203,7 @@ def test_many_clients_at_once_share_one_daemon(client: Client, folder: Path, tmp
 
 
 def test_a_killed_daemon_takes_its_processes_along_and_the_next_one_repairs(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     """Its children die with it. A grandchild in a session of its own goes when the next daemon comes."""
     script = (
@@ -214,7 +218,7 @@ def test_a_killed_daemon_takes_its_processes_along_and_the_next_one_repairs(
     eventually(lambda: is_gone(made.pid or 0))
 
     seen = look(client)
-    assert (seen.phase, seen.id, seen.pid) == (Phase.BROKEN, made.id, None)
+    assert (seen.phase, seen.id, seen.pid) == (ProcessPhase.BROKEN, made.id, None)
     assert daemon_pid(folder) is None  # looking started none
     again = client.create(web(tmp_path), SCOPE, 1)
     assert again.id != made.id
@@ -222,7 +226,9 @@ def test_a_killed_daemon_takes_its_processes_along_and_the_next_one_repairs(
     assert [p.name for p in (folder / "services").iterdir()] == [again.id]
 
 
-def test_a_killed_daemons_things_can_be_removed(client: Client, folder: Path, tmp_path: Path) -> None:
+def test_a_killed_daemons_things_can_be_removed(
+    client: SupervisorClient, folder: Path, tmp_path: Path
+) -> None:
     made = client.create(web(tmp_path), SCOPE, 1)
     os.kill(pid_of(folder), signal.SIGKILL)
     client.remove("web", made.id, SCOPE, 1)
@@ -233,18 +239,18 @@ def test_a_killed_daemons_things_can_be_removed(client: Client, folder: Path, tm
 
 
 def test_a_daemon_that_is_asked_to_end_ends_its_processes_first(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     made = client.create(web(tmp_path), SCOPE, 1)
     pid = pid_of(folder)
     os.kill(pid, signal.SIGTERM)
     eventually(lambda: is_gone(pid))
     assert is_gone(made.pid or 0)
-    assert look(client).phase is Phase.STOPPED
+    assert look(client).phase is ProcessPhase.STOPPED
 
 
 def test_a_call_is_made_again_when_its_daemon_dies_under_it(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     """The stop waits for a process that ignores it; the daemon is killed meanwhile; the next one finds the
     process gone, and the caller never knew."""
@@ -262,11 +268,11 @@ def test_a_call_is_made_again_when_its_daemon_dies_under_it(
     os.kill(killed, signal.SIGKILL)
     stopping.join(DEADLINE_S)
     assert not stopping.is_alive()
-    assert look(client).phase is Phase.STOPPED
+    assert look(client).phase is ProcessPhase.STOPPED
 
 
 def test_a_client_that_dies_in_mid_request_harms_nothing(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
     for part in (b"", b'{"protocol": 1, "op": "li', b'{"protocol": 1, "op": "list"}\n'):
@@ -274,7 +280,7 @@ def test_a_client_that_dies_in_mid_request_harms_nothing(
         assert peer is not None
         peer.sendall(part)
         peer.close()
-    assert look(client).phase is Phase.RUNNING
+    assert look(client).phase is ProcessPhase.RUNNING
 
 
 @pytest.mark.parametrize(
@@ -293,7 +299,7 @@ def test_a_client_that_dies_in_mid_request_harms_nothing(
     ],
 )
 def test_what_is_not_understood_is_answered_with_an_error(
-    client: Client, folder: Path, tmp_path: Path, line: bytes
+    client: SupervisorClient, folder: Path, tmp_path: Path, line: bytes
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
     bad, good = raw(folder, line, b'{"protocol": 1, "op": "list"}\n')
@@ -302,24 +308,26 @@ def test_what_is_not_understood_is_answered_with_an_error(
 
 
 def test_a_stale_socket_and_a_foreign_lock_file_are_no_obstacle(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     folder.mkdir()
     wire.listen(wire.SupervisorPaths(folder)).close()
     (folder / "lock").write_text("4711")
     assert client.statuses() == []
-    assert client.create(web(tmp_path), SCOPE, 1).phase is Phase.RUNNING
+    assert client.create(web(tmp_path), SCOPE, 1).phase is ProcessPhase.RUNNING
 
 
 def test_a_daemon_that_cannot_start_says_why(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("in the way")
     with pytest.raises(OperationFailed) as failure:
-        Client(tmp_path / "file").create(web(tmp_path), SCOPE, 1)
+        SupervisorClient(tmp_path / "file").create(web(tmp_path), SCOPE, 1)
     assert failure.value.code == "FG0505"
     assert "exists" in f"{failure.value.why}{failure.value.detail}".lower()
 
 
-def test_a_second_daemon_leaves_the_first_alone(client: Client, folder: Path, tmp_path: Path) -> None:
+def test_a_second_daemon_leaves_the_first_alone(
+    client: SupervisorClient, folder: Path, tmp_path: Path
+) -> None:
     made = client.create(web(tmp_path), SCOPE, 1)
     argv = [sys.executable, "-m", "forge.embedded.process", "--dir", str(folder), "--scope", SCOPE]
     assert subprocess.run(argv, timeout=DEADLINE_S, check=False).returncode == 0
@@ -327,7 +335,7 @@ def test_a_second_daemon_leaves_the_first_alone(client: Client, folder: Path, tm
 
 
 def test_the_marker_of_a_surrounding_lab_does_not_reach_the_daemon(
-    client: Client, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    client: SupervisorClient, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(procfs.MARKER, "other/web/1")
     client.create(web(tmp_path), SCOPE, 1)
@@ -335,7 +343,7 @@ def test_the_marker_of_a_surrounding_lab_does_not_reach_the_daemon(
 
 
 def test_a_daemon_whose_folder_was_deleted_ends_its_processes(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     made = client.create(web(tmp_path), SCOPE, 1)
     pid = pid_of(folder)
@@ -345,7 +353,7 @@ def test_a_daemon_whose_folder_was_deleted_ends_its_processes(
 
 
 def test_a_folder_that_is_made_anew_has_a_daemon_of_its_own_at_once(
-    client: Client, folder: Path, tmp_path: Path
+    client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     """`rm -rf .forge`, then `up`: the earlier one's processes hold the ports, and its end is not the new one's."""
     earlier = client.create(web(tmp_path), SCOPE, 1)
@@ -354,4 +362,4 @@ def test_a_folder_that_is_made_anew_has_a_daemon_of_its_own_at_once(
     client.create(web(tmp_path), SCOPE, 1)
     assert is_gone(earlier.pid or 0)
     assert is_gone(pid)
-    assert look(client).phase is Phase.RUNNING
+    assert look(client).phase is ProcessPhase.RUNNING

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.embedded.process import mounts
-from forge.embedded.process.spec import Bind
+from forge.embedded.process.spec import BindMount
 from forge.errors import OperationFailed
 
 TARGETS = ("/etc/app", "/etc/app/certs", "/data", "/etc/we.ird+")
@@ -57,7 +57,7 @@ def test_nothing_but_roots_is_added(word: str) -> None:
 def test_a_mount_is_the_folder_itself(tmp_path: Path) -> None:
     source = folder(tmp_path / "conf", a="1")
     root = tmp_path / "web" / "root"
-    mounts.materialise(str(root), [Bind(str(source), "/etc/app")])
+    mounts.materialise(str(root), [BindMount(str(source), "/etc/app")])
     (source / "b").write_text("later")
     assert (root / "etc/app/a").read_text() == "1"
     assert (root / "etc/app/b").read_text() == "later"
@@ -66,7 +66,7 @@ def test_a_mount_is_the_folder_itself(tmp_path: Path) -> None:
 def test_a_file_is_mounted_too(tmp_path: Path) -> None:
     source = folder(tmp_path / "conf", a="1") / "a"
     root = tmp_path / "web" / "root"
-    mounts.materialise(str(root), [Bind(str(source), "/etc/app/app.yaml")])
+    mounts.materialise(str(root), [BindMount(str(source), "/etc/app/app.yaml")])
     assert (root / "etc/app/app.yaml").read_text() == "1"
 
 
@@ -78,9 +78,9 @@ def test_a_target_inside_another_one_covers_an_entry_of_it(tmp_path: Path) -> No
     (outer / "sub" / "kept").write_text("s")
     root = tmp_path / "web" / "root"
     binds = [
-        Bind(str(inner), "/etc/app/certs"),
-        Bind(str(deep), "/etc/app/sub/deep"),
-        Bind(str(outer), "/etc/app"),
+        BindMount(str(inner), "/etc/app/certs"),
+        BindMount(str(deep), "/etc/app/sub/deep"),
+        BindMount(str(outer), "/etc/app"),
     ]
     mounts.materialise(str(root), binds)
     assert (root / "etc/app/a").read_text() == "1"
@@ -94,13 +94,13 @@ def test_a_target_inside_another_one_covers_an_entry_of_it(tmp_path: Path) -> No
 def test_making_them_again_replaces_mounts_and_keeps_the_rest(tmp_path: Path) -> None:
     outer, inner = folder(tmp_path / "conf", a="1"), folder(tmp_path / "certs", key="k")
     root = tmp_path / "web" / "root"
-    nested = [Bind(str(outer), "/etc/app"), Bind(str(inner), "/etc/app/certs")]
+    nested = [BindMount(str(outer), "/etc/app"), BindMount(str(inner), "/etc/app/certs")]
     mounts.materialise(str(root), nested)
     (root / "own").write_text("kept")
     (outer / "b").write_text("2")
     mounts.materialise(str(root), nested)
     assert (root / "etc/app/b").read_text() == "2"
-    mounts.materialise(str(root), [Bind(str(inner), "/etc/app")])
+    mounts.materialise(str(root), [BindMount(str(inner), "/etc/app")])
     assert (root / "etc/app/key").read_text() == "k"
     assert (root / "own").read_text() == "kept"
     assert (inner / "key").exists()
@@ -109,7 +109,7 @@ def test_making_them_again_replaces_mounts_and_keeps_the_rest(tmp_path: Path) ->
 def test_clearing_follows_no_symlink(tmp_path: Path) -> None:
     source = folder(tmp_path / "conf", a="1")
     root = tmp_path / "web" / "root"
-    mounts.materialise(str(root), [Bind(str(source), "/etc/app")])
+    mounts.materialise(str(root), [BindMount(str(source), "/etc/app")])
     mounts.clear(str(root))
     mounts.clear(str(root))
     assert not root.exists()
@@ -121,7 +121,7 @@ def test_a_missing_source_is_made_for_owner_and_group(tmp_path: Path) -> None:
     shared.mkdir()
     shared.chmod(0o2775)
     source = shared / "data"
-    mounts.materialise(str(tmp_path / "root"), [Bind(str(source), "/data", create=True)])
+    mounts.materialise(str(tmp_path / "root"), [BindMount(str(source), "/data", create=True)])
     assert stat.S_IMODE(source.stat().st_mode) == 0o2770
     assert source.stat().st_gid == shared.stat().st_gid
 
@@ -138,7 +138,7 @@ def test_a_missing_source_is_made_for_owner_and_group(tmp_path: Path) -> None:
 def test_what_cannot_be_mounted_is_refused(tmp_path: Path, targets: list[str], why: str) -> None:
     root = tmp_path / "web" / "root"
     with pytest.raises(OperationFailed) as failure:
-        mounts.materialise(str(root), [Bind(str(tmp_path / "missing"), target) for target in targets])
+        mounts.materialise(str(root), [BindMount(str(tmp_path / "missing"), target) for target in targets])
     assert failure.value.code == "FG0507"
     assert why in failure.value.why
     assert "'web'" in failure.value.what

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from forge.embedded.process import linux, procfs, spawn
-from forge.embedded.process.client import Client
+from forge.embedded.process.client import SupervisorClient
 from forge.errors import ToolMissing
 from forge.host.embedded.host import EmbeddedHost
 from forge.plan.values import Owner
@@ -56,7 +56,7 @@ def test_orphans_are_killed_without_os_pidfd_open(no_pidfd, tmp_path):
     [
         lambda folder: EmbeddedHost(folder, folder).describe(),
         lambda folder: EmbeddedHost(folder, folder).observe(Owner("lab", "id"), {}),
-        lambda folder: Client(folder).stop("web", "id", 0),
+        lambda folder: SupervisorClient(folder).stop("web", "id", 0),
     ],
     ids=["doctor", "plan", "supervisor"],
 )

@@ -10,15 +10,17 @@ import pytest
 
 from forge.embedded.process import procfs, record
 from forge.embedded.process.record import ProcessRecord
-from forge.embedded.process.spec import Phase, Status
+from forge.embedded.process.spec import ProcessPhase, ProcessStatus
 from tests.kit.processes import STAY, eventually, is_gone
 
 SCOPE = f"test-{os.getpid()}"
 
 
-def kept(folder: Path, name: str, phase: Phase, *, scope: str = SCOPE, **fields: object) -> ProcessRecord:
+def kept(
+    folder: Path, name: str, phase: ProcessPhase, *, scope: str = SCOPE, **fields: object
+) -> ProcessRecord:
     """A record on disk."""
-    status = Status(f"{name}.1", name, phase, **fields)  # type: ignore[arg-type]
+    status = ProcessStatus(f"{name}.1", name, phase, **fields)  # type: ignore[arg-type]
     (folder / status.id).mkdir(parents=True)
     it = ProcessRecord(status, f"/lab/{name}/root", scope, procfs.boot_id())
     record.write(folder, it)
@@ -26,7 +28,9 @@ def kept(folder: Path, name: str, phase: Phase, *, scope: str = SCOPE, **fields:
 
 
 def test_a_record_is_read_as_it_was_written(tmp_path: Path) -> None:
-    it = kept(tmp_path, "web", Phase.RUNNING, pid=5, ticks=7, ports=(("127.0.0.1", 8443),), labels={"a": "b"})
+    it = kept(
+        tmp_path, "web", ProcessPhase.RUNNING, pid=5, ticks=7, ports=(("127.0.0.1", 8443),), labels={"a": "b"}
+    )
     assert list(record.load(tmp_path)) == [it]
     assert (tmp_path / "web.1" / "record.json").stat().st_mode & 0o077 == 0
 
@@ -38,15 +42,17 @@ def test_a_missing_folder_has_no_records(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("phase", "after"),
     [
-        pytest.param(Phase.RUNNING, Phase.BROKEN, id="what ran is broken"),
-        pytest.param(Phase.STARTING, Phase.BROKEN, id="what was to start again is broken"),
-        pytest.param(Phase.COMPLETED, Phase.COMPLETED, id="what was done is done"),
-        pytest.param(Phase.FAILED, Phase.FAILED, id="what failed has failed"),
-        pytest.param(Phase.STOPPED, Phase.STOPPED, id="what was stopped is stopped"),
-        pytest.param(Phase.BROKEN, Phase.BROKEN, id="what never started never did"),
+        pytest.param(ProcessPhase.RUNNING, ProcessPhase.BROKEN, id="what ran is broken"),
+        pytest.param(ProcessPhase.STARTING, ProcessPhase.BROKEN, id="what was to start again is broken"),
+        pytest.param(ProcessPhase.COMPLETED, ProcessPhase.COMPLETED, id="what was done is done"),
+        pytest.param(ProcessPhase.FAILED, ProcessPhase.FAILED, id="what failed has failed"),
+        pytest.param(ProcessPhase.STOPPED, ProcessPhase.STOPPED, id="what was stopped is stopped"),
+        pytest.param(ProcessPhase.BROKEN, ProcessPhase.BROKEN, id="what never started never did"),
     ],
 )
-def test_how_things_stand_without_their_supervisor(tmp_path: Path, phase: Phase, after: Phase) -> None:
+def test_how_things_stand_without_their_supervisor(
+    tmp_path: Path, phase: ProcessPhase, after: ProcessPhase
+) -> None:
     kept(tmp_path, "web", phase, pid=2**22, ticks=7, ports=(("127.0.0.1", 1),))
     (found,) = record.recover(tmp_path, SCOPE)
     assert (found.status.phase, found.status.pid, found.status.ports) == (after, None, ())
@@ -66,7 +72,7 @@ def test_what_the_dead_one_left_running_is_ended(tmp_path: Path) -> None:
     renamed = subprocess.Popen(STAY)  # it overwrote its environment
     try:
         eventually(lambda: marked.pid in set(procfs.find_by_marker(f"{SCOPE}/")))
-        kept(tmp_path, "web", Phase.RUNNING, pid=renamed.pid, ticks=procfs.start_ticks(renamed.pid))
+        kept(tmp_path, "web", ProcessPhase.RUNNING, pid=renamed.pid, ticks=procfs.start_ticks(renamed.pid))
         record.recover(tmp_path, SCOPE)
         assert is_gone(marked.pid)
         assert is_gone(renamed.pid)
@@ -80,9 +86,9 @@ def test_a_copied_folder_ends_nothing_of_the_original(tmp_path: Path) -> None:
     original = subprocess.Popen(STAY, env={**os.environ, procfs.MARKER: f"{SCOPE}-original/web/web.1"})
     try:
         ticks = procfs.start_ticks(original.pid)
-        kept(tmp_path, "web", Phase.RUNNING, scope=f"{SCOPE}-original", pid=original.pid, ticks=ticks)
+        kept(tmp_path, "web", ProcessPhase.RUNNING, scope=f"{SCOPE}-original", pid=original.pid, ticks=ticks)
         (found,) = record.recover(tmp_path, f"{SCOPE}-copy")
-        assert found.status.phase is Phase.BROKEN
+        assert found.status.phase is ProcessPhase.BROKEN
         assert not is_gone(original.pid)
     finally:
         original.kill()

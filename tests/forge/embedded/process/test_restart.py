@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.embedded.process import restart
-from forge.embedded.process.spec import Backoff, Phase, Restart
+from forge.embedded.process.spec import Backoff, ProcessPhase, ProcessRestartPolicy
 
 DOCKER = Backoff(first_s=0.1, cap_s=10.0, stable_s=10.0)
 
@@ -15,23 +15,25 @@ DOCKER = Backoff(first_s=0.1, cap_s=10.0, stable_s=10.0)
 @pytest.mark.parametrize(
     ("policy", "code", "again"),
     [
-        pytest.param(Restart.NO, 0, False, id="no: a success ends it"),
-        pytest.param(Restart.NO, 1, False, id="no: a failure ends it"),
-        pytest.param(Restart.ON_FAILURE, 0, False, id="on-failure: a success ends it"),
-        pytest.param(Restart.ON_FAILURE, 1, True, id="on-failure: a failure restarts it"),
-        pytest.param(Restart.ON_FAILURE, 137, True, id="on-failure: a kill restarts it"),
-        pytest.param(Restart.ALWAYS, 0, True, id="always: a success restarts it"),
-        pytest.param(Restart.ALWAYS, 1, True, id="always: a failure restarts it"),
-        pytest.param(Restart.UNLESS_STOPPED, 0, True, id="unless-stopped: a success restarts it"),
+        pytest.param(ProcessRestartPolicy.NO, 0, False, id="no: a success ends it"),
+        pytest.param(ProcessRestartPolicy.NO, 1, False, id="no: a failure ends it"),
+        pytest.param(ProcessRestartPolicy.ON_FAILURE, 0, False, id="on-failure: a success ends it"),
+        pytest.param(ProcessRestartPolicy.ON_FAILURE, 1, True, id="on-failure: a failure restarts it"),
+        pytest.param(ProcessRestartPolicy.ON_FAILURE, 137, True, id="on-failure: a kill restarts it"),
+        pytest.param(ProcessRestartPolicy.ALWAYS, 0, True, id="always: a success restarts it"),
+        pytest.param(ProcessRestartPolicy.ALWAYS, 1, True, id="always: a failure restarts it"),
+        pytest.param(
+            ProcessRestartPolicy.UNLESS_STOPPED, 0, True, id="unless-stopped: a success restarts it"
+        ),
     ],
 )
-def test_the_policy_decides(policy: Restart, code: int, again: bool) -> None:
+def test_the_policy_decides(policy: ProcessRestartPolicy, code: int, again: bool) -> None:
     assert restart.should_restart(policy, code) is again
 
 
 def test_an_end_is_a_success_or_a_failure() -> None:
-    assert restart.final_phase(0) is Phase.COMPLETED
-    assert restart.final_phase(143) is Phase.FAILED
+    assert restart.final_phase(0) is ProcessPhase.COMPLETED
+    assert restart.final_phase(143) is ProcessPhase.FAILED
 
 
 def test_waits_double_to_the_cap() -> None:

@@ -6,13 +6,13 @@ import json
 
 from forge.embedded.process.spec import (
     Backoff,
-    Bind,
+    BindMount,
     LogBounds,
-    Phase,
+    PortForward,
+    ProcessPhase,
+    ProcessRestartPolicy,
     ProcessSpec,
-    Publish,
-    Restart,
-    Status,
+    ProcessStatus,
     to_json,
 )
 
@@ -23,19 +23,19 @@ SPEC = ProcessSpec(
     env={"TOKEN": "hunter2"},
     cwd="/data",
     address="127.40.1.1",
-    mounts=(Bind("/src", "/data", create=True),),
-    publish=(Publish(8443, 443, ("127.0.0.1", "10.0.0.5"), ("10.0.0.5",)),),
-    restart=Restart.ON_FAILURE,
+    mounts=(BindMount("/src", "/data", create=True),),
+    publish=(PortForward(8443, 443, ("127.0.0.1", "10.0.0.5"), ("10.0.0.5",)),),
+    restart=ProcessRestartPolicy.ON_FAILURE,
     backoff=Backoff(0.5, 2.0, 3.0),
     log=LogBounds(1000, 100),
     grace_s=3.0,
     groups=(7,),
     labels={"owner": "x"},
 )
-STATUS = Status(
+STATUS = ProcessStatus(
     "web.1",
     "web",
-    Phase.STARTING,
+    ProcessPhase.STARTING,
     labels={"owner": "x"},
     address="127.40.1.1",
     run=3,
@@ -53,7 +53,7 @@ def test_a_spec_survives_json() -> None:
 
 
 def test_a_status_survives_json() -> None:
-    assert Status.parse(json.loads(json.dumps(to_json(STATUS)))) == STATUS
+    assert ProcessStatus.parse(json.loads(json.dumps(to_json(STATUS)))) == STATUS
 
 
 def test_a_repr_shows_no_environment() -> None:

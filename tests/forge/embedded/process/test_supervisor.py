@@ -12,7 +12,15 @@ import pytest
 
 from forge.embedded.process import follow, procfs
 from forge.embedded.process.relay import open_listener
-from forge.embedded.process.spec import Backoff, Bind, LogBounds, Phase, Publish, Restart, Status
+from forge.embedded.process.spec import (
+    Backoff,
+    BindMount,
+    LogBounds,
+    PortForward,
+    ProcessPhase,
+    ProcessRestartPolicy,
+    ProcessStatus,
+)
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
 from tests.kit.processes import DEADLINE_S, STAY, is_gone, python, soon, spec
@@ -29,7 +37,7 @@ async def supervisor(tmp_path: Path) -> AsyncIterator[Supervisor]:
     await it.close()
 
 
-def status(supervisor: Supervisor, name: str = "web") -> Status:
+def status(supervisor: Supervisor, name: str = "web") -> ProcessStatus:
     found = supervisor.status(name)
     assert found is not None
     return found
@@ -41,7 +49,7 @@ def texts(supervisor: Supervisor, name: str = "web") -> list[str]:
     return [line.text for line in follow.read(folder)]
 
 
-async def reaches(supervisor: Supervisor, phase: Phase, name: str = "web") -> Status:
+async def reaches(supervisor: Supervisor, phase: ProcessPhase, name: str = "web") -> ProcessStatus:
     return await soon(lambda: status(supervisor, name), lambda seen: seen.phase is phase)
 
 
@@ -61,10 +69,10 @@ async def test_a_process_runs_with_its_mounts_and_environment(supervisor: Superv
             tmp_path,
             ("sh", "-c", script),
             env={"PATH": os.environ["PATH"], "CONF": "/etc/app"},
-            mounts=(Bind(str(conf), "/etc/app"),),
+            mounts=(BindMount(str(conf), "/etc/app"),),
         )
     )
-    await reaches(supervisor, Phase.COMPLETED)
+    await reaches(supervisor, ProcessPhase.COMPLETED)
     root = tmp_path / "web" / "root"
     said = texts(supervisor)
     assert said[:3] == ["from a file", f"{root}/etc/app", str(root)]
@@ -73,9 +81,9 @@ async def test_a_process_runs_with_its_mounts_and_environment(supervisor: Superv
 
 async def test_a_working_folder_follows_the_mounts(supervisor: Supervisor, tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
-    binds = (Bind(str(tmp_path / "data"), "/data"),)
+    binds = (BindMount(str(tmp_path / "data"), "/data"),)
     supervisor.create(spec(tmp_path, ("sh", "-c", "pwd -P"), cwd="/data", mounts=binds))
-    await reaches(supervisor, Phase.COMPLETED)
+    await reaches(supervisor, ProcessPhase.COMPLETED)
     assert texts(supervisor) == [str(tmp_path / "data")]
 
 
@@ -83,12 +91,12 @@ async def test_the_machines_own_part_of_the_environment_is_left_as_it_is(
     supervisor: Supervisor, tmp_path: Path
 ) -> None:
     (tmp_path / "data").mkdir()
-    mounts = (Bind(str(tmp_path / "data"), "/data"),)
+    mounts = (BindMount(str(tmp_path / "data"), "/data"),)
     told = {"PATH": os.environ["PATH"], "OWN": "/data/x", "BOTH": "base"}
     script = ("sh", "-c", 'echo "$OWN $TOLD $BOTH"')
     env = {"TOLD": "/data/x", "BOTH": "env"}
     supervisor.create(spec(tmp_path, script, env=env, base=told, mounts=mounts))
-    await reaches(supervisor, Phase.COMPLETED)
+    await reaches(supervisor, ProcessPhase.COMPLETED)
     assert texts(supervisor) == [f"/data/x {tmp_path}/web/root/data/x env"]
 
 
@@ -100,33 +108,38 @@ async def test_another_start_takes_new_settings_but_never_beside_a_running_proce
     assert supervisor.start("web", other).run == 1
     await supervisor.stop("web", 0.0)
     assert supervisor.start("web", other).run == 2
-    await reaches(supervisor, Phase.COMPLETED)
+    await reaches(supervisor, ProcessPhase.COMPLETED)
     assert texts(supervisor)[-1] == "other"
 
 
 async def test_watchers_see_each_change_until_they_leave(supervisor: Supervisor, tmp_path: Path) -> None:
-    seen: list[tuple[Phase, int]] = []
+    seen: list[tuple[ProcessPhase, int]] = []
     leave = supervisor.subscribe(lambda s: seen.append((s.phase, s.run)))
-    supervisor.create(spec(tmp_path, python("raise SystemExit(1)"), restart=Restart.ON_FAILURE))
+    supervisor.create(spec(tmp_path, python("raise SystemExit(1)"), restart=ProcessRestartPolicy.ON_FAILURE))
     await soon(lambda: len(seen) >= 4)
-    assert seen[:4] == [(Phase.RUNNING, 1), (Phase.STARTING, 1), (Phase.RUNNING, 2), (Phase.STARTING, 2)]
+    assert seen[:4] == [
+        (ProcessPhase.RUNNING, 1),
+        (ProcessPhase.STARTING, 1),
+        (ProcessPhase.RUNNING, 2),
+        (ProcessPhase.STARTING, 2),
+    ]
     leave()
     await supervisor.stop("web", 1)
-    assert Phase.STOPPED not in [phase for phase, _ in seen]
+    assert ProcessPhase.STOPPED not in [phase for phase, _ in seen]
 
 
 async def test_a_watcher_that_fails_harms_nobody(supervisor: Supervisor, tmp_path: Path) -> None:
     told: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context["exception"]))
 
-    def fail(_: Status) -> None:
+    def fail(_: ProcessStatus) -> None:
         raise RuntimeError("watcher")
 
-    seen: list[Phase] = []
+    seen: list[ProcessPhase] = []
     supervisor.subscribe(fail)
     supervisor.subscribe(lambda s: seen.append(s.phase))
     supervisor.create(spec(tmp_path, ("true",)))
-    await soon(lambda: seen == [Phase.RUNNING, Phase.COMPLETED])
+    await soon(lambda: seen == [ProcessPhase.RUNNING, ProcessPhase.COMPLETED])
     assert [str(error) for error in told] == ["watcher", "watcher"]
 
 
@@ -141,10 +154,10 @@ async def test_a_disk_without_room_is_told_and_leaves_nothing(supervisor: Superv
 
 async def test_the_wait_before_a_restart_is_told_and_grows(supervisor: Supervisor, tmp_path: Path) -> None:
     details: list[str] = []
-    supervisor.subscribe(lambda s: details.append(s.detail) if s.phase is Phase.STARTING else None)
+    supervisor.subscribe(lambda s: details.append(s.detail) if s.phase is ProcessPhase.STARTING else None)
     failing = python("raise SystemExit(2)")
     backoff = Backoff(first_s=0.01, cap_s=0.04)
-    supervisor.create(spec(tmp_path, failing, restart=Restart.ALWAYS, backoff=backoff))
+    supervisor.create(spec(tmp_path, failing, restart=ProcessRestartPolicy.ALWAYS, backoff=backoff))
     await soon(lambda: len(details) >= 4)
     waits = ("0.01", "0.02", "0.04", "0.04")
     assert details[:4] == [f"exited with 2, restarting in {wait} s" for wait in waits]
@@ -153,7 +166,7 @@ async def test_the_wait_before_a_restart_is_told_and_grows(supervisor: Superviso
 async def test_a_failed_creation_leaves_nothing(supervisor: Supervisor, tmp_path: Path) -> None:
     with pytest.raises(OperationFailed, match="no-such"):
         supervisor.create(
-            spec(tmp_path, ("no-such",), mounts=(Bind(str(tmp_path / "d"), "/d", create=True),))
+            spec(tmp_path, ("no-such",), mounts=(BindMount(str(tmp_path / "d"), "/d", create=True),))
         )
     assert supervisor.statuses() == []
     assert list((tmp_path / "records").iterdir()) == []
@@ -164,7 +177,7 @@ async def test_a_taken_port_stops_the_creation_before_the_program_runs(
     supervisor: Supervisor, tmp_path: Path
 ) -> None:
     free, taken = free_port(), free_port()
-    ports = (Publish(free, 80, ("127.0.0.1",)), Publish(taken, 81, ("127.0.0.1",)))
+    ports = (PortForward(free, 80, ("127.0.0.1",)), PortForward(taken, 81, ("127.0.0.1",)))
     with open_listener("127.0.0.1", taken), pytest.raises(OperationFailed) as failure:
         supervisor.create(spec(tmp_path, ("touch", str(tmp_path / "ran")), publish=ports))
     assert failure.value.code == "FG0504"
@@ -175,7 +188,7 @@ async def test_a_taken_port_stops_the_creation_before_the_program_runs(
 
 async def test_a_port_is_open_exactly_while_the_process_runs(supervisor: Supervisor, tmp_path: Path) -> None:
     port = free_port()
-    it = spec(tmp_path, restart=Restart.ALWAYS, publish=(Publish(port, 80, ("127.0.0.1",)),))
+    it = spec(tmp_path, restart=ProcessRestartPolicy.ALWAYS, publish=(PortForward(port, 80, ("127.0.0.1",)),))
     assert supervisor.create(it).ports == (("127.0.0.1", port),)
     await supervisor.stop("web", 1)
     assert status(supervisor).ports == ()
@@ -189,13 +202,18 @@ async def test_a_port_lost_during_the_back_off_is_told_and_taken_back(
     """The program itself is wanted all the same: its own address works."""
     port = free_port()
     slow = Backoff(first_s=0.3, cap_s=0.3)
-    it = spec(tmp_path, restart=Restart.ALWAYS, backoff=slow, publish=(Publish(port, 80, ("127.0.0.1",)),))
+    it = spec(
+        tmp_path,
+        restart=ProcessRestartPolicy.ALWAYS,
+        backoff=slow,
+        publish=(PortForward(port, 80, ("127.0.0.1",)),),
+    )
     first = supervisor.create(it)
     assert first.pid
     os.kill(first.pid, 9)
-    await reaches(supervisor, Phase.STARTING)
+    await reaches(supervisor, ProcessPhase.STARTING)
     with open_listener("127.0.0.1", port):
-        seen = await reaches(supervisor, Phase.RUNNING)
+        seen = await reaches(supervisor, ProcessPhase.RUNNING)
         assert (seen.detail, seen.ports) == (f"not published: 127.0.0.1:{port}: Address already in use", ())
     seen = await soon(lambda: status(supervisor), lambda seen: bool(seen.ports))
     assert (seen.detail, seen.pid) == ("", status(supervisor).pid)
@@ -222,7 +240,7 @@ async def test_what_ignores_sigterm_is_killed(supervisor: Supervisor, tmp_path: 
     await soon(lambda: texts(supervisor) == ["ready"])
     await supervisor.stop("web", 0.05)
     seen = status(supervisor)
-    assert (seen.phase, seen.exit_code) == (Phase.STOPPED, 137)
+    assert (seen.phase, seen.exit_code) == (ProcessPhase.STOPPED, 137)
 
 
 async def test_a_frozen_process_is_killed(supervisor: Supervisor, tmp_path: Path) -> None:
@@ -237,12 +255,12 @@ async def test_two_may_stop_it_at_once(supervisor: Supervisor, tmp_path: Path) -
     supervisor.create(spec(tmp_path, IGNORE))
     await soon(lambda: texts(supervisor) == ["ready"])
     await asyncio.gather(supervisor.stop("web", 30), supervisor.stop("web", 0.05))
-    assert status(supervisor).phase is Phase.STOPPED
+    assert status(supervisor).phase is ProcessPhase.STOPPED
 
 
 async def test_stopping_what_has_ended_keeps_its_end(supervisor: Supervisor, tmp_path: Path) -> None:
     supervisor.create(spec(tmp_path, python("raise SystemExit(4)")))
-    failed = await reaches(supervisor, Phase.FAILED)
+    failed = await reaches(supervisor, ProcessPhase.FAILED)
     await supervisor.stop("web", 1)
     assert status(supervisor) == failed
 
@@ -250,7 +268,7 @@ async def test_stopping_what_has_ended_keeps_its_end(supervisor: Supervisor, tmp
 async def test_removal_takes_everything_but_what_is_not_ours(supervisor: Supervisor, tmp_path: Path) -> None:
     source = tmp_path / "conf"
     source.mkdir()
-    made = supervisor.create(spec(tmp_path, mounts=(Bind(str(source), "/etc/app"),)))
+    made = supervisor.create(spec(tmp_path, mounts=(BindMount(str(source), "/etc/app"),)))
     (tmp_path / "web" / "neighbour").write_text("somebody else's")
     await supervisor.remove("web", 1)
     assert supervisor.statuses() == []
@@ -280,7 +298,7 @@ async def test_the_unknown_is_refused(supervisor: Supervisor) -> None:
 
 async def test_a_command_beside_it_has_its_place(supervisor: Supervisor, tmp_path: Path) -> None:
     (tmp_path / "conf").mkdir()
-    supervisor.create(spec(tmp_path, mounts=(Bind(str(tmp_path / "conf"), "/etc/app"),)))
+    supervisor.create(spec(tmp_path, mounts=(BindMount(str(tmp_path / "conf"), "/etc/app"),)))
     beside = supervisor.command("web", ["cat", "/etc/app/a"])
     root = str(tmp_path / "web" / "root")
     assert (beside.argv, beside.cwd) == (("cat", f"{root}/etc/app/a"), root)
@@ -299,7 +317,7 @@ async def test_a_flood_of_output_is_bounded_and_disturbs_nobody(
     assert folder is not None
     await soon(lambda: (folder / "00000020.log").exists() or len(list(folder.glob("*.log"))) > 1)
     supervisor.create(spec(tmp_path, ("echo", "hello")))
-    await reaches(supervisor, Phase.COMPLETED)
+    await reaches(supervisor, ProcessPhase.COMPLETED)
     assert texts(supervisor) == ["hello"]
     sizes = [file.stat().st_size for file in folder.glob("*.log")]
     assert len(sizes) <= 3
@@ -311,7 +329,7 @@ async def test_the_last_words_are_kept(supervisor: Supervisor, tmp_path: Path) -
     """All that was in the pipes when it ended, as much as they hold, and a line without an end."""
     script = "import os; os.write(1, b'x\\n' * 30000); os.write(2, b'the end'); os._exit(1)"
     supervisor.create(spec(tmp_path, python(script)))
-    await reaches(supervisor, Phase.FAILED)
+    await reaches(supervisor, ProcessPhase.FAILED)
     assert texts(supervisor).count("x") == 30_000
     assert texts(supervisor).count("the end") == 1
 
@@ -321,20 +339,20 @@ async def test_a_supervisor_that_comes_after_a_dead_one_knows_what_was(tmp_path:
     first = Supervisor(tmp_path / "records", scope)
     ran = first.create(spec(tmp_path, python("import signal; print('old', flush=True); signal.pause()")))
     first.create(spec(tmp_path, ("true",), name="job"))
-    await reaches(first, Phase.COMPLETED, "job")
+    await reaches(first, ProcessPhase.COMPLETED, "job")
     await soon(lambda: texts(first) == ["old"])
 
     second = Supervisor(tmp_path / "records", scope)  # the first one is as good as dead: nobody asks it again
     assert [(s.name, s.phase) for s in second.statuses()] == [
-        ("job", Phase.COMPLETED),
-        ("web", Phase.BROKEN),
+        ("job", ProcessPhase.COMPLETED),
+        ("web", ProcessPhase.BROKEN),
     ]
     assert ran.pid
     assert is_gone(ran.pid)
     with pytest.raises(OperationFailed, match="FG0510"):
         second.start("web")
     again = second.start("web", spec(tmp_path, STAY))
-    assert (again.id, again.phase, again.run) == (ran.id, Phase.RUNNING, 2)
+    assert (again.id, again.phase, again.run) == (ran.id, ProcessPhase.RUNNING, 2)
     assert texts(second) == ["old"]
     await second.remove("job", 1)
     await second.remove("web", 1)

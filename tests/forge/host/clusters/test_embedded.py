@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.process import procfs, wire
-from forge.embedded.process.client import Client
+from forge.embedded.process.client import SupervisorClient
 from forge.errors import OperationFailed
 from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.drivers import open_clusters
@@ -61,8 +61,8 @@ class TestEmbeddedClusters(ClustersContract):
         return make
 
     @pytest.fixture
-    def supervisor(self, state_dir: Path) -> Client:
-        return Client(state_dir / "runtime" / ".supervisor")
+    def supervisor(self, state_dir: Path) -> SupervisorClient:
+        return SupervisorClient(state_dir / "runtime" / ".supervisor")
 
     def test_its_host_sees_no_service_in_it(
         self, create: Any, make: Make, state_dir: Path, tmp_path: Path, owner: Owner
@@ -177,7 +177,13 @@ class TestEmbeddedClusters(ClustersContract):
         assert not (state_dir / "clusters").exists()
 
     def test_a_folder_alone_is_removed_with_what_was_begun(
-        self, create: Any, look: Any, clusters: Clusters, make: Make, state_dir: Path, supervisor: Client
+        self,
+        create: Any,
+        look: Any,
+        clusters: Clusters,
+        make: Make,
+        state_dir: Path,
+        supervisor: SupervisorClient,
     ) -> None:
         create(make("east"))
         clusters.remove(look(make("east"))[EAST], "forge-east", threading.Event())

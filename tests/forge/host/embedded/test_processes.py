@@ -7,7 +7,14 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.process.spec import Bind, Phase, ProcessSpec, Publish, Restart, Status
+from forge.embedded.process.spec import (
+    BindMount,
+    PortForward,
+    ProcessPhase,
+    ProcessRestartPolicy,
+    ProcessSpec,
+    ProcessStatus,
+)
 from forge.errors import OperationFailed
 from forge.host.embedded import processes
 from forge.host.embedded.processes import HostSettings
@@ -49,8 +56,8 @@ def test_a_service_becomes_a_process() -> None:
     assert made.argv == ("serve", "--fast")
     assert made.root == "/lab/.forge/runtime/web/root"
     assert made.env == {"PATH": "/bin", "COLOUR": "green", "POD_IP": "127.77.1.1"}
-    assert made.mounts == (Bind("/src", "/etc/app", create=True),)
-    assert made.restart is Restart.ON_FAILURE
+    assert made.mounts == (BindMount("/src", "/etc/app", create=True),)
+    assert made.restart is ProcessRestartPolicy.ON_FAILURE
     assert made.groups == (7,)
     assert made.labels == {
         "kind": "service",
@@ -98,14 +105,14 @@ def test_a_service_is_told_where_it_listens(network: NetworkMode, address: str |
         pytest.param(
             PortBinding("127.0.0.1", 8443, 443),
             NetworkMode.ENVIRONMENT,
-            (Publish(8443, 443, ("127.0.0.1",)),),
+            (PortForward(8443, 443, ("127.0.0.1",)),),
             "publishes 127.0.0.1:8443 by relay",
             id="one address is one relay",
         ),
         pytest.param(
             PortBinding("0.0.0.0", 8443, 443),
             NetworkMode.ENVIRONMENT,
-            (Publish(8443, 443, WILDCARD, ("10.0.0.5",)),),
+            (PortForward(8443, 443, WILDCARD, ("10.0.0.5",)),),
             "publishes 0.0.0.0:8443 by relay",
             id="a wildcard is all addresses, of which only loopback must be there",
         ),
@@ -126,21 +133,21 @@ def test_a_service_is_told_where_it_listens(network: NetworkMode, address: str |
         pytest.param(
             PortBinding("0.0.0.0", 443, 443),
             NetworkMode.HOST,
-            (Publish(443, 443, ("10.0.0.5",), ("10.0.0.5",)),),
+            (PortForward(443, 443, ("10.0.0.5",), ("10.0.0.5",)),),
             "publishes 0.0.0.0:443 by relay",
             id="on the host's network the other addresses do",
         ),
         pytest.param(
             PortBinding("::1", 8443, 443),
             NetworkMode.ENVIRONMENT,
-            (Publish(8443, 443, ("::1",)),),
+            (PortForward(8443, 443, ("::1",)),),
             "publishes [::1]:8443 by relay",
             id="IPv6",
         ),
     ],
 )
 def test_ports_become_relays(
-    port: PortBinding, network: NetworkMode, expected: tuple[Publish, ...], said: str
+    port: PortBinding, network: NetworkMode, expected: tuple[PortForward, ...], said: str
 ) -> None:
     made = spec(ports=(port,), network=network)
     assert made.publish == expected
@@ -149,10 +156,10 @@ def test_ports_become_relays(
 
 def test_a_status_is_observed_as_the_service_it_is() -> None:
     labels = spec(ports=(PortBinding("127.0.0.1", 8443, 443),)).labels
-    status = Status(
+    status = ProcessStatus(
         "web.1",
         "web",
-        Phase.RUNNING,
+        ProcessPhase.RUNNING,
         labels,
         "127.77.1.1",
         pid=5,
@@ -175,12 +182,12 @@ def test_a_status_is_observed_as_the_service_it_is() -> None:
         detail="publishes 127.0.0.1:8443 by relay",
     )
     assert processes.observe_service(replace(status, detail="not published")).detail == "not published"
-    assert processes.observe_service(replace(status, phase=Phase.STOPPED)).detail == ""
+    assert processes.observe_service(replace(status, phase=ProcessPhase.STOPPED)).detail == ""
 
 
-@pytest.mark.parametrize("phase", list(Phase))
-def test_every_phase_has_its_like(phase: Phase) -> None:
-    assert processes.observe_service(Status("web.1", "web", phase)).phase.value == phase.value
+@pytest.mark.parametrize("phase", list(ProcessPhase))
+def test_every_phase_has_its_like(phase: ProcessPhase) -> None:
+    assert processes.observe_service(ProcessStatus("web.1", "web", phase)).phase.value == phase.value
 
 
 @pytest.mark.parametrize("policy", list(RestartPolicy))
