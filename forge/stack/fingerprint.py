@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from forge.plan.fingerprint import LENGTH
-from forge.plan.interfaces.files import Files
+from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.plan.resources import StepResource
 from forge.spec.steps import (
     ConfigMapStep,
@@ -29,6 +29,7 @@ from forge.spec.steps import (
 )
 from forge.stack.directories import list_files, list_manifests
 from forge.stack.expand import RenderedStep, expand_step
+from forge.stack.kustomize import kustomization_files
 from forge.stack.template import MAX_FILE_BYTES, Scope, TemplateFailed, render
 
 _UNHASHED_FIELDS = {"retries", "timeout", "interval", "when"}
@@ -73,7 +74,9 @@ def _input_hashes(rendered: RenderedStep, files: Files) -> Iterator[tuple[str, s
         case ManifestStep():
             yield from ((name, _hash(files.read(name))) for name in list_manifests(rendered.step.path, files))
         case KustomizeStep():
-            yield from ((name, _hash(files.read(name))) for name in list_files(rendered.step.path, files))
+            files.path(rendered.step.path)  # only the bases may lie outside spec.root
+            wide = files.within(ANY_ROOT)
+            yield from ((name, wide.digest(name)) for name in kustomization_files(rendered.step.path, wide))
         case TemplateManifestStep():
             yield rendered.step.path, _hash(render_file(rendered.step.path, rendered.scope, files).encode())
         case TemplateFileStep():

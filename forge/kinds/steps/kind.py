@@ -13,6 +13,7 @@ from typing import Final
 from forge.errors import ForgeError, ToolMissing
 from forge.kinds.steps.helm import uninstall
 from forge.kinds.steps.run import delete_applied, run
+from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent, ApplyResult, PlanContext
 from forge.plan.resources import StepResource
 from forge.plan.values import Change, Desired, Key, Observed
@@ -34,8 +35,6 @@ from forge.stack.flatten import flatten
 from forge.stack.template import scope
 
 KIND: Final = "step"
-_ANY_ROOT: Final = "../" * 8
-"""Root for removing a step's file. The original spec.root is unknown, but the path was checked on write."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
@@ -128,7 +127,8 @@ def remove(observed: Observed, context: ApplyContext) -> None:
     uninstall(context.installed, cluster, context)
     delete_applied(str(observed.key), context.previous, cluster, context)
     if context.previous_file:
-        context.files.within(_ANY_ROOT).remove(context.previous_file)
+        # The original spec.root is unknown, but the path was checked when it was written.
+        context.files.within(ANY_ROOT).remove(context.previous_file)
 
 
 def missing_tool(

@@ -5,6 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Protocol
 
+ANY_ROOT = "../" * 8
+"""A root for `Files.within`, for paths that spec.root does not confine."""
+
 
 class Files(Protocol):
     """File access by forge.yaml paths: `.forge/...` is the state directory, others are relative to the

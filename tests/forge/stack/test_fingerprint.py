@@ -216,3 +216,18 @@ def test_programs_that_steps_need_are_known_before(lab: StepLab) -> None:
     assert "step/east/base/01-helm" in missing.why
     assert kind.missing_tool(spec, lambda program: program) is None
     assert kind.missing_tool(spec, lambda _: None, among=()) is None
+
+
+@pytest.mark.parametrize("field", ["resources", "bases", "components", "transformers"])
+@pytest.mark.parametrize(
+    ("edited", "changes"), [("base/a.yaml", True), ("../outer/a.yaml", True), ("m.yaml", False)]
+)
+def test_kustomize_bases_are_inputs(lab, field, edited, changes):
+    lab.write("overlay/kustomization.yaml", f"{field}: [../base, 'https://remote.test/base']")
+    lab.write("base/Kustomization", "resources: [a.yaml, ../../outer, ../overlay]")
+    lab.write("../outer/kustomization.yml", "{broken")
+    lab.write(edited, "one")
+    before = fingerprint(lab, "{type: kustomize, path: overlay}")
+    lab.write(edited, "two")
+    assert before
+    assert (fingerprint(lab, "{type: kustomize, path: overlay}") != before) is changes
