@@ -12,6 +12,7 @@ from typing import Final
 from forge.errors import UsageError
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.kind_config import kind_config, with_absolute_mounts
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Change, Desired, Key, Need, Observed, Verb
 from forge.spec.model import Cluster, Environment
@@ -47,7 +48,7 @@ def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> Clus
                 control_planes=cluster.nodes.control_planes,
                 workers=cluster.nodes.workers,
                 node_image=cluster.node_image,
-                kind_config=cluster.kind_config or {},
+                kind_config=kind_config(cluster),
                 network=f"{spec.metadata.name}-net" if context.allocation.subnet is not None else None,
                 pool=pool,
             )
@@ -77,11 +78,12 @@ def _desired(resource: ClusterResource, spec: Environment, context: PlanContext)
     needs = [Need(_LAB)] if on_network else []
     if resource.node_image is not None and _is_built(resource.node_image, spec):
         needs.append(Need(Key("image", resource.node_image)))
+    config = with_absolute_mounts(resource.kind_config, context.root, context.state_dir)
     return Desired(
         key=Key(KIND, resource.name),
         name=resource.full_name,
         fingerprint=fingerprint(replace(resource, pool=None, images={})),
-        resource=resource,
+        resource=replace(resource, kind_config=config),
         needs=tuple(sorted(needs)),
         replaces_with=(_LAB,) if on_network and resource.driver is Driver.KIND else (),
     )

@@ -48,6 +48,7 @@ RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     mounts.renamed_files_are_mounted_by_folder,
     images.images_have_a_process_without_an_engine,
     clusters.settings_match_driver,
+    clusters.node_counts_take_effect,
     clusters.forwarding_needs_a_shared_network,
     clusters.subnet_is_large_enough,
     clusters.capture_keys_have_no_dots,

@@ -28,7 +28,7 @@ from forge.spec.fields import (
     field_error,
 )
 from forge.spec.images import Image
-from forge.spec.services import Service
+from forge.spec.services import PortMapping, Service
 from forge.spec.steps import Stack
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
@@ -115,6 +115,9 @@ class Cluster(SpecModel):
     node_image: ImageName | None = Field(default=None, description="Node image; for driver kind.")
     kind_config: Mapping[Text, Any] | None = Field(
         default=None, description="Additional KIND configuration; for driver kind."
+    )
+    ports: tuple[PortMapping, ...] = Field(
+        default=(), description="Ports of the first control-plane node to publish; for driver kind."
     )
 
 

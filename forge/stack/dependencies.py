@@ -14,14 +14,16 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
 
 from forge.plan.interfaces.files import Files
+from forge.plan.kind_config import has_custom_cni
 from forge.plan.resources import BalancerResource, StepResource
 from forge.plan.values import Desired, Key, Need
 from forge.spec.expression import TemplateSyntaxError, expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
-from forge.stack.load_balancer import needs_load_balancer
+from forge.stack.load_balancer import may_install_cni, needs_load_balancer
 from forge.stack.template import Scope, TemplateFailed, render
 
 RERUN_TYPES = frozenset({"wait", "capture", "exec", "http-wait", "helm", "kustomize", "url"})
@@ -56,7 +58,9 @@ def with_dependencies(
         _add_step_edges(own, desired, producers, found)
         if balancer := desired.get(Key("balancer", cluster.name)):
             readable = None if files is None else files.within(spec.spec.root)
-            if first := _first_to_need(balancer, own, readable):
+            cni = _cni_steps(cluster, own, readable) if _installs_metallb(balancer) else []
+            found[balancer.key].needs |= {Need(key) for key in cni[-1:]}
+            if first := _first_to_need(balancer, own[len(cni) :], readable):
                 found[first].needs.add(Need(balancer.key))
     for service in spec.spec.services:
         edges = found.get(Key("service", service.name))
@@ -115,6 +119,14 @@ def _add_step_edges(
 
 def _installs_metallb(balancer: Desired) -> bool:
     return isinstance(balancer.resource, BalancerResource) and balancer.resource.manifest is not None
+
+
+def _cni_steps(cluster: Cluster, own: Sequence[tuple[Key, StepResource]], files: Files | None) -> list[Key]:
+    """Return the leading steps of the first stack if they must install a CNI, which MetalLB's pods need."""
+    if not has_custom_cni(cluster):
+        return []
+    leading = takewhile(lambda pair: pair[1].stack == cluster.stacks[0], own)
+    return [key for key, _ in takewhile(lambda pair: may_install_cni(pair[1].step, files), leading)]
 
 
 def _first_to_need(

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from forge.errors import ForgeError
 from forge.plan.interfaces.files import Files
-from forge.spec.steps import CaptureStep, ManifestStep, Step, TemplateManifestStep
+from forge.spec.steps import CaptureStep, ManifestStep, Step, TemplateManifestStep, WaitStep
 from forge.stack.directories import list_manifests
 
+_OPAQUE = frozenset({"url", "helm", "kustomize", "exec", "delete"})
 _INDEPENDENT = frozenset({"configmap", "secret", "deployment", "service", "template-file", "kubeconfig"})
 
 
@@ -30,3 +31,12 @@ def needs_load_balancer(step: Step, files: Files | None) -> bool:
                 return True  # the path is a template, or an earlier step writes the file
         case _:
             return step.type not in _INDEPENDENT
+
+
+def may_install_cni(step: Step, files: Files | None) -> bool:
+    """Whether the step can be part of a CNI's installation: nothing shows that it needs MetalLB."""
+    if "metallb" in (getattr(step, "namespace", None) or ""):
+        return False
+    if isinstance(step, WaitStep):
+        return "loadBalancer" not in step.condition
+    return step.type in _OPAQUE or not needs_load_balancer(step, files)

@@ -39,10 +39,26 @@ def _unsupported_keys(cluster: Cluster, path: Path, source: Source) -> Iterator[
         message = "context is only for a cluster with driver: existing"
         yield source.problem("FG0125", message, (*path, "context"), on_key=True, help="add driver: existing")
     if cluster.driver in ("existing", "embedded"):
-        unfit = {"nodeImage": cluster.node_image, "kindConfig": cluster.kind_config}
-        for key in [key for key, value in unfit.items() if value is not None]:
+        kind_only = {
+            "nodeImage": cluster.node_image,
+            "kindConfig": cluster.kind_config,
+            "ports": cluster.ports or None,
+        }
+        for key in [key for key, value in kind_only.items() if value is not None]:
             message = f"{key} is only for a KIND cluster, and this one has driver: {cluster.driver}"
             yield source.problem("FG0125", message, (*path, key), on_key=True, help="remove it")
+
+
+def node_counts_take_effect(environment: Environment, source: Source) -> Iterator[Problem]:
+    for index, cluster in enumerate(environment.spec.clusters):
+        if not cluster.nodes.model_fields_set:
+            continue
+        path: Path = ("spec", "clusters", index, "nodes")
+        if cluster.driver == "existing":
+            yield source.warning("FG0125", "nodes is ignored for an existing cluster", path, help="remove it")
+        elif (cluster.kind_config or {}).get("nodes"):
+            message = "nodes is ignored because kindConfig.nodes is set"
+            yield source.warning("FG0125", message, path, help="list every node in kindConfig.nodes only")
 
 
 def forwarding_needs_a_shared_network(environment: Environment, source: Source) -> Iterator[Problem]:

@@ -42,6 +42,10 @@ def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[
 
 
 def _listeners(environment: Environment) -> Iterator[_Listener]:
+    for index, cluster in enumerate(environment.spec.clusters):
+        for entry, port in enumerate(cluster.ports):
+            location = ("spec", "clusters", index, "ports", entry, "host")
+            yield _Listener(f"cluster/{cluster.name}", port.bind_address, port.host, location)
     for index, service in enumerate(environment.spec.services):
         path: Path = ("spec", "services", index)
         if service.network != "host":
@@ -75,7 +79,11 @@ def _claims(bind: str | None) -> list[str]:
 
 def _conflict(listener: _Listener, other: _Listener, source: Source) -> Problem:
     place = source.place(other.path)
-    who = "this service" if other.service == listener.service else f'"{other.service}"'
+    who = (
+        "this service"
+        if other.path[:3] == listener.path[:3] and "services" in other.path
+        else f'"{other.service}"'
+    )
     message = f"port {listener} is also taken by {who}, as {other} in line {place.line}"
     sure = listener.published and other.published
     return source.problem(

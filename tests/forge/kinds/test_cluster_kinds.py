@@ -261,3 +261,31 @@ class TestImage:
 
     def test_on_embedded_there_is_nothing_to_build(self) -> None:
         assert image.desire(read(self.SPEC), context("embedded")) == ()
+
+
+def kind_nodes(settings):
+    (desired,) = cluster.desire(read(f"  runtime: {{}}\n  clusters: [{{name: east, {settings}}}]"), context())
+    return desired.resource.kind_config["nodes"]
+
+
+@pytest.mark.parametrize(
+    ("path", "resolved"),
+    [("./data", "/lab/data"), ("../x", "/x"), ("/srv", "/srv"), (".forge/a", "/lab/.forge/a")],
+)
+def test_kind_mounts_resolve_from_the_config_file(path, resolved):
+    nodes = kind_nodes(f"kindConfig: {{nodes: [{{extraMounts: [{{hostPath: {path}}}]}}]}}")
+    assert nodes == [{"extraMounts": [{"hostPath": resolved}]}]
+
+
+def test_cluster_ports_are_published_on_the_first_control_plane():
+    ports = "ports: [{host: 8080, container: 30080, bindAddress: 127.0.0.1}]"
+    mapping = {"containerPort": 30080, "hostPort": 8080, "protocol": "TCP", "listenAddress": "127.0.0.1"}
+    assert kind_nodes(ports + ", nodes: {workers: 1}") == [
+        {"role": "control-plane", "extraPortMappings": [mapping]},
+        {"role": "worker"},
+    ]
+    custom = ", kindConfig: {nodes: [{role: worker}, {extraPortMappings: [{hostPort: 1}]}]}"
+    assert kind_nodes(ports + custom) == [
+        {"role": "worker"},
+        {"extraPortMappings": [{"hostPort": 1}, mapping]},
+    ]

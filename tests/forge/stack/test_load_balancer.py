@@ -52,3 +52,22 @@ def test_which_step_waits(tmp_path, step, waits):
         steps[0 if waits else 1][0],
         WEB,
     ]
+
+
+@pytest.mark.parametrize(
+    ("more", "before"), [("", 2), (CAPTURE % "{.status.loadBalancer}", 2), ("{type: kustomize, path: k}", 3)]
+)
+def test_a_custom_cni_is_installed_before_metallb(more, before):
+    cni = "{type: helm, release: cni, chart: c, version: '1'}, {type: wait, resource: ds/cni, condition: available, timeout: 5s}"
+    text = (FILE % "{type: exec, command: [app]}").replace(
+        "stacks: {", f"stacks: {{cni: {{steps: [{cni}, {more}]}}, "
+    )
+    text = text.replace(
+        "stacks: [app]", "stacks: [cni, app], kindConfig: {networking: {disableDefaultCNI: true}}"
+    )
+    spec = load_text(text).environment
+    steps = flatten(spec)
+    resources = (*steps, (BALANCER, BalancerResource("east", "10.0.0.1-10.0.0.9", METALLB)))
+    ordered = with_dependencies(spec, {key: Desired(key, "", "f", r) for key, r in resources}, steps)
+    assert Need(steps[before - 1][0]) in ordered[BALANCER].needs
+    assert [key for key, d in ordered.items() if Need(BALANCER) in d.needs] == [steps[before][0]]

@@ -77,3 +77,20 @@ def test_the_subnet_has_room(network: str, fits: bool) -> None:
         f"  network: {{{network}}}\n  clusters: [{{name: a}}, {{name: b}}, {{name: c, driver: existing, context: x}}]\n"
     )
     assert [line[:15] for line in found] == ([] if fits else ["FG0114 6:21 the"])
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        (
+            "nodes: {workers: 2}, kindConfig: {nodes: [{}]}",
+            "nodes is ignored because kindConfig.nodes is set",
+        ),
+        ("nodes: {workers: 2}, driver: existing, context: c", "nodes is ignored for an existing cluster"),
+        ("driver: embedded, ports: [{host: 1, container: 1}]", "ports is only for a KIND cluster"),
+        ("ports: [{host: 1, container: 1}, {host: 1, container: 2}]", 'also taken by "cluster/a"'),
+    ],
+)
+def test_settings_that_cannot_take_effect(settings, message):
+    (line,) = told(f"  clusters: [{{name: a, {settings}}}]")
+    assert message in line

@@ -1,0 +1,49 @@
+"""Derive a cluster's KIND configuration from forge.yaml. Malformed parts are passed on for kind to report."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Mapping
+from copy import deepcopy
+from typing import Any
+
+from forge.spec.model import Cluster
+
+
+def kind_config(cluster: Cluster) -> dict[str, Any]:
+    """Return `kindConfig`, with the cluster's `ports` published on its first control-plane node."""
+    config = deepcopy(dict(cluster.kind_config or {}))
+    if not cluster.ports:
+        return config
+    roles = ["control-plane"] * cluster.nodes.control_planes + ["worker"] * cluster.nodes.workers
+    config["nodes"] = config.get("nodes") or [{"role": role} for role in roles]
+    published = [
+        {"containerPort": port.container, "hostPort": port.host, "protocol": port.protocol.upper()}
+        | ({"listenAddress": port.bind_address} if port.bind_address else {})
+        for port in cluster.ports
+    ]
+    node = next((node for node in _entries(config, "nodes") if node.get("role") != "worker"), {})
+    node["extraPortMappings"] = [*_entries(node, "extraPortMappings"), *published]
+    return config
+
+
+def with_absolute_mounts(config: Mapping[str, Any], root: str, state_dir: str) -> dict[str, Any]:
+    """Resolve each `hostPath` like other paths in forge.yaml, since kind runs in a temporary directory."""
+    resolved = deepcopy(dict(config))
+    for node in _entries(resolved, "nodes"):
+        for mount in _entries(node, "extraMounts"):
+            if isinstance(path := mount.get("hostPath"), str):
+                first, _, rest = posixpath.normpath(path).partition("/")
+                parts = (state_dir, rest) if first == ".forge" else (root, path)
+                mount["hostPath"] = posixpath.normpath(posixpath.join(*parts))
+    return resolved
+
+
+def has_custom_cni(cluster: Cluster) -> bool:
+    networking = (cluster.kind_config or {}).get("networking")
+    return isinstance(networking, Mapping) and bool(networking.get("disableDefaultCNI"))
+
+
+def _entries(parent: Mapping[str, Any], key: str) -> list[dict[str, Any]]:
+    entries = parent.get(key)
+    return [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
