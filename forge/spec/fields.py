@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from typing import Annotated, LiteralString
+from typing import Annotated, Any, LiteralString
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, Strict
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, Strict, WithJsonSchema, model_validator
 from pydantic.alias_generators import to_camel
 from pydantic_core import PydanticCustomError
 
 
 class SpecModel(BaseModel):
-    """A frozen model with camelCase keys that rejects unknown ones."""
+    """A frozen model with camelCase keys that rejects unknown ones, except `x-` extensions."""
 
     model_config = ConfigDict(
         frozen=True,
@@ -25,7 +25,15 @@ class SpecModel(BaseModel):
         validate_by_alias=True,
         validate_by_name=False,
         defer_build=True,  # the root builds one validator for all: half the start-up time
+        json_schema_extra={"patternProperties": {"^x-": {}}},
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _drop_extensions(cls, value: Any) -> Any:
+        if isinstance(value, dict):
+            return {key: inner for key, inner in value.items() if not str(key).startswith("x-")}
+        return value
 
 
 _DNS_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
@@ -97,7 +105,8 @@ def _image(value: str) -> str:
 
 
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_DURATION = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,3})?)(ms|s|m|h|d)")
+_DURATION_PART = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,3})?)(ms|s|m|h|d)")
+_DURATION = re.compile(f"(?:{_DURATION_PART.pattern})+")
 _LONGEST_S = 100 * 365 * 86400.0  # anything longer is a typo; the limit also keeps float sums accurate
 
 
@@ -106,7 +115,7 @@ def seconds(duration: str) -> float:
     found = _DURATION.fullmatch(duration)
     if not found:
         raise ValueError("not a duration")
-    return float(found[1]) * _UNITS[found[2]]
+    return sum(float(number) * _UNITS[unit] for number, unit in _DURATION_PART.findall(duration))
 
 
 def _duration_or_zero(value: str) -> str:
@@ -214,7 +223,7 @@ def _sha256(value: str) -> str:
 
 
 _LABEL_PATTERN = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
-_DURATION_PATTERN = r"^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)$"
+_DURATION_PATTERN = r"^([0-9]+(\.[0-9]+)?(ms|s|m|h|d))+$"
 
 
 def _schema(**words: object) -> object:
@@ -222,6 +231,7 @@ def _schema(**words: object) -> object:
 
 
 Text = Annotated[str, Strict()]
+EnvValue = Annotated[Text, WithJsonSchema({"anyOf": [{"type": t} for t in ("string", "number", "boolean")]})]
 Flag = Annotated[bool, Strict()]
 Integer = Annotated[int, Strict()]
 Label = Annotated[Text, AfterValidator(_label), _schema(pattern=_LABEL_PATTERN)]

@@ -98,5 +98,5 @@ def _substitute(node: ScalarNode, values: Mapping[str, str]) -> None:
     written = str(node.value)
     text = _VARIABLE.sub(lambda m: m[0][1:] if m[0].startswith("$$") else values[m[1]], written)
     whole = _VARIABLE.fullmatch(written) is not None and not written.startswith("$$")
-    node.written = written
+    node.written, node.text = written, text
     node.value = resolve(text) if whole and node.plain else text

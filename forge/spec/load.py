@@ -21,6 +21,7 @@ from forge.spec.parser.nodes import MapNode
 from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.problems import ConfigErrors, Problem, Severity, by_place
 from forge.spec.redaction.excerpts import unparsed_excerpt
+from forge.spec.shorthand import quote_env_values
 from forge.spec.source import Source
 from forge.spec.validate import validate
 
@@ -77,6 +78,7 @@ def load_bytes(
     if not isinstance(composed.root, MapNode):
         raise ConfigErrors(file, [_not_a_mapping(file)])
     inputs, unfilled = substitute_inputs(composed.root, environ or {})
+    quote_env_values(composed.root)
     validated = validate(file, text, composed.root)
     faults = [_yaml_problem(fault, validated.source) for fault in composed.faults]
     reported = {found.path for found in unfilled}

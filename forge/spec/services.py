@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Self
 
@@ -14,6 +15,7 @@ from forge.spec.fields import (
     Address,
     Duration,
     DurationOrZero,
+    EnvValue,
     Flag,
     ImageName,
     Integer,
@@ -29,6 +31,18 @@ from forge.spec.fields import (
 )
 
 Condition = Literal["started", "healthy", "completed"]
+
+
+_SHORT_PORT = re.compile(r"(?:\[?(.+?)\]?:)?([0-9]{1,9}):([0-9]{1,9})(?:/(\w+))?")
+
+
+def _or_string(schema: JsonSchemaValue, handler: GetJsonSchemaHandler, description: str) -> JsonSchemaValue:
+    """Extend a model's JSON Schema with its short form."""
+    target = handler.resolve_ref_schema(schema)
+    keys = ("type", "properties", "patternProperties", "required", "additionalProperties")
+    full = {key: target.pop(key) for key in keys if key in target}
+    target["anyOf"] = [{"type": "string", "description": description}, full]
+    return schema
 
 
 class Dependency(SpecModel):
@@ -51,26 +65,37 @@ class Dependency(SpecModel):
 
     @classmethod
     def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        whole = handler(core)
-        target = handler.resolve_ref_schema(whole)
-        form = {
-            k: target.pop(k)
-            for k in ("type", "properties", "required", "additionalProperties")
-            if k in target
-        }
-        target["anyOf"] = [{"type": "string", "description": "The service to wait for."}, form]
-        return whole
+        return _or_string(handler(core), handler, "The service to wait for.")
 
 
 class PortMapping(SpecModel):
-    """A port of the service, published on this machine."""
+    """A container port published on the host."""
 
     bind_address: Address | None = Field(
         default=None, description="Host address to listen on. Defaults to all (0.0.0.0)."
     )
     host: Port = Field(description="Port on this machine, 1 to 65535.")
-    container: Port = Field(description="Port the service listens on, 1 to 65535.")
+    container: Port = Field(description="Port in the container, 1 to 65535.")
     protocol: Literal["tcp"] = Field(default="tcp", description="Only tcp is supported.")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _from_string(cls, value: Any) -> Any:
+        if not isinstance(value, str):
+            return value
+        if (match := _SHORT_PORT.fullmatch(value)) is None:
+            raise field_error("FG0104", "invalid port mapping", 'write "8080:80" or "127.0.0.1:8080:80"')
+        bind, host, container, protocol = match.groups()
+        return {
+            "bindAddress": bind,
+            "host": int(host),
+            "container": int(container),
+            "protocol": protocol or "tcp",
+        }
+
+    @classmethod
+    def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
+        return _or_string(handler(core), handler, "[ADDRESS:]HOST:CONTAINER")
 
 
 class Volume(SpecModel):
@@ -139,7 +164,7 @@ class Service(SpecModel):
     depends_on: tuple[Dependency, ...] = Field(default=(), description="Services to start first.")
     ports: tuple[PortMapping, ...] = Field(default=(), description="Ports published on this machine.")
     volumes: tuple[Volume, ...] = Field(default=(), description="Files and directories to mount.")
-    env: Mapping[Variable, Text] = Field(
+    env: Mapping[Variable, EnvValue] = Field(
         default_factory=dict, repr=False, description="Environment variables; values may use templates."
     )
     args: Annotated[tuple[Annotated[Text, Field(max_length=4096)], ...], Field(max_length=128)] = Field(

@@ -11,6 +11,7 @@ from forge.spec.fields import (
     AnyZone,
     DataKey,
     Duration,
+    EnvValue,
     HttpsUrl,
     Integer,
     Label,
@@ -121,7 +122,7 @@ class ExecStep(BaseStep):
     TEMPLATED = ("command", "env")
     type: Literal["exec"] = Field(description="Run a command on this machine.")
     command: tuple[NonBlank, ...] = Field(min_length=1, repr=False, description="Program and arguments.")
-    env: Mapping[Variable, Text] = Field(
+    env: Mapping[Variable, EnvValue] = Field(
         default_factory=dict, repr=False, description="Additional environment variables."
     )
 

@@ -1,6 +1,6 @@
 """Compose YAML 1.2 parser events into nodes with positions, in bounded time and memory.
 
-Duplicate keys, non-string keys, merge keys and tags are reported as problems. Aliases share nodes, and
+Duplicate keys, non-string keys and tags are reported as problems. Aliases share nodes, and
 their expanded size is limited. Parsing stops at the first syntax error.
 """
 
@@ -114,7 +114,7 @@ class _Composer:
 
     def _map(self, start: Any, depth: int) -> MapNode:
         node = MapNode(_span(start))
-        weight = 1
+        weight, merges = 1, False
         event = self._next()
         while not isinstance(event, yaml.MappingEndEvent):
             key = self._key(event, depth + 1, node)
@@ -125,19 +125,33 @@ class _Composer:
             else:
                 node.entries[key] = value
                 node.keys[key] = _span(event)
+                merges |= key == "<<" and not getattr(event, "style", None)
             event = self._next()
         node.span = _between(start, event)
         node.weight = self._bounded(weight, start)
+        if merges:
+            self._merge(node)
         return node
+
+    def _merge(self, node: MapNode) -> None:
+        """Expand the merge key. The mapping's own keys win, then those of earlier sources."""
+        value, span = node.entries.pop("<<"), node.keys.pop("<<")
+        for source in value.items if isinstance(value, ListNode) else (value,):
+            if not isinstance(source, MapNode):
+                node.lost.append(source)
+                self._fault("FG0106", "a merge key (<<) needs a mapping", span, "write <<: *anchor")
+                continue
+            node.lost += source.lost
+            for key, entry in source.entries.items():
+                if key in node.entries:
+                    node.lost.append(entry)
+                else:
+                    node.entries[key], node.keys[key] = entry, source.keys[key]
 
     def _key(self, event: Any, depth: int, into: MapNode) -> str | None:
         """Read a mapping key. Records a problem and returns None if it is invalid."""
         node = self._node(event, depth)
         span = _span(event)
-        if isinstance(node, ScalarNode) and node.plain and node.value == "<<":
-            help_ = "YAML 1.2 has no merge keys: write the keys out, or alias the whole value"
-            self._fault("FG0106", "a merge key (<<) is not supported", span, help_)
-            return None
         if not isinstance(node, ScalarNode) or not isinstance(node.value, str):
             into.lost.append(node)
             what = f"a key must be a string, got {kind_of(node)}"
@@ -162,7 +176,7 @@ class _Composer:
 
 def _scalar(event: Any) -> ScalarNode:
     plain = not event.style and event.tag is None  # libyaml says '' for plain, PyYAML None
-    return ScalarNode(_span(event), resolve(event.value) if plain else event.value, plain)
+    return ScalarNode(_span(event), resolve(event.value) if plain else event.value, plain, text=event.value)
 
 
 def _span(event: Any) -> Span:

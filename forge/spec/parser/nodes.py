@@ -25,13 +25,14 @@ class Span:
 
 @dataclass(slots=True, eq=False)
 class ScalarNode:
-    """A scalar. plain: unquoted, so its type was inferred. written: its text before input substitution."""
+    """A scalar. plain: unquoted, so its type was inferred from `text`. written: before input substitution."""
 
     span: Span
     value: Scalar
     plain: bool = True
     weight: int = 1
     written: str | None = None
+    text: str = ""
 
 
 @dataclass(slots=True, eq=False)
@@ -45,7 +46,7 @@ class ListNode:
 
 @dataclass(slots=True, eq=False)
 class MapNode:
-    """A mapping. keys: the position of each key. lost: nodes dropped for a duplicate or invalid key."""
+    """A mapping. keys: the position of each key. lost: nodes under a duplicate, invalid or overridden key."""
 
     span: Span
     entries: dict[str, Node] = field(default_factory=dict)

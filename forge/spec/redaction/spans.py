@@ -55,7 +55,7 @@ class _SpanFinder:
             if key in SECRET_LISTS:
                 self.visit(value, (*path, key), secret=True, flat=True)
             else:
-                below = secret or strange or key in SECRET_KEYS
+                below = secret or strange or key in SECRET_KEYS or key.startswith("x-")
                 self._visit_inner(value, (*path, key), secret=below, flat=flat)
         for lost in node.lost:
             self._hide(lost.span)
