@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TypeAlias, TypeVar, cast
 
@@ -60,6 +61,11 @@ class Adapters:
     @property
     def files(self) -> Files:
         return self._open("files", lambda: LabFiles(self._lab.root, self._state_dir))
+
+    def open_context(self, context: str) -> AbstractContextManager[Kube]:
+        from forge.host.kube.user_context import open_context
+
+        return open_context(context)
 
     @property
     def tools(self) -> Tools:

@@ -136,6 +136,8 @@ def _object_statuses(kube: Kube, records: Mapping[Key, Recorded]) -> Iterator[Ob
 
 def _object_status(kube: Kube, key: Key, ref: ObjectRef) -> ObjectStatus:
     instance = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
+    if instance is None and ref.is_self_deleting:
+        return ObjectStatus(key, ref, Readiness.READY, "deleted after finishing")
     found = readiness(instance)
     if instance is not None and not found[0].is_ok and has_pods(ref):
         found = readiness(instance, _pods(kube, ref.namespace, instance))

@@ -21,6 +21,7 @@ from forge.app.reconcile.desired import (
 from forge.app.reconcile.executor import ExecutorContext, StepExecutor, StepLimits
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.observed import ObservedState, observe_lab
+from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.restarts import RestartTracker
 from forge.errors import ForgeError, UsageError
 from forge.kinds.steps import kind as step
@@ -109,8 +110,15 @@ def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) 
     missing = _unsupported(prepared) or _missing_tool(prepared)
     if missing is not None:
         note(f"warning: {missing.what}: {missing.why}; `up` will refuse to start")
-    _warn_about_ports(prepared, note)
+    _preflight(prepared, note)
     return prepared
+
+
+def _preflight(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
+    spec, adapters = prepared.desired_state.spec, prepared.factories.adapters(prepared.plan.runtime)
+    for warning in preflight(spec, prepared.plan, prepared.observed, prepared.state, adapters):
+        note(f"warning: {warning}")
+    _warn_about_ports(prepared, note)
 
 
 def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -157,7 +165,7 @@ def up(
         listener.plan(prepared.plan)
         if missing := _unsupported(prepared) or _missing_tool(prepared):
             raise missing
-        _warn_about_ports(prepared, listener.note)
+        _preflight(prepared, listener.note)
         return _run(prepared, listener, cancel, request)
 
 

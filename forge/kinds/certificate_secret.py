@@ -17,6 +17,7 @@ from forge.plan.fingerprint import LENGTH, fingerprint
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent, ApplyResult, PlanContext
 from forge.plan.objects import Object, ObjectRef
+from forge.plan.ownership import ENVIRONMENT_ID
 from forge.plan.resources import LeafSecretResource
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.model import Environment
@@ -24,8 +25,6 @@ from forge.spec.model import Environment
 KIND: Final = "certificate-secret"
 _APPLIED_BY: Final = "dev.praxis.forge/resource"
 """Annotation that names the last applier of an object: a step's key, or this kind."""
-OWNED_BY: Final = "dev.praxis.forge/environment-id"
-"""Ownership label, set by the Kubernetes adapter."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
@@ -111,7 +110,7 @@ def _refuse_foreign(resource: LeafSecretResource, kube: Kube, context: ApplyCont
     if found is None:
         return
     labels = (found.get("metadata") or {}).get("labels") or {}
-    if labels.get(OWNED_BY) != context.owner.environment_id:
+    if labels.get(ENVIRONMENT_ID) != context.owner.environment_id:
         raise NotOurs(
             "FG0776",
             (
@@ -171,5 +170,5 @@ def remove(observed: Observed, context: ApplyContext) -> None:
 def _created_for_certificate(namespace: Object, context: ApplyContext) -> bool:
     """Whether the namespace was created for a certificate Secret and no step has applied it since."""
     meta = namespace["metadata"]
-    ours = (meta.get("labels") or {}).get(OWNED_BY) == context.owner.environment_id
+    ours = (meta.get("labels") or {}).get(ENVIRONMENT_ID) == context.owner.environment_id
     return ours and (meta.get("annotations") or {}).get(_APPLIED_BY) == KIND

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
 FIELD_MANAGER = "praxis-forge"
 """The field manager of every write to a Kubernetes API."""
+
+_SELF_DELETING = "ttl"
+"""Stands in `ObjectRef.fields` for a Job that deletes itself, which is exempt from drift detection."""
 
 Object: TypeAlias = dict[str, Any]
 """A Kubernetes object as decoded JSON."""
@@ -28,6 +31,27 @@ class ObjectRef:
     uid: str = ""
     generation: int = 0
     fields: str = ""
+
+    @classmethod
+    def of(cls, obj: Object, default_namespace: str = "") -> ObjectRef:
+        """Refer to an object by name only."""
+        meta = obj["metadata"]
+        return cls(obj["apiVersion"], obj["kind"], meta.get("namespace") or default_namespace, meta["name"])
+
+    @property
+    def address(self) -> tuple[str, str, str, str]:
+        """The leading arguments of `Kube.get` and `Kube.patch`."""
+        return self.api_version, self.kind, self.namespace, self.name
+
+    @property
+    def is_self_deleting(self) -> bool:
+        return self.fields == _SELF_DELETING
+
+    def with_ttl_of(self, obj: Object) -> ObjectRef:
+        """Mark the ref as self-deleting if the object is a Job with `ttlSecondsAfterFinished`."""
+        is_job = (self.api_version, self.kind) == ("batch/v1", "Job")
+        has_ttl = is_job and (obj.get("spec") or {}).get("ttlSecondsAfterFinished") is not None
+        return replace(self, fields=_SELF_DELETING) if has_ttl else self
 
     @property
     def identity(self) -> tuple[str, str, str, str]:

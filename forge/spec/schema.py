@@ -13,7 +13,8 @@ from forge.spec.model import API_VERSION, Environment
 def schema() -> dict[str, Any]:
     """The schema as a JSON-able mapping, draft 2020-12."""
     made = Environment.model_json_schema(by_alias=True, mode="validation")
-    for shape in (made, *made.get("$defs", {}).values()):
+    models = (made, *made.get("$defs", {}).values())
+    for shape in (form for model in models for form in model.get("anyOf", [model])):
         for part in shape.get("properties", {}).values():
             part.pop("title", None)  # generated titles only repeat the key
     return {

@@ -1,8 +1,12 @@
-"""Schema of stack steps, with one model per step type."""
+"""Schema of stack steps, with one model per step type.
+
+A step's dump is its fingerprint. Give a new field `exclude_if`, so that recorded steps do not run again.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from operator import not_
 from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
@@ -12,6 +16,7 @@ from forge.spec.fields import (
     DataKey,
     Duration,
     EnvValue,
+    Flag,
     HttpsUrl,
     Integer,
     Label,
@@ -72,15 +77,25 @@ class KustomizeStep(BaseStep):
 class HelmStep(BaseStep):
     """Installs or upgrades a Helm release."""
 
-    TEMPLATED = ("chart", "version", "values")
+    TEMPLATED = ("chart", "version", "values", "repo", "values_files")
     type: Literal["helm"] = Field(description="Install or upgrade a Helm release.")
     release: Label = Field(description="Name of the release.")
-    chart: NonBlank = Field(description="Chart: a reference, or a folder.")
+    chart: NonBlank = Field(description="Local path, OCI reference, or name in a repository.")
     version: NonBlank = Field(description="Version of the chart.")
     namespace: Label | None = Field(default=None, description="Namespace, created if missing.")
     values: Mapping[Text, Any] = Field(
         default_factory=dict, repr=False, description="Chart values; strings may use templates."
     )
+    values_files: tuple[RelativePath, ...] = Field(
+        default=(), exclude_if=not_, description="Values files; later ones and `values` take precedence."
+    )
+    repo: Text | None = Field(
+        default=None,
+        exclude_if=not_,
+        pattern=r"^[^@\s]+$",
+        description="URL of the repository that has `chart`, without credentials.",
+    )
+    wait: Flag = Field(default=False, exclude_if=not_, description="Wait until the release is ready.")
 
 
 class DeploymentStep(BaseStep):
@@ -212,6 +227,9 @@ class SecretStep(BaseStep):
     )
     secrets: Mapping[DataKey, SecretName] = Field(
         default_factory=dict, description="Entries that are generated secrets, key: name in spec.secrets."
+    )
+    overwrite: Flag = Field(
+        default=False, exclude_if=not_, description="Allow modifying a Secret that this lab did not create."
     )
 
 

@@ -92,7 +92,8 @@ def _input_hashes(rendered: RenderedStep, files: Files) -> Iterator[tuple[str, s
         case HttpWaitStep() if rendered.step.ca is not None:
             yield rendered.step.ca, _hash(files.read(rendered.step.ca))
         case HelmStep():
-            yield from _tree(rendered.step.chart, files)
+            yield from () if rendered.step.repo else _tree(rendered.step.chart, files)
+            yield from ((path, files.digest(path)) for path in rendered.step.values_files)
         case ExecStep():
             for word in rendered.step.command:
                 yield from _tree(word, files) if _is_file(word, files) else ()

@@ -7,10 +7,11 @@ deleted.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
 
 from forge.errors import ForgeError
+from forge.plan import metallb
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.resources import StepResource
@@ -29,7 +30,7 @@ from forge.spec.steps import (
 from forge.stack.directories import list_manifests
 from forge.stack.expand import RenderedStep, expand_step
 from forge.stack.fingerprint import render_file
-from forge.stack.manifests import identity, read
+from forge.stack.manifests import read
 
 Identity = tuple[str, str, str, str]
 """Group, kind, namespace (empty if unset) and name."""
@@ -42,6 +43,7 @@ class StepInventory:
     objects: frozenset[Identity]
     unknown: frozenset[str]
     releases: frozenset[HelmRelease] = frozenset()
+    refs: tuple[ObjectRef, ...] = field(default=(), compare=False)
 
     def has(self, ref: ObjectRef) -> bool:
         """Whether the object is declared. A declaration without a namespace also matches `default`."""
@@ -56,7 +58,7 @@ ManifestBuilder = Callable[[UrlStep | KustomizeStep], bytes]
 
 def build_inventory(steps: Iterable[StepResource], files: Files, built: ManifestBuilder) -> StepInventory:
     """Collect the objects and releases that the steps declare."""
-    found: set[Identity] = set()
+    found: list[ObjectRef] = []
     releases: set[HelmRelease] = set()
     unknown: set[str] = set()
     for step in steps:
@@ -64,13 +66,15 @@ def build_inventory(steps: Iterable[StepResource], files: Files, built: Manifest
             for rendered in expand_step(step.step, lambda step=step: step.scope):  # type: ignore[misc]  # the default binds the loop variable
                 if isinstance(rendered.step, HelmStep):
                     releases.add(HelmRelease(rendered.step.namespace or "", rendered.step.release))
-                found.update(_step_objects(rendered, files, built))
+                found.extend(_step_objects(rendered, files, built))
         except ForgeError:  # reported when that step runs
             unknown.add(step.step.type)
-    return StepInventory(frozenset(found), frozenset(unknown), frozenset(releases))
+    return StepInventory(
+        frozenset(ref.identity for ref in found), frozenset(unknown), frozenset(releases), tuple(found)
+    )
 
 
-def _step_objects(rendered: RenderedStep, files: Files, built: ManifestBuilder) -> Iterator[Identity]:
+def _step_objects(rendered: RenderedStep, files: Files, built: ManifestBuilder) -> Iterator[ObjectRef]:
     step = rendered.step
     match step:
         case ManifestStep():
@@ -81,20 +85,20 @@ def _step_objects(rendered: RenderedStep, files: Files, built: ManifestBuilder) 
         case UrlStep() | KustomizeStep():
             yield from _manifest_objects(built(step))
         case DeploymentStep():
-            yield "apps", "Deployment", step.namespace or "default", step.name
+            yield ObjectRef("apps/v1", "Deployment", step.namespace or "default", step.name)
         case ServiceStep():
-            yield "", "Service", step.namespace or "default", step.name
+            yield ObjectRef("v1", "Service", step.namespace or "default", step.name)
         case ConfigMapStep():
-            yield "", "ConfigMap", step.namespace or "default", step.name
+            yield ObjectRef("v1", "ConfigMap", step.namespace or "default", step.name)
         case SecretStep():
-            yield "", "Secret", step.namespace or "default", step.name
+            yield ObjectRef("v1", "Secret", step.namespace or "default", step.name)
         case MetallbAutoPoolStep():
-            yield "metallb.io", "IPAddressPool", "metallb-system", step.name
-            yield "metallb.io", "L2Advertisement", "metallb-system", f"{step.name}-l2"
+            yield ObjectRef(metallb.VERSION, "IPAddressPool", "metallb-system", step.name)
+            yield ObjectRef(metallb.VERSION, "L2Advertisement", "metallb-system", f"{step.name}-l2")
         case _:
             return
 
 
 @lru_cache(maxsize=512)  # every step that prunes parses the same files
-def _manifest_objects(data: bytes) -> tuple[Identity, ...]:
-    return tuple(identity(document.object) for document in read([("manifest", data)]))
+def _manifest_objects(data: bytes) -> tuple[ObjectRef, ...]:
+    return tuple(ObjectRef.of(document.object) for document in read([("manifest", data)]))

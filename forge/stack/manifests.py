@@ -7,6 +7,7 @@ is left to the API server.
 
 from __future__ import annotations
 
+import codecs
 import json
 import math
 import posixpath
@@ -24,6 +25,7 @@ MAX_DEPTH = 200
 """Maximum nesting of a document. Typical objects have about 15 levels, large CRDs 60."""
 MAX_VALUES = 500_000
 """Maximum values in a document after alias expansion. An object is at most 1.5 MiB."""
+_UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 KUSTOMIZATION_FILES = frozenset({"kustomization.yaml", "kustomization.yml", "Kustomization"})
 
 
@@ -107,7 +109,7 @@ def identity(obj: Object) -> tuple[str, str, str, str]:
 
 def _read(file: str, data: bytes) -> Iterator[ManifestDocument | _Problem]:
     try:
-        text = data.decode("utf-8-sig")
+        text = data.decode("utf-16" if data.startswith(_UTF16_BOMS) else "utf-8-sig")
     except UnicodeDecodeError as error:
         line = data[: error.start].count(b"\n") + 1
         yield _Problem(Place(file, line, 1), "this is not UTF-8 text")
@@ -135,13 +137,14 @@ def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
     """Yield (line, value or problem) for each document, stopping at the first syntax error."""
     if text.lstrip()[:1] == "{":
         try:
-            value = _to_json(json.loads(text))
+            documents = list(_json_stream(text))
         except (ValueError, RecursionError):
-            pass  # not a single JSON document, so parse it as YAML
+            pass  # not JSON, so parse it as YAML
         else:
-            yield 1, value
+            yield from documents
             return
-    loader = _Loader(text)
+    anchors = re.findall(r"&[\w-]+", text)
+    loader = (_Loader if len(anchors) == len(set(anchors)) else _RedefiningLoader)(text)
     try:
         while True:
             try:
@@ -162,6 +165,15 @@ def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
         loader.dispose()
 
 
+def _json_stream(text: str) -> Iterator[tuple[int, object]]:
+    """Yield (line, value) for each of several concatenated JSON documents."""
+    rest = text
+    while rest := rest.lstrip():
+        value, end = json.JSONDecoder().raw_decode(rest)
+        yield text.count("\n", 0, len(text) - len(rest)) + 1, _to_json(value)
+        rest = rest[end:]
+
+
 def _yaml_problem(error: Exception, file: str, line: int) -> _Problem:
     mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
     place = Place(file, mark.line + 1, mark.column + 1) if mark is not None else Place(file, line, 1)
@@ -177,6 +189,8 @@ def _expand_lists(value: object, place: str) -> Iterator[tuple[Any, str]]:
     """Yield a List's items recursively, or the value itself."""
     kind = value.get("kind") if isinstance(value, dict) else None
     items = value.get("items") if isinstance(value, dict) else None
+    if kind == "List" and items is None:
+        return
     if not (isinstance(value, dict) and isinstance(kind, str) and kind.endswith("List")) or items is None:
         yield value, place
         return
@@ -199,7 +213,7 @@ def _object_error(obj: object) -> str:
     meta = obj.get("metadata")
     if not isinstance(meta, dict):
         return f"{obj['kind']} has no metadata"
-    name, namespace, labels = meta.get("name"), meta.get("namespace"), meta.get("labels")
+    name, namespace, labels = meta.get("name"), meta.get("namespace") or None, meta.get("labels")
     if "generateName" in meta and name is None:
         return f"{obj['kind']} has generateName, but server-side apply needs a name"
     for key, value in (("name", name), ("namespace", namespace)):
@@ -264,9 +278,23 @@ class _Loader(yaml.CSafeLoader):
     """PyYAML's safe loader, adjusted to resolve scalars as Go's YAML library does."""
 
 
+class _RedefiningLoader(yaml.composer.Composer, _Loader):
+    """A slower loader that lets a later anchor reuse a name, which YAML allows but PyYAML rejects."""
+
+    def __init__(self, text: str) -> None:
+        _Loader.__init__(self, text)
+        yaml.composer.Composer.__init__(self)
+
+    def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
+        event: Any = self.peek_event()
+        if not isinstance(event, yaml.AliasEvent):
+            self.anchors.pop(event.anchor, None)
+        return super().compose_node(parent, index)
+
+
 _INT = r"[-+]?0b[0-1_]+|[-+]?0o?[0-7_]+|[-+]?(?:0|[1-9][0-9_]*)|[-+]?0x[0-9a-fA-F_]+"
 _FLOAT = r"[-+]?(?:[0-9][0-9_]*)?\.[0-9_]*(?:[eE][-+]?[0-9]+)?|[-+]?[0-9][0-9_]*[eE][-+]?[0-9]+"
-_REPLACED = frozenset(f"tag:yaml.org,2002:{name}" for name in ("int", "float", "timestamp"))
+_REPLACED = frozenset(f"tag:yaml.org,2002:{name}" for name in ("int", "float", "timestamp", "value"))
 
 
 def _int(loader: yaml.CSafeLoader, node: yaml.ScalarNode) -> int:
@@ -286,3 +314,4 @@ _Loader.add_implicit_resolver(
     "tag:yaml.org,2002:float", re.compile(rf"^(?=.*[0-9])(?:{_FLOAT})$"), list("-+0123456789.")
 )
 _Loader.add_constructor("tag:yaml.org,2002:int", _int)
+_Loader.add_constructor("tag:yaml.org,2002:merge", lambda _loader, _node: "<<")  # `<<` as a value

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -56,6 +57,10 @@ class FakeAdapters:
     @property
     def tools(self) -> Tools:
         return LabTools(self._lab.root, self._lab.state_dir)
+
+    def open_context(self, context: str):
+        identity = self._fleet.contexts.get(context, "")
+        return nullcontext(FakeKube(self._apis.get(identity) or FakeCluster(uid=identity), context))
 
     def kube(self, cluster: str) -> Kube:
         identity = next(c.id for c in self._fleet.clusters.values() if c.resource.name == cluster)

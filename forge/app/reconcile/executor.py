@@ -13,6 +13,7 @@ from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.service_monitor import ServiceMonitor, last_log_lines
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.kinds import fault as faults
+from forge.kinds.steps.drift import observe_objects
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import Fault
@@ -131,7 +132,7 @@ class StepExecutor:
         """Map a restored workload's recorded reference to its current one."""
         records = self._journal.state.resources.values()
         refs = {ref for record in records for ref in record.objects if ref.uid == fault.uid}
-        return self._tools.lab.kube(fault.target.cluster).observe(refs)
+        return observe_objects(self._tools.lab.kube(fault.target.cluster), refs)
 
     def _create_or_update(self, step: Step, progress: Progress, cancel: Cancel) -> None:
         if step.change.key.kind == FAULT:

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
 from forge.errors import ForgeError
+from forge.kinds.steps.drift import observe_objects
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.resources import ClusterResource
@@ -122,7 +123,7 @@ def _check_drift(
 ) -> Iterator[tuple[Key, Recorded]]:
     """Yield the records that still have live objects, clearing the fingerprint of any that drifted."""
     refs = {ref for record in records.values() for ref in record.objects}
-    now = live_state.lab.kube(cluster).observe(refs) if refs else {}
+    now = observe_objects(live_state.lab.kube(cluster), refs) if refs else {}
     for key, record in records.items():
         alive = all(
             ref in now and (ref.is_unchanged(now[ref]) or now[ref].uid == ref.uid in live_state.held)
@@ -130,7 +131,7 @@ def _check_drift(
         )
         if alive and (not _writes_file(record) or live_state.lab.files.exists(record.name)):
             yield key, record
-        elif alive or any(ref in now for ref in record.objects):
+        elif alive or record.releases or any(ref in now for ref in record.objects):
             yield key, replace(record, fingerprint="")
 
 

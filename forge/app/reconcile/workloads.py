@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from forge.errors import OperationFailed
+from forge.kinds.steps.drift import is_helm_ref
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object
 from forge.plan.values import Recorded
@@ -21,7 +22,7 @@ def workloads_of(kube: Kube, record: Recorded) -> Iterator[Object]:
             found = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
             if found is not None:
                 yield found
-    for release in record.releases:
+    for release in () if any(map(is_helm_ref, record.objects)) else record.releases:
         for kind in KINDS:
             yield from _of_release(kube, release, kind)
 

@@ -20,14 +20,18 @@ app = typer.Typer(help="Validate, show or create forge.yaml, or print its schema
 @global_flags("config", "output", read_only=True)
 def validate(flags: GlobalFlags) -> None:
     """Check forge.yaml and report every problem with its location."""
+    from forge.host.files import LabFiles
     from forge.render.problems import problem_json, problems_text
     from forge.spec.load import load
+    from forge.stack.lint import lint_steps
 
     with session(flags) as (lab, console):
         loaded = load(lab.config, environ=os.environ)
         console.annotate(loaded.warnings)
         if loaded.warnings and not console.is_json:
             console.progress(problems_text(loaded.warnings, coloured=console.err.coloured))
+        for warning in lint_steps(loaded.environment, LabFiles(lab.root, lab.state_dir)):
+            console.note(f"warning: {warning}")
         data = {"valid": True, "warnings": [problem_json(p) for p in loaded.warnings]}
         console.result((f"{lab.config}: valid",), data)
 

@@ -13,7 +13,6 @@ from forge.host.kube.api_resources import ApiResource, split
 from forge.host.kube.apply import ApplyOperation, object_ref
 from forge.host.kube.delete import DeleteOperation
 from forge.host.kube.discovery import ResourceDiscovery
-from forge.host.kube.labels import MANAGED
 from forge.host.kube.namespace_contents import list_user_objects
 from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
 from forge.host.kube.session import MAX_SINGLE_GETS, METADATA, METADATA_LIST, ApiSession
@@ -23,6 +22,7 @@ from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import IntentCallback
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
+from forge.plan.ownership import MANAGED
 from forge.plan.values import Owner
 
 _IDENTITY_BUDGET_S = 0.5

@@ -9,12 +9,12 @@ from forge.host.kube import errors
 from forge.host.kube.api_resources import ApiResource
 from forge.host.kube.apply_order import rank
 from forge.host.kube.discovery import ResourceDiscovery
-from forge.host.kube.labels import is_owned
 from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
 from forge.host.kube.session import METADATA, ApiSession
 from forge.host.kube.threads import parallel_map
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object, ObjectRef
+from forge.plan.ownership import is_owned
 from forge.plan.values import Owner
 
 _WORKERS = 8

@@ -5,15 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from forge.plan.objects import Object
+from forge.plan.ownership import ENVIRONMENT, ENVIRONMENT_ID, MANAGED, is_owned, owner_labels
 from forge.plan.values import Owner
-
-MANAGED = "dev.praxis.forge/managed"
-ENVIRONMENT = "dev.praxis.forge/environment"
-ENVIRONMENT_ID = "dev.praxis.forge/environment-id"
-
-
-def labels(owner: Owner) -> dict[str, str]:
-    return {MANAGED: "true", ENVIRONMENT: owner.environment, ENVIRONMENT_ID: owner.environment_id}
 
 
 def selector(owner: Owner) -> str:
@@ -24,7 +17,7 @@ def selector(owner: Owner) -> str:
 def with_owner_labels(manifest: Object, owner: Owner) -> Object:
     """Return a copy of the manifest with the ownership labels added."""
     meta: dict[str, Any] = dict(manifest.get("metadata") or {})
-    meta["labels"] = {**(meta.get("labels") or {}), **labels(owner)}
+    meta["labels"] = {**(meta.get("labels") or {}), **owner_labels(owner)}
     return {**manifest, "metadata": meta}
 
 
@@ -40,9 +33,3 @@ def label_for_apply(manifest: Object, owner: Owner, live: Object | None) -> Obje
     meta: dict[str, Any] = dict(manifest.get("metadata") or {})
     meta["labels"] = {**(meta.get("labels") or {}), **existing}
     return {**manifest, "metadata": meta}
-
-
-def is_owned(manifest: Object, owner: Owner) -> bool:
-    """Return whether the object carries this environment's ownership labels."""
-    found = (manifest.get("metadata") or {}).get("labels") or {}
-    return bool(found.get(MANAGED) == "true" and found.get(ENVIRONMENT_ID) == owner.environment_id)

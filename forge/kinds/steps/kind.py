@@ -13,10 +13,11 @@ from typing import Final
 from forge.errors import ForgeError, ToolMissing
 from forge.kinds.steps.helm import uninstall
 from forge.kinds.steps.run import delete_applied, run
+from forge.kinds.steps.wait import awaits_deleted_job
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent, ApplyResult, PlanContext
 from forge.plan.resources import StepResource
-from forge.plan.values import Change, Desired, Key, Observed
+from forge.plan.values import Change, Desired, Key, Observed, Phase
 from forge.spec.expression import evaluate_when
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
@@ -110,6 +111,12 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     if not isinstance(resource, StepResource):
         raise TypeError(f"{desired.key} is not a step")
     identity = context.kube(resource.cluster).identity()
+    passed = observed is not None and (observed.phase, observed.fingerprint) == (
+        Phase.PRESENT,
+        desired.fingerprint,
+    )
+    if passed and awaits_deleted_job(resource, context.kube(resource.cluster)):
+        return ApplyResult(identity)
     files = context.files.within(resource.root)
     if desired.name:
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from forge.errors import OperationFailed
 from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import ObjectRef
+from forge.plan.resources import StepResource
 from forge.spec.steps import DeleteStep, KustomizeStep, ManifestStep, TemplateManifestStep, UrlStep
 from forge.stack.directories import list_manifests
 from forge.stack.fingerprint import render_file
+from forge.stack.inventory import StepInventory, build_inventory
 from forge.stack.manifests import ManifestDocument, read
 
 
@@ -53,35 +57,25 @@ def build_manifest(
     return result.output
 
 
+def other_steps_inventory(resource: StepResource, context: ApplyContext, files: Files) -> StepInventory:
+    """List what the other steps of the cluster declare."""
+    return build_inventory(
+        resource.others(),
+        files,
+        lambda step: build_manifest(step, context, files, context.cancel, "another step"),
+    )
+
+
 def delete(task: StepTask, step: DeleteStep) -> StepResult:
     """Delete the named objects. Missing objects and kinds are not errors."""
     if step.path is not None:
-        refs = tuple(_ref(d, step.namespace) for d in _documents(task, step.path))
+        refs = tuple(ObjectRef.of(d.object, step.namespace or "") for d in _documents(task, step.path))
     else:
         found = task.kube.find(step.resource or "", step.namespace)
-        refs = tuple(_live_ref(one) for one in found)
+        refs = tuple(replace(ObjectRef.of(one), uid=one["metadata"]["uid"]) for one in found)
     gone = task.kube.delete(refs, cancel=task.deadline)
     task.context.progress(f"deleted {len(gone)} of {len(refs)} objects" if refs else "nothing to delete")
     return StepResult()
-
-
-def _ref(document: ManifestDocument, namespace: str | None) -> ObjectRef:
-    obj = document.object
-    meta = obj["metadata"]
-    where = str(meta.get("namespace") or namespace or "")
-    return ObjectRef(str(obj["apiVersion"]), str(obj["kind"]), where, str(meta["name"]))
-
-
-def _live_ref(obj: dict[str, object]) -> ObjectRef:
-    meta = obj["metadata"]
-    assert isinstance(meta, dict)  # noqa: S101 - every API object has metadata
-    return ObjectRef(
-        str(obj["apiVersion"]),
-        str(obj["kind"]),
-        str(meta.get("namespace", "")),
-        str(meta["name"]),
-        str(meta["uid"]),
-    )
 
 
 def command_failed(name: str, command: str, code: int, lines: tuple[str, ...]) -> OperationFailed:

@@ -6,10 +6,11 @@ from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from forge.errors import OperationFailed
+from forge.errors import NotOurs, OperationFailed
 from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan import metallb
 from forge.plan.objects import Object
+from forge.plan.ownership import is_owned
 from forge.spec.steps import ConfigMapStep, DeploymentStep, MetallbAutoPoolStep, SecretStep, ServiceStep
 from forge.stack.fingerprint import pool
 from forge.stack.manifests import ManifestDocument
@@ -49,7 +50,8 @@ def config_map(task: StepTask, step: ConfigMapStep) -> StepResult:
 
 
 def secret(task: StepTask, step: SecretStep) -> StepResult:
-    """Apply a Secret. Its values are sent only to the API server."""
+    """Apply a Secret. Its values are sent only to the API server. Raises NotOurs FG0776."""
+    _refuse_foreign_secret(task, step)
     data = {key: value.encode() for key, value in step.data.items()}
     data |= {key: task.files.read(path) for key, path in step.files.items()}
     data |= {key: task.context.material.read_secret(name) for key, name in step.secrets.items()}
@@ -57,6 +59,21 @@ def secret(task: StepTask, step: SecretStep) -> StepResult:
     return _apply_object(
         task, "v1", "Secret", step.name, step.namespace, {"type": step.secret_type, "data": encoded}
     )
+
+
+def _refuse_foreign_secret(task: StepTask, step: SecretStep) -> None:
+    namespace = step.namespace or "default"
+    live = None if step.overwrite else task.kube.get("v1", "Secret", namespace, step.name)
+    if live is None or is_owned(live, task.context.owner):
+        return
+    if all(ref.uid != live["metadata"]["uid"] for ref in task.context.previous):
+        raise NotOurs(
+            "FG0776",
+            f"{task.name}: Secret {namespace}/{step.name} does not belong to this lab",
+            why="it already exists, and `down` could not restore its values",
+            hint="choose another name, or set `overwrite: true` on the step",
+            changed=False,
+        )
 
 
 def metallb_pool(task: StepTask, step: MetallbAutoPoolStep) -> StepResult:

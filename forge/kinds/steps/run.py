@@ -11,15 +11,15 @@ from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.kinds.steps import dns, helm, manifests, objects, wait
 from forge.kinds.steps.exec import exec_
 from forge.kinds.steps.files import kubeconfig, template_file
-from forge.kinds.steps.task import StepDeadline, StepResult, StepTask, is_applied_by
+from forge.kinds.steps.task import APPLIED_BY, StepDeadline, StepResult, StepTask, is_applied_by
 from forge.plan.interfaces.files import Files
-from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.objects import HelmRelease, ObjectRef
+from forge.plan.ownership import is_owned
 from forge.plan.resources import StepResource
 from forge.spec import steps
 from forge.spec.fields import seconds
 from forge.stack.expand import RenderedStep, expand_step
-from forge.stack.inventory import build_inventory
 from forge.stack.template import Scope
 
 _LONGEST_PAUSE_S = 10.0
@@ -27,6 +27,7 @@ _LONGEST_PAUSE_S = 10.0
 
 def run(key: str, resource: StepResource, context: ApplyContext, files: Files, identity: str) -> StepResult:
     """Run the step, then prune objects and releases it no longer declares. `identity` is the cluster id."""
+    context = _tracking_releases(context)
     captured: dict[str, str] = {}
     done = StepResult()
     deadline = StepDeadline(
@@ -39,6 +40,17 @@ def run(key: str, resource: StepResource, context: ApplyContext, files: Files, i
         done += result
     refs, releases = _prune(key, done, resource, context, files)
     return replace(done, objects=refs, releases=releases)
+
+
+def _tracking_releases(context: ApplyContext) -> ApplyContext:
+    """Keep `known` current, so a retry does not mistake its first attempt's release for a foreign one."""
+    known = set(context.known)
+
+    def intend(intent: ApplyIntent) -> None:
+        context.intend(intent)
+        known.update(intent.releases)
+
+    return replace(context, known=known, intend=intend)
 
 
 def _scope(resource: StepResource, captured: Mapping[str, str]) -> Scope:
@@ -135,27 +147,26 @@ def _prune(
     releases = tuple(r for r in context.installed if r not in done.releases)
     if not (dropped or releases):
         return done.objects, done.releases
-    elsewhere = build_inventory(
-        resource.others(),
-        files,
-        lambda step: manifests.build_manifest(step, context, files, context.cancel, "another step"),
-    )
+    elsewhere = manifests.other_steps_inventory(resource, context, files)
     left = [ref for ref in dropped if not elsewhere.has(ref)]
     if resource.step.type in elsewhere.unknown:
         return (*done.objects, *left), (*done.releases, *releases)
     delete_applied(key, left, resource.cluster, context)
     kept = tuple(r for r in releases if r in elsewhere.releases)
-    helm.uninstall([r for r in releases if r not in kept], resource.cluster, context)
+    helm.uninstall([r for r in releases if r not in kept], resource.cluster, context, elsewhere)
     return done.objects, (*done.releases, *kept)
 
 
 def delete_applied(key: str, refs: Iterable[ObjectRef], cluster: str, context: ApplyContext) -> None:
-    """Delete the objects that this step was the last to apply."""
+    """Delete the objects that this step was the last to apply. Foreign ones only lose its annotation."""
     owned = []
     for ref in refs:
         found = context.kube(cluster).get(ref.api_version, ref.kind, ref.namespace, ref.name)
         if found is not None and is_applied_by(found, key):
-            owned.append(ref)
+            if is_owned(found, context.owner):
+                owned.append(ref)
+            else:
+                context.kube(cluster).patch(*ref.address, {"metadata": {"annotations": {APPLIED_BY: None}}})
     if owned:
         count = "an object that is" if len(owned) == 1 else f"{len(owned)} objects that are"
         context.progress(f"removing {count} no longer declared")

@@ -91,7 +91,7 @@ class StepTask:
             progress=self.context.progress,
             cancel=self.deadline,
         )
-        return StepResult(objects=refs)
+        return StepResult(tuple(ref.with_ttl_of(d.object) for ref, d in zip(refs, documents, strict=True)))
 
 
 @dataclass(frozen=True, slots=True)

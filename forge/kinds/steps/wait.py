@@ -6,6 +6,7 @@ failure ends the wait early, with events and log lines.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
@@ -13,6 +14,7 @@ from forge.jsonpath import InvalidJsonPath, parse
 from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object
+from forge.plan.resources import StepResource
 from forge.spec.fields import seconds
 from forge.spec.steps import CaptureStep, HttpWaitStep, WaitStep
 from forge.stack.conditions import (
@@ -24,6 +26,7 @@ from forge.stack.conditions import (
     evaluate_condition,
     parse_condition,
 )
+from forge.stack.expand import expand_step
 from forge.stack.workloads import pod_selector
 
 _FIRST_INTERVAL_S = 0.05
@@ -66,6 +69,16 @@ def wait(task: StepTask, step: WaitStep) -> StepResult:
         hint=f"run: praxis-forge cluster kubectl {task.cluster} -- describe {_kubectl_target(step)}",
         changed=True,
         detail=_diagnostics(task.kube, step, *seen[0]) if seen else (),
+    )
+
+
+def awaits_deleted_job(resource: StepResource, kube: Kube) -> bool:
+    """Whether the step waits for a Job that is gone, as a finished one with a TTL is."""
+    return isinstance(resource.step, WaitStep) and any(
+        isinstance(step := rendered.step, WaitStep)
+        and re.match(r"jobs?(\.batch)?/", step.resource, re.IGNORECASE)
+        and not kube.find(step.resource, step.namespace)
+        for rendered in expand_step(resource.step, lambda: resource.scope)
     )
 
 

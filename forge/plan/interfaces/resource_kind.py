@@ -6,7 +6,8 @@ once for all kinds, because one engine query is faster than many.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
@@ -15,7 +16,7 @@ from forge.plan.interfaces.clusters import Balancers, Clusters, Images
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.key_material import KeyMaterial
-from forge.plan.interfaces.kube import KubeOpener
+from forge.plan.interfaces.kube import Kube, KubeOpener
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import Tools
 from forge.plan.objects import HelmRelease, ObjectRef
@@ -83,7 +84,7 @@ class ApplyContext:
     previous: tuple[ObjectRef, ...] = ()
     previous_file: str = ""
     installed: tuple[HelmRelease, ...] = ()
-    known: frozenset[HelmRelease] = frozenset()
+    known: Collection[HelmRelease] = frozenset()
     intend: Callable[[ApplyIntent], None] = lambda _: None
 
     @property
@@ -138,6 +139,10 @@ class LabAdapters(Protocol):
 
     @property
     def tools(self) -> Tools: ...
+
+    def open_context(self, context: str) -> AbstractContextManager[Kube]:
+        """Connect to a context of the user's kubeconfig without recording it. Raises OperationFailed."""
+        ...
 
 
 class ResourceKind(Protocol):

@@ -20,6 +20,7 @@ from forge.spec.source import Source
 from forge.spec.steps import (
     ConfigMapStep,
     DeleteStep,
+    HelmStep,
     HttpWaitStep,
     KubeconfigStep,
     KustomizeStep,
@@ -122,6 +123,9 @@ def _step_paths(step: Step, path: Path) -> Iterator[PathReference]:
         case ConfigMapStep() | SecretStep():
             for key, file in step.files.items():
                 yield PathReference((*path, "files", key), file, text=True)
+        case HelmStep():
+            for index, file in enumerate(step.values_files):
+                yield PathReference((*path, "valuesFiles", index), file, text=True)
         case KubeconfigStep():
             yield PathReference((*path, "target"), step.target, made=True)
         case DeleteStep() if step.path is not None:

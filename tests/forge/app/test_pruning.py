@@ -193,7 +193,7 @@ class TestTheNamespaceOfACertificatesSecret:
 
 
 HELM = """#!{python} -S
-import pathlib, sys
+import json, pathlib, sys
 here, args = pathlib.Path({folder!r}), sys.argv[1:]
 name = args[2] if args[1].startswith("-") else args[1]
 space = args[args.index("--namespace") + 1] if "--namespace" in args else "default"
@@ -202,6 +202,8 @@ with (here / "said").open("a") as said:
     print(*[a for a in args if "/tmp" not in a][:3], file=said)
 if args[0] in ("status", "uninstall") and not release.exists():
     sys.exit("Error: uninstall: Release not loaded: op: release: not found")
+if args[0] == "status":
+    print(json.dumps(dict(name=name, namespace=space, version=1, info=dict(status="deployed"))))
 if args[0] == "upgrade":
     release.touch()
     sys.exit(int((here / "code").read_text()) if (here / "code").exists() else 0)
@@ -240,6 +242,13 @@ class TestAHelmRelease:
         assert self.up(lab, "op, namespace: sys")
         assert self.releases(helm) == {"sys-op"}
         assert self.up(lab)
+        assert self.releases(helm) == set()
+
+    def test_stays_owned_after_a_retry(self, lab, helm):
+        fail_once = "first = not release.exists(); release.touch(); sys.exit(int(first))"
+        (helm / "helm").write_text((helm / "helm").read_text().replace("release.touch()", fail_once))
+        assert self.up(lab, "op, retries: 1")
+        lab.down()
         assert self.releases(helm) == set()
 
     def test_is_uninstalled_by_down(self, lab: FakeClusterLab, helm: Path) -> None:

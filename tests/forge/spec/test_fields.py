@@ -48,7 +48,7 @@ def test_what_a_type_takes(kind: str, value: object) -> None:
         ("Label", "a.b"), ("Label", "ä"), ("Label", 1), ("Label", "a\n"),
         ("NonBlank", " "), ("ImageName", ""), ("ImageName", "a b"), ("ImageName", "x" * 513),
         ("Duration", "2"), ("Duration", 2), ("Duration", "0s"), ("Duration", "-1s"), ("Duration", "1 s"),
-        ("Duration", "1w"), ("Duration", "1h30m"), ("Duration", "s"), ("Duration", "99999999d"), ("Duration", "2s\n"),
+        ("Duration", "1w"), ("Duration", "1h30"), ("Duration", "s"), ("Duration", "99999999d"), ("Duration", "2s\n"),
         ("RelativePath", ""), ("RelativePath", "/etc"), ("AbsolutePath", "etc"), ("AbsolutePath", ""),
         ("Variable", "1A"), ("Variable", ""), ("Variable", "A-B"), ("Variable", "x" * 257),
         ("Address", "localhost"), ("Address", "1.2.3"), ("Address", ""), ("Subnet", "10.0.0.1/16"), ("Subnet", "10.0.0.0"),

@@ -47,6 +47,7 @@ spec:
       driver: kind
       nodeImage: kindest/node:v1
       kindConfig: {networking: {ipFamily: ipv4}}
+      ports: [{host: 9090, container: 30090}]
     - {name: far, driver: existing, context: prod}
   services:
     - name: web
@@ -73,7 +74,7 @@ spec:
         - {type: url, url: "https://x/{{ cluster.properties.region }}", sha256: "@SHA@", retries: 2, timeout: 1m, when: "{{ cluster.name }} == east"}
         - {type: manifest, path: .forge/a.yaml}
         - {type: kustomize, path: .forge/k}
-        - {type: helm, release: r, chart: charts/x, version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
+        - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, valuesFiles: [v.yaml], version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
         - {type: deployment, name: d, image: i, namespace: n, args: [x]}
         - {type: service, name: d, port: 80, namespace: n}
         - {type: wait, resource: deployment/d, condition: available, timeout: 2m, namespace: n}
@@ -85,7 +86,7 @@ spec:
         - {type: template-manifest, path: .forge/t.yaml}
         - {type: template-file, source: .forge/t, target: .forge/o}
         - {type: configmap, name: c, namespace: n, data: {k: "{{ network.pool }}"}, files: {f: .forge/f}}
-        - {type: secret, name: s, namespace: n, secretType: Opaque, data: {k: v}, files: {f: .forge/f}, secrets: {key: key}}
+        - {type: secret, name: s, namespace: n, secretType: Opaque, overwrite: true, data: {k: v}, files: {f: .forge/f}, secrets: {key: key}}
         - {type: kubeconfig, serviceAccount: sa, namespace: n, target: .forge/kubeconfig, context: c, address: host, lifetime: 1d}
         - {type: delete, resource: pod/x, namespace: n}
         - {type: delete, path: .forge/a.yaml}

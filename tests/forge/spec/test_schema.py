@@ -44,7 +44,7 @@ def test_choices_and_patterns_are_in_it(made: dict[str, Any]) -> None:
     service = made["$defs"]["Service"]["properties"]
     assert service["restart"]["enum"] == ["no", "on-failure", "always", "unless-stopped"]
     assert service["name"]["pattern"].startswith("^[a-z0-9]")
-    assert made["$defs"]["PortMapping"]["properties"]["host"] == {
+    assert made["$defs"]["PortMapping"]["anyOf"][1]["properties"]["host"] == {
         "description": "Port on this machine, 1 to 65535.", "maximum": 65535, "minimum": 1, "type": "integer",
     }  # fmt: skip
 

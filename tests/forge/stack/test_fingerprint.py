@@ -231,3 +231,22 @@ def test_kustomize_bases_are_inputs(lab, field, edited, changes):
     lab.write(edited, "two")
     assert before
     assert (fingerprint(lab, "{type: kustomize, path: overlay}") != before) is changes
+
+
+@pytest.mark.parametrize(
+    ("step", "recorded"),
+    [
+        ("{type: helm, release: r, chart: chart, version: '1'}", "3af353a0bef574cf4307c46bc6af1bb6"),
+        ("{type: secret, name: s, data: {a: b}}", "4f42d372999ca78d66e472eb88db6407"),
+        ("{type: kustomize, path: ./dir}", "8ba050a4854d9c6e8bd6886270317440"),
+    ],
+)
+def test_fingerprints_match_those_of_the_last_release(lab, step, recorded):
+    assert fingerprint(lab, step) == recorded
+
+
+def test_helm_values_files_are_inputs(lab):
+    step = "{type: helm, release: r, chart: chart, version: '1', valuesFiles: [m.yaml]}"
+    before = fingerprint(lab, step)
+    lab.write("m.yaml", "edited: true")
+    assert fingerprint(lab, step) != before

@@ -82,6 +82,7 @@ def test_helm_gets_its_values_by_a_private_file(fake: Fake, helm: Path, tmp_path
         "--namespace",
         "sys",
         "--create-namespace",
+        "--reset-values",
         "--values",
     ]
     assert lab.said[1] == "mode 0o600"
@@ -352,3 +353,13 @@ def test_a_file_goes_with_its_step_and_when_it_is_written_elsewhere(fake: Fake) 
     seen = Observed(key, None, None, Phase.PRESENT)
     kind.remove(seen, replace(lab.site(), previous_file=".forge/runtime/b/f"))
     assert list((lab.state_dir / "runtime").iterdir()) == []
+
+
+def test_a_passed_wait_is_not_repeated_for_a_job_that_deleted_itself(fake):
+    lab, _ = fake
+    spec = lab.spec("{type: wait, resource: job/gone, condition: complete, timeout: 10ms}")
+    (desired,) = kind.desire(spec, lab.context())
+    change = Change(Verb.UPDATE, desired.key, "")
+    kind.apply(change, desired, Observed(desired.key, None, desired.fingerprint, Phase.PRESENT), lab.site())
+    with pytest.raises(Unhealthy, match="FG0736"):
+        kind.apply(change, desired, None, lab.site())

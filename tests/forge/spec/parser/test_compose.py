@@ -50,7 +50,7 @@ def test_every_node_knows_its_place(parser: str) -> None:
         pytest.param("? {a: b}\n: c\n", ["FG0107 1:3 a key must be a string, got a mapping"], id="a mapping as key"),
         pytest.param("true: a\n", ["FG0107 1:1 a key must be a string, got a boolean"], id="a truth as key"),
         pytest.param("~: a\n", ["FG0107 1:1 a key must be a string, got nothing"], id="nothing as key"),
-        pytest.param("a: &x {b: 1}\nc:\n  <<: *x\n", ["FG0106 3:3 a merge key (<<) is not supported"], id="a merge key"),
+        pytest.param("a: &x 1\nc:\n  <<: *x\n", ["FG0106 3:3 a merge key (<<) needs a mapping"], id="a merge key"),
         pytest.param("a: !secret x\n", ["FG0106 1:4 tags are not supported"], id="a tag"),
         pytest.param("a: !!python/object:x {}\n", ["FG0106 1:4 tags are not supported"], id="a Python tag"),
     ],

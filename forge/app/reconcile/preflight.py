@@ -1,0 +1,102 @@
+"""Checks that `plan` and `up` run before anything changes: manifests, ownership and ignored settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from threading import Event
+
+from forge.errors import OperationFailed, UsageError
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.ownership import is_owned
+from forge.plan.resources import ClusterResource, Driver, StepResource
+from forge.plan.values import Key, Observed, Phase, Plan, Verb
+from forge.spec.model import Environment
+from forge.spec.steps import KustomizeStep, SecretStep, UrlStep
+from forge.stack.inventory import build_inventory
+from forge.stack.lint import lint_steps
+from forge.state.model import State
+
+
+def preflight(
+    spec: Environment,
+    plan: Plan,
+    observed: Mapping[Key, Observed],
+    state: State | None,
+    adapters: LabAdapters,
+) -> Iterator[str]:
+    """Yield warnings. Raises FG0734 or FG0748 for an invalid manifest, FG0709 for a renamed cluster."""
+    verbs = {step.change.key: step.change.verb for step in plan.steps}
+    yield from _ignored_settings(spec, plan.runtime)
+    if not verbs:
+        return
+    yield from lint_steps(spec, adapters.files, verbs)
+    steps = [
+        d.resource for key, d in plan.desired.items() if key in verbs and isinstance(d.resource, StepResource)
+    ]
+    for key, desired in plan.desired.items():
+        if not isinstance(cluster := desired.resource, ClusterResource):
+            continue
+        own = [step for step in steps if step.cluster == cluster.name]
+        with suppress(OperationFailed):  # `up` reports an unreachable cluster
+            if key in verbs and cluster.driver is Driver.EXISTING:
+                with adapters.open_context(cluster.context or "") as kube:
+                    if verbs[key] is Verb.CREATE and state is not None:
+                        _refuse_rename(cluster.name, kube.identity(), verbs, state)
+                    yield from _foreign_objects(own, kube, state, adapters)
+            elif own and key not in verbs and observed[key].phase is Phase.RUNNING:
+                yield from _foreign_objects(own, adapters.kube(cluster.name), state, adapters)
+
+
+def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
+    if runtime != "embedded":
+        return
+    if spec.spec.network is not None and spec.spec.network.subnet is not None:
+        yield "the embedded runtime ignores network.subnet and uses loopback addresses"
+    for cluster in spec.spec.clusters:
+        several = cluster.nodes.control_planes + cluster.nodes.workers > 1
+        settings = {"nodes": several, "kindConfig": cluster.kind_config, "ports": cluster.ports}
+        if cluster.driver != "existing" and (ignored := [name for name, value in settings.items() if value]):
+            yield f"the embedded runtime ignores {', '.join(ignored)} of cluster {cluster.name}"
+
+
+def _refuse_rename(name: str, identity: str, verbs: Mapping[Key, Verb], state: State) -> None:
+    for key, record in state.resources.items():
+        dropped = key.cluster is not None and verbs.get(Key("cluster", key.cluster)) is Verb.REMOVE
+        if dropped and record.id == identity and (record.objects or record.releases):
+            raise UsageError(
+                "FG0709",
+                f"cannot rename existing cluster {key.cluster!r} to {name!r} while the lab is up",
+                why="that would delete and recreate the lab's objects, including whole namespaces",
+                hint=f"keep the name {key.cluster!r}, or run `praxis-forge down` first",
+                changed=False,
+            )
+
+
+def _foreign_objects(
+    steps: Sequence[StepResource], kube: Kube, state: State | None, adapters: LabAdapters
+) -> Iterator[str]:
+    """Warn about each object that exists, is not the lab's, and will be modified for the first time."""
+    if not steps:
+        return
+    cluster, files = steps[0].cluster, adapters.files.within(steps[0].root)
+    records = state.resources.values() if state is not None else ()
+    recorded = {ref.identity for r in records if r.key.cluster == cluster for ref in r.objects if ref.uid}
+
+    def build(step: UrlStep | KustomizeStep) -> bytes:
+        if isinstance(step, UrlStep):
+            return b""  # planning downloads nothing
+        argv = ("kubectl", "kustomize", str(files.path(step.path)))
+        return adapters.tools.run(argv, progress=lambda _: None, cancel=Event()).output
+
+    for step in steps:
+        for ref in build_inventory([step], files, build).refs:
+            group, kind, namespace, name = ref.identity
+            if not recorded.isdisjoint((ref.identity, (group, kind, namespace or "default", name))):
+                continue
+            if (live := kube.get(*ref.address)) and not (state is not None and is_owned(live, state.owner)):
+                refused = isinstance(step.step, SecretStep) and not step.step.overwrite
+                effect = "refuse it without `overwrite: true`" if refused else "modify it but never delete it"
+                shown = f"{namespace}/{name}" if namespace else name
+                yield f"{kind} {shown} in cluster {cluster} is not this lab's; `up` will {effect}"

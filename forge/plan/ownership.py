@@ -1,0 +1,20 @@
+"""The labels that mark a Kubernetes object as belonging to a lab."""
+
+from __future__ import annotations
+
+from forge.plan.objects import Object
+from forge.plan.values import Owner
+
+MANAGED = "dev.praxis.forge/managed"
+ENVIRONMENT = "dev.praxis.forge/environment"
+ENVIRONMENT_ID = "dev.praxis.forge/environment-id"
+
+
+def owner_labels(owner: Owner) -> dict[str, str]:
+    return {MANAGED: "true", ENVIRONMENT: owner.environment, ENVIRONMENT_ID: owner.environment_id}
+
+
+def is_owned(manifest: Object, owner: Owner) -> bool:
+    """Return whether the object carries this environment's ownership labels."""
+    found = (manifest.get("metadata") or {}).get("labels") or {}
+    return bool(found.get(MANAGED) == "true" and found.get(ENVIRONMENT_ID) == owner.environment_id)

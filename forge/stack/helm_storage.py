@@ -1,0 +1,42 @@
+"""Read the objects of a Helm release, and edit the release record that helm keeps in a Secret."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import re
+from base64 import b64decode, b64encode
+from collections.abc import Collection, Iterator
+
+from forge.errors import OperationFailed
+from forge.plan.objects import Object, ObjectRef
+from forge.stack.manifests import read
+
+_DOCUMENT_START = re.compile(r"^(?=---\s*$)", re.MULTILINE)
+
+
+def record_ref(release: Object) -> ObjectRef:
+    """Return the Secret that stores this revision. `release` is the output of `helm status -o json`."""
+    name = f"sh.helm.release.v1.{release['name']}.v{release['version']}"
+    return ObjectRef("v1", "Secret", release["namespace"], name)
+
+
+def release_objects(release: Object) -> Iterator[ObjectRef]:
+    """Yield the release's objects, except hooks. Cluster-scoped ones get the release's namespace too."""
+    for text in _DOCUMENT_START.split(release.get("manifest") or ""):
+        yield from _refs(text, release.get("namespace", ""))
+
+
+def without_objects(record: str, refs: Collection[ObjectRef]) -> str:
+    """Drop objects from the Secret's `release` entry, so that `helm uninstall` spares them."""
+    release = json.loads(gzip.decompress(b64decode(b64decode(record))))
+    texts = _DOCUMENT_START.split(release["manifest"])
+    release["manifest"] = "".join(t for t in texts if set(refs).isdisjoint(_refs(t, release["namespace"])))
+    return b64encode(b64encode(gzip.compress(json.dumps(release).encode()))).decode()
+
+
+def _refs(text: str, namespace: str) -> list[ObjectRef]:
+    try:
+        return [ObjectRef.of(document.object, namespace) for document in read([("release", text.encode())])]
+    except OperationFailed:
+        return []  # helm accepts objects that cannot be tracked, such as those with generateName

@@ -1,0 +1,49 @@
+"""Manifests and chart paths are checked before anything is created."""
+
+import pytest
+
+from forge.errors import OperationFailed
+from forge.stack.lint import lint_steps
+from tests.kit.praxis_forge import Forge
+from tests.kit.step_lab import HEAD, StepLab
+
+
+@pytest.fixture
+def lab(tmp_path):
+    lab = StepLab(tmp_path, None)
+    lab.write("east/bad.yaml", "a: {b")
+    lab.write("../charts/app/Chart.yaml", "name: app")
+    return lab
+
+
+@pytest.mark.parametrize(
+    "step", ["manifest, path: '{{ cluster.name }}'", "template-manifest, path: east/bad.yaml"]
+)
+def test_an_invalid_manifest_fails(lab, step):
+    with pytest.raises(OperationFailed, match="FG0734"):
+        list(lint_steps(lab.spec(f"{{type: {step}}}"), lab.files))
+
+
+@pytest.mark.parametrize(
+    ("steps", "warning"),
+    [
+        (["{type: exec, command: [generate]}", "{type: manifest, path: east}"], "east/bad.yaml"),
+        (["{type: helm, release: r, chart: charts/app, version: '1'}"], "chart: ../charts/app"),
+        (["{type: helm, release: r, chart: repo/app, version: '1'}"], None),
+        (["{type: manifest, path: east, when: a == b}", "{type: manifest, path: later.yaml}"], None),
+    ],
+)
+def test_warnings(lab, steps, warning):
+    assert [warning in line for line in lint_steps(lab.spec(*steps), lab.files)] == [True] * bool(warning)
+
+
+def test_validate_and_plan_report_it(lab, tmp_path):
+    head = HEAD.replace("crossCluster: true", "subnet: 10.9.0.0/22").replace(
+        "stacks: [base]", "stacks: [base]\n      ports: ['1:2']"
+    )
+    lab.write("forge.yaml", head + "        - {type: manifest, path: east}")
+    forge = Forge(tmp_path / "lab", {"XDG_STATE_HOME": str(tmp_path / "xdg")})
+    assert "east/bad.yaml" in forge("config", "validate", check=1).stderr
+    output = forge("plan", check=1).stderr
+    for text in ("east/bad.yaml", "ignores network.subnet", "ignores ports of cluster east"):
+        assert text in output
