@@ -217,7 +217,7 @@ class FakeClusters:
 
 def _observed(key: Key, found: FakeCluster) -> Observed:
     if not found.whole:
-        phase, detail = Phase.BROKEN, "it was only half made"
+        phase, detail = Phase.BROKEN, "its last apply did not finish"
     elif not (found.running and found.answers):
         phase, detail = Phase.STOPPED, "" if not found.running else "its API does not answer"
     else:

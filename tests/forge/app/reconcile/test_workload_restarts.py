@@ -60,7 +60,7 @@ class EmbeddedLab:
         self.lab = find(LabOptions(config=folder / "forge.yaml"))
         self.values = {"name": f"r{secrets.token_hex(3)}"}
         self.adapters = Adapters(self.lab, "embedded", Owner("", ""))
-        self.request = up.RunOptions(open_adapters=self.open_doors)
+        self.request = up.RunOptions(open_adapters=self.open_adapters)
         self.cancel = threading.Event()
         (folder / "app.yaml").write_text(yaml.safe_dump_all(WORKLOADS))
         self.change("image", "used", "other", "late")
