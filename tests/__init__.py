@@ -1,1 +1,1 @@
-"""The tests, path for path as the code."""
+"""The test suite. Its layout mirrors the source tree."""

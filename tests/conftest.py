@@ -1,4 +1,4 @@
-"""The fixtures that every folder of tests may use, and the settings all of them share."""
+"""Fixtures and settings shared by all tests."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ __all__ = ["control_plane", "docker", "kind", "podman"]
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread | None:
-    """Of `--dist loadscope`, our own order."""
+    """Use the slowest-first scheduler for `--dist loadscope`."""
     if config.getvalue("dist") != "loadscope":
         return None
     from tests.kit.spread import Spread
@@ -36,8 +36,8 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread 
     return Spread(config, log)
 
 
-# A busy machine is no failure. In CI the examples are the same in every run, so that a change is judged
-# by what it changes; everywhere else they are new each time, and a failure prints how to repeat it.
+# No deadlines, because a busy machine must not fail a test. CI uses fixed examples so that results depend
+# only on the change. Elsewhere examples are random, and a failure prints how to reproduce it.
 settings.register_profile("default", deadline=None, print_blob=True)
 settings.register_profile("ci", deadline=None, print_blob=True, derandomize=True)
 settings.load_profile("ci" if os.environ.get("CI") else "default")

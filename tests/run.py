@@ -1,11 +1,11 @@
-"""The whole suite on all cores; what fails there, when it is little, once more and alone.
+"""Run the suite on all cores, then rerun the failures serially if there are only a few.
 
-Several thousand tests start real servers, side by side, on however loaded a machine. One that fails
-there and passes alone is unsteady, not a regression: it is named at the end, and it is a defect of the
-test (or of what it tests) to be mended. What fails twice, or in numbers, fails the run.
+Thousands of tests start real servers in parallel, possibly on a loaded machine. A test that passes only on
+the rerun is reported as flaky: a defect to fix in the test or the code, but not a regression. A second
+failure, or too many failures, fails the run.
 
-The sources are compiled to bytecode first: the tests start thousands of interpreters, and where Python may not
-write it (PYTHONDONTWRITEBYTECODE), each of them would compile what it imports anew.
+Sources are compiled to bytecode first. Otherwise, under PYTHONDONTWRITEBYTECODE, each of the thousands of
+subprocesses would recompile its imports.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _LAST = Path(".pytest_cache/v/cache/lastfailed")
 
 
 def main(arguments: list[str]) -> int:
-    """Runs pytest with *arguments*; answers its exit code, or that of the second run."""
+    """Run pytest with *arguments* and return its exit code, or that of the rerun."""
     for folder in SOURCES:
         compileall.compile_dir(folder, quiet=1, workers=0)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

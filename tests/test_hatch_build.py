@@ -1,4 +1,4 @@
-"""Where the gateway cannot be compiled it is installed all the same, and says why it is slow."""
+"""If the gateway cannot be compiled, it still installs and reports why it is slow."""
 
 from __future__ import annotations
 
@@ -29,21 +29,23 @@ def test_a_wheel_without_a_compiler_is_pure_and_says_why(tmp_path: Path, wish: s
     assert done.stdout.endswith(f" {says}\n")
 
 
-def test_its_log_warns_of_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_gateway_logs_a_warning_when_not_compiled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(installed(tmp_path, "auto"))
     with started(write(tmp_path, TEXT.format(body="one"))) as process:
         line = next_line(process, "not compiled: a request costs twice the CPU")
     assert (line["level"], line["reason"]) == ("warning", "there was no C compiler (/none/cc)")
 
 
-def test_who_insists_gets_an_error_and_no_wheel(tmp_path: Path) -> None:
+def test_the_build_fails_when_compilation_is_required(tmp_path: Path) -> None:
     done = build(tmp_path, "1")
     assert (done.returncode, list(tmp_path.iterdir())) == (1, [])
     assert "there was no C compiler (/none/cc)" in done.stderr
 
 
 def installed(folder: Path, wish: str) -> Path:
-    """Where the packages of a wheel are that was built without a compiler."""
+    """Return the package directory of a wheel built without a compiler."""
     assert build(folder, wish).returncode == 0
     (wheel,) = folder.glob("*-none-any.whl")
     with zipfile.ZipFile(wheel) as archive:
@@ -52,7 +54,7 @@ def installed(folder: Path, wish: str) -> Path:
 
 
 def build(folder: Path, wish: str) -> subprocess.CompletedProcess[str]:
-    """What an installer does, without a compiler."""
+    """Run the build as an installer would, with no compiler available."""
     argv = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(folder)]
     environ = {**os.environ, "CC": "/none/cc", "PRAXIS_COMPILE": wish}
     return subprocess.run(argv, cwd=ROOT, env=environ, capture_output=True, text=True, check=False)

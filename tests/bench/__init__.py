@@ -1,1 +1,1 @@
-"""Benchmarks: side by side in one run, ratios and medians; never timed tests."""
+"""Benchmarks that compare targets within one run and report medians and ratios. They assert no timings."""

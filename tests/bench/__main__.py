@@ -1,7 +1,7 @@
-"""`make bench`: every benchmark of this folder, or those named, one after the other.
+"""`make bench`: run the named benchmarks, or all of them, in sequence.
 
-Each module `tests/bench/NAME.py` has `main() -> None`, which measures side by side in one run and
-prints what it measured, how, and the goal. Nothing here fails on a number: machines differ.
+Each `tests/bench/NAME.py` has a `main() -> None` that compares its targets within one run and prints the
+results, method and goal. A missed goal is not a failure, because machines differ.
 """
 
 from __future__ import annotations

@@ -1,17 +1,17 @@
-"""The gateway beside nginx, haproxy and Envoy: CPU per request and per chunk, interleaved rounds, medians of
-ratios.
+"""Compare the gateway's CPU per request and per chunk with nginx, HAProxy and Envoy.
 
-The proxies take turns on one core each round; load and backend share the other. CPU is what the scheduler has
-charged to a target's whole process tree, so waiting for a core does not count. Two loads of the same requests
-are measured: `full`, as fast as 64 connections go, and `paced`, where every target gets the same requests a
-second: a faster proxy keeps the load's core awake and saves its own wake-ups, which flatters whoever is
-fastest. On a machine whose cores share one pipeline the load slows the target down, interpreted code most.
+Results are medians of ratios over interleaved rounds. The proxies take turns on one core; the load generator
+and backend share the other. CPU time covers a target's whole process tree and excludes waiting for a core.
 
-nginx and the bare engine do not look at the body; all others route by its `model`. Needs two cores, nginx and
-wrk. EDGE_BENCH_ROUNDS (4) and EDGE_BENCH_S (2) make it longer, EDGE_BENCH_STREAMS (5000) is for the last
-part, EDGE_BENCH_ONLY names parts (full, paced, tls, large, sse, first, streams). See `edge_peers` for
-EDGE_BENCH_INSTALL and EDGE_BENCH_LITELLM, and for EDGE_BENCH_PYTHON and EDGE_BENCH_COMPILED, which choose the
-build of our gateway and a second one to measure beside it.
+The same requests run under two loads: `full` saturates 64 connections, and `paced` sends every target the
+same rate. `full` favours the fastest proxy, which keeps the load generator's core awake and so saves
+wake-ups. On hyperthreaded cores the load generator slows the target, interpreted code most of all.
+
+nginx and the bare engine ignore the body; the others route by its `model`. Needs two cores, nginx and wrk.
+EDGE_BENCH_ROUNDS (4) and EDGE_BENCH_S (2) set the duration, EDGE_BENCH_STREAMS (5000) sizes the last part,
+and EDGE_BENCH_ONLY selects parts (full, paced, tls, large, sse, first, streams). See `edge_peers` for
+EDGE_BENCH_INSTALL and EDGE_BENCH_LITELLM, and for EDGE_BENCH_PYTHON and EDGE_BENCH_COMPILED, which select the
+gateway builds to compare.
 """
 
 from __future__ import annotations
@@ -43,8 +43,11 @@ AT_LEAST = {"Envoy, json": 1.0, "LiteLLM": 100.0}
 
 @dataclass(frozen=True)
 class Load:
-    """run: sends for a round to a target, from the load's core, and returns how many units were done.
-    goal: the most our whole chain may cost, as a ratio to nginx."""
+    """A benchmark workload.
+
+    run: loads a target for one round from the load generator's core and returns the units completed.
+    goal: the maximum cost of the full filter chain, as a ratio to nginx.
+    """
 
     key: str
     name: str
@@ -94,7 +97,7 @@ def _start(running: ExitStack, behind: Site) -> list[Target]:
 
 
 def _measure(load: Load, targets: list[Target]) -> Mapping[str, list[float]]:
-    """CPU microseconds a unit, by target, one number a round; the targets take turns within a round."""
+    """Return each target's CPU microseconds per unit for every round. Targets alternate within a round."""
     spent: dict[str, list[float]] = {target.name: [] for target in targets}
     for _ in range(ROUNDS):
         for target in targets:
@@ -125,7 +128,7 @@ def _verdict(found: float, goal: float) -> str:
 
 
 def _loads(folder: Path) -> list[Load]:
-    """LiteLLM is only given the first."""
+    """Define the workloads. LiteLLM runs only the first."""
     paced = "delay = function() return math.random(4, 16) end"
 
     def quick(target: Target) -> bool:
@@ -185,7 +188,7 @@ def _chunks(target: Target) -> int:
 
 
 def _first_chunk(behind: Site, targets: list[Target]) -> None:
-    """One request after the other; what each proxy adds to asking the backend itself."""
+    """Measure the first-chunk latency that each proxy adds to sequential requests."""
     rounds: dict[str, list[float]] = {}
     for _ in range(ROUNDS):
         direct = float(_part("first", behind.sse, ROUND_S).split()[0])
@@ -205,7 +208,7 @@ def _first_chunk(behind: Site, targets: list[Target]) -> None:
 
 
 def _many_streams(behind: Site, targets: list[Target]) -> None:
-    """One round each, not interleaved: the memory of a proxy that has served is no longer what it was."""
+    """Measure concurrent streams in one round per proxy, because earlier traffic distorts memory use."""
     print(f"\n  {MANY_STREAMS} streams, an event a second each (PSS a stream; delay of an event)")
     median, p99 = _delays(behind.sse, None)[1:]
     print(f"    {'backend itself':21} {'':13} median {median:7.1f} ms, 99th percentile {p99:7.1f} ms")
@@ -219,7 +222,7 @@ def _many_streams(behind: Site, targets: list[Target]) -> None:
 
 
 def _delays(port: int, target: Target | None) -> tuple[float, float, float]:
-    """KiB a stream, median and 99th percentile of delay in milliseconds."""
+    """Return KiB per stream, and the median and p99 delay in milliseconds."""
     before = _pss_kib(target.pid) if target else 0
     argv = _argv("delays", port, MANY_STREAMS, WINDOW_S)
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as running:
@@ -268,7 +271,7 @@ def _pss_kib(pid: int) -> float:
 
 
 def _allow_files() -> None:
-    """As many descriptors as may be had, for this process and all it starts."""
+    """Raise the open file limit to its maximum for this process and its children."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 

@@ -1,9 +1,9 @@
-"""A bare proxy of our engine, for `tests.bench.edge`: nothing but a route by the path.
+"""A minimal proxy on the gateway's engine that only routes by path, for `tests.bench.edge`.
 
 python -P tests/bench/edge_bare.py PORT TLS_PORT BACKEND SSE TLS_BACKEND CERTS
 
-It is run as a file, by an interpreter that may have another build of the project installed: it imports only
-what is installed there, nothing beside itself.
+It runs as a script, possibly against another build of the project, so it imports only installed packages and
+no sibling modules.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 
 
 class ByPath:
-    """The cluster of the path's first four bytes, or else the plain one."""
+    """Select a cluster by the first four bytes of the path, defaulting to the plain one."""
 
     traits = Traits(writes=frozenset({"upstream"}))
 
@@ -40,7 +40,7 @@ class ByPath:
 
 
 class Bare:
-    """Nothing but the route."""
+    """A service that only routes."""
 
     def __init__(self, engine: Engine, chain: Chain) -> None:
         self._clock, self._chain = engine.now, chain
@@ -53,7 +53,7 @@ class Bare:
 
 
 async def proxy(port: int, tls_port: int, backends: tuple[int, int, int], certs: Path) -> None:
-    """Serves until it is ended."""
+    """Serve until terminated."""
     plain, sse, secure = backends
     ca = certs / "test-ca.crt"
     client = UpstreamContext(UpstreamFiles(ca, certs / "client.crt", certs / "client.key"))

@@ -1,4 +1,4 @@
-"""The configurations `tests.bench.edge` runs its processes with: backends, our whole chain, peers, and wrk."""
+"""Configurations for `tests.bench.edge`: backends, the full filter chain, other proxies and wrk."""
 
 from __future__ import annotations
 

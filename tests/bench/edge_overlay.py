@@ -1,15 +1,14 @@
-"""Routing by an overlay in a running gateway: what it costs, what a reload does to requests, how fast it fails
-over.
+"""Measure overlay routing in a running gateway: CPU cost, reload latency and failover time.
 
 python -m tests.bench.edge_overlay
 
-- cost: the production chain with `router`, and with `grid_route` and affinity, beside nginx: CPU per request in
-  interleaved rounds, medians of ratios. Goal: 2.2, a tenth over the bound without them. Every request has one
-  of 500 sessions, so that no two heads in a row are alike.
-- reload: requests at a steady pace while an overlay of 1,024 candidates is replaced four times a second, and
-  while the same is written where nobody looks, in turns: the slowest of a thousand. Goal: a reload adds less
-  than 5 ms. What the machine itself does to a process shows in the turns without reloads.
-- failover: a backend is killed; how long until a request has been answered by the other. Goal: 50 ms.
+- cost: CPU per request of the production chain with `router`, and with `grid_route` and affinity, as median
+  ratios to nginx over interleaved rounds. Goal: 2.2, 10% above the limit without them. Requests rotate
+  through 500 sessions, so consecutive requests never have identical headers.
+- reload: p99.9 latency at a steady request rate while an overlay of 1,024 candidates is replaced four times a
+  second. Alternate rounds write to an unwatched path to show the machine's own noise. Goal: a reload adds
+  less than 5 ms.
+- failover: time from killing a backend to the first response from the other. Goal: 50 ms.
 
 Needs wrk, nginx and two cores; EDGE_BENCH_ROUNDS (4) and EDGE_BENCH_S (2) make it longer.
 """
@@ -65,7 +64,7 @@ class Target:
 
 
 def world(turn: int) -> list[Json]:
-    """1,024 candidates in 50 models; every model's order is another at every turn. `m1` is asked for."""
+    """Build 1,024 candidates in 50 models, ranked differently on each turn. Requests use `m1`."""
     return [
         candidate(f"site-{n % 21}", name=f"m{n // 21}", cluster="backend", rank=(n + turn) % 21, selection_tier=TIERS[n % 21 * 4 // 21])
         for n in range(1_024)
@@ -97,7 +96,7 @@ def main() -> None:
 
 
 def cost(folder: Path, targets: list[Target]) -> None:
-    """targets: what the others are compared to first."""
+    """Compare CPU per request. The first target is the baseline."""
     script = folder / "full.lua"
     script.write_text(WRK.format(key=KEY, delay=""))
     spent: dict[str, list[float]] = {target.name: [] for target in targets}
@@ -122,7 +121,7 @@ def reload(folder: Path, grid: Target) -> None:
         reloads = bool(turn % 2)
         documents = [
             current(world(n), turn * 10_000 + n + 2) for n in range(ROUND_S * RELOADS_A_SECOND)
-        ]  # before: making them costs more than reading them
+        ]  # built in advance: generating them costs more than parsing them
         stop = threading.Event()
         place = folder / ("grid" if reloads else "elsewhere") / "grid-config.json"
         writer = threading.Thread(target=write_all, args=(documents, place, stop))
@@ -175,7 +174,7 @@ def nginx(folder: Path, name: str, rest: str, port: int, cpu: str) -> Iterator[i
 
 @contextmanager
 def process(argv: list[str], port: int, cpu: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Listening on *port*, on one core."""
+    """Run a process pinned to one core and wait until it listens on *port*."""
     running = subprocess.Popen(
         ["taskset", "-c", cpu, *argv], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     )
@@ -200,13 +199,13 @@ def tool(name: str) -> str | None:
 
 
 def cpu_us(pid: int) -> float:
-    """What the scheduler has charged to all threads."""
+    """Return the CPU time of all threads, in microseconds."""
     stats = Path(f"/proc/{pid}/task").glob("*/schedstat")
     return sum(int(path.read_text().split()[0]) for path in stats) / 1000
 
 
 def failover() -> None:
-    """From the kill to the first answer of the other, in new requests one after another."""
+    """Time sequential requests from killing one backend to the first response from the other."""
     found = [_fail_over_once() for _ in range(max(5, ROUNDS))]
     print(f"  failover: {statistics.median(found):.2f} ms ({min(found):.2f}..{max(found):.2f}), every request answered")  # fmt: skip
 

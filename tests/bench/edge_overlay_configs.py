@@ -1,4 +1,4 @@
-"""The configurations `tests.bench.edge_overlay` runs its processes with."""
+"""Process configurations for `tests.bench.edge_overlay`."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""The processes `tests.bench.edge` starts around its targets: a streaming backend and its clients.
+"""The streaming backend and clients for `tests.bench.edge`.
 
 python -m tests.bench.edge_parts backend PORT
 python -m tests.bench.edge_parts chunks PORT KEY STREAMS SECONDS
 python -m tests.bench.edge_parts first PORT KEY SECONDS
 python -m tests.bench.edge_parts delays PORT KEY STREAMS SECONDS
 
-The backend takes its orders from the path: `/sse?chunks=20&gap=10` is 20 events, one each 10 ms. Every event
-says when it was sent, in nanoseconds of the clock all processes share.
+The URL controls the backend: `/sse?chunks=20&gap=10` sends 20 events, 10 ms apart. Each event carries its
+send time in nanoseconds, from a clock that all processes share.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ _CHUNK = b"%x\r\n%b\r\n" % (len(_EVENT % 0), _EVENT)
 _SENT_AT = re.compile(rb'"t":([0-9]{19}),')
 _HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
 _LAST = b"0\r\n\r\n"
-_RAMP = 100  # streams begun at once, so that no queue of connections overflows
+_RAMP = 100  # streams opened per batch, to avoid overflowing the listen backlog
 
 
 class Source(asyncio.Protocol):
-    """Streams what the path orders, over and over on one connection."""
+    """Serve the event stream that each URL specifies, on a keep-alive connection."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
@@ -70,10 +70,11 @@ class Source(asyncio.Protocol):
 
 
 class Drain(asyncio.Protocol):
-    """Asks for a stream, again when it has ended; counts events, and how long each was on its way.
+    """A client that requests streams back to back, counting events and their delivery delay.
 
-    again_until: no further request after that instant. delays: milliseconds, when kept. first: milliseconds
-    from a request to its first event."""
+    again_until: the deadline for new requests. delays: in milliseconds, if recorded. first: milliseconds from
+    each request to its first event.
+    """
 
     def __init__(self, port: int, key: str, path: str) -> None:
         body = b'{"model":"m1","stream":true,"messages":[]}'
@@ -128,23 +129,24 @@ async def _open(port: int, key: str, streams: int, path: str) -> list[Drain]:
 
 
 async def chunks(port: int, key: str, streams: int, seconds: float) -> None:
-    """Prints how many events came over so many streams of 20, one each 10 ms."""
+    """Print the number of events received over concurrent streams of 20 events, 10 ms apart."""
     drains = await _open(port, key, streams, "/sse?chunks=20&gap=10")
     await asyncio.sleep(seconds)
     print(sum(drain.events for drain in drains))
 
 
 async def first(port: int, key: str, seconds: float) -> None:
-    """Prints the median and the 99th percentile of the time to the first event, of one request after the
-    other."""
+    """Print the median and p99 time to first event for sequential requests."""
     (drain,) = await _open(port, key, 1, "/sse?chunks=1&gap=0")
     await asyncio.sleep(seconds)
     print(*_percentiles(drain.first[len(drain.first) // 10 :]))
 
 
 async def delays(port: int, key: str, streams: int, seconds: float) -> None:
-    """Prints `ready` when every stream has begun, then how many events came and how late: median, 99th
-    percentile, in milliseconds. Each stream has an event a second."""
+    """Print `ready` once all streams are open, then the event count and the median and p99 delay.
+
+    Delays are in milliseconds. Each stream carries one event per second.
+    """
     drains = await _open(port, key, streams, "/sse?chunks=100000&gap=1000")
     await eventually(lambda: all(drain.events for drain in drains), "every stream has begun", 60)
     print("ready", flush=True)

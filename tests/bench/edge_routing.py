@@ -2,10 +2,10 @@
 
 python -m tests.bench.edge_routing
 
-Each row is one way through, over the models in turn: `selection` is key and choice, the others are from the
-header's value to the held binding. Medians of rounds of process CPU time, so that waiting for a core does not
-count. Goal: 15 µs for a selection with affinity. `one model` puts all candidates under one name, which no grid
-does: the price of the worst document.
+Each row is one code path, cycling through the models. `selection` covers key derivation and candidate choice;
+the others run from the header value to the stored binding. Results are medians of process CPU time, which
+excludes waiting for a core. Goal: 15 µs per selection with affinity. `one model` is an artificial worst case
+with all candidates under one name.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ TURNS = PlacementRules(SelectionPolicy(spread=Spread.ROUND_ROBIN))
 
 
 def world(models: int, tiers: tuple[Tier, ...]) -> list[Candidate]:
-    """All candidates a document may have, shared among *models*; each model's among *tiers*, nearest first."""
+    """Build the maximum number of candidates, split across *models* and then *tiers*, nearest first."""
     share = -(-MAX_CANDIDATES // models)
     return [
         candidate(f"site-{n % share}", n % share, name=f"model-{n // share}", tier=tiers[n % share * len(tiers) // share])
@@ -68,7 +68,7 @@ def requests(
 
 
 def selections(snapshot: Snapshot) -> Callable[[PlacementRules, SessionBindings], None]:
-    """Key and selection alone: what every edge computes for a session nobody has placed yet."""
+    """Key derivation and selection only, as for a session with no binding."""
     names = itertools.cycle([name for _, name in snapshot.routes])
     sessions = fresh_sessions()
 
@@ -82,7 +82,7 @@ def selections(snapshot: Snapshot) -> Callable[[PlacementRules, SessionBindings]
 
 
 def median_us(one: Callable[[PlacementRules, SessionBindings], None], rules: PlacementRules) -> float:
-    """CPU microseconds a call. The bindings are as a gateway of 20,000 sessions has them."""
+    """Return the median CPU microseconds per call, with bindings for 20,000 sessions."""
     rounds = []
     bindings = SessionBindings()
     for _ in range(ROUNDS):
@@ -100,7 +100,7 @@ def fresh_sessions() -> Iterator[bytes]:
 
 
 def known_sessions() -> Iterator[bytes]:
-    """Each model is asked by the same 97 sessions again and again."""
+    """Repeat requests from the same 97 sessions for each model."""
     return itertools.cycle([b"conversation-%d" % n for n in range(97)])
 
 

@@ -1,7 +1,7 @@
-"""The embedded API beside a bare aiohttp handler over TLS: start, requests, watches, lists, pods, memory.
+"""Compare the embedded API with bare aiohttp over TLS: start-up, requests, watches, lists, pods, memory.
 
-All in one run and interleaved, since machines are noisy; processor time stands beside what a clock
-shows wherever another's load would blur it.
+Measurements are interleaved to cancel noise. CPU time is also reported where other load would distort wall
+time.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def main() -> None:
 
 @contextlib.contextmanager
 def _started(*, say: bool) -> Iterator[tuple[EmbeddedNode, int]]:
-    """A cluster with its node, ready."""
+    """Start a cluster with a node and wait until it is ready."""
     with tempfile.TemporaryDirectory() as folder:
         node = EmbeddedNode(Path(folder))
         began = time.perf_counter()
@@ -128,7 +128,7 @@ def _pods(client: httpx.Client) -> None:
 
 
 async def _watched(cluster: EmbeddedCluster, pid: int) -> None:
-    """From a patch's send to each watcher's bytes."""
+    """Measure the latency from sending a patch until each watcher receives it."""
     context = cluster.context()
     connector = aiohttp.TCPConnector(ssl=context)
     async with aiohttp.ClientSession(cluster.url, connector=connector) as session:
@@ -151,7 +151,7 @@ async def _watched(cluster: EmbeddedCluster, pid: int) -> None:
 
 
 async def _patch(session: aiohttp.ClientSession, count: int) -> dict[str, float]:
-    """Mark -> when it was sent, in order."""
+    """Send the patches; return each marker's send time, in order."""
     sent: dict[str, float] = {}
     for number in range(EVENTS):
         mark = f"{count}-{number}"

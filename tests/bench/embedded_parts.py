@@ -1,4 +1,4 @@
-"""What the benchmark of the embedded API needs beside it: a bare peer, cheap watchers, a process's costs."""
+"""Helpers for the embedded API benchmark: a baseline server, lightweight watchers and resource usage."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from aiohttp import web
 
 
 def _serve_bare(certificate: str, key: str, port: Any, stop: Flag) -> None:
-    """Answers the same bytes to everything."""
+    """Serve a fixed response to every request."""
     body = b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"x"},"data":{"k":"v"}}'
 
     async def serve() -> None:
@@ -40,7 +40,7 @@ def _serve_bare(certificate: str, key: str, port: Any, stop: Flag) -> None:
 
 @contextlib.contextmanager
 def bare(pki: Path) -> Iterator[str]:
-    """The URL of a handler that does nothing, over TLS, in a process of its own."""
+    """Run a no-op TLS server in a subprocess and yield its URL."""
     spawn = multiprocessing.get_context("spawn")
     port, stop = spawn.Value("i", 0), spawn.Event()
     arguments = (str(pki / "server.crt"), str(pki / "server.key"), port, stop)
@@ -54,9 +54,9 @@ def bare(pki: Path) -> Iterator[str]:
 
 
 class Watch(asyncio.Protocol):
-    """One open watch that costs next to nothing: notes when the bytes of each mark come in.
+    """A lightweight watch that records when each marker arrives.
 
-    seen: (mark, when) in order. A mark is the value of the data's only key.
+    seen: (marker, time) in order. A marker is the value of the only key in `data`.
     """
 
     def __init__(self, path: str) -> None:
@@ -82,14 +82,14 @@ class Watch(asyncio.Protocol):
             self._awaited[1].set()
 
     async def reached(self, mark: str) -> None:
-        """Returns once the last thing seen is *mark*."""
+        """Wait until *mark* is the latest marker received."""
         if not self.seen or self.seen[-1][0] != mark:
             self._awaited = (mark, asyncio.Event())
             await self._awaited[1].wait()
 
 
 async def watches(url: str, context: ssl.SSLContext, path: str, count: int) -> list[Watch]:
-    """*count* watches that have had their answer's head."""
+    """Open *count* watches and wait for their response headers."""
     host, _, port = url.removeprefix("https://").rpartition(":")
     loop = asyncio.get_running_loop()
     made = []

@@ -1,11 +1,11 @@
-"""What making and looking at clusters costs: several against one, side by side and interleaved in one run.
+"""Time creating and observing several clusters against one, in interleaved rounds.
 
     python -m tests.bench.forge_clusters [embedded] [kind] [images]
 
-Goals, on two cores: three embedded clusters from nothing take at most 1.3 times one and a second; three
-of KIND's test node at most 1.6 times one; 150 MB into three nodes at most 1.5 times into one. A look at
-clusters that all answer takes under 100 ms for embedded ones, under 0.7 s for two of KIND. Ratios are
-taken round by round, so that a machine whose speed drifts does not matter.
+Goals on two cores: creating three embedded clusters takes at most 1.3 times as long as one, plus 1 s; three
+KIND test nodes, 1.6 times; loading 150 MB into three nodes, 1.5 times. Observing healthy clusters takes under
+100 ms for embedded ones and under 0.7 s for two KIND clusters. Ratios are taken per round to cancel drift in
+the machine's speed.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ def rounds(clusters: Clusters, three: Sequence[ClusterResource], count: int, nam
 
 
 def loads(folder: Path, docker: Engine, name: str) -> None:
-    """An image of its own each time, so that no node has it yet."""
+    """Time image loads, using a new image each time so that no node has it cached."""
     clusters = open_clusters("docker", folder, socket=docker.socket_path)
     images = open_images("docker", folder, docker.socket_path)
     wide = ClusterResource("wide", "bench-wide", Driver.KIND, workers=2, node_image=NODE, network=name)
@@ -156,7 +156,7 @@ def engine() -> Iterator[Engine]:
 def network(docker: Engine) -> Iterator[str]:
     wanted = NetworkResource("bench-net", f"{SUBNET}.0/22", f"{SUBNET}.0/24")
     networks.create(docker, Key("network", "lab"), wanted, OWNER, "f")
-    yield wanted.name  # it goes with the engine
+    yield wanted.name  # removed with the engine
 
 
 def timed(act: Callable[[], object]) -> float:
@@ -175,7 +175,7 @@ def ratios(several: Sequence[float], one: Sequence[float]) -> str:
 
 
 def silent(_: str) -> None:
-    """A Progress that tells nobody."""
+    """Discard progress messages."""
 
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ def _candidate(number: int) -> Candidate:
 
 
 def main() -> None:
-    """Prints the median and the worst of 21 rounds: of CPU, and by the wall, which a busy machine stretches."""
+    """Print the median and maximum of 21 rounds, in CPU time and in load-sensitive wall time."""
     document, found, cpu = full(), [], []
     for _ in range(21):
         began, spent = time.perf_counter(), time.process_time()

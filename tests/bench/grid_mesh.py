@@ -1,8 +1,8 @@
-"""Three clusters as one grid: from a change in one to the overlay in another, in seconds on this machine.
+"""Measure the seconds from a change in one of three clusters to the overlay in another.
 
-Real operators, APIs and sockets, lab timings: probe 300 ms, suspicion 1.5 s, hold-down 1 s, gateways looked at
-each 200 ms. Goals: a new provider is in the other cluster's overlay within 2 s; a lost site is closed within the
-detection bound; what heals is open again after its hold-down.
+Uses real operators, APIs and sockets with lab timings: probe 300 ms, suspicion 1.5 s, hold-down 1 s, gateway
+probes every 200 ms. Goals: a new provider reaches the other cluster's overlay within 2 s; a lost site closes
+within the detection bound; a recovered site reopens after its hold-down.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ TIMES = 5
 
 
 async def took(look: Callable[[], Awaitable[Any]], expected: Any) -> float:
-    """Seconds until *look* gives *expected*."""
+    """Return the seconds until *look* returns *expected*."""
     began = time.perf_counter()
     while await look() != expected:
         if time.perf_counter() - began > 60:

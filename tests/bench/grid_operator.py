@@ -1,9 +1,9 @@
-"""An operator process and an overlay-sync on a real API: memory and time at size, and from a change to the file.
+"""Measure operator memory and reconcile time at scale, and overlay-sync's update latency.
 
-Goals: 160 MB resident with 1,000 sites, 5,000 provider-models and 10 gateways; change to file p99 50 ms. The API
-is an embedded cluster in a process of its own; the operator's allocator is set as `grid/deploy` sets it. Ten
-overlays of 300 KB are ten server-side applies, which the API reads as YAML, at a quarter of a second each: what a
-change takes here is mostly that.
+Goals: 160 MB resident with 1,000 sites, 5,000 provider-models and 10 gateways; p99 of 50 ms from change to
+file. The API is an embedded cluster in a subprocess, and the operator uses the allocator settings of
+`grid/deploy`. Ten server-side applies of 300 KB overlays dominate the time per change: the API takes 0.25 s
+to parse each as YAML.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ async def eventually(look: Callable[[], Awaitable[bool]], within_s: float = 300.
 
 
 async def put(client: KubeClient, kind: ResourceKind, made: Iterable[dict[str, Any]]) -> None:
-    """Creates them, some at a time."""
+    """Create the objects with bounded concurrency."""
     waiting = list(made)
     for start in range(0, len(waiting), 50):
         async with asyncio.TaskGroup() as group:
@@ -56,7 +56,7 @@ async def put(client: KubeClient, kind: ResourceKind, made: Iterable[dict[str, A
 
 
 def sites(pin: str) -> Iterable[dict[str, Any]]:
-    """A thousand providers' sites, and those of the gateways; ours is the first."""
+    """Build 1,000 provider sites and the gateways' sites. The first is the local site."""
     endpoint = {"address": "127.0.0.1:1", "tls": {"serverName": "a.grid.internal"}}
     for number in range(SITES):
         trust = {"canonicalFingerprints": [hashlib.sha256(b"%d" % number).hexdigest()]}
@@ -67,7 +67,7 @@ def sites(pin: str) -> Iterable[dict[str, Any]]:
 
 
 def providers() -> Iterable[dict[str, Any]]:
-    """5,000 provider-models of our own site, which needs nobody to prove it: ten of each of 500 models."""
+    """Build 5,000 provider-models (500 models, ten each) at the local site, which needs no verification."""
     for number in range(PROVIDERS):
         models = [f"model-{(number * MODELS + place) % 500}" for place in range(MODELS)]
         yield provider(f"provider-{number}", *models, routingClusterRef=f"gateway-{number}")
@@ -118,7 +118,7 @@ async def at_size() -> None:
 
 
 def deployed(prefix: str) -> dict[str, str]:
-    """What `grid/deploy` sets of the environment, of names that begin so."""
+    """Return the environment variables in `grid/deploy` that have the given prefix."""
     made = yaml.safe_load(DEPLOYMENT.read_text(encoding="utf-8"))
     (container,) = made["spec"]["template"]["spec"]["containers"]
     return {each["name"]: each["value"] for each in container["env"] if each["name"].startswith(prefix)}
@@ -130,7 +130,7 @@ async def full(client: KubeClient) -> bool:
 
 
 async def settled(client: KubeClient) -> None:
-    """Until every resource's status is written."""
+    """Wait until every resource has a status."""
 
     async def written() -> bool:
         kinds = (GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER)
@@ -148,7 +148,7 @@ async def quiet(running: Operator, pid: int) -> None:
 
 
 async def changed(client: KubeClient) -> None:
-    """From a drain to the overlay without the provider."""
+    """Measure the time from draining a provider until it leaves the overlay."""
     found = []
     for number in range(10):
         name, spec = f"provider-{number}", next(p for i, p in enumerate(providers()) if i == number)["spec"]
@@ -167,7 +167,7 @@ async def changed(client: KubeClient) -> None:
 
 
 async def followed() -> None:
-    """From the answer to a change of the ConfigMap to its bytes in the file: a process, its watch, its disk."""
+    """Measure the time from an acknowledged ConfigMap update until the overlay-sync process writes the file."""
     async with api() as (cluster, folder):
         output = folder / "out" / "grid-config.json"
         process = None
@@ -206,7 +206,7 @@ async def holds(output: Path, data: bytes) -> bool:
 
 
 def resident(pid: int) -> str:
-    """What the process holds and held at most, in megabytes of 10^6 bytes; the kernel says KiB."""
+    """Report current and peak resident memory in MB (10^6 bytes), converted from the kernel's KiB."""
     lines = Path(f"/proc/{pid}/status").read_text(encoding="ascii").splitlines()
     fields = dict(line.split(":", 1) for line in lines)
     now, most = (int(fields[name].split()[0]) * 1024 / 1e6 for name in ("VmRSS", "VmHWM"))

@@ -1,7 +1,7 @@
-"""The operator's and overlay-sync's shells: 500 scrapes at once, a change to a file, and a large World's memory.
+"""Measure 500 concurrent scrapes, overlay-sync's update latency and the memory of a large grid.
 
-Goals: 500 scrapes in 3 s; change to file p99 50 ms (here over the fake API: what the follower itself costs);
-160 MB resident with 1,000 sites and 5,000 providers. Sleeps are paced by what is measured, not by luck.
+Goals: 500 scrapes in 3 s; p99 of 50 ms from change to file (over the fake API, to isolate overlay-sync); 160
+MB resident with 1,000 sites and 5,000 providers. Waits end on the measured condition, not after a fixed time.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ async def scrapes() -> float:
 
 
 async def changes() -> list[float]:
-    """Milliseconds from a change of the ConfigMap to its bytes in the file."""
+    """Return the milliseconds from each ConfigMap update to the file write."""
     kube, found = FakeKube(), []
     with tempfile.TemporaryDirectory() as folder:
         output = Path(folder) / "grid-config.json"
@@ -87,7 +87,7 @@ async def changes() -> list[float]:
 
 
 def resident_mb() -> float:
-    """Resident memory with a large World decided on twice."""
+    """Return resident memory after two decisions on a large grid."""
     world, memory = large(), ReconcileState()
     for _ in range(2):
         decision = decide(world, memory, NOW)
@@ -97,7 +97,7 @@ def resident_mb() -> float:
 
 
 def main() -> None:
-    """Prints what each took."""
+    """Print each measurement."""
     print(f"{SCRAPES} scrapes at once: {asyncio.run(scrapes()):.2f} s (goal 3 s)")
     taken = sorted(asyncio.run(changes()))
     p99 = taken[int(len(taken) * 0.99)]

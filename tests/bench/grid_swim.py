@@ -1,11 +1,11 @@
-"""Membership by n: bytes, joins and deaths against their bounds, and what one node and one merge cost.
+"""Measure SWIM bandwidth, join time and failure detection by cluster size, and CPU per node and merge.
 
-Goals: a join known everywhere within 1.5 log2(n) + 3 rounds; the dead found within the published bound; bytes a
-node and second that do not grow with n but by a logarithm under loss; 10,000 node-rounds/s with sealing off; one
-node's CPU at most 1 % of a core at 100 members and rounds of 1 s; 1,000 providers merged within 20 ms.
+Goals: a join reaches all members within 1.5 log2(n) + 3 rounds; failures are detected within the published
+bound; bytes per node per second are constant in n, or logarithmic under loss; 10,000 node-rounds/s without
+encryption; at most 1% of a core per node with 100 members and 1 s rounds; 1,000 providers merge within 20 ms.
 
-Times of the grid are virtual, one round a second; what depends on this machine is CPU time. Without arguments the
-plot docs/architecture/mesh-convergence.svg is drawn anew from these numbers.
+Protocol time is simulated at one round per second, so only CPU time depends on the machine. Without
+arguments, this also redraws docs/architecture/mesh-convergence.svg.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ def _line(point: Point) -> str:
 
 
 def _settled(count: int, weather: NetworkConditions, seed: int) -> SimNetwork:
-    """A grid in which everybody has known everybody for long, one place short of its size."""
+    """Build a converged grid that is one member short of the given size."""
     network = SimNetwork(seed, TUNING, weather)
     network.acquainted(count - 1)
     network.run(5)
@@ -117,7 +117,7 @@ def _seconds(network: SimNetwork, holds: object) -> float:
 
 
 def _merges() -> None:
-    """A whole snapshot into a state that holds an older one: decoded and merged, and made capacities of."""
+    """Time decoding a full snapshot, merging it over an older one and deriving capacities."""
     old, new = (_state_of(revision) for revision in (1, 2))
     merged, heard = [], []
     for _ in range(20):
@@ -146,13 +146,13 @@ def _state_of(revision: int) -> FactReceived:
 
 
 async def _one_of_many() -> None:
-    """A node on real sockets among 99 in another process, each of which says its state every 10 s."""
+    """Measure one node on real sockets, with 99 peers in another process that publish state every 10 s."""
     async with opened("watched", tuning=CROWD_TUNING) as site:
         argv = ("-m", "tests.kit.mesh_crowd", str(CROWD - 1), site.address)
         crowd = await asyncio.create_subprocess_exec(sys.executable, *argv, stdin=PIPE)
         try:
             await eventually(lambda: len(site.living()) == CROWD - 1, "the crowd is there", within_s=120)
-            await asyncio.sleep(15)  # the news of so many joins is over
+            await asyncio.sleep(15)  # let the join gossip die down
             began, counted = time.process_time(), site.mesh.counts.copy()
             await asyncio.sleep(WATCHED_S)
             used = (time.process_time() - began) / WATCHED_S

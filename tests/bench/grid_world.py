@@ -1,7 +1,7 @@
-"""CPU of one decision: 1,000 sites, 5,000 provider-models, 10 gateways; whole, and after one change.
+"""Measure CPU per full and incremental decision: 1,000 sites, 5,000 provider-models, 10 gateways.
 
-What is worst is a round in which the collector looked through everything. The collector is set as the operator sets it: what was there at the
-start is left out of it.
+The slowest rounds include a full garbage collection. As in the operator, objects that exist at start-up are
+excluded from collection.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Joins and deaths by n against their bounds, as an SVG that needs nothing but a browser."""
+"""Plot join and failure detection times and their bounds by cluster size, as a standalone SVG."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ COLOURS = {"dead": "#b3261e", "join": "#1f5fa8"}
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """One size under one loss. speed: node-rounds a CPU second. rate: bytes a node and second. Others: rounds."""
+    """Results for one cluster size and loss rate.
+
+    speed: node-rounds per CPU second. rate: bytes per node per second. Times are in rounds.
+    """
 
     count: int
     loss: float
@@ -29,14 +32,14 @@ class Point:
 
     @classmethod
     def worst(cls, points: Sequence[Point]) -> Point:
-        """The slowest of each."""
+        """Return the worst case of each measurement."""
         first = points[0]
         most = (max(getattr(p, name) for p in points) for name in ("rate", "joined", "suspected", "dead"))
         return cls(first.count, first.loss, min(p.speed for p in points), *most)
 
 
 def draw(points: Sequence[Point]) -> str:
-    """The whole document."""
+    """Render the SVG document."""
     parts = [*_frame(), *_bounds()]
     for loss, same in groupby(sorted(points, key=lambda p: (p.loss, p.count)), key=lambda p: p.loss):
         row = list(same)

@@ -24,7 +24,7 @@ def test_every_scenario_is_listed_with_what_it_proves() -> None:
     assert len({scenario.name for scenario in SCENARIOS}) == len(SCENARIOS)
 
 
-def test_it_says_its_version() -> None:
+def test_version_is_printed() -> None:
     assert CliRunner().invoke(main, ["--version"]).output.startswith("grid-e2e ")
 
 
@@ -45,7 +45,7 @@ def test_the_plan_s_seventeen_steps_and_six_assertions_are_all_there() -> None:
         *(pytest.param(["run", "--bound", f"drain{value}"], USAGE, "positive number of seconds", id=f"drain{value}") for value in ("", "=0", "=-1", "=3s", "=nan", "=inf")),
     ],
 )  # fmt: skip
-def test_what_cannot_be_played_is_said(words: list[str], code: int, said: str) -> None:
+def test_a_run_that_cannot_start_reports_why(words: list[str], code: int, said: str) -> None:
     done = CliRunner().invoke(main, words)
     assert done.exit_code == code
     assert said in " ".join(done.output.split())
@@ -66,7 +66,7 @@ def test_a_failure_leaves_a_folder(tmp_path: Path) -> None:
     assert "it was not so" in transcript
 
 
-def test_a_failure_played_twice_leaves_two_folders_and_the_next_run_takes_them_away(tmp_path: Path) -> None:
+def test_repeated_failures_get_separate_folders_that_the_next_run_removes(tmp_path: Path) -> None:
     failed, passed = record(fault="it was not so"), record(fault="")
     write(RunReport("grid-edge", "embedded", "2 cores", BEGUN, (failed, failed)), tmp_path)
     assert sorted(p.name for p in tmp_path.glob("failed-*")) == ["failed-failover", "failed-failover-2"]
@@ -75,7 +75,7 @@ def test_a_failure_played_twice_leaves_two_folders_and_the_next_run_takes_them_a
 
 
 @pytest.mark.parametrize("text", [None, "{", "[]", '{"apiVersion": "another/v1"}'])
-def test_a_folder_without_a_report_is_said_to_have_none(tmp_path: Path, text: str | None) -> None:
+def test_a_missing_report_is_reported(tmp_path: Path, text: str | None) -> None:
     if text is not None:
         (tmp_path / "report.json").write_text(text)
     done = CliRunner().invoke(main, ["report", str(tmp_path)])
@@ -83,14 +83,14 @@ def test_a_folder_without_a_report_is_said_to_have_none(tmp_path: Path, text: st
     assert "no valid grid-e2e report.json" in " ".join(done.output.split())
 
 
-def test_a_report_without_a_place_is_refused_before_anything_is_played(tmp_path: Path) -> None:
+def test_an_unusable_report_path_is_rejected_before_the_run(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     done = CliRunner().invoke(main, ["run", "--out", str(tmp_path / "file" / "report")])
     assert done.exit_code == USAGE
     assert "cannot write the report" in " ".join(done.output.split())
 
 
-def test_a_run_goes_on_when_nobody_takes_what_it_says() -> None:
+def test_a_run_continues_when_its_output_pipe_closes() -> None:
     """`run 2>&1
 
     head` must not abort a scenario or lose the report.
@@ -100,7 +100,7 @@ def test_a_run_goes_on_when_nobody_takes_what_it_says() -> None:
         assert subprocess.run(words, stderr=full, check=False).returncode == NO_LAB
 
 
-def test_two_runs_do_not_play_on_one_lab(tmp_path: Path) -> None:
+def test_concurrent_runs_on_one_lab_are_refused(tmp_path: Path) -> None:
     config = tmp_path / "forge.yaml"
     config.write_text("spec: {services: []}")
     lab = GridLab(config)

@@ -1,4 +1,4 @@
-"""For each promise, a lab that is broken in that one way fails the check that is meant to notice."""
+"""Break each guarantee of the lab in turn and verify that the matching check fails."""
 
 from __future__ import annotations
 

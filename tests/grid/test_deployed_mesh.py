@@ -47,7 +47,7 @@ def secret(name: str, **data: bytes) -> dict[str, Any]:
 
 @dataclass
 class Cluster:
-    """One cluster with the deployment in it. address: of its mesh's load balancer."""
+    """A cluster with Grid deployed. address: its mesh load balancer's address."""
 
     site: str
     node: EmbeddedNode
@@ -57,7 +57,7 @@ class Cluster:
         return self.node.kubectl(f"-n grid-system {command}")
 
     def leader(self) -> str:
-        """The pods that are marked, by name."""
+        """Return the names of the pods with the leader label."""
         return self.system(f"get pods -l {LABEL} -o 'jsonpath={{.items[*].metadata.name}}'")
 
     def phase(self, site: str) -> str:
@@ -72,7 +72,7 @@ class Cluster:
 
 
 def prepare(cluster: Cluster, authority: Authority, leaf: Leaf, folder: Path) -> None:
-    """All but what needs every cluster's address."""
+    """Set up everything that does not depend on the other clusters' addresses."""
     files = identity(folder, authority, leaf)
     cluster.node.map_images({"praxis-grid/praxis:dev": []})
     cluster.node.kubectl(f"apply -k {DEPLOY}")
@@ -115,7 +115,7 @@ def clusters(tmp_path: Path) -> Iterator[dict[str, Cluster]]:
 
 
 @pytest.mark.slow
-def test_what_is_deployed_is_one_grid(clusters: dict[str, Cluster]) -> None:
+def test_deployed_operators_form_one_mesh(clusters: dict[str, Cluster]) -> None:
     control, west = clusters[CONTROL], clusters[WEST]
     for cluster in clusters.values():
         assert " " not in eventually(cluster.leader, bool), "one pod is marked"

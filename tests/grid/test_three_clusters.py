@@ -29,7 +29,7 @@ DEADLINE_S = 150.0
 
 
 async def soon(look: Callable[[], Awaitable[Any]], expected: Any) -> None:
-    """Until *look* gives *expected*; fails with what it gave last."""
+    """Poll until *look* returns *expected*; on timeout, fail with the last value."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + DEADLINE_S
     while (seen := await look()) != expected:
@@ -73,7 +73,7 @@ async def shared(module_grid: Grid) -> Grid:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_what_west_declares_and_removes_edge_control_follows(shared: Grid) -> None:
+async def test_edge_control_follows_providers_added_and_removed_in_west(shared: Grid) -> None:
     await soon(lambda: shared.control.phase(WEST), "Active")
     await soon(lambda: shared.control.phase(CONTROL), "Active")
     assert shared.control.operator is not None
@@ -91,7 +91,7 @@ async def test_what_west_declares_and_removes_edge_control_follows(shared: Grid)
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_a_site_whose_network_goes_has_left_and_one_that_is_told_to_end_has_not(shared: Grid) -> None:
+async def test_deleting_the_network_leaves_the_mesh_but_shutdown_does_not(shared: Grid) -> None:
     assert shared.east.operator is not None
     assert await shared.east.operator.stop() == 0
     assert (await shared.control.members())[EAST] in {"alive", "suspect"}
@@ -120,7 +120,7 @@ async def test_pressure_measured_in_west_closes_its_provider_in_the_overlay(shar
 
 
 async def press(port: int, queue: int | None) -> None:
-    """Pins a simulator's queue, or lets it go."""
+    """Set or clear a simulator's queue depth override."""
     async with httpx.AsyncClient(trust_env=False) as http:
         url = f"http://127.0.0.1:{port}/load"
         answer = await (http.delete(url) if queue is None else http.put(url, json={"queue": queue}))
@@ -160,7 +160,7 @@ async def test_a_partition_closes_the_far_side_to_new_work_and_heals_to_one_stat
     await shared.west.provide("west-during")
 
     async def lives() -> bool:
-        """A leader that lost its lease meanwhile, on a machine with much to do, has not heard of it at all."""
+        """On a busy machine the leader may have lost its Lease, and then does not know the member at all."""
         return (await shared.control.members()).get(WEST) == "alive"
 
     await soon(lives, False)
@@ -174,7 +174,7 @@ async def test_a_partition_closes_the_far_side_to_new_work_and_heals_to_one_stat
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_an_operator_that_is_stopped_and_goes_on_is_one_of_them_again(shared: Grid) -> None:
+async def test_a_paused_operator_rejoins_when_resumed(shared: Grid) -> None:
     assert shared.west.operator is not None
     shared.west.operator.process.send_signal(signal.SIGSTOP)
     await soon(shared.told, ["=gateway-west-a", "gateway-east-a"])
@@ -184,7 +184,7 @@ async def test_an_operator_that_is_stopped_and_goes_on_is_one_of_them_again(shar
 
 
 async def incarnation(site: ClusterSite) -> int:
-    """How often its operator has begun to be a member, or refuted its death; 0 while it is none."""
+    """Return the site's incarnation, which grows on each join or refutation; 0 if it is not a member."""
     assert site.operator is not None
     shown = (await site.operator.get("/status")).json()["mesh"]
     return int(shown[0]["incarnation"]) if shown else 0
@@ -195,7 +195,7 @@ async def dead_to(site: ClusterSite, other: str) -> bool:
 
 
 def storm(address: str, stop: threading.Event) -> None:
-    """Random datagrams, and connections that say nothing or nonsense, until it is over."""
+    """Send random datagrams and open idle or malformed connections until stopped."""
     host, port = address.split(":")
     chance = random.Random(7)
     with contextlib.ExitStack() as stack, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
@@ -211,7 +211,7 @@ def storm(address: str, stop: threading.Event) -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_a_storm_on_the_port_keeps_nobody_from_speaking(shared: Grid) -> None:
+async def test_a_flood_on_the_gossip_port_does_not_block_gossip(shared: Grid) -> None:
     stop = threading.Event()
     storming = asyncio.get_running_loop().run_in_executor(None, storm, shared.west.address, stop)
     try:
@@ -229,7 +229,7 @@ async def test_a_storm_on_the_port_keeps_nobody_from_speaking(shared: Grid) -> N
 
 @pytest.mark.long
 async def test_the_key_rotates_in_three_clusters_under_traffic(three: Grid) -> None:
-    """Each step in one cluster after the other; nobody is suspected, and nothing is dropped as not authentic."""
+    """Each step rolls through the clusters in turn, with no suspicions and no authentication drops."""
     sites, other = (three.east, three.west, three.control), bytes(range(32, 64))
     refused, suspected = (
         'grid_mesh_datagrams{outcome="not_authentic"}',
@@ -260,7 +260,7 @@ async def rekeyed(site: ClusterSite) -> float:
 
 
 @pytest.mark.slow
-async def test_an_operator_that_restarts_takes_nothing_from_the_overlay(three: Grid) -> None:
+async def test_an_operator_restart_removes_no_routes(three: Grid) -> None:
     before = await overlay_of(three.control.api, EDGE)
     assert before is not None
     assert three.control.operator is not None
@@ -322,7 +322,7 @@ async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinne
 
 
 @pytest.mark.slow
-async def test_a_malformed_key_is_said_and_the_site_stays_out(tmp_path: Path) -> None:
+async def test_a_malformed_key_is_reported_and_the_site_does_not_join(tmp_path: Path) -> None:
     async with grid(tmp_path) as made:
         await seal(made.west.client, b"too short")
         await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
@@ -332,7 +332,7 @@ async def test_a_malformed_key_is_said_and_the_site_stays_out(tmp_path: Path) ->
 
 
 @pytest.mark.slow
-async def test_a_site_that_is_lost_takes_nothing(three: Grid) -> None:
+async def test_a_lost_site_gets_no_traffic(three: Grid) -> None:
     assert three.west.operator is not None
     await three.doors[WEST].aclose()
     await three.west.operator.kill()
@@ -342,7 +342,7 @@ async def test_a_site_that_is_lost_takes_nothing(three: Grid) -> None:
 
 
 @pytest.mark.slow
-async def test_an_operator_that_is_lost_before_a_gateway_that_answers_keeps_its_sessions_for_a_while(
+async def test_a_site_with_a_lost_operator_and_live_gateway_keeps_sessions_for_a_while(
     three: Grid,
 ) -> None:
     assert three.west.operator is not None
@@ -356,8 +356,8 @@ async def test_an_operator_that_is_lost_before_a_gateway_that_answers_keeps_its_
 
 
 @pytest.mark.slow
-async def test_a_leader_that_was_stopped_past_its_lease_takes_nothing_from_the_overlay(three: Grid) -> None:
-    """It leads again, since nobody else wants to, and meets the others anew."""
+async def test_a_leader_paused_past_its_lease_removes_no_routes(three: Grid) -> None:
+    """With no other candidate, it regains the Lease and rejoins the mesh."""
     assert three.control.operator is not None
     await three.control.operator.kill()
     leader = await three.control.start(GRID_LEASE_S="2")
@@ -376,7 +376,7 @@ async def test_a_leader_that_was_stopped_past_its_lease_takes_nothing_from_the_o
 
 
 @pytest.mark.slow
-async def test_two_that_are_killed_at_once_come_back(three: Grid) -> None:
+async def test_two_operators_killed_together_rejoin(three: Grid) -> None:
     assert three.west.operator is not None
     assert three.east.operator is not None
     await asyncio.gather(three.west.operator.kill(), three.east.operator.kill())

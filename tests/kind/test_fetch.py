@@ -1,4 +1,4 @@
-"""Where kind or kubectl cannot be had, that is said; where it is in the cache, nothing is asked."""
+"""Unavailable kind or kubectl binaries are reported, and cached ones need no download."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from tests.kind import fetch
 
 @pytest.fixture(autouse=True)
 def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A cache of its own, and a machine without any program."""
+    """Use a private cache and a PATH with no programs."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setenv("PATH", str(tmp_path / "nothing"))
     monkeypatch.delenv("KUBECTL", raising=False)
     return fetch.cache()
 
 
-def test_a_binary_of_the_cache_is_taken_as_it_is(cache: Path) -> None:
+def test_a_cached_binary_is_reused(cache: Path) -> None:
     (cache / "trixie").mkdir(parents=True)
     (cache / "trixie" / "kind").write_text("here")
     assert fetch.kind("trixie").read_text() == "here"
 
 
-def test_a_machine_without_apt_says_so_and_keeps_nothing(cache: Path) -> None:
+def test_missing_apt_is_reported_and_nothing_is_cached(cache: Path) -> None:
     with pytest.raises(fetch.CannotFetch, match="no kind of Debian sid: apt-get is not installed"):
         fetch.kind("sid")
     assert not cache.exists()

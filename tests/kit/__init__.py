@@ -1,1 +1,1 @@
-"""Fakes that keep a port's contract, and small builders of test values."""
+"""Contract-tested fakes and builders of test data."""

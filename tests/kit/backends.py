@@ -1,7 +1,7 @@
-"""A backend that answers with exactly the bytes a test wants, and remembers what reached it.
+"""A scripted HTTP backend that sends raw bytes and records requests.
 
-It reads whole requests (the gateway always declares a length) and hands each to the test's `answer`, which
-writes raw bytes, waits, resets or hangs as it likes.
+It reads each request in full (the gateway always sends Content-Length) and passes it to the test's `answer`
+callback, which may write, wait, reset or hang.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ OK = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok"
 
 @dataclass(frozen=True)
 class Received:
-    """connection: which one it came on, from 0. head: as received, with its blank line."""
+    """A recorded request. connection: zero-based index. head: raw bytes, including the blank line."""
 
     connection: int
     head: bytes
@@ -32,7 +32,7 @@ class Received:
 
     @property
     def fields(self) -> dict[bytes, bytes]:
-        """By lower-case name; repeated ones are joined by ", "."""
+        """Return headers by lower-case name, with repeated values joined by ", "."""
         found: dict[bytes, bytes] = {}
         for line in self.head.split(b"\r\n")[1:]:
             name, colon, value = line.partition(b":")
@@ -43,7 +43,7 @@ class Received:
 
 
 class Wire:
-    """One connection to the backend, as its answer sees it."""
+    """The backend's side of a connection, passed to the `answer` callback."""
 
     def __init__(self, number: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.number = number
@@ -51,7 +51,7 @@ class Wire:
         self.writer = writer
 
     async def send(self, data: bytes) -> None:
-        """Write and wait until the kernel has it (or the other side's slowness holds it up).
+        """Write and drain; blocks if the peer reads slowly.
 
         Raises ConnectionError when the connection has ended.
         """
@@ -61,11 +61,11 @@ class Wire:
         await self.writer.drain()
 
     def finish(self) -> None:
-        """End the stream in order."""
+        """Close the stream gracefully."""
         self.writer.close()
 
     def reset(self) -> None:
-        """End it with a reset: what is unread at the other side may be lost."""
+        """Send a TCP reset. The peer may lose unread data."""
         sock = self.writer.get_extra_info("socket")
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.writer.transport.abort()
@@ -82,7 +82,7 @@ Answer = Callable[[Received, Wire], Awaitable[None]]
 
 @dataclass
 class Backend:
-    """received: in order of arrival. opened: connections ever. open: those not yet ended."""
+    """A running backend. received: requests in order. opened: total connections. open: current ones."""
 
     answer: Answer
     port: int = 0
@@ -99,7 +99,7 @@ class Backend:
                 request = await _read_request(wire)
                 self.received.append(request)
                 await self.answer(request, wire)
-        except (asyncio.IncompleteReadError, OSError):  # a socket that is gone is no ConnectionError
+        except (asyncio.IncompleteReadError, OSError):  # a closed socket can raise a plain OSError
             pass
         finally:
             self.open -= 1
@@ -114,7 +114,7 @@ async def _read_request(wire: Wire) -> Received:
 
 
 def always(data: bytes) -> Answer:
-    """The same bytes for every request."""
+    """Build a handler that sends the same bytes for every request."""
 
     async def answer(_: Received, wire: Wire) -> None:
         await wire.send(data)
@@ -123,7 +123,7 @@ def always(data: bytes) -> Answer:
 
 
 async def echo(request: Received, wire: Wire) -> None:
-    """The request's body, and its target in a field."""
+    """Echo the request body, with the request target in a header."""
     target = request.line.split()[1]
     head = b"HTTP/1.1 200 OK\r\nx-target: %b\r\ncontent-length: %d\r\n\r\n" % (target, len(request.body))
     await wire.send(head + (b"" if request.line.startswith(b"HEAD") else request.body))
@@ -142,7 +142,7 @@ async def backend(
         if task is not None:
             tasks.add(task)
             task.add_done_callback(tasks.discard)
-        with suppress(asyncio.CancelledError):  # the end, below; asyncio 3.11 would log it as a failure
+        with suppress(asyncio.CancelledError):  # cancelled at teardown; asyncio 3.11 would log an error
             await made.serve(reader, writer)
 
     server = await asyncio.start_server(connected, "127.0.0.1", 0, limit=1 << 20, ssl=tls)
@@ -157,7 +157,7 @@ async def backend(
 
 
 def free_port() -> int:
-    """A port nobody listens on; connecting to it is refused."""
+    """Return an unused port that refuses connections."""
     with socket.socket() as sock:
         sock.bind(("127.0.0.1", 0))
         return int(sock.getsockname()[1])
@@ -165,7 +165,7 @@ def free_port() -> int:
 
 @contextmanager
 def closed_ports(count: int) -> Iterator[list[int]]:
-    """Ports that refuse everybody and that nobody else is given meanwhile."""
+    """Reserve ports that refuse all connections."""
     with ExitStack() as held:
         bound = [held.enter_context(socket.socket()) for _ in range(count)]
         for each in bound:

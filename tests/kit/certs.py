@@ -1,4 +1,4 @@
-"""Certificates for tests: an authority, leaves with any names, as files and as contexts."""
+"""Test CAs and leaf certificates, as files and SSL contexts."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Authority:
         expired: bool = False,
         file: str | None = None,
     ) -> Leaf:
-        """A leaf for server and client use; *names* beside the common name, IP addresses among them."""
+        """Issue a server and client certificate. *names* are additional DNS names or IP addresses."""
         key = ec.generate_private_key(ec.SECP256R1())
         subject = [x509.NameAttribute(NameOID.COMMON_NAME, name)]
         subject += [x509.NameAttribute(NameOID.ORGANIZATION_NAME, o) for o in organizations]
@@ -72,7 +72,7 @@ def client_context(
     *,
     maximum: ssl.TLSVersion | None = None,
 ) -> ssl.SSLContext:
-    """A client's context: trusts *authority* (nobody is checked without one), shows *leaf*."""
+    """Build a client context that presents *leaf* and trusts *authority* (no verification if None)."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if authority is None:
         context.check_hostname = False
@@ -87,7 +87,7 @@ def client_context(
 
 
 def server_context(leaf: Leaf, *, clients: Authority | None = None) -> ssl.SSLContext:
-    """A server's context; with *clients* it requires a certificate of theirs."""
+    """Build a server context. With *clients*, require a client certificate from that CA."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(leaf.certificate, leaf.key)
     if clients is not None:

@@ -1,13 +1,13 @@
-"""What every Clusters keeps, by the words of forge/plan/interfaces: one class of tests for all of them.
+"""Contract tests for implementations of the Clusters interface in forge/plan/interfaces.
 
-A test module subclasses ClustersContract and gives fixtures:
+Subclass ClustersContract and provide these fixtures:
 
-    clusters      the Clusters, where it owns nothing
-    owner         whose things are made;  other_owner: somebody else
-    make          (name, **fields of ClusterResource) -> ClusterResource that can be made here; two
-                  calls for a name give the same full_name
+    clusters      the implementation under test, with no clusters yet
+    owner         the owner of created resources;  other_owner: a different owner
+    make          (name, **fields of ClusterResource) -> a ClusterResource that can be created here;
+                  the same name always gives the same full_name
 
-Everything is left as it was found: `clean` removes what a test made.
+`clean` removes whatever a test created.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ Make = Callable[..., ClusterResource]
 
 
 def silent(_: str) -> None:
-    """A Progress that tells nobody."""
+    """Discard progress messages."""
 
 
 def recorded(*made: ClusterResource) -> dict[Key, Recorded]:
-    """What the state file says once they were made."""
+    """Build the state records for created clusters."""
     keys = {Key("cluster", one.name): one for one in made}
     return {key: Recorded(key, RecordPhase.CREATED, name=one.full_name) for key, one in keys.items()}
 
@@ -76,10 +76,10 @@ class ClustersContract:
 
         return look
 
-    def test_what_was_never_made_is_not_seen(self, look: Any, make: Make) -> None:
+    def test_a_cluster_that_was_never_created_is_not_observed(self, look: Any, make: Make) -> None:
         assert look(make("east")) == {}
 
-    def test_a_made_one_runs_is_known_as_ours_and_can_be_reached(
+    def test_a_created_cluster_is_running_owned_and_reachable(
         self, create: Any, look: Any, clusters: Clusters, make: Make, owner: Owner
     ) -> None:
         identity = create(make("east"))
@@ -91,21 +91,21 @@ class ClustersContract:
         self.is_private(clusters.access("east"))
 
     def is_private(self, access: ClusterAccess) -> None:
-        """Its access file is its own, whole, and nobody else's to read."""
+        """Check that the cluster has its own complete kubeconfig, readable only by the owner."""
         assert stat.S_IMODE(access.kubeconfig.stat().st_mode) == 0o600
         assert access.server.startswith("https://")
         assert access.network_server.startswith("https://")
         text = access.kubeconfig.read_text(encoding="utf-8")
         assert yaml.safe_load(text)["current-context"] == access.context
 
-    def test_two_are_made_at_once_and_differ(self, create: Any, look: Any, make: Make) -> None:
+    def test_concurrently_created_clusters_are_distinct(self, create: Any, look: Any, make: Make) -> None:
         with ThreadPoolExecutor(2) as both:
             ids = list(both.map(create, [make("east"), make("west")]))
         found = look(make("east"), make("west"))
         assert [found[EAST].id, found[WEST].id] == ids
         assert ids[0] != ids[1]
 
-    def test_a_stopped_one_is_started_again_as_it_was_or_removed(
+    def test_a_stopped_cluster_can_be_restarted_or_removed(
         self, create: Any, look: Any, clusters: Clusters, make: Make
     ) -> None:
         wanted = make("east")
@@ -134,12 +134,12 @@ class ClustersContract:
         with pytest.raises(OperationFailed):
             clusters.access("east")
 
-    def test_one_of_ours_gives_way_to_a_new_one(self, create: Any, look: Any, make: Make) -> None:
+    def test_create_replaces_an_owned_cluster(self, create: Any, look: Any, make: Make) -> None:
         before = create(make("east"))
         after = create(make("east"))
         assert look(make("east"))[EAST].id == after != before
 
-    def test_anothers_is_seen_as_anothers_and_left_alone(
+    def test_a_foreign_cluster_is_reported_and_left_alone(
         self, create: Any, look: Any, make: Make, other_owner: Owner
     ) -> None:
         identity = create(make("east"), other_owner)
@@ -156,6 +156,6 @@ class ClustersContract:
             create(make("east"), cancel=cancel)
         assert look(make("east")) == {}
 
-    def test_access_to_one_that_does_not_stand_is_refused(self, clusters: Clusters) -> None:
+    def test_access_to_a_missing_cluster_is_refused(self, clusters: Clusters) -> None:
         with pytest.raises(ForgeError):
             clusters.access("nowhere")

@@ -1,7 +1,7 @@
 """Hypothesis strategies for CRDT write and merge histories at three sites.
 
-Values made at random are not what a CRDT is promised to merge: two registers with one stamp and two
-values cannot come about. A history can, and every one that comes about is within reach here.
+Arbitrary values can be unreachable states, such as two registers with the same stamp and different values.
+Generating histories covers every reachable state and no others.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _item = st.sampled_from(ITEMS)
 
 
 def _steps(*writes: str) -> st.SearchStrategy[list[tuple[str, int, int, str]]]:
-    """(what, at which site, from which site, on which item)."""
+    """Generate steps of (operation, site, source site, item)."""
     return st.lists(st.tuples(st.sampled_from((*writes, "hear")), _site, _site, _item), max_size=25)
 
 
@@ -66,7 +66,7 @@ def histories() -> st.SearchStrategy[list[OrSet[str]]]:
 
 
 def shares() -> st.SearchStrategy[list[Share[str]]]:
-    """One origin's share as three sites hold it: only the first writes."""
+    """Generate three replicas of one origin's share. Only the first site writes."""
 
     def play(steps: list[tuple[str, int, int, str]]) -> list[Share[str]]:
         held: list[Share[str]] = [Share() for _ in SITES]

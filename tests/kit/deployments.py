@@ -1,4 +1,4 @@
-"""A Deployment of two pods in a cluster in memory, with what its controllers and kubelets would do."""
+"""An in-memory two-pod Deployment with simulated controllers and kubelets."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NAME = "east/shop/deployment/sim"
 
 @dataclass
 class Place:
-    """A Deployment of two with its pods. frozen: pods do not follow its replicas, nor its status."""
+    """A two-replica Deployment and its pods. frozen: pods and status ignore changes to replicas."""
 
     cluster: FakeCluster = field(default_factory=FakeCluster)
     said: list[str] = field(default_factory=list)
@@ -47,7 +47,7 @@ class Place:
         self.cluster.after = self.follow
 
     def follow(self, _: str) -> None:
-        """What controllers and kubelets would do."""
+        """Simulate the controllers and kubelets."""
         thing = self.cluster.objects.get(SIM)
         if self.frozen or thing is None:
             return

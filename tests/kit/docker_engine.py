@@ -62,7 +62,7 @@ class EngineHome:
         try:
             pid, ticks = (self.path / "user").read_text(encoding="ascii").split()
         except (OSError, ValueError):
-            return False  # it is being made
+            return False  # still being created
         return _start_ticks(pid) != ticks
 
     def pid(self) -> int | None:
@@ -158,7 +158,7 @@ def start(*flags: str) -> EngineHome:
 
 def launch(home: EngineHome, *flags: str) -> None:
     """Start dockerd and wait for it. It is detached, so that it leaves no zombie when another run stops it."""
-    for file in ("pid", "exec/containerd/containerd.pid"):  # of one that died: it would be taken for alive
+    for file in ("pid", "exec/containerd/containerd.pid"):  # stale pid files look like a live daemon
         (home.path / file).unlink(missing_ok=True)
     _make_bridge(home.bridge)
     log = home.path / "log"
@@ -225,7 +225,7 @@ def _make_bridge(name: str) -> None:
 def end(home: EngineHome) -> None:
     """Stop the engine and remove its containers, bridges, mounts and files, even after a crash."""
     if home.pid() is not None:
-        with contextlib.suppress(httpx.HTTPError):  # the rest goes in any case
+        with contextlib.suppress(httpx.HTTPError):  # best effort; cleanup continues
             empty(home.engine)
     halt(home)
     _kill_leftovers(home)
@@ -286,7 +286,7 @@ def empty(engine: DockerApi) -> None:
     containers = [f"/containers/{c['Id']}" for c in engine.get("/containers/json", {"all": True})]
     networks = [n for n in engine.get("/networks") if n["Name"] not in ("bridge", "host", "none")]
     for thing in (*containers, *(f"/networks/{n['Id']}" for n in networks)):
-        with contextlib.suppress(httpx.HTTPError):  # the rest goes in any case
+        with contextlib.suppress(httpx.HTTPError):  # best effort; cleanup continues
             engine.delete(thing, {"force": True, "v": True})
 
 

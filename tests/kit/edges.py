@@ -1,4 +1,4 @@
-"""A whole gateway in this process, from the text of its configuration, on free ports of loopback."""
+"""Run an in-process gateway from configuration text, on free loopback ports."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from edge.wire.engine import Engine
 
 @dataclass(slots=True)
 class Edge:
-    """file: its configuration, to be replaced. lines: of its access log. ports: of its admin pages."""
+    """A running gateway. file: its configuration. lines: access log lines. ports: admin ports."""
 
     file: Path
     server: Server
@@ -49,7 +49,7 @@ class Edge:
 
 
 def write(folder: Path, text: str) -> Path:
-    """The configuration file in *folder*, replaced as a careful writer does."""
+    """Atomically replace the configuration file in *folder*."""
     folder.mkdir(exist_ok=True)
     new, file = folder / ".praxis.yaml.new", folder / "praxis.yaml"
     new.write_text(textwrap.dedent(text))
@@ -65,14 +65,17 @@ def outside(lines: list[bytes]) -> ProcessContext:
 
 
 def built(file: Path, environ: Mapping[str, str] | None = None) -> RuntimeConfig:
-    """What `-t` checks. Raises ConfigRejected."""
+    """Load and validate a configuration as `-t` does. Raises ConfigRejected."""
     return build(load_partial(file, environ or {}), outside([]))
 
 
 @asynccontextmanager
 async def edge(folder: Path, text: str | None, *, follow: bool = False) -> AsyncIterator[Edge]:
-    """Serves inside the block. text: None when the file is there already. follow: whether it watches its
-    files and overlays; without, `reloader.reload()` is the test's."""
+    """Run a gateway for the duration of the block.
+
+    text: None to use the existing file. follow: watch files and overlays; if false, the test calls
+    `reloader.reload()` itself.
+    """
     file = folder / "praxis.yaml" if text is None else write(folder, text)
     lines: list[bytes] = []
     everything = outside(lines)

@@ -23,7 +23,7 @@ SYSTEM = "grid-system"
 
 @dataclass(frozen=True)
 class EmbeddedApi:
-    """kubeconfig: as administrator. client: one that is connected."""
+    """A running API server with an admin kubeconfig and a connected client."""
 
     kubeconfig: Path
     client: KubeClient
@@ -31,7 +31,7 @@ class EmbeddedApi:
 
 @contextlib.asynccontextmanager
 async def embedded_api(folder: Path, port: int = 0) -> AsyncIterator[EmbeddedApi]:
-    """Runs until left; a folder used before goes on with what it held."""
+    """Run an API server for the duration of the block. A reused folder keeps its data."""
     ready = asyncio.Event()
     settings = daemon.ClusterSettings("edge-control", folder, port=port)
     async with asyncio.TaskGroup() as group:
@@ -47,7 +47,7 @@ async def embedded_api(folder: Path, port: int = 0) -> AsyncIterator[EmbeddedApi
 
 
 async def prepare(client: KubeClient) -> None:
-    """The namespace and the CRDs."""
+    """Create the namespace and the CRDs."""
     await client.apply(NAMESPACE, {"metadata": {"name": SYSTEM}})
     for definition in _definitions():
         await client.apply(CRD, definition)

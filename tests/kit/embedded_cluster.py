@@ -15,7 +15,7 @@ from typing import Any
 
 import httpx
 
-# Starting takes a fraction of a second; a loaded machine takes what it takes.
+# Start-up normally takes under a second, but much longer on a loaded machine.
 DEADLINE_S = 60.0
 MERGE = "application/merge-patch+json"
 APPLY = "application/apply-patch+yaml"
@@ -38,7 +38,7 @@ class EmbeddedCluster:
         return self.folder / "admin.kubeconfig"
 
     def start(self) -> None:
-        """Returns once it answers. A second start listens where the first one did."""
+        """Start the daemon and wait until it responds. A restart reuses the port."""
         self.kubeconfig.unlink(missing_ok=True)
         listen = self.url.removeprefix("https://") or "127.0.0.1:0"
         argv = [sys.executable, "-m", "forge.embedded", "--name", "lab", "--dir", str(self.folder)]
@@ -58,11 +58,11 @@ class EmbeddedCluster:
         return log.read_text()[-2000:] if log.exists() else "no log"
 
     def kill(self) -> None:
-        """As the kernel does it: nothing is said, nothing is written any more."""
+        """Kill the daemon, giving it no chance to log or flush."""
         self._end(signal.SIGKILL)
 
     def stop(self) -> int:
-        """As an operator does it; answers the exit code."""
+        """Stop the daemon gracefully and return its exit code."""
         return self._end(signal.SIGTERM)
 
     def _end(self, number: int) -> int:
@@ -79,7 +79,7 @@ class EmbeddedCluster:
         return context
 
     def client(self, *, token: str = "", admin: bool = True) -> httpx.Client:
-        """An HTTP client: the administrator, the bearer of *token*, or nobody."""
+        """Return an HTTP client that is the admin, uses a bearer *token*, or is anonymous."""
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         context = self.context(admin=admin and not token)
         return httpx.Client(base_url=self.url, verify=context, headers=headers, timeout=DEADLINE_S)
@@ -104,7 +104,7 @@ class EmbeddedCluster:
 
 @contextmanager
 def running(folder: Path, *arguments: str, node: bool = False) -> Iterator[EmbeddedCluster]:
-    """A started cluster that is stopped, whatever happens."""
+    """Start a cluster and always stop it afterwards."""
     cluster = EmbeddedCluster(folder, *arguments, node=node)
     cluster.start()
     try:
@@ -134,7 +134,7 @@ def definition(plural: str, kind: str, schema: dict[str, Any], **version: Any) -
 
 
 def until(client: httpx.Client, path: str, code: int = 200) -> httpx.Response:
-    """The answer of *path* once it has that code."""
+    """Poll *path* until it returns the given status code."""
     deadline = time.monotonic() + DEADLINE_S
     while (answer := client.get(path)).status_code != code:
         assert time.monotonic() < deadline, f"{path} stays {answer.status_code}: {answer.text[:300]}"

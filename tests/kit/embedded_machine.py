@@ -27,13 +27,13 @@ from forge.embedded.api.storage.store import ObjectStore
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 MERGE = "application/merge-patch+json"
-# One key for all: no test is about its secrecy.
+# A shared key is enough: no test depends on its secrecy.
 _SIGNER = TokenSigner(ec.generate_private_key(ec.SECP256R1()))
 kinds.load()
 
 
 class InProcessApi:
-    """Everything but the network, on a file that survives a restart. now: set it to move the clock."""
+    """The API without networking, stored in a file that survives restarts. Set `now` to move the clock."""
 
     def __init__(self, path: Path, retained: int = 10_000) -> None:
         self._path = path
@@ -55,7 +55,7 @@ class InProcessApi:
         self._start()
 
     def settle(self) -> None:
-        """Lets every controller act until none changes anything any more."""
+        """Run the controllers until none makes a change."""
         version = -1
         while version != self.cluster.store.version:
             version = self.cluster.store.version
@@ -84,13 +84,13 @@ class InProcessApi:
         return self.service.handle(ApiRequest(method, parse(method, path), query or {}, headers, user, raw))
 
     def call(self, method: str, path: str, body: Any = None, /, **more: Any) -> tuple[int, Json]:
-        """(code, document) of an answer that is no stream."""
+        """Send a non-streaming request and return (status code, document)."""
         reply = self.ask(method, path, body, **more)
         assert isinstance(reply, ApiResponse)
         return reply.code, json.loads(reply.body or b"null")
 
     def made(self, path: str, body: Any, /) -> Json:
-        """The object that a POST made."""
+        """POST an object and return the result."""
         code, document = self.call("POST", path, body)
         assert code == 201, document
         return document
@@ -99,6 +99,6 @@ class InProcessApi:
         return self.call("GET", path)[0] == 200
 
     def objects(self, **query: str) -> tuple[dict[str, Json], str]:
-        """(ConfigMaps of the default namespace by name, the version of the list)."""
+        """Return the default namespace's ConfigMaps by name, and the list's resourceVersion."""
         page = self.call("GET", MAPS, query=query)[1]
         return {i["metadata"]["name"]: i for i in page["items"]}, page["metadata"]["resourceVersion"]

@@ -21,7 +21,7 @@ from typing import Any, TypeVar
 from tests.kit.embedded_cluster import DEADLINE_S, EmbeddedCluster
 
 T = TypeVar("T")
-# The first that KUBECTL names, separated like PATH, so that another version can be run.
+# To test another version, set KUBECTL (separated like PATH); its first entry is used.
 KUBECTL = os.environ.get("KUBECTL", "").split(os.pathsep)[0] or shutil.which("kubectl") or ""
 PROGRAM = Path(__file__).with_name("pod_program.py")
 PORT = 8080
@@ -29,8 +29,10 @@ _blocks = itertools.count(os.getpid() % 60 * 4)
 
 
 class EmbeddedNode:
-    """One cluster with a block of loopback addresses of its own. balanced: prefix of its pool. binary:
-    the kubectl it is spoken to with."""
+    """A cluster with its own loopback address range.
+
+    balanced: the prefix of its load balancer pool. binary: the kubectl to use.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.binary = KUBECTL
@@ -53,13 +55,13 @@ class EmbeddedNode:
         fresh.replace(self.images)
 
     def kubectl(self, command: str, given: str = "", *, fails: bool = False) -> str:
-        """What the command prints; words may be quoted with '."""
+        """Run kubectl and return its output. Arguments may be single-quoted."""
         done = self.run(command, given)
         assert (done.returncode != 0) == fails, f"{command}: {done.stdout}{done.stderr}"
         return (done.stderr if fails else done.stdout).strip()
 
     def run(self, command: str, given: str = "") -> subprocess.CompletedProcess[str]:
-        """The command's end, whatever it is."""
+        """Run kubectl without checking its exit code."""
         words = [w.strip("'") for w in re.findall(r"'[^']*'|\S+", command)]
         return self.cluster.kubectl(self.binary, *words, given=given, check=False)
 
@@ -71,12 +73,12 @@ class EmbeddedNode:
         return found
 
     def until(self, command: str, pattern: str) -> str:
-        """What the command prints once the pattern is in it."""
+        """Repeat the command until its output matches the pattern; return the output."""
         return eventually(lambda: self.kubectl(command), lambda said: re.search(pattern, said) is not None)
 
 
 def eventually(look: Callable[[], T], holds: Callable[[T], bool]) -> T:
-    """What is seen once it holds."""
+    """Poll until the condition holds and return the observed value."""
     deadline = time.monotonic() + DEADLINE_S
     while not holds(seen := look()):
         assert time.monotonic() < deadline, f"still {seen!r}"
@@ -85,7 +87,7 @@ def eventually(look: Callable[[], T], holds: Callable[[T], bool]) -> T:
 
 
 def fetch(address: str, port: int = PORT, path: str = "/") -> str:
-    """The body; `refused` where nobody listens, the code where the answer is an error."""
+    """Return the response body, the status code for an HTTP error, or `refused` if nothing listens."""
     try:
         with urllib.request.urlopen(f"http://{address}:{port}{path}", timeout=5) as answer:
             return str(answer.read().decode())
@@ -97,7 +99,7 @@ def fetch(address: str, port: int = PORT, path: str = "/") -> str:
 
 @contextmanager
 def running_node(folder: Path) -> Iterator[EmbeddedNode]:
-    """A started cluster with a node, stopped whatever happens."""
+    """Start a cluster with a node and always stop it afterwards."""
     node = EmbeddedNode(folder)
     node.cluster.start()
     try:

@@ -33,9 +33,7 @@ class EngineContract(RealHostContract):
         lab.host.create_network(NETWORK, network, lab.owner, FINGERPRINT)
         return network
 
-    def test_making_a_network_again_gives_the_one_that_is_there(
-        self, lab: Lab, lab_network: NetworkResource
-    ) -> None:
+    def test_creating_a_network_is_idempotent(self, lab: Lab, lab_network: NetworkResource) -> None:
         there = lab.host.observe(lab.owner, {})[NETWORK].id
         assert lab.host.create_network(NETWORK, lab_network, lab.owner, FINGERPRINT) == there
         other = lab.host.create_network(NETWORK, lab_network, lab.owner, "f" * 32)

@@ -1,4 +1,4 @@
-"""Waiting for what is bound to happen, by looking again, with a generous deadline and no fixed sleep."""
+"""Poll for a condition with a generous deadline instead of a fixed sleep."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 
 async def eventually(holds: Callable[[], bool], what: str, within_s: float = 20.0) -> None:
-    """Returns as soon as *holds()*; fails with *what* when it does not in time."""
+    """Wait until *holds()* is true; on timeout, fail with the message *what*."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + within_s
     while not holds():

@@ -1,4 +1,4 @@
-"""Builders for tests of filters and chains: a request, a peer, an exchange with a clock that stands still."""
+"""Builders of requests, peers and exchanges with a manual clock, for filter and chain tests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from edge.wire.messages import Request
 
 
 class StillClock:
-    """A monotonic clock that moves only when told."""
+    """A manually advanced monotonic clock."""
 
     def __init__(self, now: float = 1000.0) -> None:
         self.now = now
@@ -29,7 +29,7 @@ def request(
     declared_length: int | None = None,
     repeated: frozenset[bytes] = frozenset(),
 ) -> Request:
-    """A request as the engine would hand it over; *fields* by lower-case name."""
+    """Build a parsed request. *fields* are headers by lower-case name."""
     made = Request()
     made.method = method
     made.target = target

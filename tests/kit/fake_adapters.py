@@ -68,7 +68,7 @@ class FakeAdapters:
 
 
 class FakeClusterLab(FakeLab):
-    """A lab with clusters on a fake machine. apis: what stands in each, by its id. shelf: what is on disk."""
+    """A lab with fake clusters. apis: each cluster's API by id. shelf: stored certificates and secrets."""
 
     def __init__(self, folder: Path, machine: Machine) -> None:
         super().__init__(folder, machine)

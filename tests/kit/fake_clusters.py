@@ -1,15 +1,13 @@
-"""Clusters, images on their nodes and load balancers in memory, which keep the ports' contracts and can
-be told to misbehave.
+"""In-memory cluster, image and load balancer adapters with fault injection.
 
-A Fleet outlives the fakes that work on it, as an engine outlives the commands:
+A Fleet holds the state and outlives the adapters, as a container engine outlives a command:
 
     fleet.fail["create_cluster east"] = [error, error]   the next two such calls raise these
     fleet.before, fleet.halfway, fleet.after             hooks, called with `create_cluster east`
 
-A hook may raise a ForgeError (the call fails and leaves nothing) or fake_host.Killed (the command is
-killed there: what was half made stays). The names of calls: create_cluster, start_cluster, stop_cluster,
-remove_cluster, with a cluster's name in forge.yaml; build_image and load_image with a reference;
-install_balancer with a cluster.
+A hook may raise a ForgeError (the call fails cleanly) or fake_host.Killed (a crash that leaves partial
+state). Calls are named create_cluster, start_cluster, stop_cluster, remove_cluster or install_balancer plus
+the cluster's name in forge.yaml, and build_image or load_image plus an image reference.
 """
 
 from __future__ import annotations
@@ -31,8 +29,11 @@ from forge.plan.values import Key, Observed, Owner, Phase, Recorded
 
 @dataclass(slots=True)
 class FakeCluster:
-    """One cluster as it stands. whole: its creation ended. answers: its API. images: of its nodes,
-    by reference. mapped: what stands for which image."""
+    """The state of one cluster.
+
+    whole: creation finished. answers: its API responds. images: node images by reference. mapped: image
+    substitutes.
+    """
 
     resource: ClusterResource
     id: str
@@ -47,9 +48,11 @@ class FakeCluster:
 
 @dataclass
 class Fleet:
-    """clusters: by full name. contexts: of the user's kubeconfig, with the id of the cluster behind
-    each. local: images of the engine, by reference. slow: seconds each creation takes. calls: all that
-    changed something, in order."""
+    """State shared by the fake cluster adapters.
+
+    clusters: by full name. contexts: the cluster id of each context in the user's kubeconfig. local: the
+    engine's images by reference. slow: seconds per creation. calls: mutating calls, in order.
+    """
 
     clusters: dict[str, FakeCluster] = field(default_factory=dict)
     contexts: dict[str, str] = field(default_factory=dict)
@@ -65,11 +68,11 @@ class Fleet:
     lock: threading.RLock = field(default_factory=threading.RLock)
 
     def inventory(self) -> set[str]:
-        """Everything there is, by name: for `before up` against `after down`."""
+        """List all resources by name, to compare before `up` with after `down`."""
         return {f"cluster {name}" for name in self.clusters}
 
     def began(self, call: str) -> None:
-        """A call that changes something begins. Raises what was ordered for it."""
+        """Start a mutating call, raising any error injected for it."""
         self.before(call)
         with self.lock:
             self.calls.append(call)
@@ -80,7 +83,7 @@ class Fleet:
 
 
 class FakeClusters:
-    """The Clusters port over a Fleet. state_dir: where access files go."""
+    """A Clusters adapter backed by a Fleet. Kubeconfigs go in state_dir."""
 
     def __init__(self, fleet: Fleet, state_dir: Path) -> None:
         self.fleet = fleet
@@ -128,7 +131,7 @@ class FakeClusters:
         return identity
 
     def _free(self, key: Key, wanted: ClusterResource, owner: Owner) -> str:
-        """The id of the cluster to be made, once there is nothing in its way."""
+        """Check that nothing conflicts with the new cluster and return its id."""
         found = self.fleet.clusters.get(wanted.full_name)
         if found is not None and found.owner != owner:
             raise NotOurs("FG0701", f"cannot make {key}", why="the name is taken", changed=False)
@@ -169,7 +172,7 @@ class FakeClusters:
         self.fleet.after(call)
 
     def _full_name(self, observed: Observed) -> str:
-        """As the records know it."""
+        """Return the cluster's full name from the state records."""
         mine = (
             name
             for name, c in self.fleet.clusters.items()
@@ -227,7 +230,7 @@ def _observed(key: Key, found: FakeCluster) -> Observed:
 
 
 class FakeImages:
-    """The Images port over a Fleet: `build` makes what is asked for, `load` knows the engine's images."""
+    """An Images adapter backed by a Fleet. `build` creates any image; `load` uses the engine's images."""
 
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
@@ -268,7 +271,7 @@ class FakeImages:
 
 
 class FakeBalancers:
-    """The Balancers port over a Fleet; touches no Kube."""
+    """A Balancers adapter backed by a Fleet. It makes no Kubernetes calls."""
 
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet

@@ -1,7 +1,7 @@
-"""A machine in memory that keeps the Host port's contract, and can be told to misbehave.
+"""An in-memory Host adapter with fault injection.
 
-A Machine outlives the FakeHosts that work on it, as a real one outlives the commands. Services do
-what their args say:
+A Machine holds the state and outlives each FakeHost, as a real machine outlives a command. A service's args
+select its behaviour:
 
     serve [SECONDS]      runs; its checks pass after SECONDS (0)
     exit CODE [SECONDS]  ends with CODE after SECONDS (0); its checks never pass
@@ -35,7 +35,7 @@ from forge.plan.values import Key, Observed, Owner, Phase
 
 
 class Killed(BaseException):
-    """The command was killed here; nothing after this point of it runs."""
+    """Simulates the command being killed at this point."""
 
 
 @dataclass(slots=True)
@@ -68,10 +68,11 @@ def _set() -> threading.Event:
 
 @dataclass
 class Machine:
-    """What is on the machine. taken: subnets of others. slow: seconds each creation takes.
+    """State shared by FakeHosts.
 
-    probes: while it is cleared, health probes hang. before, after: called round every mutation with its name, such as `create_service web`; tests
-    raise Killed or a ForgeError there.
+    taken: subnets used by others. slow: seconds per creation. probes: health probes hang while this is
+    cleared. before, after: hooks called around each mutation with its name, such as `create_service web`;
+    tests raise Killed or a ForgeError from them.
     """
 
     networks: dict[str, Thing] = field(default_factory=dict)
@@ -90,12 +91,12 @@ class Machine:
     lock: threading.RLock = field(default_factory=threading.RLock)
 
     def inventory(self) -> set[str]:
-        """Everything there is, by name: for `before up` against `after down`."""
+        """List all resources by name, to compare before `up` with after `down`."""
         return {f"network {n}" for n in self.networks} | {f"container {n}" for n in self.containers}
 
 
 class FakeHost:
-    """The Host port over a Machine."""
+    """A Host adapter backed by a Machine."""
 
     def __init__(self, machine: Machine, runtime: str = "docker") -> None:
         self.machine = machine
@@ -246,7 +247,7 @@ class FakeHost:
         return
 
     def write(self, container: str, text: str) -> None:
-        """A line that the service writes now."""
+        """Append a line to the service's log."""
         with self.machine.lock:
             self._say(self.machine.containers[container], text)
 
@@ -340,7 +341,7 @@ class FakeHost:
 
 
 class _Mutation:
-    """Round everything that changes the machine: the hooks, the lock, and the ban in frozen ones."""
+    """Wrap a mutation with the hooks and the lock, and reject it when frozen."""
 
     def __init__(self, machine: Machine, name: str) -> None:
         self._machine = machine

@@ -18,10 +18,11 @@ Key = tuple[str, str, str]
 
 @dataclass
 class FakeKube:
-    """faults: raised by the next calls, one each, before they do anything. calls: verbs with names, in order.
+    """An in-memory KubeApi.
 
-    down: whether nothing answers, whoever asks and however often.
-    compacted: versions up to it are too old to watch from. closed: namespaces nobody is let into.
+    faults: errors raised by the next calls, one each, before they take effect. calls: verbs and names, in
+    order. down: every call fails. compacted: versions up to this one are too old to watch from. closed:
+    forbidden namespaces.
     """
 
     faults: list[KubeError] = field(default_factory=list)
@@ -125,7 +126,7 @@ class FakeKube:
             await self._happened((kind.plural, namespace, name), "DELETED", gone)
 
     async def end_streams(self) -> None:
-        """Every watch ends, as when a server restarts."""
+        """Close every watch, as a server restart does."""
         for ended in self._streams:
             ended.set()
         self._streams.clear()
@@ -133,15 +134,15 @@ class FakeKube:
             self._moved.notify_all()
 
     def shown(self, kind: ResourceKind, name: str, namespace: str = "") -> Document | None:
-        """An object as it is, without a call; None if it is not there."""
+        """Return a stored object, or None, without recording a call."""
         return copy.deepcopy(self._objects.get((kind.plural, namespace, name)))
 
     def all(self, kind: ResourceKind) -> tuple[Document, ...]:
-        """All of a kind, without a call."""
+        """Return all objects of a kind without recording a call."""
         return tuple(document for key, document in self._objects.items() if key[0] == kind.plural)
 
     def compact(self) -> None:
-        """Forgets what happened so far: a watch from before is too old."""
+        """Drop the event history, so that watches from earlier versions expire."""
         self.compacted = self._version
         self._history.clear()
 
@@ -182,7 +183,7 @@ def _key(kind: ResourceKind, document: Document) -> Key:
 
 
 def _bare(document: Document) -> Document:
-    """Without what the server itself keeps."""
+    """Strip server-managed fields."""
     found = copy.deepcopy(document)
     for own in ("resourceVersion", "generation", "uid", "creationTimestamp", "managedFields"):
         found["metadata"].pop(own, None)

@@ -1,8 +1,8 @@
-"""A cluster's API in memory that keeps the Kube port's contract, and can be told to misbehave.
+"""An in-memory Kube adapter with fault injection.
 
-A FakeCluster outlives the FakeKube that works on it, as a real one outlives the commands. It has the
-built-in kinds and those of the CRDs applied to it, and does what controllers do at once: Deployments are
-available, Services have addresses, LoadBalancers one of the pool, accounts have tokens.
+A FakeCluster holds the state and outlives each FakeKube, as a real cluster outlives a command. It serves the
+built-in kinds and applied CRDs. Controllers act instantly: Deployments become available, Services get
+addresses (from the pool for LoadBalancers) and service accounts get tokens.
 """
 
 from __future__ import annotations
@@ -32,9 +32,12 @@ Id = tuple[str, str, str, str]
 
 @dataclass
 class FakeCluster:
-    """before, after: called round every change with its name, such as `apply Deployment shop/web`; tests
-    raise there. down: nothing answers. pool: first address of LoadBalancers. lazy: no controller does
-    anything, so that statuses stay as tests set them. reads: what was asked, in order."""
+    """The state of one fake cluster.
+
+    before, after: hooks called around each change with its name, such as `apply Deployment shop/web`; tests
+    raise errors from them. down: the API is unreachable. pool: the first LoadBalancer address. lazy: disables
+    controllers, so statuses stay as tests set them. reads: read requests, in order.
+    """
 
     uid: str = "fake-cluster"
     down: bool = False
@@ -54,7 +57,7 @@ class FakeCluster:
         self.objects["v1", "Namespace", "", "kube-system"]["metadata"]["uid"] = self.uid
 
     def put(self, thing: Object) -> Object:
-        """Stores it as a controller would: status and all. Gives what is stored."""
+        """Store an object including its status, and return the stored object."""
         with self.changed:
             stored = copy.deepcopy(thing)
             key = _id(stored)
@@ -95,7 +98,7 @@ class FakeCluster:
         return ResourceIndex((*BUILTIN.resources, *custom))
 
     def inventory(self) -> set[str]:
-        """Everything there is beside what a new cluster has, by name."""
+        """List the names of all objects that a new cluster would not have."""
         fresh = {("Namespace", "default"), ("Namespace", "kube-system")}
         return {
             errors.format_name(kind, namespace, name)
@@ -105,7 +108,7 @@ class FakeCluster:
 
 
 class FakeKube:
-    """The Kube port over a FakeCluster."""
+    """A Kube adapter backed by a FakeCluster."""
 
     def __init__(self, cluster: FakeCluster, name: str = "fake") -> None:
         self.cluster = cluster
@@ -274,7 +277,7 @@ def _object(api_version: str, kind: str, namespace: str, name: str, rest: Mappin
 
 
 def _placed(thing: Object, resource: ApiResource) -> Object:
-    """A copy with its namespace said where it has one, and nowhere else."""
+    """Return a copy that has a namespace only if its kind is namespaced."""
     placed = copy.deepcopy(thing)
     if resource.namespaced:
         placed["metadata"].setdefault("namespace", "default")
@@ -302,7 +305,7 @@ def _content(thing: Object) -> dict[str, Any]:
 
 
 def _merged(old: Any, new: Any) -> Any:
-    """As a merge patch does it: null removes."""
+    """Apply a JSON merge patch; null removes a key."""
     if not isinstance(old, dict) or not isinstance(new, dict):
         return copy.deepcopy(new)
     merged = {**old, **{k: _merged(old.get(k), v) for k, v in new.items()}}
@@ -310,7 +313,7 @@ def _merged(old: Any, new: Any) -> Any:
 
 
 def _controlled(thing: Object, cluster: FakeCluster) -> Object:
-    """With what the controllers would have written a moment later."""
+    """Add the fields that controllers would set."""
     kind, spec = thing["kind"], thing.get("spec") or {}
     if kind == "Deployment":
         count = spec.get("replicas", 1)

@@ -17,7 +17,7 @@ from edge.wire.pool import Cluster, Endpoint
 
 @dataclass(slots=True)
 class Clock:
-    """Both clocks of a setup. at: monotonic seconds; wall is 1,000,000 more."""
+    """Manual clocks. at: monotonic seconds; the wall clock is 1,000,000 s ahead."""
 
     at: float = 1000.0
 
@@ -30,7 +30,7 @@ class Clock:
 
 @dataclass(slots=True)
 class FilterHarness:
-    """A setup whose parts a test can look at. lines: of the access log."""
+    """Filter dependencies that a test can inspect. lines: access log lines."""
 
     clock: Clock = field(default_factory=Clock)
     state: FilterStateStore = field(default_factory=FilterStateStore)
@@ -54,7 +54,7 @@ class FilterHarness:
         )
 
     def build(self, kind: FilterType, **options: Any) -> Filter:
-        """A filter from its options as the file has them."""
+        """Build a filter from its configuration file options."""
         return kind.build(kind.config.model_validate(options), self.setup())
 
     def exchange(
@@ -68,7 +68,7 @@ class FilterHarness:
         length: int | None = None,
         peer: Peer | None = None,
     ) -> Exchange:
-        """A request before its head phase, with a chain of *filters*. length: the declared one."""
+        """Build an unprocessed exchange with a chain of *filters*. length: the Content-Length."""
         request = Request()
         request.method = method.encode()
         request.target = target.encode()
@@ -81,7 +81,7 @@ class FilterHarness:
 
 
 def run_reply(exchange: Exchange, status: int = 200, fields: Mapping[str, str] | None = None) -> Reply:
-    """Runs the reply phase over an upstream's head."""
+    """Run the reply phase on upstream response headers."""
     reply = Reply(status, [(n.lower().encode(), v.encode()) for n, v in (fields or {}).items()])
     exchange.on_reply(reply)
     return reply
@@ -92,7 +92,7 @@ def run_end(exchange: Exchange, end: End = End.COMPLETE, sent_bytes: int = 0) ->
 
 
 def status_of(response: object) -> int | None:
-    """The status of a refusal, None when the request went on."""
+    """Return the status of a rejection, or None if the request was allowed."""
     return response.status if isinstance(response, Response) else None
 
 

@@ -1,4 +1,4 @@
-"""A whole gateway in a test: an engine, a listener on port 0, one chain in front of one or more clusters."""
+"""Run a test gateway with one listener on a free port, one chain and one or more clusters."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from edge.wire.pool import Caps, Cluster, Endpoint, Timeouts, UpstreamTls
 
 @dataclass
 class SendTo:
-    """The plainest route: every request goes to the first cluster, the others are for failing over."""
+    """Route every request to the first cluster, with the others as failover targets."""
 
     clusters: Sequence[Cluster]
     traits: Traits = field(default_factory=lambda: Traits(writes=frozenset({"upstream"})))
@@ -52,7 +52,7 @@ class ChainService:
 
 @dataclass
 class Gateway:
-    """port: where it listens. service.exchanges: what it has seen."""
+    """A running gateway. `service.exchanges` records its requests."""
 
     engine: Engine
     listener: Listener
@@ -71,7 +71,7 @@ def cluster(
     caps: Caps | None = None,
     tls: UpstreamTls | None = None,
 ) -> Cluster:
-    """Endpoints on loopback."""
+    """Build a cluster of loopback endpoints."""
     endpoints = [Endpoint("127.0.0.1", port) for port in ports]
     return Cluster(name, endpoints, timeouts=timeouts or Timeouts(), caps=caps or Caps(), tls=tls)
 
@@ -84,7 +84,7 @@ async def gateway(
     tls: ssl.SSLContext | None = None,
     max_connections: int | None = None,
 ) -> AsyncIterator[Gateway]:
-    """Runs while the block does; *steps* stand before the route."""
+    """Run a gateway for the duration of the block. *steps* run before routing."""
     async with Engine() as engine:
         service = ChainService(engine, Chain([*steps, Step("send_to", SendTo(clusters))]))
         listener = await engine.listen(

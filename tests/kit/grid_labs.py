@@ -36,7 +36,7 @@ def substitute(path: Path, pattern: str, replacement: str) -> None:
 
 
 def copied(folder: Path) -> Path:
-    """The environment and what it applies, as a checkout has them; gives the path of its file."""
+    """Copy the environment and its manifests in the repository's layout; return the forge.yaml path."""
     ignore = shutil.ignore_patterns(".forge", "__pycache__", "e2e-report")
     shutil.copytree(ROOT / "environments" / "grid-edge", folder / "environments" / "grid-edge", ignore=ignore)
     shutil.copytree(ROOT / "grid" / "deploy", folder / "grid" / "deploy", ignore=ignore)

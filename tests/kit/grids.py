@@ -1,7 +1,7 @@
 """A three-cluster test grid, with an API server and operator per cluster and a shared key.
 
-Operators speak to each other on loopback addresses of their own; provider sites have a gateway as far as a TLS
-handshake goes. edge-control is an edge site, and the only one that renders an overlay.
+Each operator gossips on its own loopback address. Provider sites have a stub gateway that only completes TLS
+handshakes. edge-control is an edge site, and the only one that renders an overlay.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ TTL_S = 300
 
 @dataclass(slots=True)
 class ClusterSite:
-    """One cluster and what runs for it. address: where its operator is spoken to. wanted: its network's spec."""
+    """One cluster and its processes. address: the operator's gossip address. wanted: the GridNetwork spec."""
 
     name: str
     api: EmbeddedApi
@@ -53,11 +53,11 @@ class ClusterSite:
         return self.api.client
 
     def network_spec(self, *, ttl_s: int) -> dict[str, Any]:
-        """As it was declared, with another time to live of what is stale."""
+        """Return the declared network spec with a different stale TTL."""
         return {**self.wanted, "staleCandidateTtlSeconds": ttl_s}
 
     async def start(self, **env: str) -> Operator:
-        """Its operator, anew."""
+        """Start a new operator process."""
         swim = {"GRID_SWIM_BIND": self.address, "GRID_TEST_FAULTS": "1", "GRID_LEASE_S": "6", **env}
         self.operator = await self.life.enter_async_context(operator(self.api, self.tls, self.name, **swim))
         return self.operator
@@ -81,7 +81,7 @@ class ClusterSite:
         self.providers.remove(name)
 
     async def phase(self, site: str) -> str:
-        """What this cluster holds of a site."""
+        """Return a site's phase in this cluster."""
         try:
             return str((await self.client.get(GRID_SITE, site)).get("status", {}).get("phase"))
         except KubeError as fault:
@@ -96,11 +96,11 @@ class ClusterSite:
         return "", ""
 
     async def certificate(self, site: str) -> str:
-        """What this cluster shows as a site's certificate."""
+        """Return the certificate that this cluster reports for a site."""
         return str((await self.client.get(GRID_SITE, site)).get("status", {}).get("publicCertPem"))
 
     async def members(self) -> dict[str, str]:
-        """By site, as its operator's mesh has them."""
+        """Return the operator's mesh members by site."""
         assert self.operator is not None
         try:
             shown = (await self.operator.get("/status")).json()["mesh"]
@@ -109,7 +109,7 @@ class ClusterSite:
         return dict(shown[0]["members"]) if shown else {}
 
     async def sever(self, addresses: Iterable[str]) -> None:
-        """Its operator neither hears nor speaks to these from now on."""
+        """Partition this operator from the given sites in both directions."""
         assert self.operator is not None
         async with self.operator.client() as http:
             assert (await http.post("/mesh/sever", json=list(addresses))).is_success
@@ -117,7 +117,7 @@ class ClusterSite:
 
 @dataclass(slots=True)
 class Grid:
-    """Three sites, and the doors of the two that provide."""
+    """Three sites, and the gateways of the two provider sites."""
 
     east: ClusterSite
     west: ClusterSite
@@ -125,7 +125,7 @@ class Grid:
     doors: dict[str, contextlib.AsyncExitStack]
 
     async def told(self) -> list[str]:
-        """The candidates of the edge, by cluster; `=` before those open to existing sessions only."""
+        """List the edge's candidates by cluster; a `=` prefix means existing sessions only."""
         return sorted(await told(self.control.api, EDGE))
 
     async def revision(self) -> str:
@@ -137,7 +137,7 @@ class Grid:
 async def declare(
     client: KubeClient, kind: ResourceKind, name: str, spec: dict[str, Any], **metadata: Any
 ) -> None:
-    """As a person declares it: what an operator writes beside it stays, and is not a person's."""
+    """Apply a resource as a user would, without changing or owning the operator's fields."""
     document = {
         "apiVersion": kind.api_version,
         "kind": kind.name,
@@ -153,7 +153,7 @@ def pins(leaf: Leaf) -> dict[str, list[str]]:
 
 
 async def seal(client: KubeClient, key: bytes = KEY, previous: bytes = b"") -> None:
-    """The Secret that networks name as their key."""
+    """Write the gossip key Secret that the networks reference."""
     data = {"key": base64.b64encode(key).decode()}
     if previous:
         data["previous"] = base64.b64encode(previous).decode()
@@ -176,7 +176,7 @@ def network_spec(*seeds: str, gateways: bool = False, **spec: Any) -> dict[str, 
 
 @contextlib.asynccontextmanager
 async def grid(folder: Path, *, declared: bool = True, swim_port: int = 7946) -> AsyncIterator[Grid]:
-    """Everything up but the operators. declared: whether provider sites are, in edge-control."""
+    """Start everything except the operators. declared: create the provider GridSites in edge-control."""
     authority = Authority(folder)
     leaves = {name: authority.leaf(name, names=(f"{name}.grid.internal",)) for name in REGIONS}
     block = f"127.{20 + os.getpid() % 70}.{os.getpid() // 70 % 250}"

@@ -1,16 +1,16 @@
-"""What every Host keeps, by the words of forge/plan/interfaces: one class of tests for all of them.
+"""Contract tests for implementations of the Host interface in forge/plan/interfaces.
 
-A test module subclasses HostContract (or RealHostContract, where programs really run) and gives fixtures:
+Subclass HostContract (or RealHostContract if the host runs real programs) and provide these fixtures:
 
-    host          the Host, on a machine where it owns nothing
-    owner         whose things are made;  other_owner: somebody else
-    make_service  (name, args, **fields of ServiceResource) -> ServiceResource, its image, network and
-                  address filled in as the runtime needs them; two calls for a name give the same container
-    network       a NetworkResource that can be made;  image: an ImageResource that can be made present
-    program       argv for what a service does; PythonPrograms where `python3` is on the service's PATH
-    free_port     a port of this machine nobody listens on
+    host          the implementation under test, with no resources yet
+    owner         the owner of created resources;  other_owner: a different owner
+    make_service  (name, args, **fields of ServiceResource) -> a ServiceResource with the image, network
+                  and address that the runtime needs; the same name always gives the same container
+    network       a NetworkResource that can be created;  image: an obtainable ImageResource
+    program       builds a service's argv; use PythonPrograms if `python3` is on the service's PATH
+    free_port     an unused host port
 
-Everything is left as it was found: `clean` removes what a test made.
+`clean` removes whatever a test created.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ FINGERPRINT = "0123456789abcdef0123456789abcdef"
 
 
 class Programs(Protocol):
-    """argv for a service's args. Each prints `ready` on stdout once it does what it is named for."""
+    """Builders of argv for test services. Each program prints `ready` on stdout once it is set up."""
 
     def serve(self, port: int) -> tuple[str, ...]:
         """Answers HTTP 200 on ${POD_IP:-0.0.0.0}:port, 404 below /missing; ends on SIGTERM."""
@@ -80,7 +80,7 @@ class Programs(Protocol):
         ...
 
     def true(self) -> tuple[str, ...]:
-        """A command to run beside a service that exits with 0;  false: with 1."""
+        """An exec command that exits with 0; `false` exits with 1."""
         ...
 
     def false(self) -> tuple[str, ...]: ...
@@ -159,7 +159,7 @@ T = TypeVar("T")
 
 
 def eventually(look: Callable[[], T], passes: Callable[[T], bool] = bool) -> T:
-    """What look gives once it passes. Fails, showing the last look, when it never does."""
+    """Poll `look` until its result passes and return it. On timeout, fail with the last result."""
     until = time.monotonic() + DEADLINE_S
     while not passes(seen := look()):
         assert time.monotonic() < until, f"never came true; the last look was {seen!r}"
@@ -168,14 +168,14 @@ def eventually(look: Callable[[], T], passes: Callable[[T], bool] = bool) -> T:
 
 
 def listens(port: int) -> bool:
-    """Whether somebody takes connections on this machine's own loopback."""
+    """Whether the loopback port accepts connections."""
     with socket.socket() as peer:
         peer.settimeout(5)
         return peer.connect_ex(("127.0.0.1", port)) == 0
 
 
 class Lab:
-    """One environment on a host, in the words the tests speak."""
+    """Test helpers for one environment on a host."""
 
     def __init__(self, host: Host, owner: Owner) -> None:
         self.host = host
@@ -184,7 +184,7 @@ class Lab:
     def create(
         self, wanted: ServiceResource, *, owner: Owner | None = None, fingerprint: str = FINGERPRINT
     ) -> Observed:
-        """Makes the service; gives it as observed directly after."""
+        """Create the service and return its observed state."""
         key = Key("service", wanted.name)
         made = self.host.create_service(key, wanted, owner or self.owner, fingerprint, threading.Event())
         seen = self.look(wanted)
@@ -203,7 +203,7 @@ class Lab:
         return [line.text for line in self.host.logs(seen)]
 
     def says(self, seen: Observed, text: str, times: int = 1) -> None:
-        """Waits until its log has a line so many times."""
+        """Wait until the service has logged a line the given number of times."""
         eventually(lambda: self.texts(seen).count(text), lambda count: count >= times)
 
     def clean(self, owner: Owner) -> None:
@@ -219,7 +219,7 @@ class Lab:
 
 @pytest.fixture
 def lab(host: Host, owner: Owner, other_owner: Owner) -> Iterator[Lab]:
-    """The host under test; empty again afterwards."""
+    """Yield the host under test and clean it up afterwards."""
     it = Lab(host, owner)
     yield it
     it.clean(owner)
@@ -244,14 +244,14 @@ def free_port() -> int:
 
 
 class HostContract:
-    """What holds for any host, a fake too: told through the port alone."""
+    """Tests for every host, including fakes. They use only the Host interface."""
 
-    def test_a_host_says_what_it_is(self, lab: Lab) -> None:
+    def test_a_host_describes_itself(self, lab: Lab) -> None:
         assert lab.host.runtime in ("docker", "podman", "embedded")
         assert lab.host.describe()
         assert "\n" not in lab.host.describe()
 
-    def test_nothing_is_there_at_first(self, lab: Lab, network: NetworkResource) -> None:
+    def test_a_new_host_has_no_resources(self, lab: Lab, network: NetworkResource) -> None:
         assert lab.host.observe(lab.owner, {NETWORK: network.name, WEB: "no-such-container"}) == {}
 
     def test_a_network_is_there_until_it_is_removed(self, lab: Lab, network: NetworkResource) -> None:
@@ -263,7 +263,7 @@ class HostContract:
         assert lab.host.observe(lab.owner, {NETWORK: network.name}) == {}
         lab.host.remove_network(seen)
 
-    def test_a_network_of_somebody_else_is_seen_and_refused(
+    def test_a_foreign_network_is_observed_and_refused(
         self, lab: Lab, network: NetworkResource, other_owner: Owner
     ) -> None:
         lab.host.create_network(NETWORK, network, other_owner, FINGERPRINT)
@@ -321,7 +321,7 @@ class HostContract:
         assert second.pid != first.pid
         assert lab.host.observe(lab.owner, {})[WEB].fingerprint == "f" * 32
 
-    def test_a_service_of_somebody_else_is_seen_and_refused(
+    def test_a_foreign_service_is_observed_and_refused(
         self, lab: Lab, make_service: MakeService, program: Programs, other_owner: Owner
     ) -> None:
         web = make_service("web", program.stay())
@@ -340,7 +340,7 @@ class HostContract:
             pytest.param(RestartPolicy.ON_FAILURE, 0, Phase.COMPLETED, id="done, to be restarted on failure"),
         ],
     )
-    def test_an_end_is_told_with_its_exit_code(
+    def test_an_exited_service_reports_its_exit_code(
         self,
         lab: Lab,
         make_service: MakeService,
@@ -371,7 +371,7 @@ class HostContract:
         assert seen.phase in (Phase.STARTING, Phase.RUNNING)
         assert seen.exit_code == code
 
-    def test_what_was_stopped_stays_stopped_with_its_logs(
+    def test_a_stopped_service_stays_stopped_and_keeps_its_logs(
         self, lab: Lab, make_service: MakeService, program: Programs
     ) -> None:
         web = make_service("web", program.say("one"), restart=RestartPolicy.ALWAYS)
@@ -382,7 +382,7 @@ class HostContract:
         assert (seen.phase, seen.pid, seen.id) == (Phase.STOPPED, None, first.id)
         assert lab.texts(seen) == ["one", "ready"]
 
-    def test_a_stop_between_two_attempts_holds(
+    def test_a_stop_between_restart_attempts_prevents_the_restart(
         self, lab: Lab, make_service: MakeService, program: Programs
     ) -> None:
         web = make_service("web", program.exit_with(1), restart=RestartPolicy.ALWAYS)
@@ -406,7 +406,7 @@ class HostContract:
         lab.says(seen, "ready", times=2)
         assert len({line.run for line in lab.host.logs(seen)}) == 2
 
-    def test_starting_what_runs_changes_nothing(
+    def test_starting_a_running_service_changes_nothing(
         self, lab: Lab, make_service: MakeService, program: Programs
     ) -> None:
         web = make_service("web", program.stay())
@@ -414,7 +414,7 @@ class HostContract:
         lab.host.start_service(first, web)
         assert lab.look(web).pid == first.pid
 
-    def test_what_ignores_sigterm_is_killed_after_its_grace(
+    def test_a_service_that_ignores_sigterm_is_killed_after_the_grace_period(
         self, lab: Lab, make_service: MakeService, program: Programs
     ) -> None:
         web = make_service("web", program.ignore_term())
@@ -483,7 +483,7 @@ class HostContract:
         assert [line.text for line in lab.host.logs(seen, tail=3)] == ["18", "19", "ready"]
         assert list(lab.host.logs(seen, tail=0)) == []
 
-    def test_since_leaves_out_what_was_before(
+    def test_since_omits_earlier_log_lines(
         self, lab: Lab, make_service: MakeService, program: Programs
     ) -> None:
         web = make_service("web", program.say("one"))
@@ -533,9 +533,9 @@ class HostContract:
 
 
 class RealHostContract(HostContract):
-    """What holds besides where programs really run on this machine: ports, probes, files, environment."""
+    """Additional tests for hosts that run real programs: ports, probes, files and environment."""
 
-    def test_a_survey_names_what_is_held(self, lab: Lab, free_port: int) -> None:
+    def test_a_survey_reports_resources_in_use(self, lab: Lab, free_port: int) -> None:
         assert lab.host.survey([("127.0.0.1", free_port)]).ports == ()
         with socket.socket() as server:
             server.bind(("127.0.0.1", free_port))
@@ -606,7 +606,7 @@ class RealHostContract(HostContract):
         lab.says(seen, "done")
         assert lab.texts(seen) == ["green", "from the file", "from the file", "done"]
 
-    def test_a_missing_source_is_made_where_that_is_asked_for(
+    def test_a_missing_mount_source_is_created_on_request(
         self, lab: Lab, make_service: MakeService, program: Programs, tmp_path: Path
     ) -> None:
         source = tmp_path / "deep" / "data"
@@ -631,7 +631,7 @@ class RealHostContract(HostContract):
 
 @contextlib.contextmanager
 def following(host: Host, seen: Observed, *, cancelled: bool = True) -> Iterator[list[LogLine]]:
-    """Lines as they are followed. At the end it is cancelled, or has to end by itself."""
+    """Collect followed log lines. On exit the follower is cancelled, or must finish by itself."""
     lines: list[LogLine] = []
     cancel = threading.Event()
     thread = threading.Thread(

@@ -92,7 +92,7 @@ def tar(files: dict[str, Path]) -> bytes:
         for name, source in sorted(files.items()):
             entry = tarfile.TarInfo(name.lstrip("/"))
             known = source.stat()
-            # Compiled modules are good for a source of the time they name.
+            # Cached bytecode is valid only if the source's mtime matches.
             entry.mode, entry.size, entry.mtime = 0o755, known.st_size, int(known.st_mtime)
             with source.open("rb") as content:
                 archive.addfile(entry, content)

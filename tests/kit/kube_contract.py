@@ -59,17 +59,17 @@ def delete(kube: Kube, *refs: ObjectRef, owner: Owner | None = None) -> tuple[Ob
 class KubeContract:
     @pytest.fixture
     def space(self, kube: Kube) -> str:
-        """A namespace of the test's own."""
+        """Create a namespace for one test."""
         name = f"space-{next(_numbers)}"
         apply(kube, thing("Namespace", name))
         return name
 
-    def test_it_says_which_cluster_it_is(self, kube: Kube) -> None:
+    def test_the_cluster_identity_is_reported(self, kube: Kube) -> None:
         namespace = kube.get("v1", "Namespace", "", "kube-system")
         assert namespace is not None
         assert kube.identity() == namespace["metadata"]["uid"]
 
-    def test_what_is_applied_is_there_and_carries_its_owner(self, kube: Kube, space: str) -> None:
+    def test_an_applied_object_exists_and_carries_its_owner(self, kube: Kube, space: str) -> None:
         (ref,) = apply(kube, thing("ConfigMap", "a", space, data={"k": "v"}))
         found = kube.get("v1", "ConfigMap", space, "a")
         assert found is not None
@@ -106,7 +106,7 @@ class KubeContract:
             ("ConfigMap", "b"),
         ]
 
-    def test_every_object_is_told_of_before_it_is_there(self, kube: Kube) -> None:
+    def test_every_object_is_reported_before_it_is_created(self, kube: Kube) -> None:
         name = f"space-{next(_numbers)}"
         told: list[ObjectRef] = []
 
@@ -122,7 +122,7 @@ class KubeContract:
             (ObjectRef(r.api_version, r.kind, r.namespace, r.name) for r in refs), key=str
         )
 
-    def test_residents_are_what_somebody_put_into_a_namespace(self, kube: Kube, space: str) -> None:
+    def test_residents_lists_user_objects_in_a_namespace(self, kube: Kube, space: str) -> None:
         assert kube.namespace_contents(space) == ()
         apply(kube, widget_definition())
         put = apply(
@@ -175,7 +175,7 @@ class KubeContract:
             "w",
         )
 
-    def test_a_type_alone_finds_all_that_its_labels_choose(self, kube: Kube, space: str) -> None:
+    def test_find_by_type_returns_all_label_matches(self, kube: Kube, space: str) -> None:
         red, blue = thing("ConfigMap", "red", space), thing("ConfigMap", "blue", space)
         red["metadata"]["labels"] = {"colour": "red"}
         apply(kube, red, blue)
@@ -184,14 +184,14 @@ class KubeContract:
         assert [one["kind"] for one in kube.find("cm", space, selector="colour=red")] == ["ConfigMap"]
 
     @pytest.mark.parametrize("word", ["cm/none", "nonsense/none", "nonsense"])
-    def test_what_is_not_there_is_found_empty(self, kube: Kube, space: str, word: str) -> None:
+    def test_find_returns_nothing_for_a_missing_object(self, kube: Kube, space: str, word: str) -> None:
         assert kube.find(word, space) == ()
 
     def test_get_gives_none_for_what_is_not_there(self, kube: Kube, space: str) -> None:
         assert kube.get("v1", "ConfigMap", space, "none") is None
         assert kube.get("nonsense.test/v1", "Nonsense", space, "none") is None
 
-    def test_observing_tells_only_what_is_still_there(self, kube: Kube, space: str) -> None:
+    def test_observe_returns_only_existing_objects(self, kube: Kube, space: str) -> None:
         refs = apply(kube, *(thing("ConfigMap", f"c{i}", space) for i in range(6)))
         delete(kube, refs[2])
         assert kube.observe(refs) == {ref: ref for ref in refs if ref != refs[2]}
@@ -200,7 +200,7 @@ class KubeContract:
         assert again.uid != refs[2].uid
         assert kube.observe([ObjectRef("nonsense.test/v1", "Nonsense", space, "x")]) == {}
 
-    def test_deleting_waits_until_it_is_gone_and_tells_what_was_there(self, kube: Kube, space: str) -> None:
+    def test_delete_waits_for_removal_and_reports_what_existed(self, kube: Kube, space: str) -> None:
         refs = apply(kube, thing("ConfigMap", "a", space), thing("Secret", "s", space))
         gone = ObjectRef("v1", "ConfigMap", space, "never")
         (here,) = apply(kube, thing("ConfigMap", f"d-{next(_numbers)}"))
@@ -217,13 +217,13 @@ class KubeContract:
     def test_deleting_of_a_kind_that_is_gone_is_a_success(self, kube: Kube, space: str) -> None:
         assert delete(kube, ObjectRef("nonsense.test/v1", "Nonsense", space, "x")) == ()
 
-    def test_what_is_not_the_owners_stays(self, kube: Kube, space: str) -> None:
+    def test_delete_skips_foreign_objects(self, kube: Kube, space: str) -> None:
         (theirs,) = apply(kube, thing("ConfigMap", "theirs", space), owner=OTHER)
         assert delete(kube, theirs, owner=OWNER) == ()
         assert kube.observe([theirs]) == {theirs: theirs}
         assert delete(kube, theirs, owner=OTHER) == (theirs,)
 
-    def test_what_others_made_is_changed_and_stays_theirs(self, kube: Kube, space: str) -> None:
+    def test_apply_updates_a_foreign_object_without_adopting_it(self, kube: Kube, space: str) -> None:
         apply(kube, thing("ConfigMap", "theirs", space, data={"k": "1"}), owner=OTHER)
         (ref,) = apply(kube, thing("ConfigMap", "theirs", space, data={"k": "2"}), owner=OWNER)
         found = kube.get("v1", "ConfigMap", space, "theirs")
@@ -232,21 +232,21 @@ class KubeContract:
         assert found["metadata"]["labels"]["dev.praxis.forge/environment"] == "rival"
         assert delete(kube, ref, owner=OWNER) == ()
 
-    def test_what_nobody_made_does_not_become_the_owners(self, kube: Kube) -> None:
+    def test_an_unowned_object_is_not_adopted(self, kube: Kube) -> None:
         (ref,) = apply(kube, thing("Namespace", "default"))
         found = kube.get("v1", "Namespace", "", "default")
         assert found is not None
         assert "dev.praxis.forge/managed" not in (found["metadata"].get("labels") or {})
         assert delete(kube, ref, owner=OWNER) == ()
 
-    def test_another_one_of_that_name_stays(self, kube: Kube, space: str) -> None:
+    def test_delete_skips_a_different_object_with_the_same_name(self, kube: Kube, space: str) -> None:
         (first,) = apply(kube, thing("ConfigMap", "a", space))
         delete(kube, first)
         (second,) = apply(kube, thing("ConfigMap", "a", space))
         assert delete(kube, first) == ()
         assert kube.observe([second]) == {second: second}
 
-    def test_a_value_that_somebody_else_changed_shows(self, kube: Kube, space: str) -> None:
+    def test_a_field_changed_by_another_manager_is_detected(self, kube: Kube, space: str) -> None:
         (ref,) = apply(kube, thing("ConfigMap", "a", space, data={"k": "v"}))
         assert ref.is_unchanged(kube.observe([ref])[ref])
         kube.patch("v1", "ConfigMap", space, "a", {"data": {"beside": "x"}})
@@ -256,7 +256,7 @@ class KubeContract:
         assert beside.uid == changed.uid == ref.uid
         assert not changed.fields or not ref.is_unchanged(changed)
 
-    def test_a_service_goes_and_comes_again(self, kube: Kube, space: str) -> None:
+    def test_a_service_can_be_deleted_and_recreated(self, kube: Kube, space: str) -> None:
         service = thing("Service", "s", space, spec={"selector": {"app": "s"}, "ports": [{"port": 80}]})
         (first,) = apply(kube, service)
         assert delete(kube, first) == (first,)
@@ -270,7 +270,7 @@ class KubeContract:
         with pytest.raises(OperationFailed):
             kube.patch("v1", "ConfigMap", space, "none", {"data": {}})
 
-    def test_a_watch_shows_it_come_change_and_go(self, kube: Kube, space: str) -> None:
+    def test_a_watch_reports_add_modify_and_delete(self, kube: Kube, space: str) -> None:
         cancel = threading.Event()
         seen = kube.watch("v1", "ConfigMap", space, "a", cancel=cancel, timeout_s=DEADLINE_S)
         assert next(seen) is None
@@ -295,13 +295,13 @@ class KubeContract:
         assert found is not None
         assert found["kind"] == "Gizmo"
 
-    def test_a_token_is_had_of_an_account_that_is_there(self, kube: Kube, space: str) -> None:
+    def test_a_token_is_issued_for_an_existing_service_account(self, kube: Kube, space: str) -> None:
         apply(kube, thing("ServiceAccount", "robot", space))
         assert kube.token(space, "robot", 3600.0)
         with pytest.raises(OperationFailed):
             kube.token(space, "nobody", 3600.0)
 
-    def test_events_and_logs_of_what_has_none(self, kube: Kube, space: str) -> None:
+    def test_events_and_logs_of_an_object_without_any(self, kube: Kube, space: str) -> None:
         assert kube.events(space, "Pod", "none") == ()
 
 

@@ -37,13 +37,13 @@ CHECK = "healthCheck: {type: tcp, port: 80, interval: 20ms, timeout: 20ms, retri
 
 
 def checked(port: int) -> str:
-    """A quick health check, and the port that it asks."""
+    """Return a fast health check and the port that it probes."""
     return CHECK % port
 
 
 @dataclass
 class FakeLab:
-    """notes, events, plans: what the last runs told."""
+    """A lab on a fake machine. notes, events, plans: output recorded from recent commands."""
 
     folder: Path
     machine: Machine = field(default_factory=Machine)

@@ -1,9 +1,9 @@
-"""What every Material keeps, fake or real.
+"""Contract tests for real and fake certificate and secret adapters.
 
-A test module names its fixtures and inherits MaterialContract:
+Subclass MaterialContract and provide this fixture:
 
-    desk   a Desk: opens the Material anew at each call, as commands do, and can move its clock and
-           spoil what it made
+    desk   a MaterialHarness, which reopens the adapter on each call as commands do, and can advance
+           the clock and corrupt files
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ F, G = "f" * 32, "e" * 32
 
 
 class MaterialHarness(Protocol):
-    """One environment's material. Paths are where its resources say."""
+    """One environment's certificates and secrets, at the paths that its resources specify."""
 
     owner: Owner
 
     def open(self) -> KeyMaterial:
-        """The material as the next command finds it."""
+        """Open the adapter as a new command would."""
         ...
 
     def authority(self, name: str = "ca") -> AuthorityResource:
-        """One of 3650 days."""
+        """Build a CA resource valid for 3650 days."""
         ...
 
     def leaf(self, name: str = "web", authority: str = "ca") -> LeafResource:
-        """One of 90 days for the name `<name>.test`, in a folder of its own."""
+        """Build a 90-day certificate resource for `<name>.test`, in its own folder."""
         ...
 
     def secret(self, name: str = "token", bytes: int = 32, encoding: str = "hex") -> SecretResource:  # noqa: A002 - the file's word
@@ -51,19 +51,19 @@ class MaterialHarness(Protocol):
         ...
 
     def lose(self, key: Key) -> None:
-        """Takes away what users see of it: a leaf's folder, an authority's ca.crt, a secret's value."""
+        """Delete the user-visible part: a leaf's folder, a CA's ca.crt or a secret's value."""
         ...
 
     def spoil(self, key: Key) -> None:
-        """Writes rubbish over one file of it."""
+        """Corrupt one of the resource's files."""
         ...
 
     def lose_key(self, authority: str) -> None:
-        """Takes an authority's private key away, and nothing else."""
+        """Delete only the CA's private key."""
         ...
 
     def occupy(self, leaf: LeafResource) -> None:
-        """A user's own tls.crt lies in the leaf's folder."""
+        """Put a user-owned tls.crt in the leaf's folder."""
         ...
 
     def put_secret(self, name: str, value: bytes) -> None:
@@ -72,22 +72,22 @@ class MaterialHarness(Protocol):
 
 
 class MaterialContract:
-    """The tests. Each begins with nothing made."""
+    """Contract tests. Each starts with no certificates or secrets."""
 
     def both(self, desk: MaterialHarness) -> tuple[str, str]:
-        """Makes the authority and the leaf; gives their hashes."""
+        """Create the CA and the leaf; return their hashes."""
         authority = desk.open().make_authority(desk.authority(), F)
         return authority, desk.open().make_leaf(desk.leaf(), F)
 
     def see(self, desk: MaterialHarness, key: Key) -> Observed | None:
         return desk.open().observe(desk.owner, [key]).get(key)
 
-    def test_nothing_is_there_at_first(self, desk: MaterialHarness) -> None:
+    def test_a_new_store_is_empty(self, desk: MaterialHarness) -> None:
         material = desk.open()
         assert material.observe(desk.owner, [CA, WEB, TOKEN]) == {}
         assert material.fingerprints() == ({}, {}, {})
 
-    def test_what_was_made_is_seen_with_its_hash(self, desk: MaterialHarness) -> None:
+    def test_created_material_is_observed_with_its_hash(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         token = desk.open().make_secret(desk.secret(), F)
         seen = desk.open().observe(desk.owner, [CA, WEB, TOKEN])
@@ -98,7 +98,7 @@ class MaterialContract:
         }
         assert desk.open().fingerprints() == ({"web": leaf}, {}, {"token": token})
 
-    def test_only_what_is_asked_for_is_told(self, desk: MaterialHarness) -> None:
+    def test_only_requested_material_is_observed(self, desk: MaterialHarness) -> None:
         self.both(desk)
         assert set(desk.open().observe(desk.owner, [WEB, TOKEN])) == {WEB}
 
@@ -112,7 +112,7 @@ class MaterialContract:
             desk.open().make_leaf(desk.leaf(), F)
         assert raised.value.code == "FG0773"
 
-    def test_a_changed_leaf_is_issued_anew_and_alone(self, desk: MaterialHarness) -> None:
+    def test_only_the_changed_leaf_is_reissued(self, desk: MaterialHarness) -> None:
         authority, leaf = self.both(desk)
         other = desk.open().make_leaf(desk.leaf("api"), F)
         changed = replace(desk.leaf(), dns=("web.test", "www.test"))
@@ -125,7 +125,7 @@ class MaterialContract:
             API: other,
         }
 
-    def test_the_files_of_a_leaf_fit(self, desk: MaterialHarness) -> None:
+    def test_the_files_of_a_leaf_are_consistent(self, desk: MaterialHarness) -> None:
         self.both(desk)
         certificate, key, ca = desk.open().read_leaf("web")
         desk.open().make_leaf(desk.leaf(), G)
@@ -135,9 +135,7 @@ class MaterialContract:
         assert ca == other_ca
 
     @pytest.mark.parametrize("mishap", ["lose", "spoil"])
-    def test_a_damaged_leaf_is_not_taken_for_whole_and_is_issued_anew(
-        self, desk: MaterialHarness, mishap: str
-    ) -> None:
+    def test_a_damaged_leaf_is_detected_and_reissued(self, desk: MaterialHarness, mishap: str) -> None:
         authority, leaf = self.both(desk)
         getattr(desk, mishap)(WEB)
         seen = self.see(desk, WEB)
@@ -151,7 +149,7 @@ class MaterialContract:
         assert desk.open().make_authority(desk.authority(), F) == authority
 
     @pytest.mark.parametrize("mishap", ["lose", "spoil"])
-    def test_the_public_file_of_an_authority_is_put_back(self, desk: MaterialHarness, mishap: str) -> None:
+    def test_a_missing_ca_certificate_is_restored(self, desk: MaterialHarness, mishap: str) -> None:
         authority, leaf = self.both(desk)
         getattr(desk, mishap)(CA)
         seen = self.see(desk, CA)
@@ -163,7 +161,7 @@ class MaterialContract:
         assert whole is not None
         assert whole.phase is Phase.PRESENT
 
-    def test_a_lost_authority_key_stops_it_while_leaves_stand(self, desk: MaterialHarness) -> None:
+    def test_a_lost_ca_key_is_an_error_while_leaves_exist(self, desk: MaterialHarness) -> None:
         _, leaf = self.both(desk)
         desk.lose_key("ca")
         seen = self.see(desk, CA)
@@ -176,7 +174,7 @@ class MaterialContract:
         assert raised.value.hint
         assert desk.open().fingerprints()[0] == {"web": leaf}
 
-    def test_a_lost_authority_key_that_signed_nothing_is_made_anew(self, desk: MaterialHarness) -> None:
+    def test_a_lost_ca_key_without_leaves_is_regenerated(self, desk: MaterialHarness) -> None:
         authority = desk.open().make_authority(desk.authority(), F)
         desk.lose_key("ca")
         assert desk.open().make_authority(desk.authority(), F) != authority
@@ -189,7 +187,7 @@ class MaterialContract:
         assert desk.open().make_leaf(desk.leaf(), F) == leaf
         assert desk.open().fingerprints()[1] == {}
 
-    def test_a_leaf_lags_until_it_follows_its_authority(self, desk: MaterialHarness) -> None:
+    def test_a_leaf_is_outdated_until_updated_from_its_ca(self, desk: MaterialHarness) -> None:
         self.both(desk)
         desk.open().make_authority(replace(desk.authority(), lifetime_s=7300 * DAY), G)
         seen = self.see(desk, WEB)
@@ -240,19 +238,19 @@ class MaterialContract:
         assert desk.open().make_secret(desk.secret(), F) == first
         assert desk.open().read_secret("token") == value
 
-    def test_a_secret_of_another_shape_is_made_anew(self, desk: MaterialHarness) -> None:
+    def test_a_secret_is_regenerated_when_its_format_changes(self, desk: MaterialHarness) -> None:
         first = desk.open().make_secret(desk.secret(bytes=32), F)
         assert desk.open().make_secret(desk.secret(bytes=8), G) != first
         assert len(desk.open().read_secret("token")) == 16
 
-    def test_a_lost_secret_is_made_anew(self, desk: MaterialHarness) -> None:
+    def test_a_lost_secret_is_regenerated(self, desk: MaterialHarness) -> None:
         first = desk.open().make_secret(desk.secret(), F)
         desk.lose(TOKEN)
         seen = self.see(desk, TOKEN)
         assert seen is None or (seen.phase is Phase.BROKEN and seen.detail)
         assert desk.open().make_secret(desk.secret(), F) != first
 
-    def test_a_users_own_value_is_taken_and_stays(self, desk: MaterialHarness) -> None:
+    def test_a_user_supplied_secret_is_adopted_and_kept(self, desk: MaterialHarness) -> None:
         desk.put_secret("token", b"mine")
         assert self.see(desk, TOKEN) is None
         desk.open().make_secret(desk.secret(), F)
@@ -276,7 +274,7 @@ class MaterialContract:
         assert whole is not None
         assert whole.phase is Phase.PRESENT
 
-    def test_removing_takes_away_and_can_be_repeated(self, desk: MaterialHarness) -> None:
+    def test_remove_deletes_and_is_idempotent(self, desk: MaterialHarness) -> None:
         self.both(desk)
         desk.open().make_secret(desk.secret(), F)
         for _ in range(2):
@@ -292,7 +290,7 @@ class MaterialContract:
         assert desk.open().make_leaf(desk.leaf(), F) != leaf
         assert desk.open().fingerprints()[1] == {}
 
-    def test_what_is_not_there_cannot_be_read(self, desk: MaterialHarness) -> None:
+    def test_reading_missing_material_fails(self, desk: MaterialHarness) -> None:
         for read in (desk.open().read_leaf, desk.open().read_secret):
             with pytest.raises(OperationFailed) as raised:
                 read("web")

@@ -1,6 +1,6 @@
-"""Many sites in one process: `python -m tests.kit.mesh_crowd COUNT SEED`, for what one more of them costs.
+"""Run many mesh peers in one process for benchmarks: `python -m tests.kit.mesh_crowd COUNT SEED`.
 
-Each says a state of its own every ten seconds, as an operator with one provider does. Ends with its input.
+Each publishes its state every 10 s, like an operator with one provider. Exits when stdin closes.
 """
 
 from __future__ import annotations

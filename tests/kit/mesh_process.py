@@ -1,7 +1,7 @@
-"""One site's mesh as a process of its own: `python -m tests.kit.mesh_process HOST NAME SEED...`.
+"""Run one mesh node: `python -m tests.kit.mesh_process HOST NAME SEED...`.
 
-Prints a line of JSON whenever its living members or held facts change; says in its state lane what it reads
-on its standard input, line by line.
+Prints a JSON line whenever its live members or facts change, and publishes each line of stdin on its state
+lane.
 """
 
 from __future__ import annotations

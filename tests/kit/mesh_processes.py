@@ -19,7 +19,7 @@ MEMORY_KB = 24 * 1024
 
 @dataclass(frozen=True, slots=True)
 class MeshCommand:
-    """A site to start. within: a command that runs another, in a namespace of its own."""
+    """A site to start. within: a command prefix that enters its network namespace."""
 
     name: str
     host: str
@@ -29,7 +29,7 @@ class MeshCommand:
 
 @dataclass(slots=True)
 class MeshProcess:
-    """name: its site. living, facts: as it last said."""
+    """A running mesh node. name: its site. living, facts: from its latest output."""
 
     name: str
     process: Process
@@ -51,7 +51,7 @@ class MeshProcess:
 
 
 def resident_kb(pid: str = "self") -> int:
-    """What the kernel counts as a process's memory."""
+    """Return the process's resident memory in KiB."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS"))
 
@@ -73,7 +73,7 @@ async def started(start: MeshCommand) -> MeshProcess:
 
 @asynccontextmanager
 async def all_started(starts: Iterable[MeshCommand]) -> AsyncIterator[list[MeshProcess]]:
-    """Killed at the end, those that still run."""
+    """Start the processes and kill any that remain on exit."""
     running: list[MeshProcess] = []
     async with asyncio.TaskGroup() as group:
         try:

@@ -28,7 +28,7 @@ def keyring(*keys: bytes, grid: str = "grid") -> Keyring:
 
 @dataclass(slots=True)
 class MeshSite:
-    """One site's process, as far as its mesh goes."""
+    """One site's mesh node."""
 
     name: str
     mesh: MeshTransport
@@ -55,7 +55,7 @@ async def opened(
     port: int = 0,
     advertise: str = "",
 ) -> AsyncIterator[MeshSite]:
-    """A site that calls these seeds; it ends without a goodbye. advertise: another's address, of a thief."""
+    """Run a node that joins these seeds and stops without leaving. advertise: a spoofed address."""
     events: list[Event] = []
     async with (
         asyncio.TaskGroup() as group,
@@ -71,7 +71,7 @@ async def opened(
 
 @asynccontextmanager
 async def sites(*names: str, tuning: Tuning = QUICK) -> AsyncIterator[list[MeshSite]]:
-    """Several, all seeded with the first."""
+    """Run several nodes with the first as their seed."""
     async with AsyncExitStack() as stack:
         made: list[MeshSite] = []
         for name in names:
@@ -81,7 +81,7 @@ async def sites(*names: str, tuning: Tuning = QUICK) -> AsyncIterator[list[MeshS
 
 
 def all_know(some: Iterable[MeshSite]) -> bool:
-    """Whether each of these holds exactly the others for alive."""
+    """Whether each node sees exactly the others as alive."""
     some = list(some)
     names = {site.name for site in some}
     return all(site.living() == names - {site.name} for site in some)

@@ -41,7 +41,7 @@ def identity(folder: Path, authority: Authority, leaf: Leaf) -> Path:
 
 @contextlib.asynccontextmanager
 async def tls_gateway(authority: Authority, leaf: Leaf) -> AsyncIterator[int]:
-    """A site's gateway as far as a handshake goes: mutual TLS on a port of loopback."""
+    """Run a stub gateway that only completes mTLS handshakes on a loopback port."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(leaf.certificate, leaf.key)
     context.load_verify_locations(authority.path)
@@ -63,7 +63,7 @@ class Operator:
         self.url = f"http://127.0.0.1:{port}"
 
     def client(self) -> httpx.AsyncClient:
-        """For its pages, which have no TLS: what would be trusted takes longer to read than the answer."""
+        """Return a client for the plain HTTP admin endpoints, skipping the slow load of CA certificates."""
         return httpx.AsyncClient(base_url=self.url, trust_env=False, verify=False)
 
     async def get(self, path: str) -> httpx.Response:
@@ -75,7 +75,7 @@ class Operator:
             return (await http.post("/explain", json={"network": network, "gateway": gateway})).text
 
     async def is_leader(self) -> bool | None:
-        """None while it does not answer."""
+        """Whether the operator is the leader; None if it does not respond."""
         try:
             return bool((await self.get("/status")).json()["leads"])
         except httpx.HTTPError:
@@ -91,7 +91,7 @@ class Operator:
         await self.process.wait()
 
     async def stop(self) -> int:
-        """SIGTERM, and how it ended."""
+        """Send SIGTERM and return the exit code."""
         self.process.terminate()
         return await asyncio.wait_for(self.process.wait(), DEADLINE_S)
 
@@ -120,7 +120,7 @@ async def operator(api: EmbeddedApi, tls: Path, site: str, **env: str) -> AsyncI
 
 
 async def overlay_of(api: EmbeddedApi, gateway: str) -> Overlay | None:
-    """What a gateway's ConfigMap holds, read as the gateway reads it; None if that is no overlay."""
+    """Parse a gateway's ConfigMap as the gateway would; return None if it has no valid overlay."""
     try:
         found = await api.client.get(CONFIG_MAP, f"grid-overlay-production-{gateway}", SYSTEM)
         return parse(
@@ -131,7 +131,7 @@ async def overlay_of(api: EmbeddedApi, gateway: str) -> Overlay | None:
 
 
 async def told(api: EmbeddedApi, gateway: str) -> list[str]:
-    """Its candidates by cluster, best first, with `=` before those open to existing sessions only."""
+    """List candidates by cluster, best first; a `=` prefix means existing sessions only."""
     overlay = await overlay_of(api, gateway)
     return [
         ("=" if candidate.admission == "existing_only" else "") + candidate.cluster

@@ -1,10 +1,10 @@
-"""Replays recorded answers of real API servers against an embedded cluster: the share that is equal.
+"""Replay recordings of real API servers against an embedded cluster and report the match rate.
 
     python -m tests.kit.oracle [TOPIC ...]
 
-Recordings and matcher lie beside the project (../shared); each file is replayed on a cluster of its
-own, in order, as its pairs depend on each other. Every pair that differs is printed; why it may is in
-docs/architecture/embedded-differences.md, and one that does not stand there is called a bug.
+The recordings and matcher are in ../shared. Each file replays in order on a new cluster, because its
+request/response pairs depend on each other. Every mismatch is printed, and counts as a bug unless
+docs/architecture/embedded-differences.md explains it.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def topics() -> tuple[str, ...]:
 
 
 def _arguments(topic: str, folder: Path) -> tuple[str, ...]:
-    """Services are recorded with addresses of one range; pods of the recording do nothing, for ever."""
+    """Return daemon arguments that match the recordings: their Service range, and pods that idle forever."""
     if topic not in _ON_A_NODE:
         return "--service-cidr", "10.96.0.0/16"
     images = folder / "images.json"
@@ -81,7 +81,7 @@ def replay(topic: str) -> Outcome:
 
 
 def explained(table: str) -> dict[str, set[str]]:
-    """topic -> patterns of pairs, out of the first cells of the document's rows."""
+    """Map each topic to its documented mismatch patterns, read from the first table column."""
     found: dict[str, set[str]] = {}
     for row in table.splitlines():
         for part in row.split("|")[1].split(";") if row.startswith("|") else ():
@@ -92,7 +92,7 @@ def explained(table: str) -> dict[str, set[str]]:
 
 
 def unexplained(outcome: Outcome, table: dict[str, set[str]]) -> tuple[str, ...]:
-    """The pairs that differ without a reason being known."""
+    """Return the mismatches that are not documented."""
     patterns = table.get(outcome.topic, ())
     return tuple(i for i in outcome.different if not any(fnmatch(i, p) for p in patterns))
 
@@ -103,8 +103,7 @@ def _say(text: str) -> None:
 
 
 def main() -> int:
-    """Prints each topic's share and what differs; fails below the share that is promised, and for what
-    nobody has explained."""
+    """Print match rates and mismatches by topic. Fail on a rate below target or an undocumented mismatch."""
     if not RECORDINGS.is_dir():
         _say("no recordings beside the project: nothing to replay")
         return 0

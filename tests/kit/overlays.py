@@ -1,7 +1,6 @@
-"""Overlay documents for tests: a valid one by default, with what a test is about changed.
+"""Builders of overlay documents: valid by default, with per-test overrides.
 
-They are built as JSON values and sealed with their digest at the end, so a test that breaks one field breaks
-nothing else.
+The digest is computed last, so a test that breaks one field breaks nothing else.
 """
 
 from __future__ import annotations
@@ -70,7 +69,7 @@ def encoded(document: object) -> bytes:
 
 
 def instant(unix_s: float) -> str:
-    """As documents write it."""
+    """Format a timestamp for an overlay document."""
     return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -84,7 +83,7 @@ def current(
 
 
 def put(path: Path, content: bytes) -> None:
-    """Replaces the file as a careful writer does."""
+    """Replace the file atomically."""
     path.parent.mkdir(parents=True, exist_ok=True)
     new = path.with_name(".new")
     new.write_bytes(content)

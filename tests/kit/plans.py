@@ -42,7 +42,7 @@ def need(name: str, condition: Condition = Condition.STARTED) -> Need:
 def live(
     desired: Desired, phase: Phase | None = None, owner: Owner | None = ME, **fields: object
 ) -> Observed:
-    """What the machine shows of a desired resource that was made as it is desired."""
+    """Build the observed state of a resource that matches its desired state."""
     default = Phase.PRESENT if desired.key.kind in ("network", "image") else Phase.RUNNING
     base = Observed(desired.key, owner, desired.fingerprint, phase or default, id=f"id-{desired.key.name}")
     from dataclasses import replace

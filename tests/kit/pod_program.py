@@ -1,4 +1,4 @@
-"""What test images run: a server on the pod's own address that says who it is, over TCP (HTTP) and UDP.
+"""The program in test images: an HTTP and UDP server that binds to the pod's address and reports it.
 
 GET /           the pod's address
 GET /env/NAME   a variable

@@ -32,7 +32,7 @@ sys.exit(run(sys.argv[2:]))
 
 @dataclass
 class Forge:
-    """folder: where forge.yaml is. env: beside this process's own."""
+    """A CLI runner. folder: contains forge.yaml. env: added to this process's environment."""
 
     folder: Path
     env: Mapping[str, str] = field(default_factory=dict)
@@ -60,7 +60,7 @@ class Forge:
         return done
 
     def data(self, *arguments: str, check: int | None = 0) -> Any:
-        """The data of a command's JSON answer."""
+        """Run a command and return `data` from its JSON output."""
         return json.loads(self(*arguments, "--output", "json", check=check).stdout)["data"]
 
     def killed_at(self, point: int, *arguments: str) -> bool:
@@ -79,7 +79,7 @@ class Forge:
 
     @contextmanager
     def running(self, *arguments: str) -> Iterator[subprocess.Popen[str]]:
-        """A command that is under way; killed at the end, if it still is."""
+        """Run a command in the background and kill it on exit if it is still running."""
         process = subprocess.Popen(
             [sys.executable, "-m", "forge", *arguments],
             cwd=self.folder,

@@ -41,7 +41,7 @@ def base(engine: Engine, tag: str) -> None:
 
 
 def wheels_libraries() -> list[Path]:
-    """Compiled modules of what is needed: a small image must bring the libraries they load."""
+    """List the dependencies' extension modules, whose shared libraries the image must include."""
     found = []
     for name in wheelhouse.needed(wheelhouse.PROJECT):
         for file in metadata.distribution(name).files or ():

@@ -1,4 +1,4 @@
-"""Small builders for tests of supervised processes: specs, programs, and waiting for something to be so."""
+"""Specs, programs and polling helpers for tests of supervised processes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 
 async def soon(look: Callable[[], T], passes: Callable[[T], bool] = bool) -> T:
-    """What look gives once it passes, the event loop running meanwhile."""
+    """Poll `look` without blocking the event loop until its result passes; return the result."""
     until = time.monotonic() + DEADLINE_S
     while not passes(seen := look()):
         assert time.monotonic() < until, f"never came true; the last look was {seen!r}"
@@ -30,7 +30,7 @@ async def soon(look: Callable[[], T], passes: Callable[[T], bool] = bool) -> T:
 
 
 def eventually(look: Callable[[], T], passes: Callable[[T], bool] = bool) -> T:
-    """The same without an event loop."""
+    """The synchronous version of `soon`."""
     until = time.monotonic() + DEADLINE_S
     while not passes(seen := look()):
         assert time.monotonic() < until, f"never came true; the last look was {seen!r}"
@@ -39,7 +39,7 @@ def eventually(look: Callable[[], T], passes: Callable[[T], bool] = bool) -> T:
 
 
 def python(script: str, *args: str) -> tuple[str, ...]:
-    """argv that runs a script; -S and -I since none of them needs more, and it starts in half the time."""
+    """Build argv for a script. The scripts need no packages, and -S -I halves start-up time."""
     return (sys.executable, "-I", "-S", "-c", script, *args)
 
 
@@ -53,5 +53,5 @@ def spec(root: Path, argv: tuple[str, ...] = STAY, name: str = "web", **fields: 
 
 
 def is_gone(pid: int) -> bool:
-    """No such process, or one that nobody has collected yet."""
+    """Whether the process no longer exists or is a zombie."""
     return procfs.start_ticks(pid) is None or procfs.is_zombie(pid)

@@ -1,5 +1,4 @@
-"""A client that sends exactly the bytes it is given and reads replies strictly, telling whole from cut
-ones."""
+"""An HTTP client that sends raw bytes, parses responses strictly and detects truncation."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ DEADLINE_S = 20.0
 
 @dataclass(frozen=True)
 class RawReply:
-    """fields: by lower-case name, repeated ones joined. whole: the body ended as its framing says."""
+    """A response. fields: headers by lower-case name, repeats joined. whole: the body is not truncated."""
 
     status: int
     fields: dict[bytes, bytes]
@@ -26,7 +25,7 @@ class RawReply:
 
 
 class Closed(Exception):
-    """The gateway closed (or reset) before a reply's head was there."""
+    """The gateway closed or reset the connection before the response headers arrived."""
 
 
 class RawClient:
@@ -37,14 +36,14 @@ class RawClient:
         self.writer = writer
 
     async def send(self, data: bytes) -> None:
-        """Write it; a connection that is gone is noticed when reading."""
+        """Write bytes. A closed connection is reported by the next read."""
         with suppress(ConnectionError):
             if not self.writer.transport.is_closing():  # uvloop raises no OSError then
                 self.writer.write(data)
                 await self.writer.drain()
 
     async def reply(self, method: bytes = b"GET", *, interim: bool = False) -> RawReply:
-        """The next reply; 1xx are passed over unless *interim*. Raises Closed."""
+        """Read the next response, skipping 1xx unless *interim*. Raises Closed."""
         async with asyncio.timeout(DEADLINE_S):
             while True:
                 reply = await self._one(method)
@@ -62,12 +61,12 @@ class RawClient:
             return await self._reader.readexactly(count)
 
     async def until(self, mark: bytes) -> bytes:
-        """Raw bytes up to and with *mark*."""
+        """Read raw bytes up to and including *mark*."""
         async with asyncio.timeout(DEADLINE_S):
             return await self._reader.readuntil(mark)
 
     async def rest(self) -> bytes:
-        """Everything until the gateway closes; a reset ends it too."""
+        """Read until the gateway closes or resets the connection."""
         data = b""
         async with asyncio.timeout(DEADLINE_S):
             with suppress(ConnectionError):
@@ -76,19 +75,19 @@ class RawClient:
         return data
 
     def half_close(self) -> None:
-        """Send the end of the stream and go on reading."""
+        """Shut down the write side and keep reading."""
         self.writer.write_eof()
 
     def stop_reading(self) -> None:
-        """Take nothing more from the kernel, as a stalled client does."""
-        cast("asyncio.Transport", self.writer.transport).pause_reading()  # a stream's transport is one
+        """Pause reading to simulate a stalled client."""
+        cast("asyncio.Transport", self.writer.transport).pause_reading()  # always a full Transport
 
     def read_again(self) -> None:
-        """The opposite."""
-        cast("asyncio.Transport", self.writer.transport).resume_reading()  # a stream's transport is one
+        """Resume reading."""
+        cast("asyncio.Transport", self.writer.transport).resume_reading()  # always a full Transport
 
     def close(self) -> None:
-        """Close in order."""
+        """Close gracefully."""
         self.writer.close()
 
     def reset(self) -> None:

@@ -1,7 +1,7 @@
-"""An image registry on loopback with one small image: what a pull speaks to, and nothing more.
+"""A pull-only image registry on loopback with one small image.
 
-Reading side of the OCI distribution API: `/v2/`, manifests by tag or digest, blobs. With a login it wants
-HTTP Basic; with `hold` set it sends half of the layer and then drips.
+Serves the read side of the OCI distribution API: `/v2/`, manifests by tag or digest, and blobs. A login
+enables HTTP Basic auth. With `hold` set, it sends half of the layer and then trickles data.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _DRIP = 48 * 1024
 
 
 class Registry:
-    """reference: of its one image. hold: while set, layers come slowly and never whole. sending: layers on their way."""
+    """A running registry.
+
+    reference: its only image. hold: while set, layer downloads never finish. sending: downloads in progress.
+    """
 
     def __init__(self, login: str | None) -> None:
         layer, content = _layer()
@@ -48,7 +51,7 @@ class Registry:
 
     @contextmanager
     def on_its_way(self) -> Iterator[None]:
-        """One layer is, for the block. A peer that hangs up ends the block and nothing else."""
+        """Count a layer download for the duration of the block, suppressing client disconnect errors."""
         with self._lock:
             self._sending += 1
         try:
@@ -70,7 +73,7 @@ class Registry:
 
 @contextmanager
 def registry(login: str | None = None) -> Iterator[Registry]:
-    """login: `user:password`, None lets everybody in."""
+    """Run a registry. login: `user:password`, or None for anonymous access."""
     it = Registry(login)
     server = ThreadingHTTPServer(("127.0.0.1", 0), _handler(it))
     server.daemon_threads = True
@@ -125,14 +128,16 @@ def _handler(it: Registry) -> type[BaseHTTPRequestHandler]:
                 self.wfile.write(body[sent:])
 
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
-            """Nothing."""
+            """Suppress request logging."""
 
     return Handler
 
 
 def _drip_while_held(it: Registry, peer: socket.socket, body: bytes, sent: int) -> int:
-    """Sends a little now and then, since an engine tells of its progress only as bytes come, ten times
-    a second at most. Gives how much is sent. Raises ConnectionError when the peer hangs up."""
+    """Trickle data and return the bytes sent. Raises ConnectionError if the client disconnects.
+
+    An engine reports progress only as bytes arrive, at most ten times a second.
+    """
     peer.settimeout(0.15)
     while it.hold.is_set() and not it.ended.is_set():
         with suppress(TimeoutError):
@@ -146,7 +151,7 @@ def _drip_while_held(it: Registry, peer: socket.socket, body: bytes, sent: int) 
 
 
 def _layer() -> tuple[bytes, bytes]:
-    """A tar archive with one file that does not compress, as it is and gzipped."""
+    """Return a tar archive of one incompressible file, both plain and gzipped."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as archive:
         entry = tarfile.TarInfo("noise")

@@ -1,4 +1,4 @@
-"""Resources as the API gives them: minimal by default, with what a test is about added."""
+"""Builders of API resources: minimal by default, with per-test additions."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Json = dict[str, Any]
 
 
 def resource(kind: str, name: str, spec: Mapping[str, Any], **changes: Any) -> Json:
-    """*changes*: labels, status, generation and what else of metadata."""
+    """Build a resource. *changes* sets its status, or metadata such as labels and generation."""
     status = changes.pop("status", None)
     metadata = {"name": name, "uid": f"uid-{name}", "generation": 1, "resourceVersion": "1", **changes}
     found: Json = {

@@ -19,7 +19,7 @@ SITES = ("east-a", "east-b", "east-c", "west-a", "west-b", "north-a")
 
 
 class Everywhere:
-    """Clusters of a gateway that has them all."""
+    """A cluster collection that contains every name."""
 
     def __contains__(self, _: object) -> bool:
         return True
@@ -63,7 +63,7 @@ def snapshot(*candidates: Candidate, accepted_at: float = 0.0, valid_until: floa
 
 
 class Edge:
-    """One gateway's routing over time: its bindings stay while snapshots come and go."""
+    """One gateway's routing state. Session bindings persist across snapshots."""
 
     def __init__(self, rules: PlacementRules | None = None) -> None:
         self.rules = rules or PlacementRules(secrets=(SECRET,), limits=BindingLimits())

@@ -16,7 +16,7 @@ Script = Callable[[str, str, Any], tuple[int, Any]]
 
 @dataclass
 class ScriptedApi:
-    """url: where it listens. asked: method and path of each request, in order. headers: of each."""
+    """A running server. asked: each request's method and path, in order. headers: each request's headers."""
 
     script: Script
     url: str = ""
@@ -25,7 +25,7 @@ class ScriptedApi:
 
 
 def failure(status: int, message: str, reason: str = "InternalError") -> tuple[int, dict[str, Any]]:
-    """A Status as an API server answers with."""
+    """Build a Kubernetes Status error response."""
     said = {"kind": "Status", "status": "Failure", "message": message, "reason": reason, "code": status}
     return status, said
 

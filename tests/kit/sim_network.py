@@ -1,11 +1,11 @@
 """A seeded discrete-event network simulator for SWIM nodes.
 
-    network = SimNetwork(seed=1, tuning=tuned(1.0, 5.0), weather=Weather(loss=0.05))
+    network = SimNetwork(seed=1, tuning=tuned(1.0, 5.0), weather=NetworkConditions(loss=0.05))
     network.grow(128); network.run(60); assert network.is_one()
 
-Datagrams are lost, late, doubled and overtaken as the weather says; hosts are cut off, paused, killed and
-restarted; their clocks start anywhere and run fast or slow. Nothing is sealed here: the seal has tests of
-its own. Push/pulls are reliable while both ends live and are not cut off.
+Datagrams can be dropped, delayed, duplicated and reordered. Hosts can be partitioned, paused, killed and
+restarted, and their clocks have offsets and drift. Encryption is off because it is tested separately.
+Push/pull is reliable while both ends are alive and connected.
 """
 
 from __future__ import annotations
@@ -26,8 +26,11 @@ EXCHANGE_S = 0.02
 
 @dataclass(frozen=True, slots=True)
 class NetworkConditions:
-    """loss, duplicate: chances of one datagram. delay_s: least and most; its spread is what reorders.
-    skew: how much faster or slower a clock may run, as a share."""
+    """Simulated network faults.
+
+    loss, duplicate: probabilities per datagram. delay_s: minimum and maximum; the jitter causes reordering.
+    skew: the maximum clock drift, as a fraction.
+    """
 
     loss: float = 0.0
     duplicate: float = 0.0
@@ -37,8 +40,11 @@ class NetworkConditions:
 
 @dataclass(slots=True, eq=False)
 class SimHost:
-    """One site's process. offset_s, rate: its clock. group: hosts of other groups are cut off. missed: what
-    came while it was paused, None while it runs. events: (when, what), by true time."""
+    """One site's simulated process.
+
+    offset_s, rate: its clock. group: its partition. missed: input queued while paused, None while running.
+    events: (simulation time, event).
+    """
 
     node: SwimNode
     address: str
@@ -66,8 +72,11 @@ _Step = Callable[[], None]
 
 
 class SimNetwork:
-    """now: true time. sent, sent_bytes, largest: of all datagrams so far. transcript: of all of them, hashed.
-    recorded: their texts, if somebody wants them."""
+    """The simulated network.
+
+    now: simulation time. sent, sent_bytes, largest: datagram statistics. transcript: a hash of all datagrams.
+    recorded: their payloads, if recording is on.
+    """
 
     def __init__(self, seed: int, tuning: Tuning, weather: NetworkConditions | None = None) -> None:
         self.seed = seed
@@ -94,7 +103,7 @@ class SimNetwork:
         memory: NodeCheckpoint = EMPTY_CHECKPOINT,
         runs: int = 1,
     ) -> SimHost:
-        """A new process for this site, calling these seeds."""
+        """Start a new process for the site with these seeds."""
         chance = random.Random(f"{self.seed} {site} {address} {runs}")
         address = address or f"{site}:7946"
         node = SwimNode(site, address, chance.getrandbits(32), chance, self.tuning, memory)
@@ -106,7 +115,7 @@ class SimNetwork:
         return host
 
     def grow(self, count: int, *, spread_s: float = 0.0) -> list[SimHost]:
-        """site-0000 on, each seeded with the first, started within this time."""
+        """Start sites numbered from site-0000 within the given time, with the first as their seed."""
         started = []
         for number in range(count):
             seeds = [] if number == 0 else ["site-0000:7946"]
@@ -116,7 +125,7 @@ class SimNetwork:
         return started
 
     def acquainted(self, count: int) -> list[SimHost]:
-        """As grow, with everybody knowing everybody, and that being no news any more."""
+        """Like `grow`, but already converged and with no pending gossip."""
         hosts = [self.start(f"site-{number:04}") for number in range(count)]
         updates = [host.node.view.me for host in hosts]
         for host in hosts:
@@ -131,7 +140,7 @@ class SimNetwork:
         host.is_up = False
 
     def restart(self, host: SimHost, seeds: Iterable[str] = (), *, with_memory: bool = True) -> SimHost:
-        """The same site and address, a new process; the old one is gone."""
+        """Replace a site's process, keeping its name and address."""
         host.is_up = False
         memory = host.node.memory() if with_memory else EMPTY_CHECKPOINT
         return self.start(host.site, seeds, memory=memory, runs=host.runs + 1)
@@ -147,7 +156,7 @@ class SimNetwork:
         host.wake_at = self.now
 
     def cut(self, *groups: Iterable[SimHost]) -> None:
-        """From now on hosts hear only those of their own group; without groups, everybody."""
+        """Partition the hosts into groups. With no groups, heal the partition."""
         for host in self.hosts.values():
             host.group = 0
         for number, group in enumerate(groups, 1):
@@ -155,7 +164,7 @@ class SimNetwork:
                 host.group = number
 
     def do(self, host: SimHost, call: Callable[[SwimNode, float], list[Output]]) -> None:
-        """Call a node's method as its shell would."""
+        """Call a node's method as its I/O layer would."""
         self._take(host, call(host.node, host.clock(self.now)))
 
     @property
@@ -185,7 +194,7 @@ class SimNetwork:
         self.now = until
 
     def until(self, holds: Callable[[], bool], within_s: float, step_s: float | None = None) -> float | None:
-        """Seconds until it held, looked at every quarter of a round; None if it did not within that time."""
+        """Return the seconds until the condition holds, or None on timeout. Polls every quarter round."""
         began, step_s = self.now, step_s or self.tuning.probe_interval_s / 4
         while not holds():
             if self.now - began > within_s:
@@ -193,10 +202,10 @@ class SimNetwork:
             self.run(step_s)
         return self.now - began
 
-    # What is true
+    # Ground truth
 
     def is_one(self) -> bool:
-        """Every living node holds exactly the living for alive, and all hold the same facts."""
+        """Whether all live nodes have the correct membership and identical facts."""
         up = self.up
         if len({host.node.view.digest for host in up}) > 1:
             return False
@@ -206,14 +215,14 @@ class SimNetwork:
     def events(self, kind: type[Event]) -> list[tuple[float, SimHost, Event]]:
         return [(at, h, e) for h in self.hosts.values() for at, e in h.events if isinstance(e, kind)]
 
-    # What nodes asked for
+    # Node outputs
 
     def _take(self, host: SimHost, outputs: list[Output]) -> None:
         for output in outputs:
             if type(output) is SendTo:
                 self._send(host, output)
             elif type(output) is WakeAt:
-                # A clock that runs at another rate rounds differently: never a hair too early.
+                # Allow for rounding on a skewed clock, so that the timer never fires early.
                 at = max(self.now, (output.instant - host.offset_s) / host.rate) + 1e-9
                 host.wake_at = at
                 self._at(at, host, None)

@@ -60,7 +60,11 @@ class StubClusters:
 
 @dataclass
 class StepLab:
-    """folder: holds lab/, the folder of forge.yaml, and state/. given: captures that are there already. made: of each step, by key. said: progress, in order."""
+    """A harness for stack steps.
+
+    folder: contains lab/ (with forge.yaml) and state/. given: existing captures. made: step results by key.
+    said: progress messages, in order.
+    """
 
     folder: Path
     kube: Callable[[str], Kube]
@@ -111,7 +115,7 @@ class StepLab:
         return PlanContext(folder, str(self.state_dir), self.runtime, allocation, self.facts(), self.files)
 
     def run(self, *steps: str) -> tuple[ApplyResult, ...]:
-        """Applies them one after the other; gives what came of each. Objects of earlier runs are known."""
+        """Apply the steps in order and return their results. Objects from earlier runs stay tracked."""
         return self.run_spec(self.spec(*steps))
 
     def run_spec(self, spec: Environment, skip: tuple[str, ...] = ()) -> tuple[ApplyResult, ...]:
@@ -142,6 +146,6 @@ class StepLab:
 
 
 def reach(cluster: EmbeddedCluster) -> ClusterAccess:
-    """As the driver of embedded clusters tells it."""
+    """Return connection details as the embedded cluster driver reports them."""
     ca = (cluster.folder / "pki" / "ca.crt").read_bytes()
     return ClusterAccess(cluster.kubeconfig, "", cluster.url, cluster.url, ca)

@@ -46,7 +46,7 @@ def here(incarnation: int, state: MemberState, instance: int = 99) -> MemberUpda
 
 
 def woken(subject: SwimNode, outputs: list[Output], until: float) -> list[Output]:
-    """These, and all outputs of ticking whenever asked to up to an instant."""
+    """Return the given outputs plus those of every scheduled tick up to the deadline."""
     gathered = list(outputs)
     while subject.wake_at is not None and subject.wake_at <= until:
         gathered += subject.tick(subject.wake_at)

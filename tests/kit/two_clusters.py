@@ -1,4 +1,4 @@
-"""The two-clusters lab in a folder of a test's own, with a free port and, on Docker, what stands in for images."""
+"""A private copy of the two-clusters lab with a free port and, on Docker, substitute images."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ CLUSTERS = ("east", "west")
 
 
 def copied(folder: Path, name: str = "two-clusters") -> int:
-    """The environment in *folder*, under a name of its own; gives the port it is reached at."""
+    """Copy the environment to *folder* under a unique name and return its host port."""
     source = ROOT / "environments" / "two-clusters"
     shutil.copytree(
         source, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".forge", "__pycache__")
@@ -26,13 +26,13 @@ def copied(folder: Path, name: str = "two-clusters") -> int:
 
 
 def replaced(path: Path, old: str, new: str) -> None:
-    """Raises AssertionError where the file does not hold *old*: then the lab is not the one meant."""
+    """Replace *old* in the file. Raises AssertionError if it is absent, which means that the lab changed."""
     text = path.read_text(encoding="utf-8")
     assert old in text, f"{old!r} is not in {path}"
     path.write_text(text.replace(old, new), encoding="utf-8")
 
 
 def said(port: int) -> str:
-    """What the door answers."""
+    """Return the response from the lab's published port."""
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=10) as answer:
         return str(answer.read().decode().strip())

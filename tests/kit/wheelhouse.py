@@ -46,19 +46,19 @@ def _canonical(name: str) -> str:
 
 
 def _info(found: metadata.Distribution) -> str:
-    """The name of its metadata folder."""
+    """Return the name of the distribution's metadata folder."""
     return Path(str(found._path)).name  # type: ignore[attr-defined] # nothing public says it
 
 
 def _tag(found: metadata.Distribution) -> str:
-    """Of the tags it was built for, the one that fits this machine best."""
+    """Return the distribution's wheel tag that best fits this machine."""
     lines = (found.read_text("WHEEL") or "").splitlines()
     built_for = {line.removeprefix("Tag: ") for line in lines if line.startswith("Tag: ")}
     return next((str(tag) for tag in sys_tags() if str(tag) in built_for), "py3-none-any")
 
 
 def _installed(found: metadata.Distribution) -> Iterator[tuple[str, Path]]:
-    """Its files as they lie in site-packages; what lies outside is made by the installer."""
+    """List the distribution's files in site-packages; the installer generates the others."""
     for file in found.files or ():
         path = Path(str(file.locate()))
         inside = ".." not in file.parts and "__pycache__" not in file.parts

@@ -86,7 +86,7 @@ def lab(*capacities: ProviderCapacity, spec: dict[str, Any] | None = None, **cha
 
 
 def apply_actions(world: ObservedState, actions: Iterable[Action]) -> ObservedState:
-    """The World after *actions*, as the API would show it."""
+    """Return the observed state after *actions*, as the API would report it."""
     for action in actions:
         match action:
             case WriteStatus():
@@ -112,7 +112,7 @@ def apply_actions(world: ObservedState, actions: Iterable[Action]) -> ObservedSt
 def settle(
     world: ObservedState, memory: ReconcileState | None = None, now: float = NOW
 ) -> tuple[ObservedState, Decision]:
-    """Decides and carries out once; the World then, and the decision."""
+    """Run one decide-and-apply cycle; return the new state and the decision."""
     decision = decide(world, memory or ReconcileState(), now)
     return apply_actions(world, decision.actions), decision
 

@@ -15,7 +15,7 @@ from tests.kit.records import BEGUN, loss, record, sent
 FAULT = TimelineEvent(BEGUN + 1.0, "fault", "stop east")
 
 
-def test_the_parts_add_up_to_the_whole() -> None:
+def test_stage_times_add_up_to_the_total() -> None:
     requests = (
         sent(BEGUN + 0.5),
         sent(BEGUN + 1.2, took_s=0.05),
@@ -55,17 +55,17 @@ def test_without_a_fault_there_was_no_failover() -> None:
     assert measure_failover(record(revisions=loss()), EAST) is None
 
 
-def test_what_was_not_seen_is_none() -> None:
+def test_an_unobserved_stage_is_none() -> None:
     found = measure_failover(record(marks=(FAULT,)), EAST)
     assert found is not None
     assert (found.detected, found.converged, found.answered) == (None, None, None)
 
 
-def test_each_revision_has_its_way_to_the_edge() -> None:
+def test_propagation_to_the_edge_is_timed_per_revision() -> None:
     assert list(accept_delays(record(revisions=loss()))) == pytest.approx([0.2])
 
 
-def test_a_spread_of_nothing_is_none() -> None:
+def test_percentiles_of_no_samples_are_none() -> None:
     assert Percentiles.of([]) is None
     assert Percentiles.of([3.0, 1.0, 2.0]) == Percentiles(3, 2.0, 3.0, 3.0)
 

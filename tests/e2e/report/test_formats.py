@@ -55,7 +55,7 @@ def test_json_holds_every_step_with_its_evidence() -> None:
     assert document["failover"]["spread"]["converged"]["max"] == pytest.approx(1.1)
 
 
-def test_junit_counts_what_failed_and_what_was_not_played() -> None:
+def test_junit_counts_failed_and_skipped_steps() -> None:
     root = ET.fromstring(as_junit(result(PASSED, FAILED, SKIPPED)))
     suites = {s.get("name"): s for s in root}
     assert [suites[n].get("failures") for n in ("failover", "boundary", "drain")] == ["0", "1", "0"]
@@ -64,7 +64,7 @@ def test_junit_counts_what_failed_and_what_was_not_played() -> None:
     assert len(suites["drain"].findall("testcase/skipped")) == 3
 
 
-def test_the_page_is_whole_and_loads_nothing() -> None:
+def test_the_html_report_is_complete_and_self_contained() -> None:
     text = render_page(result(PASSED, FAILED, SKIPPED))
     assert not re.search(r"""(?:src|href)\s*=|url\(|@import""", text)
     assert "it was &lt;not&gt; so" in text

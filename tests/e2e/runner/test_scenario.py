@@ -29,7 +29,7 @@ def shown(run: ScenarioContext) -> Evidence:
 
 
 def told(scenario: Scenario) -> tuple[list[str], list[StepResult], ScenarioContext]:
-    """Titles as they were begun, and how each ended."""
+    """Record step titles as they start, and each step's outcome."""
     begun: list[str] = []
     ended: list[StepResult] = []
     run = ScenarioContext(LAB)
@@ -52,7 +52,7 @@ def fails(run: ScenarioContext) -> Evidence:
     raise CheckPending("something else is seen")
 
 
-def test_steps_are_played_in_order_with_their_evidence() -> None:
+def test_steps_run_in_order_and_record_evidence() -> None:
     begun, ended, _ = told(Scenario("s", "i", (Step("a", (shown,)), Step("b", (shown, shown)))))
     assert begun == ["a", "b"]
     assert [len(done.evidence) for done in ended] == [1, 2]
@@ -67,7 +67,7 @@ def test_steps_are_played_in_order_with_their_evidence() -> None:
         pytest.param(Step("b", action=read_a_key), "FileNotFoundError", id="the lab fell over"),
     ],
 )  # fmt: skip
-def test_the_first_failure_ends_it_and_the_lab_is_put_back(step: Step, fault: str) -> None:
+def test_the_first_failure_stops_the_scenario_and_restores_the_lab(step: Step, fault: str) -> None:
     undone: list[ScenarioContext] = []
     begun, ended, run = told(Scenario("s", "i", (Step("a"), step, Step("c")), cleanup=undone.append))
     assert begun == ["a", "b"]
@@ -75,12 +75,12 @@ def test_the_first_failure_ends_it_and_the_lab_is_put_back(step: Step, fault: st
     assert undone == [run]
 
 
-def test_what_was_shown_before_a_failure_is_kept() -> None:
+def test_evidence_from_before_a_failure_is_kept() -> None:
     _, ended, _ = told(Scenario("s", "i", (Step("a", (shown, fails)),)))
     assert [e.claim for e in ended[0].evidence] == ["it holds"]
 
 
-def test_a_lab_that_cannot_be_put_back_is_a_failure() -> None:
+def test_a_failed_restore_fails_the_scenario() -> None:
     def cleanup(run: ScenarioContext) -> None:
         raise CheckPending("it does not come back")
 
@@ -91,7 +91,7 @@ def test_a_lab_that_cannot_be_put_back_is_a_failure() -> None:
     assert outcome.steps[-1].fault == "it does not come back"
 
 
-def test_what_cannot_hold_here_is_skipped_by_name() -> None:
+def test_an_unsupported_step_is_skipped_by_name() -> None:
     outcome = run_scenario(
         Scenario("s", "i", (Step("a"),), skip_reason=lambda _: "no engine"),
         ScenarioContext(LAB),
@@ -100,7 +100,7 @@ def test_what_cannot_hold_here_is_skipped_by_name() -> None:
     assert (outcome.skipped, outcome.steps) == ("no engine", ())
 
 
-def test_eventually_looks_until_it_holds() -> None:
+def test_eventually_polls_until_the_condition_holds() -> None:
     looks: Iterator[CheckPending | Evidence] = iter(
         [CheckPending("no"), CheckPending("not yet"), Evidence("it holds", "now")]
     )
@@ -114,7 +114,7 @@ def test_eventually_looks_until_it_holds() -> None:
     assert eventually(show, 30)(ScenarioContext(LAB)).seen == "now"
 
 
-def test_eventually_says_what_was_seen_last() -> None:
+def test_eventually_reports_the_last_observation() -> None:
     with pytest.raises(CheckPending, match=r"something else is seen \(for 0 s\)"):
         eventually(fails, 0)(ScenarioContext(LAB))
 

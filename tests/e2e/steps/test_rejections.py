@@ -33,7 +33,7 @@ def answering(status: int, code: str) -> Iterator[Endpoint]:
             self.wfile.write(body)
 
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base's own name
-            """Quiet."""
+            """Suppress request logging."""
 
     server = HTTPServer(("127.0.0.1", 0), Refusing)
     thread = threading.Thread(target=server.serve_forever)
@@ -46,7 +46,7 @@ def answering(status: int, code: str) -> Iterator[Endpoint]:
         server.server_close()
 
 
-def test_the_guard_that_was_meant_refuses() -> None:
+def test_the_expected_rejection_passes() -> None:
     with answering(403, "peer_not_trusted") as place:
         assert "403" in rejections.rejects("refused", lambda _: place, "peer_not_trusted")(RUN).seen
 
@@ -54,7 +54,7 @@ def test_the_guard_that_was_meant_refuses() -> None:
 @pytest.mark.parametrize(
     ("wanted", "code"), [("peer_not_trusted", "candidate_not_served"), ("", "peer_not_trusted")]
 )
-def test_another_answer_means_that_it_came_past(wanted: str, code: str) -> None:
+def test_a_different_response_fails_the_check(wanted: str, code: str) -> None:
     with answering(403, code) as place, pytest.raises(CheckPending, match=code):
         rejections.rejects("refused", lambda _: place, wanted)(RUN)
 

@@ -61,7 +61,7 @@ def test_a_number_keeps_its_value(value: float) -> None:
         pytest.param((1, 2), "[1,2]", id="a tuple is a list"),
     ],
 )
-def test_a_value_has_these_bytes(value: object, text: str) -> None:
+def test_canonical_encoding_of_values(value: object, text: str) -> None:
     assert canonical(value) == text.encode()
 
 
@@ -76,7 +76,7 @@ def test_a_value_has_these_bytes(value: object, text: str) -> None:
         pytest.param(object(), id="no JSON value at all"),
     ],
 )
-def test_what_has_no_canonical_form_is_refused(value: object) -> None:
+def test_a_value_without_a_canonical_form_is_rejected(value: object) -> None:
     with pytest.raises(ValueError):  # noqa: PT011 (the class is the contract: every refusal is a ValueError)
         canonical(value)
 

@@ -56,7 +56,7 @@ def test_a_flat_document_is_an_ordered_list() -> None:
     }
 
 
-def test_an_older_candidate_may_say_more() -> None:
+def test_a_legacy_candidate_may_have_extra_fields() -> None:
     said = {
         **EAST,
         "admission_state": "existing_only",
@@ -69,7 +69,7 @@ def test_an_older_candidate_may_say_more() -> None:
     assert found.rank == 0, "the place in the list decides"
 
 
-def test_an_older_candidate_without_an_id_gets_ours() -> None:
+def test_a_legacy_candidate_without_an_id_gets_a_derived_one() -> None:
     nameless = {name: value for name, value in EAST.items() if name != "stable_id"}
     nulls = {**nameless, "stable_id": None, "admission_state": None, "selection_tier": None, "score": None}
     (found,) = parse(encoded(flat(nulls))).candidates
@@ -142,7 +142,7 @@ def test_envelope(made: dict[str, object], reason: RejectReason | None) -> None:
     _expect(made, reason)
 
 
-def test_an_envelope_is_held_to_what_its_reader_expects() -> None:
+def test_an_envelope_is_checked_against_the_expected_scope() -> None:
     assert parse(encoded(envelope()), expected=Scope("n", "g", "s")).namespace == "ns"
     _expect(envelope(), R.SCOPE_MISMATCH, Scope(gateway="other"))
 

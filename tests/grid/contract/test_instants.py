@@ -35,7 +35,7 @@ def test_an_instant_is_read(text: str, at: float) -> None:
         pytest.param("٢٠٢٦-07-25T12:00:00Z", id="digits that are not ASCII"),
     ],
 )
-def test_anything_else_is_refused(text: str) -> None:
+def test_an_invalid_timestamp_is_rejected(text: str) -> None:
     with pytest.raises(ValueError):  # noqa: PT011 (the class is the contract)
         read_instant(text)
 

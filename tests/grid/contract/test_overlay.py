@@ -24,7 +24,7 @@ def test_identifiers(text: str, sound: bool) -> None:
     assert is_identifier(text) is sound
 
 
-def test_a_revision_is_called_by_its_count_or_else_by_its_digest() -> None:
+def test_a_revision_label_is_the_counter_or_else_the_digest() -> None:
     overlay = Overlay(Format.FLAT, "n", "", "s", "sha256:00", ())
     assert overlay.label == "sha256:00"
     assert Overlay(Format.V1ALPHA2, "n", "g", "s", "sha256:00", (), revision=3).label == "3"

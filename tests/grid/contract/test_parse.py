@@ -217,14 +217,14 @@ def test_history(revision: int, later_by_s: int, same_digest: bool, reason: Reje
         assert rejection(data, previous=previous) is reason
 
 
-def test_history_says_nothing_between_formats() -> None:
+def test_revision_history_is_not_compared_across_formats() -> None:
     flat = parse(encoded({"local_site": "s", "candidates": [candidate()]}))
     assert parse(encoded(document(revision=1)), previous=flat).revision == 1
     after = parse(encoded({"local_site": "s", "candidates": [candidate()]}), previous=flat)
     assert after.revision is None
 
 
-def test_a_rejection_says_where_and_never_what() -> None:
+def test_a_rejection_names_the_field_but_never_its_value() -> None:
     with pytest.raises(OverlayRejected, match=r"^invalid_credential: credential has unknown") as refused:
         parse(encoded(document([candidate(credential={**REFERENCE, "s3cret": "s3cret"})])))
     assert "s3cret" not in str(refused.value)

@@ -80,7 +80,7 @@ def test_a_status_says_its_version() -> None:
         pytest.param(json.dumps({**OBJECT, "age_s": "3"}).encode(), id="a string for a number"),
     ],
 )
-def test_anything_else_is_refused(data: bytes) -> None:
+def test_an_invalid_status_is_rejected(data: bytes) -> None:
     with pytest.raises(StatusRejected):
         read_status(data)
 

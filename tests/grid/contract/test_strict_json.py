@@ -83,6 +83,6 @@ def test_any_bytes_are_json_or_refused(data: bytes) -> None:
         lambda inner: st.lists(inner) | st.dictionaries(st.text(st.sampled_from('\\"[{')), inner),
     )
 )
-def test_strings_are_set_aside_whatever_they_escape(value: object) -> None:
+def test_strings_are_skipped_regardless_of_escapes(value: object) -> None:
     data = json.dumps(value).encode()
     assert _outside_strings(data) == re.sub(rb'"(?:[^"\\]|\\.)*"', b"", data)

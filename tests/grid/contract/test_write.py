@@ -62,7 +62,7 @@ def overlays(draw: st.DrawFn) -> Overlay:
 
 
 @given(overlays())
-def test_what_is_written_reads_back(overlay: Overlay) -> None:
+def test_an_overlay_round_trips(overlay: Overlay) -> None:
     assert parse(write(overlay)) == overlay
 
 

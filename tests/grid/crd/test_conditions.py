@@ -14,11 +14,11 @@ def times(fact: ConditionUpdate) -> str:
     return str(found["lastTransitionTime"])
 
 
-def test_a_status_that_stays_keeps_its_time_whatever_its_reason() -> None:
+def test_an_unchanged_status_keeps_its_transition_time() -> None:
     assert times(ConditionUpdate("Ready", True, "New")) == "2026-01-01T00:00:00Z"
 
 
-def test_a_status_that_changes_has_the_time_of_now_in_whole_seconds() -> None:
+def test_a_changed_status_gets_the_current_time_in_whole_seconds() -> None:
     assert times(ConditionUpdate("Ready", False, "New")) == "2026-07-25T12:00:00Z"
     assert times(ConditionUpdate("Ready", None, "New")) == "2026-07-25T12:00:00Z"
     assert times(ConditionUpdate("Other", True, "New")) == "2026-07-25T12:00:00Z"
@@ -29,5 +29,5 @@ def test_a_long_message_is_cut() -> None:
     assert len(str(found["message"])) == MAX_MESSAGE
 
 
-def test_what_no_fact_names_goes() -> None:
+def test_a_condition_that_is_no_longer_reported_is_removed() -> None:
     assert conditions([], [BEFORE], 1, NOW) == []

@@ -30,5 +30,5 @@ def test_seconds(text: str | None, expected: float) -> None:
     assert seconds(text, 7.0) == pytest.approx(expected)
 
 
-def test_only_a_wrong_text_is_no_duration() -> None:
+def test_only_malformed_text_is_an_invalid_duration() -> None:
     assert [is_duration(text) for text in (None, "10s", "soon")] == [True, True, False]

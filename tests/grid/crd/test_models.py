@@ -125,7 +125,7 @@ def test_a_selector(labels: Mapping[str, str], matches: bool) -> None:
         ),
     ],
 )
-def test_what_is_not_the_resource_is_refused(document: Mapping[str, Any], problem: str) -> None:
+def test_an_invalid_resource_is_rejected(document: Mapping[str, Any], problem: str) -> None:
     with pytest.raises(ResourceInvalid) as refused:
         READERS[document["kind"]](document)
     assert refused.value.problems[0].startswith(problem)
@@ -155,7 +155,7 @@ def test_published_resources_are_read() -> None:
     assert len({type(view) for view in found}) == 3
 
 
-def test_views_that_were_given_the_same_fields_hold_their_names_once() -> None:
+def test_models_with_the_same_fields_share_one_name_set() -> None:
     one, other = read_site(site("a", zone="z1")), read_site(site("b", zone="z2"))
     assert one.spec.model_fields_set is other.spec.model_fields_set
     changed = one.spec.model_copy(update={"sovereignty_zone": "eu"})

@@ -20,11 +20,11 @@ Json = dict[str, Any]
 
 
 @pytest.mark.parametrize("plural", BY_PLURAL)
-def test_the_committed_file_is_what_the_views_make(plural: str) -> None:
+def test_committed_crds_match_the_models(plural: str) -> None:
     assert (COMMITTED / f"{plural}.yaml").read_text(encoding="utf-8") == text(BY_PLURAL[plural])
 
 
-def test_nothing_else_is_committed_beside_them() -> None:
+def test_no_extra_crd_files_are_committed() -> None:
     assert {path.stem for path in COMMITTED.glob("*.yaml")} == set(BY_PLURAL)
 
 
@@ -36,7 +36,7 @@ def test_nothing_else_is_committed_beside_them() -> None:
         ("inferenceproviders", "iprov", ["Provider", "Phase", "Admission", "Ready", "Age"]),
     ],
 )
-def test_kubectl_shows_them_shortly(plural: str, short: str, columns: list[str]) -> None:
+def test_crds_define_compact_kubectl_output(plural: str, short: str, columns: list[str]) -> None:
     spec = BY_PLURAL[plural]["spec"]
     assert spec["names"]["shortNames"] == [short]
     assert spec["scope"] == "Cluster"
@@ -79,7 +79,7 @@ def test_conditions_are_a_map_by_type(plural: str) -> None:
     assert conditions["x-kubernetes-list-map-keys"] == ["type"]
 
 
-def test_a_description_calls_fields_as_the_resource_does() -> None:
+def test_descriptions_use_the_resource_field_names() -> None:
     described = dict(walk(schema_of(BY_PLURAL["gridnetworks"])))["spec.gatewayRefs[]"]["description"]
     assert "localSiteName" in described
     assert "local_site_name" not in described
@@ -118,7 +118,7 @@ def walk(node: Json, path: str = "") -> Iterator[tuple[str, Json]]:
             yield from walk(node[keyword], path + mark)
 
 
-# Patterns of ours that allow more than the published one they stand for.
+# Our patterns that are more permissive than their published counterparts.
 WIDER = {
     ("^[1-9][0-9]*(ms|s|m|h)$", "^[1-9][0-9]*s$"),
     ("^[1-9][0-9]*(ms|s|m|h)$", "^([1-9][0-9]*s|[1-9][0-9]{3,}ms)$"),
@@ -150,7 +150,7 @@ def narrower(ours: Json, theirs: Json) -> Iterator[str]:
             yield f"rule {each['rule']}"
 
 
-# What Kubernetes' own decoder of the published format holds beyond the schema.
+# Limits that Kubernetes' decoder enforces for the published format, beyond the schema.
 MOST = {"uint16": 2**16 - 1, "uint32": 2**32 - 1}
 
 

@@ -62,21 +62,21 @@ def test_merge_is_idempotent(replicas: st.SearchStrategy[list[Any]]) -> None:
     check(replicas, lambda a, b, _: a.merge(b).merge(b) == a.merge(b) and a.merge(a) == a)
 
 
-def test_an_add_beats_a_remove_that_did_not_know_it() -> None:
+def test_an_add_beats_a_concurrent_remove() -> None:
     east = empty().add("llama", "east")
     west = east.remove("llama")
     again = east.add("llama", "east")
     assert west.merge(again).items == {"llama"}
 
 
-def test_a_remove_is_not_undone_by_the_state_it_knew() -> None:
+def test_merging_older_state_does_not_undo_a_remove() -> None:
     east = empty().add("llama", "east")
     west = east.remove("llama")
     assert west.merge(east).items == frozenset()
     assert east.merge(west).merge(east).items == frozenset()
 
 
-def test_a_writer_that_lost_its_memory_makes_no_dot_twice() -> None:
+def test_a_writer_that_lost_its_state_never_reuses_a_dot() -> None:
     before = empty().add("llama", "east").add("qwen", "east").remove("llama")
     reborn = empty().add("mistral", "east", floor=2)
     assert before.merge(reborn).items == {"qwen", "mistral"}
@@ -120,7 +120,7 @@ def test_a_counter_saturates_and_is_bounded() -> None:
         GCounter().add("east", -1)
 
 
-def test_of_equal_revisions_the_higher_name_stays() -> None:
+def test_the_higher_name_wins_a_revision_tie() -> None:
     assert Lww("a", 1, "east").merge(Lww("b", 1, "west")).value == "b"
 
 

@@ -1,6 +1,6 @@
 """Compare the OR-Set and LWW registers with a brute-force model that replays all events.
 
-Sites crash and lose all but the count they wrote ahead, and are cloned: an old copy of one goes on in its place.
+A crashed site keeps only its write-ahead counter. A site can also be replaced by an old copy of itself.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from tests.kit.crdts import ITEMS, SITES
 
 @dataclass(frozen=True)
 class Knowledge:
-    """What a site has heard of. adds: (number, item). gone: numbers of adds that a remove it knows of knew."""
+    """The events that a site has seen. adds: (number, item). gone: numbers of adds covered by a seen remove."""
 
     adds: frozenset[tuple[int, str]] = frozenset()
     gone: frozenset[int] = frozenset()
@@ -35,7 +35,7 @@ class Knowledge:
 
 @dataclass
 class World:
-    """Both, side by side. floors: the counts each site has written ahead. copies: taken of each site."""
+    """The CRDTs and the reference model. floors: write-ahead counters. copies: saved copies of each site."""
 
     sets: list[OrSet[str]] = field(default_factory=lambda: [OrSet() for _ in SITES])
     truths: list[Knowledge] = field(default_factory=lambda: [Knowledge() for _ in SITES])
@@ -81,7 +81,7 @@ STEPS = st.lists(
 
 @given(STEPS)
 @settings(max_examples=400)
-def test_a_set_is_what_brute_force_says_at_every_step(steps: list[tuple[str, int, int, str]]) -> None:
+def test_the_or_set_matches_the_reference_model_at_every_step(steps: list[tuple[str, int, int, str]]) -> None:
     world = World()
     for step in steps:
         world.step(*step)
@@ -96,8 +96,8 @@ def test_a_set_is_what_brute_force_says_at_every_step(steps: list[tuple[str, int
 
 
 @given(STEPS)
-def test_a_register_is_the_last_write_that_was_heard_of(steps: list[tuple[str, int, int, str]]) -> None:
-    """Each site's revisions go on from what it wrote ahead, so that no stamp has two values."""
+def test_a_register_holds_the_latest_observed_write(steps: list[tuple[str, int, int, str]]) -> None:
+    """Revisions resume from the write-ahead counter, so no stamp has two values."""
     held: list[Lww[str]] = [Lww("", 0, "") for _ in SITES]
     heard: list[frozenset[tuple[int, str, str]]] = [frozenset() for _ in SITES]
     copies: dict[int, tuple[Lww[str], frozenset[tuple[int, str, str]]]] = {}

@@ -45,7 +45,7 @@ def place(**env: str) -> dict[str, Any]:
 
 
 def declare(node: EmbeddedNode, *resources: dict[str, Any]) -> None:
-    """Applied as a person writes them: without what the server keeps."""
+    """Apply resources as a user would, without server-managed fields."""
     node.apply(*({**made, "metadata": {"name": made["metadata"]["name"]}} for made in resources))
 
 
@@ -65,7 +65,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory, authority: Authority) -> Iterator[EmbeddedNode]:
-    """A cluster where the base was applied before anything it needs, and two operators run by now."""
+    """A cluster with two running operators, whose base manifests were applied before their dependencies."""
     with running_node(tmp_path_factory.mktemp("node")) as started:
         started.map_images({"praxis-grid/praxis:dev": []})
         for file in sorted(DEPLOY.rglob("*.yaml")):
@@ -88,13 +88,13 @@ def node(tmp_path_factory: pytest.TempPathFactory, authority: Authority) -> Iter
 
 
 def holder(node: EmbeddedNode) -> str:
-    """The pod that leads."""
+    """Return the pod that holds the Lease."""
     said = node.kubectl(f"get lease grid-operator {SYSTEM} -o jsonpath={{.spec.holderIdentity}}")
     return said.rpartition("-")[0]
 
 
 def marked(node: EmbeddedNode) -> list[str]:
-    """The pods that other sites reach."""
+    """Return the pods labelled to receive mesh traffic."""
     said = node.kubectl(f"get pods {SYSTEM} -l grid.praxis-proxy.io/mesh=leader -o json")
     return [pod["metadata"]["name"] for pod in json.loads(said)["items"]]
 
@@ -105,12 +105,12 @@ def revision(node: EmbeddedNode) -> int:
 
 
 def condition(node: EmbeddedNode, kind: str, name: str, type_: str) -> tuple[str, str]:
-    """Its reason and message, empty while it is not there."""
+    """Return a condition's reason and message, or empty if it is absent."""
     found = json.loads(node.kubectl(f"get {kind} {name} -o json")).get("status", {}).get("conditions", [])
     return next(((c["reason"], c["message"]) for c in found if c["type"] == type_), ("", ""))
 
 
-def test_what_its_place_is_made_of_is_believed(node: EmbeddedNode) -> None:
+def test_the_configured_site_identity_is_accepted(node: EmbeddedNode) -> None:
     eventually(
         lambda: condition(node, "gsite", "edge-control", "Ready")[0], lambda r: r == "IdentityVerified"
     )
@@ -132,7 +132,7 @@ def test_the_leader_is_found_and_explains(node: EmbeddedNode) -> None:
     assert "edge-control by gateway-edge-control: new_and_existing (open)" in done.stdout
 
 
-def test_the_leader_gone_the_other_goes_on_where_it_was(node: EmbeddedNode) -> None:
+def test_the_standby_resumes_after_the_leader_is_lost(node: EmbeddedNode) -> None:
     before, leader = revision(node), holder(node)
     node.kubectl(f"delete pod {leader} {SYSTEM} --force --grace-period=0")
     eventually(lambda: holder(node), lambda found: found not in {"", leader})
@@ -153,7 +153,7 @@ def test_one_replica_is_enough(node: EmbeddedNode) -> None:
     eventually(lambda: revision(node), lambda found: found > before + 1)
 
 
-def test_a_key_where_the_certificate_belongs_is_refused_and_told_to_nobody(
+def test_a_private_key_in_place_of_the_certificate_is_rejected_and_not_leaked(
     node: EmbeddedNode, authority: Authority
 ) -> None:
     leaf = authority.leaf("edge-control", file="swapped")

@@ -84,8 +84,8 @@ async def test_kubectl_knows_the_short_names_and_columns(api: EmbeddedApi) -> No
     assert said.splitlines()[0].split() == ["NAME", "PHASE", "NETWORK", "ROLE", "READY", "AGE"]
 
 
-async def test_a_leader_that_is_not_ready_still_speaks_for_its_site(api: EmbeddedApi) -> None:
-    """It is not ready while it does not hear its API; taken out of the mesh for that, its site would be dead."""
+async def test_an_unready_leader_stays_in_the_mesh(api: EmbeddedApi) -> None:
+    """An API outage makes the leader unready. Removing it from the mesh would make its site look dead."""
     field = "jsonpath={.spec.publishNotReadyAddresses}"
     assert await kubectl(api, "get", "service", "grid-swim", "-n", SYSTEM, "-o", field) == (0, "true")
 
@@ -112,7 +112,7 @@ async def test_overlay_sync_reads_configmaps_and_nothing_else(api: EmbeddedApi, 
         await client.close()
 
 
-async def test_the_operator_may_do_what_it_does_and_read_one_secret(api: EmbeddedApi, tmp_path: Path) -> None:
+async def test_operator_rbac_allows_its_calls_and_one_secret(api: EmbeddedApi, tmp_path: Path) -> None:
     await api.client.apply(GRID_SITE, {"metadata": {"name": "mine"}, "spec": site("mine")["spec"]})
     client = await account(api, "grid-operator", tmp_path)
     metadata = {"name": "owned", "namespace": SYSTEM}
@@ -183,7 +183,7 @@ def pressure(**changes: Any) -> dict[str, Any]:
         pytest.param(provider(auth={"strategy": "password"}), id="an unknown strategy"),
     ],
 )
-async def test_the_api_refuses(api: EmbeddedApi, made: dict[str, Any]) -> None:
+async def test_the_api_rejects_invalid_resources(api: EmbeddedApi, made: dict[str, Any]) -> None:
     kind = next(k for k in (GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER) if k.name == made["kind"])
     with pytest.raises(KubeError) as fault:
         await api.client.apply(kind, {"metadata": {"name": "refused"}, "spec": made["spec"]})
@@ -207,7 +207,7 @@ async def test_the_api_refuses(api: EmbeddedApi, made: dict[str, Any]) -> None:
         ),
     ],
 )
-async def test_the_api_takes(api: EmbeddedApi, made: dict[str, Any]) -> None:
+async def test_the_api_accepts_valid_resources(api: EmbeddedApi, made: dict[str, Any]) -> None:
     kind = next(k for k in (GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER) if k.name == made["kind"])
     stored = await api.client.apply(kind, {"metadata": {"name": "taken"}, "spec": made["spec"]})
     assert stored["spec"]

@@ -1,4 +1,4 @@
-"""The one image is built for real, without a network, and every entry point runs in it as nobody."""
+"""The image builds offline, and every entry point runs in it as an unprivileged user."""
 
 from __future__ import annotations
 

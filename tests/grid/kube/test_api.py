@@ -58,20 +58,20 @@ def test_paths(kind: ResourceKind, arguments: tuple[str, ...], path: str) -> Non
     assert kind.path(*arguments) == path
 
 
-async def test_what_is_applied_is_there(kube: KubeApi) -> None:
+async def test_an_applied_object_can_be_read(kube: KubeApi) -> None:
     await kube.apply(CONFIG_MAP, config_map())
     found = await kube.get(CONFIG_MAP, "a", SYSTEM)
     assert found["data"] == {"key": "1"}
     assert found["metadata"]["resourceVersion"]
 
 
-async def test_applied_again_as_it_is_it_keeps_its_version(kube: KubeApi) -> None:
+async def test_an_identical_apply_keeps_the_resource_version(kube: KubeApi) -> None:
     first = await kube.apply(CONFIG_MAP, config_map())
     again = await kube.apply(CONFIG_MAP, config_map())
     assert again["metadata"]["resourceVersion"] == first["metadata"]["resourceVersion"]
 
 
-async def test_what_was_made_immutable_is_not_changed(kube: KubeApi) -> None:
+async def test_an_immutable_object_cannot_be_changed(kube: KubeApi) -> None:
     await kube.apply(CONFIG_MAP, {**config_map(), "immutable": True})
     with pytest.raises(KubeError) as fault:
         await kube.apply(CONFIG_MAP, config_map(value="2"))
@@ -80,7 +80,7 @@ async def test_what_was_made_immutable_is_not_changed(kube: KubeApi) -> None:
     assert (await kube.apply(CONFIG_MAP, config_map(value="2")))["data"] == {"key": "2"}
 
 
-async def test_what_is_not_there_is_missing(kube: KubeApi) -> None:
+async def test_a_missing_object_is_not_found(kube: KubeApi) -> None:
     with pytest.raises(KubeError) as fault:
         await kube.get(CONFIG_MAP, "a", SYSTEM)
     assert fault.value.is_missing
@@ -95,7 +95,7 @@ async def test_a_list_is_by_namespace_and_label(kube: KubeApi) -> None:
     assert found.resource_version
 
 
-async def test_what_exists_is_not_created_again(kube: KubeApi) -> None:
+async def test_creating_an_existing_object_fails(kube: KubeApi) -> None:
     await kube.create(CONFIG_MAP, config_map())
     with pytest.raises(KubeError) as fault:
         await kube.create(CONFIG_MAP, config_map())
@@ -120,7 +120,7 @@ async def test_a_status_is_applied_beside_the_spec(kube: KubeApi) -> None:
     assert found["metadata"]["generation"] == 1
 
 
-async def test_changes_come_in_their_order_from_where_a_list_ended(kube: KubeApi) -> None:
+async def test_a_watch_resumes_in_order_from_the_list_version(kube: KubeApi) -> None:
     await kube.apply(CONFIG_MAP, config_map("before"))
     version = (await kube.list(CONFIG_MAP, SYSTEM)).resource_version
     async with asyncio.TaskGroup() as group:
@@ -141,7 +141,7 @@ async def test_one_object_can_be_watched_alone(kube: KubeApi) -> None:
     assert int(change.resource_version) > int(version)
 
 
-async def test_nobody_answering_is_a_fault_without_status(tmp_path: Path) -> None:
+async def test_an_unreachable_server_is_an_error_without_a_status(tmp_path: Path) -> None:
     async with embedded_api(tmp_path / "cluster") as api:
         kubeconfig = api.kubeconfig
     client = await connect("", str(kubeconfig))

@@ -8,14 +8,14 @@ from hypothesis import strategies as st
 from grid.kube.backoff import Backoff
 
 
-def test_it_doubles_to_its_cap_and_begins_again() -> None:
+def test_backoff_doubles_to_its_cap_and_resets() -> None:
     backoff = Backoff(lambda: 1.0)
     assert [backoff.next_delay() for _ in range(7)] == [1, 2, 4, 8, 16, 30, 30]
     backoff.reset()
     assert backoff.next_delay() == 1
 
 
-def test_a_server_may_ask_for_more_but_not_for_ever() -> None:
+def test_retry_after_is_honoured_up_to_a_limit() -> None:
     backoff = Backoff(lambda: 0.0)
     assert (backoff.next_delay(5.0), backoff.next_delay(3600.0)) == (5.0, 30.0)
 

@@ -18,7 +18,7 @@ from grid.kube.client import KubeClient, connect
 
 @contextlib.asynccontextmanager
 async def answering(folder: Path, *answers: bytes) -> AsyncIterator[tuple[KubeClient, list[str]]]:
-    """A client of a server that gives these answers, one a request, and what it was asked."""
+    """Yield a client for a server that sends these responses in order, and the recorded requests."""
     asked: list[str] = []
     left = list(answers)
 
@@ -82,7 +82,7 @@ def streamed(*lines: bytes) -> bytes:
         ),
     ],
 )
-async def test_odd_answers(
+async def test_unexpected_responses(
     tmp_path: Path, answer: bytes, status: int, reason: str | None, retry_after_s: float | None
 ) -> None:
     async with answering(tmp_path, answer) as (client, _):
@@ -93,7 +93,7 @@ async def test_odd_answers(
     assert fault.value.retry_after_s == retry_after_s
 
 
-async def test_what_the_api_says_to_people_is_told_and_bounded(tmp_path: Path) -> None:
+async def test_api_error_messages_are_reported_and_truncated(tmp_path: Path) -> None:
     body = b'{"reason": "NotFound", "message": "namespaces \\"x\\" not found%s"}' % (b"." * 1000)
     async with answering(tmp_path, said("404 Not Found", body)) as (client, _):
         with pytest.raises(KubeError, match='404 NotFound: namespaces "x" not found') as fault:
@@ -123,14 +123,14 @@ async def test_a_long_list_is_read_page_by_page(tmp_path: Path) -> None:
         pytest.param(b'{"items": [], "metadata": {}}', id="no version"),
     ],
 )
-async def test_what_is_no_list_is_not_an_empty_one(tmp_path: Path, answer: bytes) -> None:
-    """Who took it for one would take every overlay away."""
+async def test_a_malformed_list_is_not_treated_as_empty(tmp_path: Path, answer: bytes) -> None:
+    """Treating a malformed list as empty would delete every overlay."""
     async with answering(tmp_path, said("200 OK", answer)) as (client, _):
         with pytest.raises(KubeError, match="the response is not a Kubernetes list"):
             await client.list(CONFIG_MAP, "ns")
 
 
-async def test_a_list_of_nothing_is_one(tmp_path: Path) -> None:
+async def test_an_empty_list_is_valid(tmp_path: Path) -> None:
     answer = b'{"items": null, "metadata": {"resourceVersion": "7"}}'
     async with answering(tmp_path, said("200 OK", answer)) as (client, _):
         assert (await client.list(CONFIG_MAP, "ns")).items == ()
@@ -189,7 +189,7 @@ contexts: [{name: here, context: {cluster: c, user: u}}]
         pytest.param(RUBBISH, "config: NO_CERTIFICATE_OR_CRL_FOUND", id="a CA that is none"),
     ],
 )
-async def test_a_file_that_is_no_kubeconfig_is_named_and_not_shown(
+async def test_an_invalid_kubeconfig_is_named_without_its_content(
     tmp_path: Path, text: str, said: str
 ) -> None:
     file = tmp_path / "config"
@@ -200,7 +200,7 @@ async def test_a_file_that_is_no_kubeconfig_is_named_and_not_shown(
     assert "hunter2" not in refused.value.reason
 
 
-async def test_outside_a_cluster_it_says_what_to_give(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_outside_a_cluster_the_error_names_the_missing_setting(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     with pytest.raises(KubeError, match="pass --kubeconfig or --context"):
         await connect()

@@ -15,7 +15,7 @@ TERMS = LeaseTiming(lease_s=3.0, renew_s=2.0, retry_s=0.5)
 
 @dataclass
 class Hands:
-    """A clock that tests move."""
+    """A manual clock."""
 
     at: float = 0.0
     candidates: list[LeaderElector] = field(default_factory=list)
@@ -27,7 +27,7 @@ class Hands:
 
 
 async def stand(candidate: LeaderElector) -> bool:
-    """One look at the lease, as `run` takes it."""
+    """Run one iteration of the election loop in `run`."""
     await candidate._acquire_or_renew()
     return candidate.is_leader
 
@@ -41,7 +41,7 @@ async def test_the_first_leads_and_keeps_leading() -> None:
         hands.at += 0.5
 
 
-async def test_another_takes_over_after_the_leases_length_and_never_beside() -> None:
+async def test_a_standby_takes_over_only_after_the_lease_expires() -> None:
     kube, hands = FakeKube(), Hands()
     one, other = hands.candidate(kube, "one"), hands.candidate(kube, "other")
     assert await stand(one)
@@ -78,7 +78,7 @@ async def test_a_lease_that_is_released_is_taken_at_once() -> None:
     assert other.is_leader, "who does not lead releases nothing"
 
 
-async def test_who_loses_a_race_follows() -> None:
+async def test_the_loser_of_an_election_race_becomes_a_follower() -> None:
     kube, hands = FakeKube(), Hands()
     one = hands.candidate(kube, "one")
     assert await stand(one)
@@ -92,7 +92,7 @@ async def test_who_loses_a_race_follows() -> None:
     assert not one.is_leader
 
 
-async def test_a_lease_taken_by_another_is_not_led_any_more() -> None:
+async def test_a_leader_steps_down_when_its_lease_is_taken() -> None:
     kube, hands = FakeKube(), Hands()
     one, other = hands.candidate(kube, "one"), hands.candidate(kube, "other")
     assert await stand(one)

@@ -39,7 +39,7 @@ def held(reflector: Reflector) -> dict[str, str]:
     return {name: document["data"]["k"] for (_, name), document in reflector.objects.items()}
 
 
-async def test_it_holds_what_was_there_and_what_comes() -> None:
+async def test_the_cache_holds_listed_and_watched_objects() -> None:
     kube = FakeKube()
     await put(kube, "a")
     async with mirrored(kube) as reflector:
@@ -75,7 +75,7 @@ async def test_a_version_too_old_is_listed_again() -> None:
     assert [verb for verb, _, _ in kube.calls].count("list") == 2
 
 
-async def test_a_server_to_which_every_version_is_too_old_is_not_asked_all_the_time() -> None:
+async def test_repeated_410s_are_retried_with_backoff() -> None:
     kube, draws = FakeKube(compacted=10**9), list[float]()
 
     def random() -> float:
@@ -105,7 +105,7 @@ async def test_a_kind_that_is_not_there_yet_says_what_to_do() -> None:
         task.cancel()
 
 
-async def test_storms_pass() -> None:
+async def test_the_reflector_recovers_from_error_bursts() -> None:
     kube = FakeKube()
     kube.faults += [
         KubeError(500, "InternalError"),
@@ -128,7 +128,7 @@ async def test_storms_pass() -> None:
         pytest.param(3600.0, True, id="one that ends at once is left alone for a while"),
     ],
 )
-async def test_how_a_stream_ends_says_when_to_ask_again(
+async def test_the_retry_delay_depends_on_how_the_watch_ended(
     monkeypatch: pytest.MonkeyPatch, short_s: float, *, waits: bool
 ) -> None:
     monkeypatch.setattr("grid.kube.reflector.SHORT_STREAM_S", short_s)
@@ -149,7 +149,7 @@ async def test_how_a_stream_ends_says_when_to_ask_again(
     assert bool(draws) is waits
 
 
-async def test_while_a_short_stream_is_not_asked_for_again_nothing_is_heard() -> None:
+async def test_the_reflector_is_disconnected_during_backoff_after_a_short_watch() -> None:
     kube, said = FakeKube(), list[str]()
 
     def random() -> float:
@@ -170,7 +170,7 @@ def watches(kube: FakeKube) -> int:
     return [verb for verb, _, _ in kube.calls].count("watch")
 
 
-async def test_what_keeps_it_from_hearing_is_known() -> None:
+async def test_the_cause_of_a_disconnection_is_exposed() -> None:
     kube = FakeKube()
     kube.closed.add(SYSTEM)
     reflector = Reflector(kube, CONFIG_MAP, lambda: None, lambda: 0.0, namespace=SYSTEM)
@@ -184,7 +184,7 @@ async def test_what_keeps_it_from_hearing_is_known() -> None:
         task.cancel()
 
 
-async def test_an_answer_to_our_own_write_is_held_at_once() -> None:
+async def test_a_write_response_updates_the_cache_immediately() -> None:
     kube = FakeKube()
     reflector = Reflector(kube, CONFIG_MAP, lambda: None, lambda: 0.0, namespace=SYSTEM)
     old = await put(kube, "a", "1")
@@ -198,7 +198,7 @@ async def test_an_answer_to_our_own_write_is_held_at_once() -> None:
     assert (held(reflector), reflector.count) == ({}, before + 1)
 
 
-async def test_an_object_made_again_is_another_one() -> None:
+async def test_a_recreated_object_is_treated_as_new() -> None:
     kube = FakeKube()
     reflector = Reflector(kube, CONFIG_MAP, lambda: None, lambda: 0.0, namespace=SYSTEM)
     first = await put(kube, "a", "1")
@@ -213,7 +213,7 @@ async def test_an_object_made_again_is_another_one() -> None:
     assert held(reflector) == {"a": "x"}
 
 
-async def test_versions_that_are_no_numbers_are_only_told_apart() -> None:
+async def test_non_numeric_versions_are_only_compared_for_equality() -> None:
     reflector = Reflector(FakeKube(), CONFIG_MAP, lambda: None, lambda: 0.0)
     for version in ("a", "b"):
         reflector.record_write(

@@ -22,7 +22,7 @@ from grid.mesh.addresses import AddressResolver, HostPort, split, split_url
         pytest.param(f"a:{'9' * 5000}", None, id="digits beyond any port"),
     ],
 )
-def test_what_an_address_says(address: str, place: HostPort | None) -> None:
+def test_address_parsing(address: str, place: HostPort | None) -> None:
     assert split(address) == place
 
 
@@ -40,11 +40,11 @@ def test_what_an_address_says(address: str, place: HostPort | None) -> None:
         pytest.param("https://edge.test/a\r\nX: y", None, id="a line end in its path"),
     ],
 )
-def test_what_an_https_url_says(url: str, found: tuple[HostPort, str] | None) -> None:
+def test_https_url_parsing(url: str, found: tuple[HostPort, str] | None) -> None:
     assert split_url(url) == found
 
 
-async def test_a_number_is_known_at_once_and_a_name_once_it_was_looked_up() -> None:
+async def test_an_ip_resolves_immediately_and_a_name_after_lookup() -> None:
     now = 0.0
     addresses = AddressResolver(lambda: now)
     assert addresses.cached("127.0.0.1:5") == ("127.0.0.1", 5)
@@ -56,7 +56,7 @@ async def test_a_number_is_known_at_once_and_a_name_once_it_was_looked_up() -> N
     assert addresses.cached("localhost:5") is None
 
 
-async def test_what_is_no_address_is_nowhere() -> None:
+async def test_an_invalid_address_does_not_resolve() -> None:
     addresses = AddressResolver(lambda: 0.0)
     assert await addresses.resolve("nonsense") is None
     assert await addresses.resolve("x" * 90 + "\u2028:5") is None

@@ -16,7 +16,7 @@ TEXT = (
 )
 
 
-def test_the_text() -> None:
+def test_checkpoint_encoding() -> None:
     assert encode_checkpoint(FULL) == TEXT
     assert decode_checkpoint(TEXT) == FULL
     assert decode_checkpoint(encode_checkpoint(EMPTY_CHECKPOINT)) == EMPTY_CHECKPOINT
@@ -41,7 +41,7 @@ def test_the_text() -> None:
         pytest.param(TEXT.replace("{", '{"later":1,', 1), FULL, id="an unknown field"),
     ],
 )
-def test_what_is_made_of_a_text(text: str, memory: NodeCheckpoint) -> None:
+def test_checkpoint_decoding(text: str, memory: NodeCheckpoint) -> None:
     assert decode_checkpoint(text) == memory
 
 

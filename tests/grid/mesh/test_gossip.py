@@ -67,11 +67,11 @@ UP = MemberUp(EAST, "10.0.0.1:7946")
         pytest.param([UP, MemberLeft(EAST)], Membership.LEFT, id="left"),
     ],
 )
-def test_a_member_is_what_was_heard_last(events: list[Event], state: Membership) -> None:
+def test_member_state_follows_the_latest_event(events: list[Event], state: Membership) -> None:
     assert listener(*events).members[EAST].state is state
 
 
-def test_a_member_is_since_it_became_so_and_has_what_its_site_says() -> None:
+def test_a_member_has_its_transition_time_and_site_metadata() -> None:
     lanes = dict(GossipPublisher(EAST).due((), PLACE, 1, NOW))
     facts = [FactReceived(lane, EAST, 1, payload, changed=True) for lane, payload in lanes.items()]
     before, after = listener(*facts, UP).members[EAST], listener(UP, *facts).members[EAST]
@@ -84,7 +84,7 @@ def test_a_member_is_since_it_became_so_and_has_what_its_site_says() -> None:
     )
 
 
-def test_capacities_are_as_old_as_their_way_and_the_same_objects_until_there_is_news() -> None:
+def test_capacities_include_transit_age_and_are_reused_until_updated() -> None:
     made = listener(UP, told(capacity(at=NOW - 4)), age_s=2.0)
     (found,) = made.capacities()
     assert (found.site, found.provider, found.age_s, found.at) == (EAST, "sim-a", 6.0, NOW)
@@ -92,20 +92,20 @@ def test_capacities_are_as_old_as_their_way_and_the_same_objects_until_there_is_
     assert not made.handle(MemberAlive(EAST), 0.0, NOW)
 
 
-def test_a_refresh_makes_it_young_again() -> None:
+def test_a_refresh_resets_the_age() -> None:
     made = listener(UP, told(capacity(at=NOW - 20)), age_s=5.0)
     made.handle(told(capacity(at=NOW + 9), revision=2, now=NOW + 10), 0.5, NOW + 10)
     (found,) = made.capacities()
     assert (found.age_s, found.at) == (1.5, NOW + 10)
 
 
-def test_a_later_state_takes_away_what_is_not_in_it_also_of_an_origin_that_counts_anew() -> None:
+def test_newer_state_removes_omitted_providers_even_after_a_counter_reset() -> None:
     made = listener(UP, told(capacity(provider="a"), capacity(provider="b"), revision=50))
     made.handle(told(capacity(provider="b"), revision=51), 0.0, NOW)
     assert [each.provider for each in made.capacities()] == ["b"]
 
 
-def test_what_left_offers_nothing_and_what_is_forgotten_is_gone() -> None:
+def test_departed_members_offer_nothing_and_forgotten_ones_are_removed() -> None:
     made = listener(UP, told(capacity()), MemberLeft(EAST))
     assert made.capacities() == ()
     made.handle(MemberForgotten(EAST), 0.0, NOW)
@@ -136,7 +136,7 @@ def test_nothing_is_published_that_peers_would_reject(changes, received) -> None
     assert ([each.provider for each in made.capacities()], made.refused) == (received, 0)
 
 
-def test_a_name_is_taken_for_a_while() -> None:
+def test_a_name_conflict_is_reported_for_a_limited_time() -> None:
     made = listener(NameConflict("10.9.9.9:7946"))
     assert made.taken_by(NOW) == "10.9.9.9:7946"
     assert made.taken_by(NOW + NAME_CONFLICT_S) == ""
@@ -146,7 +146,7 @@ def said(publisher: GossipPublisher, capacities: Iterable[ProviderCapacity], now
     return [lane for lane, _ in publisher.due(capacities, PLACE, 1, now)]
 
 
-def test_at_first_all_is_said_and_then_only_the_refresh() -> None:
+def test_all_lanes_are_published_first_and_then_only_refreshes() -> None:
     publisher = GossipPublisher(EAST)
     assert said(publisher, [capacity()], NOW) == [Lane.METADATA, Lane.GATEWAY, Lane.STATE]
     assert said(publisher, [capacity()], NOW + REFRESH_S - 0.1) == []
@@ -163,13 +163,13 @@ def test_at_first_all_is_said_and_then_only_the_refresh() -> None:
         pytest.param([capacity(models=("other",))], id="another model"),
     ],
 )
-def test_what_matters_is_said_at_once(changed: list[ProviderCapacity]) -> None:
+def test_significant_changes_are_published_immediately(changed: list[ProviderCapacity]) -> None:
     publisher = GossipPublisher(EAST)
     said(publisher, [capacity()], NOW)
     assert said(publisher, changed, NOW + 0.01) == [Lane.STATE]
 
 
-def test_new_readings_are_said_soon_and_not_each() -> None:
+def test_metric_updates_are_coalesced() -> None:
     publisher = GossipPublisher(EAST)
     said(publisher, [capacity(reading=1)], NOW)
     newer = dataclasses.replace(capacity(reading=2), signals=Signals(queue=0.9), at=NOW + 0.1)
@@ -177,7 +177,7 @@ def test_new_readings_are_said_soon_and_not_each() -> None:
     assert said(publisher, [newer], NOW + MIN_PUBLISH_S) == [Lane.STATE]
 
 
-def test_readings_of_a_large_site_are_said_less_often_and_what_matters_at_once() -> None:
+def test_a_large_site_throttles_metrics_but_not_significant_changes() -> None:
     many = [capacity(provider=f"sim-{number:03}") for number in range(50)]
     publisher = GossipPublisher(EAST)
     said(publisher, many, NOW)
@@ -188,7 +188,7 @@ def test_readings_of_a_large_site_are_said_less_often_and_what_matters_at_once()
     assert said(publisher, drained, NOW + MIN_LARGE_PUBLISH_S + 0.01) == [Lane.STATE]
 
 
-def test_a_place_is_said_again_when_it_changes() -> None:
+def test_site_metadata_is_republished_on_change() -> None:
     publisher = GossipPublisher(EAST)
     said(publisher, [], NOW)
     moved = dataclasses.replace(PLACE, gateway="10.0.0.2:8443")

@@ -84,7 +84,7 @@ def test_later_fields_are_ignored_and_another_version_is_refused() -> None:
     assert read_metadata(msgspec.msgpack.encode([2, {}])) is LaneRejection.VERSION
 
 
-def test_spend_is_counted_for_who_says_it() -> None:
+def test_spend_is_attributed_to_the_sender() -> None:
     share: Share[bytes] = Share(spend={"tenant": GCounter({"east": 7, "west": 1000})})
     assert read_state(write_state(share, "east"), "east") == Share(spend={"tenant": GCounter({"east": 7})})
 

@@ -18,7 +18,7 @@ SEED_ADDRESS = "site-0000:7946"
 
 @dataclass
 class Origin:
-    """What one site has, and says."""
+    """The state that one site owns and publishes."""
 
     share: Share[bytes] = field(default_factory=Share)
 
@@ -36,7 +36,7 @@ class Origin:
 
 
 def heard_of(host: SimHost) -> LaneStore:
-    """All that a host's mesh reported, taken in as an operator does."""
+    """Process all of a host's mesh events as an operator would."""
     heard = LaneStore("production")
     for _, event in host.events:
         if isinstance(event, FactReceived):
@@ -47,7 +47,7 @@ def heard_of(host: SimHost) -> LaneStore:
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in range(4, 40))]
 )
-def test_every_site_holds_what_each_has(seed: int) -> None:
+def test_all_sites_converge_on_every_origin_state(seed: int) -> None:
     chance = random.Random(seed)
     network = SimNetwork(seed, tuned(1.0, 5.0), NetworkConditions(loss=0.05, duplicate=0.05, skew=0.01))
     network.grow(10)

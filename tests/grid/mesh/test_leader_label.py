@@ -25,7 +25,7 @@ async def marked(client: KubeClient) -> list[str]:
     return [str(each["metadata"]["name"]) for each in pods if LABEL_MESH in each["metadata"]["labels"]]
 
 
-async def test_a_new_leader_takes_the_mark_from_the_one_before(tmp_path: Path) -> None:
+async def test_a_new_leader_takes_the_label_from_its_predecessor(tmp_path: Path) -> None:
     async with embedded_api(tmp_path) as api:
         await prepare(api.client)
         await api.client.apply(ACCOUNT, {"metadata": {"name": "default", "namespace": SYSTEM}})

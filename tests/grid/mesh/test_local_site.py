@@ -30,11 +30,11 @@ def service(*ingress: dict[str, str]) -> dict[str, Any]:
         pytest.param({}, "", id="no status"),
     ],
 )
-def test_a_gateway_is_where_its_service_is(found: dict[str, Any], address: str) -> None:
+def test_the_gateway_address_comes_from_its_service(found: dict[str, Any], address: str) -> None:
     assert service_address(found, 8443) == address
 
 
-def test_a_site_says_its_place_and_the_name_its_certificate_has() -> None:
+def test_a_site_publishes_its_location_and_certificate_name() -> None:
     declared = read_site(site("here", "us-east", "edge", zone="1a", sovereigntyZone="us"))
     assert site_metadata(declared, "a.b") == SiteMetadata("edge", "us-east", "1a", "us", "a.b")
     endpoint = {"address": "a:1", "tls": {"serverName": "named.by.a.person"}}

@@ -55,7 +55,7 @@ def wanted(*seeds: str, name: str = "production", secret: str = NAME, **spec: An
 
 @dataclass
 class Site:
-    """One operator's mesh. woken: how often it had news."""
+    """One operator's mesh. woken: the number of change notifications."""
 
     name: str
     kube: FakeKube
@@ -80,7 +80,7 @@ class Site:
 
 
 def free_port() -> int:
-    """Free for datagrams and for streams."""
+    """Return a port that is free for both UDP and TCP."""
     with socket.socket() as probe, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams:
         probe.bind(("127.0.0.1", 0))
         datagrams.bind(probe.getsockname())
@@ -125,7 +125,7 @@ async def pair() -> AsyncIterator[tuple[Site, Site]]:
 PLACE = LocalSiteInfo(SiteMetadata("provider", "eu-west"), "10.0.0.2:8443")
 
 
-async def test_what_one_offers_the_other_has() -> None:
+async def test_published_capacity_reaches_the_peer() -> None:
     async with pair() as (east, west):
         await eventually(lambda: east.mesh.has_synced() and west.mesh.has_synced(), "both have met")
         woken = len(east.woken)
@@ -140,8 +140,8 @@ async def test_what_one_offers_the_other_has() -> None:
         assert west.mesh.capacities() == (), "its own come from elsewhere"
 
 
-async def test_who_leads_again_has_heard_nobody_yet() -> None:
-    """What it does not know of would be taken for gone, and every overlay be written without it."""
+async def test_a_reelected_leader_starts_with_no_peer_contact() -> None:
+    """Otherwise peers that have not reported yet would be dropped from every overlay."""
     async with pair() as (east, west):
         await eventually(west.mesh.has_synced, "it has met the other")
         west.mesh.stop()
@@ -158,7 +158,7 @@ async def test_who_leads_again_has_heard_nobody_yet() -> None:
         assert west.sees("east") is Membership.ALIVE
 
 
-async def test_who_is_answered_by_nobody_says_so_until_the_keys_are_one() -> None:
+async def test_unresponsive_seeds_are_reported_until_the_keys_match() -> None:
     async with site("east", ONE) as east, site("west", OTHER) as west:
         for one in (east, west):
             one.sync(wanted(east.address, west.address))
@@ -172,7 +172,7 @@ async def test_who_is_answered_by_nobody_says_so_until_the_keys_are_one() -> Non
         await eventually(lambda: east.reason() == west.reason() == "Running", "both are again")
 
 
-async def test_who_has_nobody_to_call_misses_nobody() -> None:
+async def test_a_site_without_seeds_reports_no_missing_peers() -> None:
     async with site("east") as east:
         east.sync(wanted(east.address))
         await eventually(lambda: east.reason() == "Running", "it runs")
@@ -181,7 +181,7 @@ async def test_who_has_nobody_to_call_misses_nobody() -> None:
         assert east.reason() == "Running"
 
 
-async def test_a_network_that_goes_is_left_and_one_that_cannot_be_read_stays() -> None:
+async def test_a_deleted_network_is_left_and_an_unreadable_one_is_kept() -> None:
     async with pair() as (east, west):
         west.sync(unread=frozenset({"production"}))
         before = west.mesh.opened.counts["received"] if west.mesh.opened else 0
@@ -195,7 +195,7 @@ async def test_a_network_that_goes_is_left_and_one_that_cannot_be_read_stays() -
         assert west.mesh.statuses() == {}
 
 
-async def test_a_leader_that_rests_says_no_goodbye_and_the_next_one_goes_on() -> None:
+async def test_leader_handover_sends_no_leave_and_the_successor_resumes() -> None:
     async with pair() as (east, west):
         seen: set[Membership | None] = set()
         west.mesh.publish((capacity("west", "sim-a"),), PLACE)
@@ -218,7 +218,7 @@ async def test_a_leader_that_rests_says_no_goodbye_and_the_next_one_goes_on() ->
             await eventually(lambda: east.sees("west") is Membership.ALIVE, "and is one of two")
 
             def is_gone() -> bool:
-                """The operator's loop states what it has again and again; so does this."""
+                """Republish the local state on each poll, as the reconcile loop does."""
                 after.mesh.publish((), PLACE)
                 return east.mesh.capacities() == ()
 
@@ -233,7 +233,7 @@ async def test_a_leader_that_rests_says_no_goodbye_and_the_next_one_goes_on() ->
         pytest.param(None, "SwimKeyUnreadable", id="not there"),
     ],
 )
-async def test_without_a_good_key_nothing_is_said_or_heard(key: bytes | None, reason: str) -> None:
+async def test_gossip_is_disabled_without_a_valid_key(key: bytes | None, reason: str) -> None:
     async with site("east") as east, site("west") as west:
         east.sync(wanted())
         if key is None:
@@ -254,7 +254,7 @@ async def test_without_a_good_key_nothing_is_said_or_heard(key: bytes | None, re
         assert east.reason() == "Running"
 
 
-async def test_a_seed_that_is_none_is_said_and_the_others_are_called() -> None:
+async def test_an_invalid_seed_is_reported_and_the_others_are_contacted() -> None:
     async with site("east") as east, site("west") as west:
         east.sync(wanted())
         west.sync(wanted("nowhere", east.address, "host:port"))
@@ -291,7 +291,7 @@ async def test_keys_rotate_under_traffic_and_nobody_is_suspected() -> None:
             assert one.mesh.opened.hosted["production"].node.view.counts["suspicions"] == 0
 
 
-async def test_a_key_that_turns_bad_leaves_the_one_before_it_sealing() -> None:
+async def test_an_invalid_key_update_keeps_the_previous_key() -> None:
     async with pair() as (east, west):
         await seal(east.kube, b"bad")
         await eventually(lambda: east.reason() == "SwimKeyMalformed", "it is said")
@@ -334,7 +334,7 @@ async def test_networks_are_bounded() -> None:
         assert len(east.mesh.opened.hosted) == MAX_NETWORKS
 
 
-async def test_a_taken_port_is_said_and_tried_again() -> None:
+async def test_a_port_conflict_is_reported_and_retried() -> None:
     port = free_port()
     with socket.create_server(("127.0.0.1", port)):
         async with site("east", port=port) as east:
@@ -357,7 +357,7 @@ async def test_a_port_that_becomes_free_is_taken() -> None:
         await eventually(again, "it runs")
 
 
-async def test_other_numbers_seeds_and_another_grid_are_followed() -> None:
+async def test_tuning_seed_and_grid_changes_are_applied() -> None:
     async with site("east") as east, site("west") as west:
         east.sync(wanted())
         west.sync(wanted())
@@ -376,7 +376,7 @@ def taken_by(one: Site) -> str:
     return standing.taken_by if standing else ""
 
 
-async def test_who_shares_its_name_is_told() -> None:
+async def test_a_duplicate_site_name_is_reported() -> None:
     async with pair() as (east, west), site("west") as twin:
         twin.sync(wanted(east.address))
         await eventually(
@@ -384,7 +384,7 @@ async def test_who_shares_its_name_is_told() -> None:
         )
 
 
-async def test_what_it_should_know_next_time_is_kept() -> None:
+async def test_a_checkpoint_is_saved_for_the_next_run() -> None:
     async with pair() as (east, west):
         await eventually(
             lambda: west.address in str(east.kube.shown(CONFIG_MAP, "grid-mesh-production", SYSTEM)),
@@ -392,7 +392,7 @@ async def test_what_it_should_know_next_time_is_kept() -> None:
         )
 
 
-async def test_an_api_that_does_not_answer_holds_nothing_up_that_runs() -> None:
+async def test_an_unresponsive_api_does_not_block_running_nodes() -> None:
     async with pair() as (east, west):
         east.kube.faults = [KubeError(0, "no answer")] * 200
         west.mesh.publish((capacity("west", "sim-a"),), PLACE)

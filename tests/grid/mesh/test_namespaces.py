@@ -57,13 +57,13 @@ class Hosts:
         )
 
     def part(self, *numbers: int) -> None:
-        """These hosts on the other bridge, all others on the first."""
+        """Partition these hosts onto the second bridge, leaving the rest on the first."""
         for number in range(1, COUNT + 1):
             bridge = "other" if number in numbers else "one"
             assert ip("-n", self.hub, "link", "set", f"port{number}", "master", bridge)
 
     def lose(self, *argv: str) -> bool:
-        """Every host loses a share of the datagrams that come, by this command; False where it cannot."""
+        """Run a packet loss command on every host; return False if it is unsupported."""
         return all(self._in(number, *argv) for number in self.all)
 
     @property
@@ -101,7 +101,7 @@ def hosts() -> Iterator[Hosts]:
 
 
 @pytest.mark.slow
-async def test_five_hosts_part_and_heal(hosts: Hosts) -> None:
+async def test_five_hosts_recover_from_a_partition(hosts: Hosts) -> None:
     async with all_started(hosts.starts()) as five:
         await eventually(lambda: is_one(five), "everybody knows everybody", within_s=60)
         left, right = five[:2], five[2:]

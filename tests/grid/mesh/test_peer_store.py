@@ -25,7 +25,7 @@ def writes(kube: FakeKube) -> int:
     return sum(verb in {"create", "replace"} for verb, _, _ in kube.calls)
 
 
-async def test_what_is_kept_is_read_again_with_counts_yet_to_be_used() -> None:
+async def test_a_checkpoint_is_restored_with_unused_counters() -> None:
     kube = FakeKube()
     assert await store(kube).load() == EMPTY_CHECKPOINT
     first = store(kube)
@@ -50,7 +50,7 @@ async def test_a_quiet_grid_writes_nothing_and_a_busy_one_seldom() -> None:
     assert writes(kube) <= 2 + 100 / EVERY_S
 
 
-async def test_before_its_counts_are_used_up_more_are_taken() -> None:
+async def test_counters_are_reserved_before_they_run_out() -> None:
     kube = FakeKube()
     kept = store(kube)
     await kept.load()
@@ -59,7 +59,7 @@ async def test_before_its_counts_are_used_up_more_are_taken() -> None:
         assert (await store(kube).load()).revisions[Lane.STATE] > step
 
 
-async def test_of_two_writers_the_higher_counts_stand() -> None:
+async def test_the_higher_counters_win_between_two_writers() -> None:
     kube = FakeKube()
     one, other = store(kube), store(kube)
     await one.load()
@@ -71,7 +71,7 @@ async def test_of_two_writers_the_higher_counts_stand() -> None:
     assert found.peers == ("10.0.0.2:7946",)
 
 
-async def test_what_is_none_of_ours_is_nothing_and_is_written_over() -> None:
+async def test_an_invalid_checkpoint_is_ignored_and_overwritten() -> None:
     kube = FakeKube()
     metadata = {"name": "grid-mesh-production", "namespace": "grid-system"}
     await kube.create(CONFIG_MAP, {"metadata": metadata, "data": {"memory.json": "{"}})
@@ -92,7 +92,7 @@ async def test_a_fault_is_raised_and_tried_again() -> None:
     assert (await store(kube).load()).incarnation == 3
 
 
-def test_names_are_bounded_and_stay_apart() -> None:
+def test_names_are_bounded_and_distinct() -> None:
     long = "n" * 200
     assert configmap_name("production") == "grid-mesh-production"
     assert len(configmap_name(long)) <= 63

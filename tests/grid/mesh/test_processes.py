@@ -53,7 +53,7 @@ async def flood(address: tuple[str, int], count: int) -> None:
 
 
 @pytest.mark.parametrize("count", [20_000, pytest.param(1_000_000, marks=pytest.mark.long)])
-async def test_a_flood_of_garbage_takes_no_member_and_no_memory(count: int) -> None:
+async def test_a_garbage_flood_loses_no_member_and_leaks_no_memory(count: int) -> None:
     made = starts(3)
     async with all_started(made) as three:
         await eventually(lambda: is_one(three), "everybody knows everybody", within_s=60)

@@ -17,7 +17,7 @@ from tests.kit.meshes import hung_up
 
 
 def shout(frame: bytes) -> bytes | None:
-    """Eight times as long as what was asked."""
+    """Respond with eight times the request's length."""
     return frame.upper() * 8 or None
 
 
@@ -28,12 +28,12 @@ async def serving(counts: Counter[str]) -> AsyncIterator[HostPort]:
         yield server.sockets[0].getsockname()[:2]
 
 
-async def test_a_frame_goes_and_a_frame_comes() -> None:
+async def test_a_request_frame_gets_a_response_frame() -> None:
     async with serving(Counter()) as place:
         assert await push_pull(place, b"a" * 900_000) == b"A" * 7_200_000
 
 
-async def test_who_is_not_answered_is_told_by_the_end() -> None:
+async def test_an_unanswered_request_ends_with_a_closed_connection() -> None:
     async with serving(Counter()) as place:
         with pytest.raises(EOFError):
             await push_pull(place, b"")
@@ -60,7 +60,7 @@ async def test_an_answer_over_the_bound_is_refused() -> None:
             await push_pull(server.sockets[0].getsockname()[:2], b"x")
 
 
-async def test_who_holds_a_connection_open_is_let_go_at_the_end() -> None:
+async def test_an_open_connection_is_closed_at_shutdown() -> None:
     served = PushPullServer(shout, Counter())
     async with await asyncio.start_server(served.serve, "127.0.0.1", 0) as server:
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname()[:2])
@@ -72,7 +72,7 @@ async def test_who_holds_a_connection_open_is_let_go_at_the_end() -> None:
         await hung_up(writer)
 
 
-async def test_strangers_hold_only_so_many_places() -> None:
+async def test_unauthenticated_connections_are_limited() -> None:
     counts: Counter[str] = Counter()
     async with serving(counts) as place:
         idle = [await asyncio.open_connection(*place) for _ in range(MAX_CONNECTIONS + 3)]

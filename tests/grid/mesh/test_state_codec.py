@@ -40,41 +40,41 @@ def heard(*told: ProviderCapacity, age_s: float = 0.0) -> tuple[ProviderCapacity
 
 
 @given(st.lists(CAPACITIES, max_size=4, unique_by=lambda each: each.provider))
-def test_what_is_told_is_heard(told: list[ProviderCapacity]) -> None:
+def test_capacities_round_trip(told: list[ProviderCapacity]) -> None:
     assert heard(*told) == tuple(sorted(told, key=lambda each: each.provider))
 
 
-def test_it_is_older_by_its_way_and_by_the_scrape() -> None:
+def test_age_includes_transit_time_and_scrape_age() -> None:
     (found,) = heard(capacity(at=NOW - 4, age_s=1.0), age_s=2.5)
     assert (found.age_s, found.at) == (7.5, NOW)
 
 
-def test_what_was_never_measured_is_as_old_as_the_message() -> None:
+def test_an_unmeasured_provider_has_the_age_of_the_message() -> None:
     quiet = capacity(measured=False, reading=None, at=0.0, fresh_for_s=math.inf)
     (found,) = heard(quiet, age_s=3.0)
     assert (found.age_s, found.fresh_for_s) == (3.0, 30.0)
 
 
-def test_a_credential_is_never_told() -> None:
+def test_credentials_are_never_gossiped() -> None:
     secret = capacity(credential=Credential("bearer_token", "ns", "s3cret-name", "key"))
     assert b"s3cret-name" not in encode_capacities([secret], NOW)
     assert heard(secret)[0].credential is None
 
 
-def test_the_same_is_told_in_the_same_bytes_and_a_wiggle_is_not_news() -> None:
+def test_encoding_is_deterministic_and_ignores_metric_noise() -> None:
     one, other = capacity(provider="a"), capacity(provider="b")
     assert encode_capacities([one, other], NOW) == encode_capacities([other, one], NOW)
     wiggled = dataclasses.replace(one, signals=Signals(queue=0.1001, kv_cache=0.0999))
     assert encode_capacities([wiggled], NOW) == encode_capacities([one], NOW)
 
 
-def test_no_more_is_told_than_may_be_heard() -> None:
+def test_the_encoder_respects_the_decoder_limits() -> None:
     many = [capacity(provider=f"p{number:05}") for number in range(MAX_RECORDS + 5)]
     assert len(heard(*many)) == MAX_RECORDS
 
 
 def record(**changes: Any) -> list[Any]:
-    """A record as its list of values, with some changed by their place."""
+    """Build a record's value list, with overrides by index."""
     fields = msgspec.msgpack.decode(encode_capacities([capacity()], NOW))[0]
     for place, value in changes.items():
         fields[int(place[1:])] = value
@@ -101,12 +101,12 @@ def record(**changes: Any) -> list[Any]:
         pytest.param(msgspec.msgpack.encode([[]] * (MAX_RECORDS + 1)), id="too many records"),
     ],
 )
-def test_anything_else_is_refused(data: bytes) -> None:
+def test_an_invalid_record_is_rejected(data: bytes) -> None:
     with pytest.raises(InvalidProviderRecord):
         decode_capacities(data, "production", "provider-east", 0.0, NOW)
 
 
-def test_a_later_version_may_say_more() -> None:
+def test_extra_fields_from_a_later_version_are_accepted() -> None:
     longer = record()
     longer[0].append("more")
     assert decode_capacities(

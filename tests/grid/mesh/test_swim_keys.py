@@ -49,7 +49,7 @@ def test_another_name_may_hold_the_key() -> None:
         pytest.param(secret(key=ONE, previous=b"short"), id="a previous one that is none"),
     ],
 )
-def test_what_is_no_key_is_refused_by_name_and_not_shown(found: dict[str, object]) -> None:
+def test_an_invalid_key_is_rejected_without_showing_its_value(found: dict[str, object]) -> None:
     keys = read_keys(found, REF)
     problem = keys if isinstance(keys, KeyProblem) else build_keyring(keys, "grid", REF, lambda: bytes(12))
     assert isinstance(problem, KeyProblem)

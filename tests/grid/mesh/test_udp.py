@@ -32,7 +32,7 @@ def heard(site: MeshSite, lane: Lane) -> list[bytes]:
     return [e.payload for e in site.events if isinstance(e, FactReceived) and e.lane is lane]
 
 
-async def test_three_sites_find_each_other_and_hear_what_each_says() -> None:
+async def test_three_sites_discover_each_other_and_exchange_facts() -> None:
     async with sites("west", "east", "north") as three:
         await eventually(lambda: all_know(three), "everybody knows everybody")
         west, *others = three
@@ -42,7 +42,7 @@ async def test_three_sites_find_each_other_and_hear_what_each_says() -> None:
         )
 
 
-async def test_what_fits_no_datagram_comes_by_stream() -> None:
+async def test_a_fact_too_large_for_udp_arrives_over_tcp() -> None:
     async with sites("west", "east", "north") as three:
         await eventually(lambda: all_know(three), "everybody knows everybody")
         large = os.urandom(300_000)
@@ -53,7 +53,7 @@ async def test_what_fits_no_datagram_comes_by_stream() -> None:
         )
 
 
-async def test_a_late_joiner_hears_what_was_said_before() -> None:
+async def test_a_late_joiner_receives_earlier_facts() -> None:
     async with sites("west", "east") as two:
         await eventually(lambda: all_know(two), "both know each other")
         two[0].mesh.publish(NETWORK, Lane.METADATA, b"us-west")
@@ -66,7 +66,7 @@ async def test_a_seed_may_be_a_name() -> None:
         await eventually(lambda: all_know([west, east]), "both know each other")
 
 
-async def test_who_ends_without_a_word_is_dead_and_who_says_goodbye_has_left() -> None:
+async def test_a_crashed_node_is_dead_and_a_graceful_one_has_left() -> None:
     async with sites("west", "east", "north") as three:
         async with opened("victim", [three[0].address]) as victim:
             await eventually(lambda: all_know([*three, victim]), "four know each other")
@@ -84,14 +84,14 @@ async def test_a_restart_is_the_same_member_again() -> None:
             await eventually(lambda: all_know([*two, second]), "three know each other again, by memory alone")
 
 
-async def test_a_cut_heals_by_itself() -> None:
+async def test_a_partition_heals_automatically() -> None:
     async with sites("west", "east", "north") as three:
         await eventually(lambda: all_know(three), "everybody knows everybody")
         west, *others = three
         for other in others:
             other.mesh.cut = frozenset({west.address})
         west.mesh.cut = frozenset(other.address for other in others)
-        # All at one instant: on a starved machine the others lose each other now and then, and meet again.
+        # Check all at once: on an overloaded machine, the other nodes briefly lose contact.
         await eventually(
             lambda: not west.living() and all_know(others), "the cut is noticed on both sides", within_s=60
         )
@@ -120,15 +120,15 @@ async def test_keys_rotate_under_traffic_without_a_suspicion() -> None:
 @pytest.mark.parametrize(
     "ring", [keyring(OTHER_KEY), keyring(grid="another")], ids=["another key", "another grid's id"]
 )
-async def test_who_does_not_belong_is_not_heard(ring: object) -> None:
+async def test_a_node_from_outside_the_grid_is_ignored(ring: object) -> None:
     async with opened("west") as west, opened("stranger", [west.address], ring=ring) as stranger:  # type: ignore[arg-type]
         await eventually(lambda: west.mesh.counts[DropReason.NOT_AUTHENTIC] >= 2, "its calls are dropped")
         assert not west.living()
         assert not stranger.living()
 
 
-async def test_who_takes_anothers_address_harms_only_itself() -> None:
-    """It has the key, and says it lives where another does: nothing that is sent there ever reaches it."""
+async def test_a_node_that_spoofs_an_address_harms_only_itself() -> None:
+    """A node with a valid key advertises another node's address, but never receives its traffic."""
     async with sites("west", "east", "north") as three:
         await eventually(lambda: all_know(three), "everybody knows everybody")
         async with opened("thief", [three[0].address], advertise=three[1].address) as thief:
@@ -214,8 +214,8 @@ async def test_a_taken_port_is_refused() -> None:
 
 
 @pytest.mark.parametrize("turns", range(7))
-async def test_who_has_just_connected_is_let_go_too(turns: int) -> None:
-    """However far the loop has come with it: not accepted yet, accepted, about to be served, served."""
+async def test_shutdown_also_closes_new_connections(turns: int) -> None:
+    """Covers each connection stage: not yet accepted, accepted, about to be served and served."""
     async with opened("here") as site:
         caller = socket.create_connection(("127.0.0.1", site.mesh.port), 2)
         for _ in range(turns):
@@ -225,7 +225,7 @@ async def test_who_has_just_connected_is_let_go_too(turns: int) -> None:
 
 
 async def test_twenty_sites_become_one_grid() -> None:
-    """At rounds that twenty nodes of one loop can keep on a machine with much else to do."""
+    """Rounds are slow enough for twenty nodes on one event loop on a busy machine."""
     async with sites(*(f"site-{number:02}" for number in range(20)), tuning=tuned(0.5, 10.0)) as twenty:
 
         def is_one() -> bool:

@@ -76,7 +76,7 @@ def test_the_same_grid_looks_different_from_two_edges(name: str, view: GatewayVi
 
 
 @pytest.mark.parametrize(("view"), [EDGE_EAST, EDGE_WEST, GatewayView(UNKNOWN_LOCATION)])
-def test_what_is_rendered_its_readers_accept(view: GatewayView) -> None:
+def test_a_rendered_overlay_passes_validation(view: GatewayView) -> None:
     overlay = rendered(GRID, view).overlay
     scope = Scope("production", overlay.gateway, overlay.site)
     assert parse(write(overlay), expected=scope, now=NOW) == overlay
@@ -113,7 +113,7 @@ def test_candidates(offers: list[Offer], view: GatewayView, expected: list[str])
 
 
 def test_selection_tiers_preserve_policy_health_residency_and_location_ordering() -> None:
-    """Worst first in the list; each stands behind all that are nearer, and what a gate refuses is not there."""
+    """The input is worst first. Nearer candidates rank higher, and those that fail a gate are omitted."""
     sovereign = GatewayView(SiteLocation("edge", "eu", "z", "eu"))
     places = [
         SiteLocation("unknown", "", "", "eu"),
@@ -153,7 +153,7 @@ def test_a_candidates_stable_identity_does_not_change_when_its_list_position_cha
 
 
 @given(st.randoms(use_true_random=False))
-def test_the_same_grid_is_the_same_bytes(random: Random) -> None:
+def test_rendering_is_deterministic(random: Random) -> None:
     shuffled = list(GRID)
     random.shuffle(shuffled)
     assert write(rendered(shuffled).overlay) == write(rendered(GRID).overlay)
@@ -193,14 +193,14 @@ def test_revision_and_validity(
     assert due or write(found.overlay) == write(first)
 
 
-def test_a_revision_goes_on_from_what_is_stored() -> None:
+def test_revisions_continue_from_the_stored_overlay() -> None:
     stored = dataclasses.replace(rendered(GRID).overlay, revision=41)
     assert next_revision(stored, "sha256:other") == 42
     assert next_revision(stored, stored.digest) == 41
     assert next_revision(dataclasses.replace(stored, revision=None), "sha256:other") == 1
 
 
-def test_an_order_that_stood_stands_while_scores_stay_within_the_dead_band() -> None:
+def test_order_is_stable_while_scores_stay_within_the_dead_band() -> None:
     first = rendered([EAST_A, EAST_B]).overlay
     last = first.candidates[1].cluster
     better = [
@@ -217,7 +217,7 @@ def test_duplicates_are_left_out_and_named() -> None:
     assert (len(found.overlay.candidates), found.duplicates) == (2, ("sim-z",))
 
 
-def test_beyond_1024_the_lowest_ranked_of_any_model_go() -> None:
+def test_the_lowest_ranked_candidates_beyond_1024_are_dropped() -> None:
     many = [
         offer(SiteLocation(f"s{number}", "us-east"), name=f"m{model}", cluster=f"c{number}")
         for model in range(3)
@@ -254,7 +254,7 @@ def test_the_byte_bound_leaves_short_names_alone() -> None:
     st.lists(st.tuples(st.integers(0, len(GRID) - 1), st.sampled_from([worse, wiggled, None])), max_size=8)
 )
 def test_a_memo_changes_no_result(steps: list[tuple[int, object]]) -> None:
-    """A grid that changes step by step, rendered with what was remembered and from scratch."""
+    """Render a changing grid with and without the cache."""
     cache, offers = RenderCache(), list(GRID)
     kept = fresh = None
     for at, (place, change) in enumerate(steps):

@@ -21,7 +21,7 @@ QUESTION = ExplainRequest("production", "edge-us-east", "shared-model")
 
 @contextlib.asynccontextmanager
 async def answering(code: int, text: str) -> AsyncIterator[tuple[str, list[Any]]]:
-    """An operator's page, and what it was asked."""
+    """Serve a stub explain endpoint and record its requests."""
     asked: list[Any] = []
 
     def answer(body: bytes) -> admin.AdminResponse:
@@ -35,20 +35,20 @@ async def answering(code: int, text: str) -> AsyncIterator[tuple[str, list[Any]]
         await server.close()
 
 
-async def test_an_answer_is_its_text() -> None:
+async def test_the_response_text_is_returned() -> None:
     async with answering(200, "0  here") as (url, asked):
         assert await request_explanation(url, QUESTION) == "0  here\n"
     assert asked == [{"network": "production", "gateway": "edge-us-east", "model": "shared-model"}]
 
 
-async def test_a_replica_that_follows_says_who_leads() -> None:
+async def test_a_follower_names_the_leader() -> None:
     async with answering(409, "this replica does not lead; pod-b-1 does") as (url, _):
         with pytest.raises(ExplainError, match="pod-b-1 does"):
             await request_explanation(url, QUESTION)
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:{port}", "not an address", "http://[::1"])
-async def test_nobody_there_is_said(url: str) -> None:
+async def test_an_unreachable_operator_is_reported(url: str) -> None:
     with pytest.raises(ExplainError, match="cannot reach"):
         await request_explanation(url.format(port=free_port()), QUESTION)
 
@@ -80,7 +80,9 @@ ADMIN = {
         pytest.param("fd00::7", None, "http://[fd00::7]:9090", id="IPv6"),
     ],
 )
-async def test_the_leader_is_where_its_pod_is(address: str, spec: dict[str, Any] | None, url: str) -> None:
+async def test_the_leader_address_comes_from_its_pod(
+    address: str, spec: dict[str, Any] | None, url: str
+) -> None:
     kube = await led("grid-operator-abc-x1-17", {"podIP": address}, spec)
     assert await find_leader_url(kube, SYSTEM) == url
 
@@ -93,12 +95,12 @@ async def test_the_leader_is_where_its_pod_is(address: str, spec: dict[str, Any]
         pytest.param("grid-operator-abc-x1-17", {}, "no IP address yet", id="its pod has no address"),
     ],
 )
-async def test_what_keeps_it_from_being_found_is_said(holder: str, status: dict[str, Any], why: str) -> None:
+async def test_a_failed_leader_lookup_gives_the_reason(holder: str, status: dict[str, Any], why: str) -> None:
     with pytest.raises(ExplainError, match=why):
         await find_leader_url(await led(holder, status), SYSTEM)
 
 
-async def test_an_api_that_refuses_is_said() -> None:
+async def test_an_api_rejection_is_reported() -> None:
     kube = FakeKube(faults=[KubeError(403, "Forbidden")])
     with pytest.raises(ExplainError, match="403 Forbidden; pass its address with --url"):
         await find_leader_url(kube, SYSTEM)

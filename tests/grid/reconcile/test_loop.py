@@ -43,7 +43,7 @@ NAME = "grid-overlay-production-edge-us-east"
 
 @dataclass
 class Running:
-    """A loop on a fake API, with its lease in the test's hands."""
+    """A reconcile loop on a fake API, with leadership controlled by the test."""
 
     kube: FakeKube
     loop: ReconcileLoop
@@ -106,7 +106,7 @@ async def running(
                 task.cancel()
 
 
-async def test_it_writes_what_should_be_and_then_nothing(tmp_path: Path) -> None:
+async def test_the_loop_converges_and_then_stops_writing(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(
             lambda: operator.status(GRID_SITE, "here").get("phase") == "Connecting", "our own phase"
@@ -124,7 +124,7 @@ async def test_it_writes_what_should_be_and_then_nothing(tmp_path: Path) -> None
 
 
 async def quiet(operator: Running) -> int:
-    """The number of writes, once it does not grow for ten turns."""
+    """Return the write count once it has been stable for ten iterations."""
     count, since = -1, 0.0
     while count != writes_of(operator) or operator.loop.reconciled_at < since + 0.5:
         if count != writes_of(operator):
@@ -140,7 +140,7 @@ def writes_of(operator: Running) -> int:
 
 
 @pytest.mark.parametrize("status", [409, 410, 429, 500, 503, 0])
-async def test_storms_pass_and_it_converges(tmp_path: Path, status: int) -> None:
+async def test_the_loop_converges_after_error_bursts(tmp_path: Path, status: int) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
         operator.kube.faults += [KubeError(status, "Storm", 0.0)] * 12
@@ -184,7 +184,7 @@ async def test_an_overlay_edited_or_deleted_is_restored(tmp_path: Path) -> None:
         assert "OverlayRestored" in {each["reason"] for each in operator.kube.all(EVENT)}
 
 
-async def test_an_overlay_made_immutable_is_made_anew_when_it_changes(tmp_path: Path) -> None:
+async def test_an_immutable_overlay_is_recreated_on_change(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
         await quiet(operator)
@@ -204,7 +204,7 @@ async def test_an_overlay_made_immutable_is_made_anew_when_it_changes(tmp_path: 
 
 
 async def test_configmaps_of_others_are_left_alone(tmp_path: Path) -> None:
-    """Whoever else calls itself by our name, and whatever else we keep."""
+    """Covers foreign ConfigMaps that use the operator's name, and its own non-overlay ConfigMaps."""
     labels = {LABEL_MANAGED_BY: "grid-operator"}
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
@@ -227,7 +227,7 @@ async def test_configmaps_of_others_are_left_alone(tmp_path: Path) -> None:
         }
 
 
-async def test_found_sites_go_with_their_network_and_declared_ones_stay(tmp_path: Path) -> None:
+async def test_deleting_a_network_deletes_discovered_sites_but_not_declared_ones(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await put(operator.kube, GRID_SITE, site("declared", gridNetworkRef="gone"))
         found = site("found", gridNetworkRef="gone", labels={LABEL_AUTO_DISCOVERED: "true"})
@@ -237,7 +237,7 @@ async def test_found_sites_go_with_their_network_and_declared_ones_stay(tmp_path
         assert operator.kube.shown(GRID_SITE, "declared") is not None
 
 
-async def test_a_namespace_nobody_lets_us_into_stops_only_its_own_gateways(tmp_path: Path) -> None:
+async def test_a_forbidden_namespace_affects_only_its_own_gateways(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         operator.kube.closed.add("closed")
         there = gateway("other", namespace="closed")
@@ -250,7 +250,7 @@ async def test_a_namespace_nobody_lets_us_into_stops_only_its_own_gateways(tmp_p
         await eventually(lambda: operator.condition("GatewaysServed") == "", "all are served")
 
 
-async def test_it_is_not_ready_while_it_hears_nothing(tmp_path: Path) -> None:
+async def test_the_operator_is_unready_while_disconnected_from_the_api(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
         assert list(operator.loop.not_ready()) == []
@@ -261,7 +261,7 @@ async def test_it_is_not_ready_while_it_hears_nothing(tmp_path: Path) -> None:
         await eventually(lambda: list(operator.loop.not_ready()) == [], "it is ready again", 60)
 
 
-async def test_who_does_not_lead_writes_nothing_and_is_ready(tmp_path: Path) -> None:
+async def test_a_follower_writes_nothing_and_is_ready(tmp_path: Path) -> None:
     async with running(tmp_path) as leader:
         await eventually(lambda: leader.loop.last is not None, "it leads")
         async with running(tmp_path, leader.kube, "two") as follower:
@@ -278,7 +278,7 @@ def leases(operator: Running) -> int:
     return sum(kind == "Lease" for _, kind, _ in operator.kube.calls)
 
 
-async def test_what_a_turn_found_can_be_explained(tmp_path: Path) -> None:
+async def test_the_last_decision_can_be_explained(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: operator.stored() is not None, "an overlay")
         lines = list(operator.loop.explain("production", "edge-us-east"))
@@ -300,7 +300,7 @@ async def test_what_a_turn_found_can_be_explained(tmp_path: Path) -> None:
         )
 
 
-async def test_phases_are_events(tmp_path: Path) -> None:
+async def test_phase_changes_emit_events(tmp_path: Path) -> None:
     async with running(tmp_path) as operator:
         await eventually(lambda: bool(operator.kube.all(EVENT)), "an event")
         await quiet(operator)

@@ -16,7 +16,7 @@ from grid.reconcile.main import main, parser
 from grid.sync.main import main as sync
 from grid.telemetry import admin
 
-# Opens what only tests may do.
+# Enables test-only features.
 _UNSAID = {"GRID_TEST_FAULTS"}
 
 
@@ -34,9 +34,7 @@ def test_each_command_says_its_version(
     assert re.fullmatch(r"grid-(operator|overlay-sync) \S+\n", capsys.readouterr().out)
 
 
-def test_who_cannot_find_the_leader_is_told_where_to_ask(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_failed_leader_lookup_prints_a_hint(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     asked = ["--kubeconfig", str(tmp_path / "none"), "explain", "--network", "n", "--gateway", "g"]
     assert main(asked) == 1
     assert "kubectl exec" in capsys.readouterr().err

@@ -35,7 +35,7 @@ ADMISSION = {
 
 @dataclass
 class Grid:
-    """An API with the grid's resources, and what they are about."""
+    """An API server with the grid's resources, and the servers that they describe."""
 
     api: EmbeddedApi
     tls: Path
@@ -45,7 +45,7 @@ class Grid:
 
 
 async def soon(look: Callable[[], Awaitable[Any]], expected: Any) -> None:
-    """Until *look* gives *expected*; fails with what it gave last."""
+    """Poll until *look* returns *expected*; on timeout, fail with the last value."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + DEADLINE_S
     while (seen := await look()) != expected:
@@ -136,7 +136,7 @@ async def simulated(grid: Grid, *names: str) -> AsyncIterator[dict[str, Simulato
 
 
 async def press(simulator: SimulatorProcess, queue: int | None) -> None:
-    """Pins a simulator's queue, or lets it go."""
+    """Set or clear a simulator's queue depth override."""
     async with httpx.AsyncClient(trust_env=False) as http:
         url = f"http://127.0.0.1:{simulator.admin_port}/load"
         answer = await (http.delete(url) if queue is None else http.put(url, json={"queue": queue}))
@@ -153,7 +153,7 @@ async def tops(grid: Grid, edge: str) -> list[list[str]]:
     return [sorted(found[:2]), sorted(found[2:])]
 
 
-async def test_the_main_job(grid: Grid) -> None:
+async def test_the_operator_renders_and_updates_overlays(grid: Grid) -> None:
     east, west = ["gateway-sim-a", "gateway-sim-b"], ["gateway-sim-c", "gateway-sim-d"]
     async with simulated(grid, "sim-b", "sim-c", "sim-d"), operator(grid.api, grid.tls, EAST) as first:
         async with simulated(grid, "sim-a") as near:
@@ -211,14 +211,14 @@ async def test_a_restart_rewrites_nothing(grid: Grid) -> None:
 
 
 async def turned(running: Any, times: int) -> bool:
-    """Whether its loop has turned *times* since it leads."""
+    """Whether the loop has run *times* iterations since the operator became leader."""
     text = (await running.get("/metrics")).text
     lines = [line for line in text.splitlines() if line.startswith("grid_reconcile_seconds_count ")]
     return bool(lines) and float(lines[0].split()[1]) >= times
 
 
 async def quiet(grid: Grid) -> None:
-    """Until nothing was written for a second, and then for two more."""
+    """Wait for one second without writes, and then two more."""
     last = None
     while (seen := await versions(grid)) != last:
         last = seen
@@ -226,7 +226,7 @@ async def quiet(grid: Grid) -> None:
 
 
 async def versions(grid: Grid) -> dict[str, str]:
-    """Of everything the operator writes, the lease aside."""
+    """Return the resourceVersions of everything that the operator writes, except the Lease."""
     found = {}
     for kind, namespace in (
         (GRID_NETWORK, ""),
@@ -268,8 +268,8 @@ async def test_another_replica_takes_over_and_an_edited_overlay_is_restored(grid
             await soon(text, good["data"]["grid-config.json"])
 
 
-async def test_a_key_where_our_certificate_belongs_takes_nobody_out(grid: Grid) -> None:
-    """Neither our own site nor those whose proof we can no longer ask for; also not for the next operator."""
+async def test_a_private_key_in_place_of_the_certificate_removes_no_routes(grid: Grid) -> None:
+    """The local site and the sites that can no longer be probed all stay routable, even after a restart."""
     halves = [["gateway-sim-a", "gateway-sim-b"], ["gateway-sim-c", "gateway-sim-d"]]
     async with simulated(grid, *grid.ports):
         async with operator(grid.api, grid.tls, EAST) as first:
@@ -296,7 +296,7 @@ async def readiness(grid: Grid, site: str) -> tuple[str, str]:
 async def test_after_the_api_was_restarted_changes_still_come_to_both_files(
     grid: Grid, tmp_path: Path
 ) -> None:
-    """Operator and both followers hold on; the files are what the ConfigMaps hold, before and after."""
+    """The operator and both overlay-syncs survive, and the files match the ConfigMaps before and after."""
     files = {edge: tmp_path / edge / "grid-config.json" for edge in EDGES}
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(simulated(grid, *grid.ports))
@@ -331,7 +331,7 @@ async def following(grid: Grid, edge: str, file: Path) -> AsyncIterator[None]:
 
 
 async def in_step(grid: Grid, edge: str, file: Path) -> bool:
-    """Whether the file holds the ConfigMap's very bytes."""
+    """Whether the file matches the ConfigMap byte for byte."""
     found = await grid.api.client.get(CONFIG_MAP, f"grid-overlay-production-{edge}", SYSTEM)
     text = str(found["data"]["grid-config.json"])
     return await asyncio.to_thread(read, file) == text.encode()

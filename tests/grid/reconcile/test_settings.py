@@ -11,7 +11,7 @@ from grid.mesh.settings import GatewayService, MeshSettings
 from grid.reconcile.settings import SettingsInvalid, read_settings
 
 
-def test_what_is_not_said_has_its_default() -> None:
+def test_unset_variables_have_defaults() -> None:
     found = read_settings({"GRID_SITE": "east"}, "one")
     assert (found.site, found.namespace, found.instance) == ("east", "grid-system", "one")
     assert (found.admin_host, found.admin_port) == ("127.0.0.1", 9090)
@@ -28,13 +28,13 @@ def test_admin_pages_may_be_at_a_v6_address(env: dict[str, str]) -> None:
     assert (found.admin_host, found.admin_port) == ("fd00::1", 9090)
 
 
-def test_a_lab_may_be_quicker() -> None:
+def test_a_lab_may_use_shorter_timings() -> None:
     found = read_settings({"GRID_SITE": "e", "GRID_LEASE_S": "3", "GRID_PROBE_EVERY_S": "0.3"}, "one")
     assert found.lease == LeaseTiming(3.0, 2.0, 0.5)
     assert found.probe_every_s == 0.3
 
 
-def test_where_the_mesh_is_heard_and_answered() -> None:
+def test_mesh_bind_and_advertise_addresses() -> None:
     assert read_settings({"GRID_SITE": "e"}, "one").mesh == MeshSettings()
     assert read_settings({"GRID_SITE": "e", "POD_IP": "10.1.2.3"}, "one").mesh.host == "10.1.2.3"
     env = {
@@ -85,6 +85,6 @@ def test_where_the_mesh_is_heard_and_answered() -> None:
         pytest.param({"GRID_SITE": "a", "GRID_LEASE_S": "0"}, "GRID_LEASE_S", id="no time at all"),
     ],
 )
-def test_what_could_not_run_does_not_begin(env: dict[str, str], what: str) -> None:
+def test_invalid_settings_fail_at_startup(env: dict[str, str], what: str) -> None:
     with pytest.raises(SettingsInvalid, match=what):
         read_settings(env, "one")

@@ -31,7 +31,7 @@ STALE = AdmissionLimit(EXISTING, AdmissionReason.STALE)
 UNHEALTHY = AdmissionLimit(NONE, AdmissionReason.UNHEALTHY)
 PENDING = AdmissionLimit(EXISTING, AdmissionReason.PENDING)
 
-# A step is a pressure (None: a sample without one), or a limit with the pressure beside it.
+# A step is a pressure value (None if the sample has none), or a limit paired with a pressure.
 Step = float | None | tuple[float | None, AdmissionLimit]
 
 
@@ -49,7 +49,7 @@ def run(
 
 
 def told(states: Iterable[AdmissionState]) -> str:
-    """One letter a state: + open, = existing only, - none."""
+    """Encode each state as one character: + open, = existing only, - none."""
     return "".join({OPEN: "+", EXISTING: "=", NONE: "-"}[state.state] for state in states)
 
 
@@ -173,7 +173,7 @@ def test_a_state_lasts_its_minimum_however_quick_the_samples() -> None:
     assert found[-1].since == 10.0
 
 
-def test_time_alone_ends_a_minimum_that_samples_wait_for() -> None:
+def test_the_minimum_duration_expires_without_a_new_sample() -> None:
     state = run([0.1, 0.9, 0.9], every_s=1.0)[-1]
     assert state.state is OPEN
     assert admit(state, LoadSample(2, 0.9), None, POLICY, 10.0).state is EXISTING
@@ -191,7 +191,7 @@ def test_without_any_sample_a_provider_stays_closed_to_new_work() -> None:
     assert (state.state, state.reason) == (EXISTING, AdmissionReason.AWAITING_SAMPLE)
 
 
-def test_a_state_remembered_over_a_restart_stands_until_samples_change_it() -> None:
+def test_a_restored_state_holds_until_samples_change_it() -> None:
     remembered = AdmissionState(OPEN, AdmissionReason.OPEN, since=0.0)
     assert admit(remembered, None, None, POLICY, 100.0) == remembered
 
@@ -204,10 +204,10 @@ POLICIES = st.sampled_from(
 
 
 @given(STEADY, ODD, POLICIES, st.floats(0.1, 60.0))
-def test_one_odd_sample_in_a_steady_row_moves_nothing(
+def test_one_outlier_does_not_change_admission(
     steady: float | None, odd: float | None, policy: HysteresisPolicy, every_s: float
 ) -> None:
-    """Settled for long, then one sample of anything, then steady again: the state is the same throughout."""
+    """A single outlier in a long steady series never changes the state."""
     settled = 4 + int(60 / every_s)
     states = run([0.0, *[steady] * settled, odd, *[steady] * 4], policy, every_s)
     after = states[settled:]
@@ -218,7 +218,7 @@ def test_one_odd_sample_in_a_steady_row_moves_nothing(
 def test_states_change_no_quicker_than_their_minimum(
     pressures: list[float | None], policy: HysteresisPolicy, every_s: float
 ) -> None:
-    """But for missing metrics, which close at once by policy."""
+    """The exception is missing metrics, which close admission immediately by policy."""
     changes = [
         state
         for before, state in pairwise(run(pressures, policy, every_s))

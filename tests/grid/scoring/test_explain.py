@@ -42,6 +42,6 @@ def test_explain() -> None:
     ]
 
 
-def test_the_parts_make_the_score() -> None:
+def test_score_components_add_up() -> None:
     (placed,) = rank([offer(EAST, Signals(0.3, 0.2, 0.9, 40.0, 0.01))], EDGE_EAST, RankingPolicy()).ranked
     assert parts(placed, RankingPolicy()).total == pytest.approx(placed.score)

@@ -129,7 +129,7 @@ def test_the_first_gate_in_the_documents_order_gives_the_reason() -> None:
         ),
     ],
 )
-def test_only_a_workload_gateway_goes_on_with_what_is_unknown(
+def test_only_a_workload_gateway_tolerates_unknown_values(
     reason: AdmissionReason, profile: GatewayProfile, admission: Admission
 ) -> None:
     found = admitted(

@@ -65,8 +65,8 @@ def test_thresholds_are_honoured() -> None:
     st.sampled_from(list(LETTERS)),
     st.integers(0, 6),
 )
-def test_one_odd_result_never_moves_a_settled_provider(phase: ProviderPhase, odd: str, place: int) -> None:
-    """Whatever one result of a steady row is replaced by, the phase stays all along."""
+def test_one_outlier_does_not_change_health(phase: ProviderPhase, odd: str, place: int) -> None:
+    """A single outlier in a steady series of probe results never changes the phase."""
     steady = SETTLED[phase]
     row = steady + steady[0] * place + odd + steady[0] * 4
     assert {after(row[:end]).phase for end in range(len(steady), len(row) + 1)} == {phase}

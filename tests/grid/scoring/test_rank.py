@@ -132,14 +132,14 @@ def test_order(
     assert sites(rank(offers, view, preference)) == expected
 
 
-def test_the_computed_flip_of_busy_near_against_idle_far() -> None:
+def test_an_idle_far_provider_can_outscore_a_busy_near_one() -> None:
     """Score first: 3.0 x 0.7 + 3.0 x 0.2 + 2.0 x 0.4 near, 3.0 x 0.4 + 3.0 + 2.0 far; the rest is equal."""
     far, near = rank([offer(EAST, BUSY), offer(WEST, IDLE)], EDGE_EAST, SCORE).ranked
     assert near.score == pytest.approx(2.1 + 0.6 + 0.8 + 2.5)
     assert far.score == pytest.approx(1.2 + 3.0 + 2.0 + 2.5)
 
 
-def test_an_edge_that_is_nowhere_sees_everything_at_an_unknown_distance() -> None:
+def test_an_edge_without_a_location_has_unknown_distances() -> None:
     ranking = rank([offer(EAST), offer(WEST)], GatewayView(UNKNOWN_LOCATION), GEOGRAPHY)
     assert {placed.tier for placed in ranking.ranked} == {Tier.UNKNOWN}
 
@@ -157,7 +157,7 @@ def test_freshness_breaks_a_tie_of_score() -> None:
         assert rank([stale, twin], EDGE_EAST, GEOGRAPHY).ranked[0].offer == twin
 
 
-def test_who_was_refused_is_said_with_the_reason() -> None:
+def test_rejected_offers_are_listed_with_their_reason() -> None:
     down, closed = offer(EAST, phase=ProviderPhase.UNAVAILABLE), offer(WEST, admission=Admission.NONE)
     ranking = rank([closed, down], EDGE_EAST, GEOGRAPHY)
     assert ranking.ranked == ()
@@ -236,15 +236,15 @@ def test_the_order_is_total_and_the_same_however_offers_come_in(
 
 
 @given(offer_lists(), PREFERENCES)
-def test_without_a_past_the_order_is_the_sort_key(offers: list[Offer], preference: RankingPolicy) -> None:
+def test_without_history_the_order_follows_the_sort_key(
+    offers: list[Offer], preference: RankingPolicy
+) -> None:
     ranked = rank(offers, EDGE, preference).ranked
     assert list(ranked) == sorted(ranked, key=lambda placed: sort_key(placed, preference.order))
 
 
 @given(offer_lists(), PREFERENCES)
-def test_an_order_that_stands_is_kept_when_ranked_again(
-    offers: list[Offer], preference: RankingPolicy
-) -> None:
+def test_ranking_again_keeps_the_order(offers: list[Offer], preference: RankingPolicy) -> None:
     first = rank(offers, EDGE, preference)
     assert rank(offers, EDGE, preference, positions(first)) == first
 
@@ -252,7 +252,7 @@ def test_an_order_that_stands_is_kept_when_ranked_again(
 @given(
     st.lists(st.floats(-DEAD_BAND / 2, DEAD_BAND / 2), min_size=4, max_size=4), st.sampled_from(RoutingOrder)
 )
-def test_a_wiggle_within_the_dead_band_changes_no_order(wiggle: list[float], order: RoutingOrder) -> None:
+def test_noise_within_the_dead_band_keeps_the_order(wiggle: list[float], order: RoutingOrder) -> None:
     twins = [offer(SiteLocation(site, "us-east")) for site in "abcd"]
     first = rank(twins, EDGE, RankingPolicy(order))
     wiggled = [dataclasses.replace(twin, base=twin.base + by) for twin, by in zip(twins, wiggle, strict=True)]
@@ -260,7 +260,7 @@ def test_a_wiggle_within_the_dead_band_changes_no_order(wiggle: list[float], ord
 
 
 @given(offer_lists(), PREFERENCES, st.data())
-def test_two_that_were_there_swap_only_by_more_than_the_dead_band(
+def test_existing_candidates_swap_only_beyond_the_dead_band(
     offers: list[Offer], preference: RankingPolicy, data: st.DataObject
 ) -> None:
     old = data.draw(st.permutations(range(len(offers))))
@@ -291,7 +291,7 @@ def test_moving_a_provider_closer_never_lowers_it(
     order: RoutingOrder,
     data: st.DataObject,
 ) -> None:
-    """Over known distances; the one that moves keeps its identity and its past."""
+    """Uses known distances only. The moved provider keeps its identity and history."""
     near, far = sorted((one, other), key=TIER_ORDER.__getitem__)
     moving = offer(AT[far], Signals(queue), cluster="moving", category=category)
     moved = dataclasses.replace(moving, place=AT[near])
@@ -314,7 +314,7 @@ def hard(placed: ScoredOffer, preference: RankingPolicy) -> tuple[object, ...]:
 
 
 def sort_key(placed: ScoredOffer, order: RoutingOrder) -> tuple[object, ...]:
-    """The document's words: the order's parts, one by one, smaller standing first."""
+    """Build the documented sort key; smaller values rank first."""
     admission, tier = ADMISSION_ORDER[placed.admission], TIER_ORDER[placed.tier]
     if order is RoutingOrder.GEOGRAPHY_FIRST:
         return (admission, tier, -placed.score, not placed.fresh, placed.offer.stable_id)

@@ -28,7 +28,7 @@ SIGNALS = st.builds(
         pytest.param(Signals(7.0, -1.0, 2.0, 9e9, -1.0), (0, 1, 1, 0, 1), id="out of range is clamped"),
     ],
 )
-def test_signals_are_brought_to_one(signals: Signals, parts: tuple[float, ...]) -> None:
+def test_signals_are_normalised(signals: Signals, parts: tuple[float, ...]) -> None:
     found = score(signals, BackendKind.OTHER, Tier.UNKNOWN, ONES)
     assert (
         found.queue_depth,

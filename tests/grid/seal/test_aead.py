@@ -31,7 +31,7 @@ def ring(*keys: bytes, grid: str = "grid") -> Keyring:
 
 
 @given(st.binary(max_size=MAX_TEXT))
-def test_what_is_sealed_opens(text: bytes) -> None:
+def test_encryption_round_trips(text: bytes) -> None:
     datagram = ring().seal(text)
     assert len(datagram) == len(text) + OVERHEAD <= MAX_DATAGRAM
     assert ring().open(datagram) == DecryptedMessage(text, 0)
@@ -44,7 +44,7 @@ def test_the_frame_is_as_published() -> None:
 
 
 def test_keys_are_rotated_without_losing_a_datagram() -> None:
-    """Every pair of neighbouring steps of a rotation understands each other, both ways."""
+    """Nodes at adjacent steps of a key rotation can decrypt each other's datagrams."""
     steps = [ring(OLD), ring(OLD, NEW), ring(NEW, OLD), ring(NEW)]
     for one, other in itertools.pairwise(steps):
         assert isinstance(other.open(one.seal(b"x")), DecryptedMessage)
@@ -73,7 +73,7 @@ SEALED = ring().seal(b"hello")
         pytest.param(SEALED + bytes(MAX_DATAGRAM), DropReason.TOO_LARGE, id="larger than a datagram"),
     ],
 )  # fmt: skip
-def test_what_does_not_open_is_dropped_by_its_reason(datagram: bytes, drop: DropReason) -> None:
+def test_an_undecryptable_frame_is_dropped_with_a_reason(datagram: bytes, drop: DropReason) -> None:
     assert ring().open(datagram) is drop
 
 
@@ -104,7 +104,7 @@ def test_a_malformed_key_refuses_to_start_and_is_not_shown(grid: str, keys: list
     assert not any(repr(key) in str(raised.value) for key in keys)
 
 
-def test_a_text_that_does_not_fit_is_refused() -> None:
+def test_an_oversized_plaintext_is_rejected() -> None:
     with pytest.raises(ValueError, match="do not fit"):
         ring().seal(bytes(MAX_TEXT + 1))
 

@@ -66,7 +66,7 @@ def test_verify(
     assert verify(site, leaf, [leaf.fingerprint if p == "own" else p for p in pins]) is refusal
 
 
-def test_what_is_no_certificate_is_refused(east: tuple[LeafCertificate, Path, Path]) -> None:
+def test_an_invalid_certificate_is_rejected(east: tuple[LeafCertificate, Path, Path]) -> None:
     _, certificate, key = east
     assert parse_leaf(key.read_bytes()) is CertificateRejection.PRIVATE_KEY
     assert parse_leaf(certificate.read_bytes() + key.read_bytes()) is CertificateRejection.PRIVATE_KEY
@@ -85,12 +85,12 @@ def test_any_bytes_are_refused_and_never_raise(pem: bytes) -> None:
     "write",
     [str, str.upper, lambda f: f"sha256:{f}", lambda f: ":".join(f[i : i + 2] for i in range(0, 64, 2))],
 )
-def test_a_pin_may_be_written_as_people_do(east: tuple[LeafCertificate, Path, Path], write: object) -> None:
+def test_common_pin_notations_are_accepted(east: tuple[LeafCertificate, Path, Path], write: object) -> None:
     leaf, _, _ = east
     assert callable(write)
     assert is_pinned(leaf.fingerprint, [write(leaf.fingerprint)])
 
 
 @pytest.mark.parametrize("text", ["", "sha256:", "0" * 63, "0" * 65, "g" * 64])
-def test_what_is_no_pin(text: str) -> None:
+def test_invalid_pins(text: str) -> None:
     assert parse_fingerprint(text) is None

@@ -51,12 +51,12 @@ messages = st.builds(
 )
 
 
-def test_the_bound_is_the_seals_own() -> None:
+def test_the_size_limit_matches_the_encryption_layer() -> None:
     assert MAX_TEXT == aead.MAX_TEXT
 
 
 @given(messages)
-def test_what_is_encoded_is_decoded(message: Message) -> None:
+def test_messages_round_trip(message: Message) -> None:
     heard = decode(encode(message), MAX_EXCHANGE)
     assert isinstance(heard, Message)
     assert [round(f.age_s, 3) for f in heard.facts] == pytest.approx(
@@ -119,7 +119,7 @@ def test_a_damaged_message_is_a_message_or_malformed(message: Message, data: st.
         ),
     ],
 )
-def test_what_is_no_message_says_why(text: bytes, why: DecodeFailure) -> None:
+def test_a_malformed_message_has_a_reason(text: bytes, why: DecodeFailure) -> None:
     assert decode(text) is why
 
 
@@ -166,6 +166,6 @@ def test_a_claim_of_an_unknown_state_and_a_fact_of_an_unknown_lane_are_skipped()
         pytest.param(MemberUpdate("east", "a" * (MAX_ADDRESS + 1), 1, 1), id="an address too long"),
     ],
 )
-def test_what_does_not_fit_is_not_said(claim: MemberUpdate) -> None:
+def test_oversized_content_is_not_encoded(claim: MemberUpdate) -> None:
     with pytest.raises(EncodeError):
         codec.encode_update(claim)

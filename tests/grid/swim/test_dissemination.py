@@ -10,7 +10,7 @@ from grid.swim.dissemination import LANES, BroadcastQueue, Outbox, RetransmitLim
 from grid.swim.messages import Lane
 
 
-def test_each_is_told_as_often_as_the_budget_says() -> None:
+def test_each_update_is_sent_up_to_its_retransmit_limit() -> None:
     queue = BroadcastQueue()
     queue.put("a", 30)
     queue.put("b", 30)
@@ -19,7 +19,7 @@ def test_each_is_told_as_often_as_the_budget_says() -> None:
     assert not queue
 
 
-def test_what_is_news_of_this_site_is_told_more_often() -> None:
+def test_local_updates_are_retransmitted_more_often() -> None:
     queue = BroadcastQueue()
     queue.put("here", 30)
     queue.put("there", 30)
@@ -27,7 +27,7 @@ def test_what_is_news_of_this_site_is_told_more_often() -> None:
     assert (told.count("here"), told.count("there")) == (5, 2)
 
 
-def test_news_of_one_key_starts_again_and_goes_first() -> None:
+def test_a_newer_update_resets_its_count_and_goes_first() -> None:
     queue = BroadcastQueue()
     queue.put("a", 30)
     queue.put("b", 30)
@@ -36,7 +36,7 @@ def test_news_of_one_key_starts_again_and_goes_first() -> None:
     assert queue.take(50, RetransmitLimit(9)) == (["b"], 0)
 
 
-def test_what_does_not_fit_does_not_hold_up_what_does() -> None:
+def test_an_oversized_update_does_not_block_smaller_ones() -> None:
     queue = BroadcastQueue()
     queue.put("large", 900)
     queue.put("small", 20)
@@ -44,7 +44,7 @@ def test_what_does_not_fit_does_not_hold_up_what_does() -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from("abcdefgh"), st.integers(20, 400)), max_size=20), st.integers(1, 4))
-def test_room_is_never_exceeded_and_everything_ends(news: list[tuple[str, int]], budget: int) -> None:
+def test_the_size_budget_holds_and_the_queue_drains(news: list[tuple[str, int]], budget: int) -> None:
     queue, sizes = BroadcastQueue(), dict(news)
     for key, size in news:
         queue.put(key, size)
@@ -72,7 +72,7 @@ def test_no_lane_starves_while_others_are_flooded(quiet: Lane) -> None:
     assert all(len(sites) >= 1300 // 4 // 45 for sites, _ in said), "claims keep their quarter"
 
 
-def test_claims_alone_have_all_the_room() -> None:
+def test_claims_get_the_whole_budget_when_there_are_no_facts() -> None:
     outbox = Outbox()
     for number in range(100):
         outbox.updates.put(f"site-{number}", 45)
@@ -81,7 +81,7 @@ def test_claims_alone_have_all_the_room() -> None:
     assert not outbox.is_empty
 
 
-def test_what_is_forgotten_is_told_no_more() -> None:
+def test_forgotten_updates_are_no_longer_sent() -> None:
     outbox = Outbox()
     outbox.updates.put("east", 45)
     outbox.lanes[Lane.CERT].put("east", 45)

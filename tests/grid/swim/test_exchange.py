@@ -42,7 +42,7 @@ GONE = [
 
 
 @pytest.mark.parametrize(("state", "event"), GONE)
-def test_a_young_node_learns_of_the_gone_it_never_met(state: MemberState, event: Event) -> None:
+def test_a_new_node_learns_tombstones_of_unknown_members(state: MemberState, event: Event) -> None:
     subject = node()
     outputs = subject.merge(message(MessageKind.EXCHANGE, updates=(WEST.as_state(state),)), 0.1)
     assert events(outputs) == [MemberUp("east", "east:1"), event]
@@ -51,7 +51,7 @@ def test_a_young_node_learns_of_the_gone_it_never_met(state: MemberState, event:
 
 
 @pytest.mark.parametrize("state", [MemberState.DEAD, MemberState.LEFT])
-def test_a_node_old_enough_to_have_forgotten_them_does_not_learn_of_the_gone_again(
+def test_an_old_node_does_not_relearn_expired_tombstones(
     state: MemberState,
 ) -> None:
     subject = node()
@@ -60,7 +60,7 @@ def test_a_node_old_enough_to_have_forgotten_them_does_not_learn_of_the_gone_aga
     assert events(outputs) == [MemberUp("east", "east:1")]
 
 
-def test_the_gone_push_nobody_out_of_a_full_table() -> None:
+def test_tombstones_evict_nobody_from_a_full_table() -> None:
     subject = node(replace(TUNING, max_members=2))
     outputs = subject.merge(message(MessageKind.EXCHANGE, updates=(WEST.as_state(MemberState.LEFT),)), 0.1)
     assert events(outputs) == [MemberUp("east", "east:1")]
@@ -76,7 +76,7 @@ def test_a_large_fact_is_announced_and_fetched_from_who_announced_it() -> None:
     assert FactReceived(Lane.CERT, "here", 1, bytes(5000), changed=True) in events(outputs)
 
 
-def test_a_push_pull_carries_what_is_lacked_and_no_more() -> None:
+def test_a_push_pull_carries_only_missing_data() -> None:
     one, other = node(), SwimNode("east", "east:1", 11, random.Random(2), TUNING)
     one.publish(Lane.CERT, bytes(50_000), 1.0)
     reply, _ = one.answer(other.offer(1.0), 1.0)
@@ -109,12 +109,12 @@ def test_changes_of_a_large_fact_are_fetched_at_once_and_together() -> None:
     assert 2 <= len(asked) <= 3, "the first, and the last of those that came meanwhile"
 
 
-def test_who_is_welcomed_asks_for_everything() -> None:
+def test_a_welcomed_node_requests_a_full_sync() -> None:
     outputs = node().receive(message(MessageKind.WELCOME, digest=77), 0.1)
     assert StartPushPull("east:1") in outputs
 
 
-def test_who_is_welcomed_for_the_first_time_asks_even_an_equal() -> None:
+def test_the_first_welcome_triggers_a_sync_even_with_equal_state() -> None:
     subject = node()
     subject.receive(message(MessageKind.GOSSIP), 0.1)
     equal = subject.view.digest
@@ -125,7 +125,7 @@ def test_who_is_welcomed_for_the_first_time_asks_even_an_equal() -> None:
     assert StartPushPull("east:1") not in subject.receive(message(MessageKind.WELCOME, digest=equal), 100.0)
 
 
-def test_an_offer_is_within_its_bound_whatever_is_held() -> None:
+def test_an_offer_stays_within_its_size_limit() -> None:
     subject = node(replace(TUNING, max_members=MAX_MEMBERS))
     for number in range(MAX_MEMBERS):
         name = f"{number:04}".ljust(MAX_SITE, "n")

@@ -16,7 +16,7 @@ def fact(revision: int, payload: bytes | None = b"x", age_s: float = 0.0, origin
     return Fact(Lane.STATE, origin, revision, age_s, digest_of(payload or LARGE), payload)
 
 
-def test_only_a_higher_revision_is_news() -> None:
+def test_only_a_higher_revision_is_an_update() -> None:
     facts = FactStore(9)
     assert facts.apply(fact(2), "a:1", 0.0)
     assert facts.apply(fact(2), "b:1", 1.0) is None
@@ -26,7 +26,7 @@ def test_only_a_higher_revision_is_news() -> None:
     assert (held.revision, held.payload, facts.revisions("east")) == (3, b"z", {Lane.STATE: 3})
 
 
-def test_of_two_facts_under_one_revision_the_same_stands_everywhere() -> None:
+def test_a_revision_tie_resolves_the_same_way_everywhere() -> None:
     one, other = FactStore(9), FactStore(9)
     for facts, order in ((one, b"xy"), (other, b"yx")):
         for byte in order:
@@ -43,14 +43,14 @@ def test_lanes_and_origins_do_not_touch_each_other() -> None:
     assert len(list(facts)) == 3
 
 
-def test_a_fact_is_as_old_as_all_who_held_it_held_it() -> None:
+def test_fact_age_accumulates_across_hops() -> None:
     facts = FactStore(9)
     held = facts.apply(fact(1, age_s=4.0), "a:1", 100.0)
     assert held is not None
     assert held.published_at == 96.0
 
 
-def test_what_is_announced_is_wanted_from_who_announced_it_until_it_is_held() -> None:
+def test_an_announced_fact_is_requested_from_its_announcer_until_received() -> None:
     facts = FactStore(9)
     assert facts.apply(fact(1, None), "a:1", 0.0) is None
     assert facts.due_fetches(0.0, 5.0, {}) == ["a:1"]
@@ -60,7 +60,7 @@ def test_what_is_announced_is_wanted_from_who_announced_it_until_it_is_held() ->
     assert not facts.fetches
 
 
-def test_wanting_ends() -> None:
+def test_pending_fetches_end() -> None:
     facts = FactStore(9)
     facts.apply(fact(1, None), "a:1", 0.0)
     asked = [facts.due_fetches(float(t), 1.0, {}) for t in range(20)]
@@ -83,7 +83,7 @@ def test_large_ones_are_announced_by_datagram_and_whole_by_stream() -> None:
     assert len(held.encode(1.0, whole=True)) > MAX_INLINE
 
 
-def test_the_digest_is_of_what_is_held_whatever_the_way_to_it() -> None:
+def test_the_digest_depends_only_on_stored_facts() -> None:
     one, other = FactStore(9), FactStore(9)
     one.apply(fact(1), "a:1", 0.0)
     one.apply(fact(3), "a:1", 0.0)
@@ -102,7 +102,7 @@ def test_the_store_is_bounded() -> None:
         facts.publish(Lane.STATE, "east", 1, bytes(MAX_PAYLOAD + 1), 0.0)
 
 
-def test_strangers_are_those_who_are_no_members_and_long_silent() -> None:
+def test_strangers_are_long_silent_non_members() -> None:
     facts = FactStore(9)
     facts.apply(fact(1), "a:1", 0.0)
     facts.apply(fact(1, origin="west"), "a:1", 50.0)
@@ -110,5 +110,5 @@ def test_strangers_are_those_who_are_no_members_and_long_silent() -> None:
     assert facts.orphaned_origins({"east": None}, 10.0) == []
 
 
-def test_revisions_end_where_the_wire_does() -> None:
+def test_revisions_are_capped_by_the_wire_format() -> None:
     assert (next_revision(0), next_revision(MAX_COUNT)) == (1, MAX_COUNT)

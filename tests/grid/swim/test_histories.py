@@ -15,7 +15,7 @@ SEED_ADDRESS = "site-0000:7946"
 
 
 class History:
-    """Random mishaps to a random grid, from one seed."""
+    """A seeded sequence of random failures on a random grid."""
 
     def __init__(self, seed: int) -> None:
         self.chance = chance = random.Random(seed)
@@ -44,7 +44,7 @@ class History:
         self.resume()
 
     def kill(self, host: SimHost) -> None:
-        """Never the seed: who comes back without memory has nobody else to call."""
+        """Kill any node except the seed, which nodes that restart without state need to rejoin."""
         if host.site != "site-0000":
             self.network.kill(host)
 
@@ -79,7 +79,7 @@ class History:
 @pytest.mark.parametrize(
     "seed", [*range(8), *(pytest.param(n, marks=pytest.mark.long) for n in range(8, 100))]
 )
-def test_any_history_ends_in_one_grid(seed: int) -> None:
+def test_any_failure_history_converges(seed: int) -> None:
     history = History(seed)
     history.goes_on(25)
     network = history.network

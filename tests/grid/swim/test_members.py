@@ -50,19 +50,19 @@ def claim(
         ),
     ],
 )
-def test_which_claim_stands(stronger: MemberUpdate, weaker: MemberUpdate) -> None:
+def test_claim_precedence(stronger: MemberUpdate, weaker: MemberUpdate) -> None:
     assert stronger.overrides(weaker)
     assert not weaker.overrides(stronger)
 
 
 @given(updates, updates, updates)
-def test_beating_is_a_total_order(a: MemberUpdate, b: MemberUpdate, c: MemberUpdate) -> None:
+def test_claim_precedence_is_a_total_order(a: MemberUpdate, b: MemberUpdate, c: MemberUpdate) -> None:
     assert a.overrides(b) + b.overrides(a) == (a != b)
     assert not (a.overrides(b) and b.overrides(c)) or a.overrides(c)
 
 
 @given(st.lists(updates, min_size=1, max_size=12), st.randoms(use_true_random=False))
-def test_any_order_of_hearing_gives_one_table(heard: list[MemberUpdate], chance: random.Random) -> None:
+def test_the_table_is_independent_of_claim_order(heard: list[MemberUpdate], chance: random.Random) -> None:
     def table_of(order: list[MemberUpdate]) -> tuple[MemberUpdate, int, int]:
         table = MembershipList(8)
         for one in order:
@@ -94,7 +94,7 @@ def test_tombstones_are_kept_oldest_first() -> None:
     )
 
 
-def test_the_digest_is_of_the_living() -> None:
+def test_the_digest_covers_only_live_members() -> None:
     one, other = MembershipList(8), MembershipList(8)
     for site in ("a", "b"):
         one.put(claim(site), encode_update(claim(site)), 0.0)

@@ -44,7 +44,7 @@ def test_a_timer_that_goes_off_early_is_set_again() -> None:
     assert subject.tick(due - 0.0001) == [WakeAt(due)]
 
 
-def test_a_ping_is_answered_where_its_sender_says_it_is() -> None:
+def test_a_ping_is_answered_at_the_advertised_address() -> None:
     outputs = node().receive(message(MessageKind.PING, seq=5, about="here"), 0.1)
     ((address, ack),) = sent(outputs, MessageKind.ACK)
     assert (address, ack.seq, ack.about, ack.sender.site) == ("east:1", 5, "east", "here")
@@ -77,14 +77,14 @@ def test_a_suspicion_of_this_node_is_refuted_at_once() -> None:
     assert SuspicionRefuted(2) in events(outputs)
 
 
-def test_an_old_suspicion_of_this_node_is_nothing() -> None:
+def test_an_old_suspicion_of_this_node_is_ignored() -> None:
     subject = node(memory=NodeCheckpoint(6, {}, ()))
     outputs = subject.receive(message(MessageKind.GOSSIP, updates=(here(6, MemberState.DEAD),)), 0.1)
     assert subject.view.me.incarnation == 7
     assert SuspicionRefuted(8) not in events(outputs)
 
 
-def test_a_silent_member_is_asked_about_then_suspected_then_dead() -> None:
+def test_a_silent_member_is_probed_indirectly_then_suspected_then_dead() -> None:
     subject = node()
     outputs = subject.receive(message(MessageKind.GOSSIP, updates=(WEST,)), 0.0)
     outputs = woken(subject, outputs, 20.0)
@@ -121,7 +121,7 @@ def test_a_suspect_is_asked_each_round_until_it_answers() -> None:
     assert sum(address == WEST.address for address, _ in later) <= 1, "its turn in the ring, and no more"
 
 
-def test_a_sleep_is_noticed_once_and_gives_suspects_that_time_again() -> None:
+def test_a_pause_is_detected_once_and_extends_suspicion_timeouts() -> None:
     subject = node()
     woken(subject, subject.receive(message(MessageKind.GOSSIP), 0.0), 3.0)
     deadline = subject.view.suspects["east"]
@@ -142,7 +142,7 @@ def test_a_refutation_ends_the_suspicion() -> None:
     assert not subject.view.suspects
 
 
-def test_who_is_held_dead_is_told_so_whatever_it_says() -> None:
+def test_any_message_from_a_dead_member_gets_a_death_notice() -> None:
     subject = node()
     subject.receive(message(MessageKind.GOSSIP), 0.0)
     subject.receive(message(MessageKind.GOSSIP, WEST, updates=(EAST.as_state(MemberState.DEAD),)), 0.1)
@@ -152,7 +152,7 @@ def test_who_is_held_dead_is_told_so_whatever_it_says() -> None:
     ]
 
 
-def test_a_probe_is_made_for_another_and_its_answer_passed_back() -> None:
+def test_an_indirect_probe_relays_the_ack() -> None:
     subject = node()
     outputs = subject.receive(message(MessageKind.PING_REQ, seq=40, about="west", at="west:1"), 0.1)
     ((address, ping),) = sent(outputs, MessageKind.PING)
@@ -173,7 +173,7 @@ def test_a_relayed_answer_counts() -> None:
     assert ping.about not in subject.view.suspects
 
 
-def test_a_goodbye_to_a_run_that_has_yet_to_hear_of_its_sender_is_heard() -> None:
+def test_a_leave_from_a_not_yet_known_member_is_accepted() -> None:
     subject = node()
     assert events(subject.receive(message(MessageKind.GOSSIP, WEST.as_state(MemberState.LEFT)), 0.1)) == [
         MemberLeft("west")
@@ -181,7 +181,7 @@ def test_a_goodbye_to_a_run_that_has_yet_to_hear_of_its_sender_is_heard() -> Non
     assert not subject.view.table.living
 
 
-def test_another_address_and_another_run_are_changes() -> None:
+def test_a_new_address_or_restart_is_a_member_change() -> None:
     subject = node()
     subject.receive(message(MessageKind.GOSSIP), 0.0)
     moved = MemberUpdate("east", "east:2", 11, 2)
@@ -190,7 +190,7 @@ def test_another_address_and_another_run_are_changes() -> None:
     ]
 
 
-def test_a_goodbye_is_said_to_all_of_a_few_and_then_nothing() -> None:
+def test_a_leave_is_sent_to_all_of_a_small_group_and_then_gossip_stops() -> None:
     subject = node()
     subject.receive(message(MessageKind.GOSSIP, updates=(WEST,)), 0.0)
     said = sent(subject.leave(1.0), MessageKind.GOSSIP)
@@ -206,7 +206,7 @@ def test_a_goodbye_is_said_to_all_of_a_few_and_then_nothing() -> None:
     )
 
 
-def test_a_goodbye_is_reported_as_one() -> None:
+def test_a_leave_is_reported_as_a_leave() -> None:
     subject = node()
     subject.receive(message(MessageKind.GOSSIP), 0.0)
     assert events(subject.receive(message(MessageKind.GOSSIP, EAST.as_state(MemberState.LEFT)), 1.0)) == [
@@ -214,7 +214,7 @@ def test_a_goodbye_is_reported_as_one() -> None:
     ]
 
 
-def test_an_earlier_run_is_outbid_and_no_second_node() -> None:
+def test_a_previous_incarnation_is_superseded_without_a_name_conflict() -> None:
     subject = node()
     outputs = subject.receive(
         message(MessageKind.GOSSIP, updates=(here(9, MemberState.ALIVE, instance=5),)), 0.1
@@ -226,7 +226,7 @@ def test_an_earlier_run_is_outbid_and_no_second_node() -> None:
     assert not any(isinstance(event, NameConflict) for event in events(outputs))
 
 
-def test_another_living_node_of_this_name_is_told_of_and_not_fought_for_ever() -> None:
+def test_a_name_conflict_is_reported_and_refutations_are_bounded() -> None:
     subject = node()
     seen: list[Event] = []
     for incarnation in range(2, 60, 2):
@@ -236,7 +236,7 @@ def test_another_living_node_of_this_name_is_told_of_and_not_fought_for_ever() -
     assert sum(isinstance(event, SuspicionRefuted) for event in seen) == 2
 
 
-def test_a_fact_is_told_at_once_and_heard_once() -> None:
+def test_a_fact_is_sent_immediately_and_delivered_once() -> None:
     speaker, hearer = node(), SwimNode("east", "east:1", 11, random.Random(2), TUNING)
     speaker.receive(message(MessageKind.GOSSIP), 0.0)
     outputs = speaker.publish(Lane.STATE, b"capacity", 1.0)
@@ -249,13 +249,13 @@ def test_a_fact_is_told_at_once_and_heard_once() -> None:
     assert gossip.facts[0].digest == digest_of(b"capacity")
 
 
-def test_revisions_go_on_where_the_last_run_ended() -> None:
+def test_revisions_continue_after_a_restart() -> None:
     subject = node(memory=NodeCheckpoint(3, {Lane.STATE: 41}, ("east:1",)))
     subject.publish(Lane.STATE, b"x", 1.0)
     assert subject.memory() == NodeCheckpoint(4, {Lane.STATE: 42}, ("east:1",))
 
 
-def test_what_an_earlier_run_said_is_gone_beyond() -> None:
+def test_facts_from_before_a_restart_are_superseded() -> None:
     subject = node()
     old = Fact(Lane.STATE, "here", 70, 0.0, digest_of(b"old"), b"old")
     subject.receive(message(MessageKind.GOSSIP, facts=(old,)), 0.1)
@@ -269,7 +269,7 @@ def test_what_an_earlier_run_said_is_gone_beyond() -> None:
     assert (held.revision, held.payload) == (91, b"new")
 
 
-def test_what_an_earlier_run_said_stands_until_this_one_speaks() -> None:
+def test_facts_from_before_a_restart_remain_until_republished() -> None:
     subject = node()
     old = Fact(Lane.CERT, "here", 70, 0.0, digest_of(b"old"), b"old")
     outputs = subject.receive(message(MessageKind.GOSSIP, facts=(old,)), 0.1)
@@ -279,7 +279,7 @@ def test_what_an_earlier_run_said_stands_until_this_one_speaks() -> None:
     assert (held.revision, held.payload) == (70, b"old")
 
 
-def test_the_table_is_bounded_and_the_gone_give_way() -> None:
+def test_a_full_table_evicts_tombstones() -> None:
     subject = node(replace(TUNING, max_members=4))
     crowd = tuple(MemberUpdate(f"site-{n}", f"site-{n}:1", n, 1) for n in range(9))
     subject.receive(message(MessageKind.GOSSIP, updates=crowd), 0.0)
@@ -290,7 +290,7 @@ def test_the_table_is_bounded_and_the_gone_give_way() -> None:
     assert events(outputs) == [MemberForgotten("site-0"), MemberUp("site-8", "site-8:1")]
 
 
-def test_the_gone_are_forgotten_in_time_with_what_they_said() -> None:
+def test_tombstones_expire_with_their_facts() -> None:
     subject = node(replace(TUNING, tombstone_ttl_s=30.0))
     said = Fact(Lane.STATE, "east", 1, 0.0, digest_of(b"x"), b"x")
     subject.receive(message(MessageKind.GOSSIP, facts=(said,)), 0.0)
@@ -301,7 +301,7 @@ def test_the_gone_are_forgotten_in_time_with_what_they_said() -> None:
     assert not list(subject.view.facts)
 
 
-def test_calls_get_rarer_and_never_stop() -> None:
+def test_join_attempts_back_off_but_never_stop() -> None:
     subject = SwimNode("here", "here:1", 99, random.Random(1), TUNING)
     outputs = woken(subject, subject.join(["seed:1"], 0.0), 600.0)
     calls = len(sent(outputs, MessageKind.JOIN))
@@ -351,7 +351,7 @@ strange = st.builds(
 
 @settings(deadline=None)
 @given(st.lists(st.tuples(strange, st.floats(0, 3), st.booleans()), max_size=15))
-def test_whatever_members_say_the_node_goes_on(history: list[tuple[Message, float, bool]]) -> None:
+def test_arbitrary_messages_never_crash_the_node(history: list[tuple[Message, float, bool]]) -> None:
     """Any well-formed messages, by datagram or stream, at any pace: no error, no message over the limit."""
     subject, now = node(), 0.0
     for said, pause_s, by_stream in history:

@@ -27,7 +27,7 @@ ROUGH = NetworkConditions(loss=0.05, duplicate=0.03, delay_s=(0.001, 0.08), skew
 
 
 def grown(count: int, weather: NetworkConditions = ROUGH, seed: int = 1) -> SimNetwork:
-    """A grid in which everybody knows everybody."""
+    """Build a grid with converged membership."""
     network = SimNetwork(seed, TUNING, weather)
     network.grow(count)
     assert network.until(network.is_one, 120) is not None
@@ -35,7 +35,7 @@ def grown(count: int, weather: NetworkConditions = ROUGH, seed: int = 1) -> SimN
 
 
 def acquainted(count: int, weather: NetworkConditions, seed: int = 1) -> SimNetwork:
-    """A grid in which everybody has known everybody for long, so that there is no news."""
+    """Build a converged grid with no pending gossip."""
     network = SimNetwork(seed, TUNING, weather)
     network.acquainted(count)
     network.run(5)
@@ -89,7 +89,7 @@ def test_a_join_is_known_everywhere_in_logarithmic_rounds(seed: int) -> None:
     assert took is not None
 
 
-def test_a_goodbye_is_no_death() -> None:
+def test_a_graceful_leave_is_not_a_death() -> None:
     network = grown(16)
     leaver = network.up[3]
     network.do(leaver, lambda node, now: node.leave(now))
@@ -154,7 +154,7 @@ def test_a_paused_node_refutes_and_holds_nobody_dead() -> None:
     assert {event for _, _, event in network.events(MemberDown)} == {MemberDown(host.site)}
 
 
-def test_two_halves_become_one_again() -> None:
+def test_a_partition_heals() -> None:
     network = grown(24)
     for host in network.up:
         network.do(host, lambda node, now, host=host: node.publish(Lane.STATE, host.site.encode(), now))  # type: ignore[misc]
@@ -211,7 +211,7 @@ def test_a_change_of_address_is_followed() -> None:
     assert views == {"elsewhere:1"}
 
 
-def test_two_of_one_name_are_told_and_the_grid_stays_calm() -> None:
+def test_duplicate_names_are_reported_and_the_grid_stays_stable() -> None:
     network = grown(8)
     network.start("site-0003", ["site-0000:7946"], address="imposter:1")
     network.run(120)
@@ -226,7 +226,7 @@ def test_two_of_one_name_are_told_and_the_grid_stays_calm() -> None:
     assert all(sites - {h.site} <= h.living() for h in others)
 
 
-def test_who_advertises_anothers_address_harms_only_itself() -> None:
+def test_a_node_that_spoofs_an_address_harms_only_itself() -> None:
     network = grown(8)
     thief = network.start("thief", ["site-0000:7946"], address="nowhere:1")
     network.do(thief, lambda node, now: node.readvertise("site-0002:7946", now))
@@ -244,10 +244,8 @@ def test_who_advertises_anothers_address_harms_only_itself() -> None:
         pytest.param(NetworkConditions(loss=0.05), 512, 2.0, id="and so on", marks=pytest.mark.long),
     ],
 )
-def test_bytes_a_second_do_not_depend_on_the_size(
-    weather: NetworkConditions, large: int, growth: float
-) -> None:
-    """Each false suspicion is news for all: what keeps this flat under loss is that they do not become more."""
+def test_bandwidth_is_independent_of_grid_size(weather: NetworkConditions, large: int, growth: float) -> None:
+    """Every false suspicion is gossiped to all, so flat bandwidth needs their count not to grow with size."""
 
     def rate(count: int) -> float:
         network = acquainted(count, weather)
@@ -259,7 +257,7 @@ def test_bytes_a_second_do_not_depend_on_the_size(
 
 
 def test_old_datagrams_sent_again_change_nothing() -> None:
-    """Whoever recorded a grid's traffic, without the key, can say all of it again."""
+    """An attacker can replay recorded traffic without knowing the key."""
     network = SimNetwork(9, TUNING, FAIR)
     recorded: list[bytes] = []
     network.recorded = recorded
@@ -284,7 +282,7 @@ def test_old_datagrams_sent_again_change_nothing() -> None:
     assert network.sent - quiet < 5 * 3 * len(recorded), "an answer at most to each, and what news that is"
 
 
-def test_no_message_is_above_the_limit_in_a_storm_of_news() -> None:
+def test_messages_stay_within_the_limit_during_an_update_burst() -> None:
     network = SimNetwork(5, TUNING, ROUGH)
     network.grow(32)
     for host in network.up:
@@ -297,8 +295,8 @@ def test_no_message_is_above_the_limit_in_a_storm_of_news() -> None:
 @pytest.mark.parametrize(
     "size", [300, 2_000, 200_000], ids=["in a datagram", "a few providers", "a thousand"]
 )
-def test_change_after_change_is_everywhere_at_once_whatever_its_size(size: int) -> None:
-    """A round of five seconds is none of the news' business."""
+def test_consecutive_updates_of_any_size_propagate_immediately(size: int) -> None:
+    """Updates propagate without waiting for the five-second probe round."""
     network = SimNetwork(1, DEFAULT, FAIR)
     network.grow(6)
     assert network.until(network.is_one, 600) is not None
@@ -330,7 +328,7 @@ def test_one_seed_gives_one_transcript() -> None:
 
 
 def false_positives(count: int, rounds: int, seed: int) -> tuple[int, int, float]:
-    """Deaths declared of the living, suspicions, and node-rounds, at 5 % loss."""
+    """Count false deaths, suspicions and node-rounds at 5% loss."""
     network = SimNetwork(seed, TUNING, NetworkConditions(loss=0.05, delay_s=(0.001, 0.05)))
     network.grow(count)
     assert network.until(network.is_one, 120) is not None

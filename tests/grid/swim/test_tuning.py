@@ -30,34 +30,34 @@ TUNING = tuned(1.0, 5.0)
         pytest.param(1024, 15.0, id="1.5 x 10 rounds"),
     ],
 )
-def test_how_long_a_suspect_has(members: int, seconds: float) -> None:
+def test_suspicion_timeout(members: int, seconds: float) -> None:
     assert suspicion_timeout(members, TUNING) == pytest.approx(seconds)
 
 
 @pytest.mark.parametrize(("members", "times"), [(1, 2), (9, 4), (10, 5), (99, 8), (128, 9), (1024, 13)])
-def test_how_often_news_is_passed_on(members: int, times: int) -> None:
+def test_retransmit_limit(members: int, times: int) -> None:
     assert retransmit_budget(members, TUNING) == times
 
 
 @pytest.mark.parametrize(("members", "times"), [(1, 2), (3, 3), (6, 5), (9, 8), (20, 8), (1024, 13)])
-def test_how_often_a_node_tells_its_own_news(members: int, times: int) -> None:
+def test_retransmit_limit_for_local_updates(members: int, times: int) -> None:
     assert own_budget(members, TUNING) == times
 
 
 @pytest.mark.parametrize(
     ("members", "seconds"), [(0, 30.0), (3, 30.0), (32, 30.0), (33, 60.0), (1024, 180.0)]
 )
-def test_how_often_everything_is_exchanged_while_there_is_news(members: int, seconds: float) -> None:
+def test_push_pull_interval_while_updates_are_pending(members: int, seconds: float) -> None:
     assert exchange_interval(members, TUNING) == pytest.approx(seconds)
 
 
 @pytest.mark.parametrize(("members", "asked"), [(1, 3), (32, 3), (33, 4), (172, 4), (173, 5), (1024, 6)])
-def test_how_many_are_asked_about_who_does_not_answer(members: int, asked: int) -> None:
+def test_indirect_probe_count(members: int, asked: int) -> None:
     assert indirect_probes(members, TUNING) == asked
 
 
-def test_the_whole_grid_makes_as_few_mistakes_whatever_its_size() -> None:
-    """False suspicions a round at 5 % loss: each member's probe fails, directly and by all that are asked."""
+def test_false_suspicions_do_not_grow_with_grid_size() -> None:
+    """Count false suspicions per round at 5% loss: the direct probe and all indirect probes fail."""
     direct = 1 - 0.95**2
 
     def mistakes(members: int) -> float:
@@ -78,7 +78,7 @@ def test_a_lab_of_three_declares_a_death_within_seconds() -> None:
     assert (DEFAULT.probe_interval_s, DEFAULT.suspicion_s) == (5.0, 10.0)
 
 
-def test_numbers_that_would_make_a_node_spin_are_brought_within_bounds() -> None:
+def test_values_that_would_cause_a_busy_loop_are_clamped() -> None:
     assert tuned(0.0, 1.0).probe_interval_s == 0.05
     assert [tuned(1.0, 1.0, n).gossip_fanout for n in (0, 3, 99)] == [1, 3, 16]
 

@@ -22,7 +22,7 @@ def test_a_file_is_replaced_whole(tmp_path: Path) -> None:
     assert path.stat().st_mode & 0o777 == 0o644
 
 
-def test_what_cannot_be_written_leaves_the_file_and_nothing_beside_it(tmp_path: Path) -> None:
+def test_a_failed_write_keeps_the_file_and_leaves_no_temporary_files(tmp_path: Path) -> None:
     path = tmp_path / "grid-config.json"
     path.mkdir()
     with pytest.raises(OSError):  # noqa: PT011 (any OSError is the contract)
@@ -31,8 +31,8 @@ def test_what_cannot_be_written_leaves_the_file_and_nothing_beside_it(tmp_path: 
 
 
 @pytest.mark.parametrize("is_link", [False, True], ids=["a pipe", "a link to one"])
-def test_what_is_no_file_is_neither_read_nor_replaced(tmp_path: Path, *, is_link: bool) -> None:
-    """`--output /dev/stdout` would put a file in the place of the machine's standard output."""
+def test_a_non_regular_file_is_neither_read_nor_replaced(tmp_path: Path, *, is_link: bool) -> None:
+    """`--output /dev/stdout` would replace the device with a regular file."""
     pipe = path = tmp_path / "pipe"
     os.mkfifo(pipe)
     if is_link:
@@ -46,7 +46,7 @@ def test_what_is_no_file_is_neither_read_nor_replaced(tmp_path: Path, *, is_link
     assert path.is_symlink() is is_link
 
 
-def test_what_killed_processes_left_beside_the_file_is_taken_away(tmp_path: Path) -> None:
+def test_temporary_files_of_killed_processes_are_removed(tmp_path: Path) -> None:
     path = tmp_path / "grid-config.json"
     for name, age_s in (
         (".grid-config.json.abcd1234", 3600),
@@ -66,7 +66,7 @@ def test_a_large_file_is_read_to_the_bound(tmp_path: Path) -> None:
     assert len(file.read(path) or b"") == MAX_BYTES + 1
 
 
-def test_a_reader_never_sees_a_part(tmp_path: Path) -> None:
+def test_a_reader_never_sees_a_partial_write(tmp_path: Path) -> None:
     path = tmp_path / "grid-config.json"
     file.replace(path, b"a" * 100_000)
     seen: set[bytes] = set()
@@ -87,10 +87,8 @@ def test_a_reader_never_sees_a_part(tmp_path: Path) -> None:
     assert all(len(each) == 100_000 and len(set(each)) == 1 for each in seen)
 
 
-def test_a_replacement_is_on_the_disk_before_it_has_the_name(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """File, then name, then folder: the order of the calls is what survives a power cut."""
+def test_the_file_is_synced_before_the_rename(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Surviving a power cut depends on the order: fsync the file, rename it, fsync the directory."""
     order: list[str] = []
     fsync, rename = os.fsync, Path.rename
 

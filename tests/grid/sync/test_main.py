@@ -84,7 +84,9 @@ async def test_without_a_valid_overlay_it_does_not_start(
     assert revision(tmp_path / "out.json") is None
 
 
-async def test_it_follows_says_what_it_has_and_ends_on_a_signal(api: EmbeddedApi, tmp_path: Path) -> None:
+async def test_the_process_syncs_reports_status_and_exits_on_a_signal(
+    api: EmbeddedApi, tmp_path: Path
+) -> None:
     output, port = tmp_path / "out" / "grid-config.json", free_port()
     await put(api, document(**LASTING))
     process = await asyncio.create_subprocess_exec(

@@ -37,7 +37,7 @@ def test_a_good_document_is_written() -> None:
     assert (found.state.overlay.revision, found.state.accepted_at) == (42, NOW)
 
 
-def test_the_same_bytes_are_left_and_confirm_it() -> None:
+def test_identical_bytes_are_confirmed_without_a_write() -> None:
     found = step(GOOD, SyncState(GOOD, problem="deleted"))
     assert (found.outcome, found.write) == (SyncOutcome.UNCHANGED, None)
     assert (found.state.refreshed_at, found.state.problem) == (NOW, "")
@@ -89,7 +89,9 @@ def test_a_deleted_source_leaves_the_file() -> None:
         pytest.param(encoded(document(network="other")), None, id="another network's"),
     ],
 )
-def test_what_an_earlier_process_left_is_the_reference(existing: bytes | None, good: bytes | None) -> None:
+def test_the_existing_file_is_the_baseline_after_a_restart(
+    existing: bytes | None, good: bytes | None
+) -> None:
     assert initial_state(existing, SCOPE, NOW).good == good
 
 
@@ -122,7 +124,7 @@ TEXTS = st.sampled_from(
 
 
 @given(st.lists(TEXTS, max_size=12))
-def test_whatever_comes_the_file_is_a_document_once_accepted(texts: list[str | None]) -> None:
+def test_the_file_always_holds_an_accepted_document(texts: list[str | None]) -> None:
     state, on_disk = SyncState(), None
     for text in texts:
         found = step(text, state)

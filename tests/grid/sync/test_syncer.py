@@ -88,7 +88,7 @@ def output(tmp_path: Path) -> Path:
     return tmp_path / "overlay" / "grid-config.json"
 
 
-async def test_what_changes_comes_to_the_file(output: Path) -> None:
+async def test_configmap_changes_reach_the_file(output: Path) -> None:
     kube = FakeKube()
     await put(kube, numbered(42))
     async with running(syncer(kube, output)) as made:
@@ -152,7 +152,7 @@ async def test_a_deletion_missed_while_away_is_noticed(output: Path) -> None:
         await holds(output, 43)
 
 
-async def test_storms_pass_and_nothing_is_lost(output: Path) -> None:
+async def test_error_bursts_lose_no_updates(output: Path) -> None:
     kube = FakeKube()
     await put(kube, numbered(42))
     async with running(syncer(kube, output)) as made:
@@ -184,7 +184,7 @@ async def test_a_restart_rewrites_nothing(output: Path) -> None:
     assert inode(output) == before
 
 
-async def test_what_cannot_be_written_is_not_followed(output: Path) -> None:
+async def test_an_unwritten_overlay_is_not_reported_as_synced(output: Path) -> None:
     kube = FakeKube()
     await put(kube, numbered(42))
     made = syncer(kube, output)
@@ -197,7 +197,7 @@ async def test_what_cannot_be_written_is_not_followed(output: Path) -> None:
     assert list(metrics.not_ready(made.state, made.write_error)) == ["the last write failed: Is a directory"]
 
 
-async def test_what_could_not_be_written_is_tried_again_without_any_event(output: Path) -> None:
+async def test_a_failed_write_is_retried_without_an_event(output: Path) -> None:
     kube = FakeKube()
     await put(kube, numbered(42))
     async with running(syncer(kube, output, recheck_s=0.01)) as made:

@@ -105,5 +105,5 @@ async def test_a_browser_cannot_change_anything(
         pytest.param("admin.local", False, id="a name"),
     ],
 )
-def test_where_admin_pages_may_listen(host: str, may: bool) -> None:  # a table's column
+def test_where_admin_pages_may_listen(host: str, may: bool) -> None:  # a parametrize argument
     assert admin.may_bind(host) is may

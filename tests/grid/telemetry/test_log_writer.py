@@ -9,7 +9,7 @@ from grid.telemetry.log_writer import BackgroundLogWriter
 from tests.kit.eventually import eventually
 
 
-async def test_a_reader_that_hangs_costs_lines_and_no_time() -> None:
+async def test_a_stalled_reader_drops_lines_without_blocking() -> None:
     reader, writer = os.pipe()
     with FileIO(reader, "rb") as read, FileIO(writer, "wb") as output:
         aside = BackgroundLogWriter(output, most=10)
@@ -25,7 +25,7 @@ async def test_a_reader_that_hangs_costs_lines_and_no_time() -> None:
         aside.close()
 
 
-def test_a_stream_that_takes_nothing_ends_nothing() -> None:
+def test_a_broken_stream_does_not_stop_the_process() -> None:
     with FileIO("/dev/full", "wb") as output:
         aside = BackgroundLogWriter(output)
         aside.write("a\n")

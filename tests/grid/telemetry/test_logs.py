@@ -35,13 +35,13 @@ def test_a_line_carries_its_facts_as_fields(stream: io.StringIO) -> None:
     }
 
 
-def test_a_fact_that_is_not_listed_shows_its_name_and_never_its_value(stream: io.StringIO) -> None:
+def test_an_unlisted_field_is_logged_without_its_value(stream: io.StringIO) -> None:
     logging.getLogger("edge.test").info("request", extra={"authorization": "Bearer canary", "status": 200})
     assert "canary" not in stream.getvalue()
     assert json.loads(stream.getvalue())["dropped"] == ["authorization"]
 
 
-def test_an_exception_is_its_type_and_places_without_its_message(stream: io.StringIO) -> None:
+def test_an_exception_logs_its_type_and_frames_without_its_message(stream: io.StringIO) -> None:
     try:
         raise ValueError("canary")
     except ValueError:
@@ -58,7 +58,7 @@ def test_text_with_line_breaks_stays_one_line(stream: io.StringIO) -> None:
     assert json.loads(stream.getvalue())["path"] == 'a\n{"level":"error"}\u2028b'
 
 
-def test_libraries_are_heard_from_warning_on(stream: io.StringIO) -> None:
+def test_libraries_log_at_warning_and_above(stream: io.StringIO) -> None:
     logging.getLogger("httpx").info("HTTP Request: GET with a header")
     assert stream.getvalue() == ""
 
@@ -77,5 +77,5 @@ def test_values_are_bounded(value: object, shown: object) -> None:
     assert logs.truncate(value) == shown
 
 
-def test_no_listed_name_is_one_that_logging_has_for_itself() -> None:
+def test_allowed_fields_do_not_clash_with_log_record_attributes() -> None:
     assert not logs.FIELDS & vars(logging.makeLogRecord({})).keys()

@@ -18,7 +18,7 @@ from tests.kit.fake_kube import FakeKube
 
 @dataclass
 class SlowKube(FakeKube):
-    """Answers an apply when it is let. broken: names that are refused. at_once: the most that waited together."""
+    """An API whose applies block until released. broken: names to reject. at_once: peak concurrency."""
 
     let: asyncio.Event = field(default_factory=asyncio.Event)
     broken: frozenset[str] = frozenset()
@@ -36,7 +36,7 @@ class SlowKube(FakeKube):
 
 
 class Nobody:
-    """An observer without mirrors."""
+    """An observer with no watch caches."""
 
     def reflector_for(self, kind: str, namespace: str = "") -> None:
         return None
@@ -49,12 +49,12 @@ async def sites(kube: FakeKube, *names: str) -> None:
 
 
 def applier(kube: FakeKube, **changes: Any) -> ActionApplier:
-    observer = cast("Observer", Nobody())  # an actor asks it for mirrors only
+    observer = cast("Observer", Nobody())  # the applier only needs its watch caches
     return ActionApplier(kube, observer, "one", lambda: 0.0, lambda: 1.0, **changes)
 
 
 def status(name: str) -> list[Action]:
-    """What a site whose phase moves gets: its status, then an event."""
+    """Build the actions for a site phase change: a status update, then an Event."""
     return [WriteStatus("GridSite", name, {"phase": "Active"}), Emit("GridSite", name, name, "Moved", "")]
 
 
@@ -66,7 +66,7 @@ def done(kube: FakeKube, name: str) -> list[str]:
     ]
 
 
-async def test_objects_are_written_beside_each_other() -> None:
+async def test_objects_are_written_concurrently() -> None:
     kube = SlowKube()
     names = [f"s{number}" for number in range(20)]
     await sites(kube, *names)
@@ -79,7 +79,7 @@ async def test_objects_are_written_beside_each_other() -> None:
     assert {name: done(kube, name) for name in names} == {name: ["apply status", "create"] for name in names}
 
 
-async def test_what_failed_ends_its_own_object_only() -> None:
+async def test_a_failed_write_affects_only_its_object() -> None:
     kube = SlowKube(broken=frozenset({"b"}))
     kube.let.set()
     await sites(kube, "a", "b")
@@ -91,7 +91,7 @@ async def test_what_failed_ends_its_own_object_only() -> None:
     assert done(kube, "b") == [], "it is left alone for a while"
 
 
-async def test_what_is_not_begun_in_time_is_left() -> None:
+async def test_writes_not_started_by_the_deadline_are_skipped() -> None:
     kube = SlowKube()
     kube.let.set()
     await sites(kube, "a", "b")
@@ -99,7 +99,7 @@ async def test_what_is_not_begun_in_time_is_left() -> None:
     assert kube.calls == []
 
 
-async def test_an_overlay_that_was_refused_is_remembered_until_it_is_taken() -> None:
+async def test_an_overlay_write_error_is_kept_until_a_write_succeeds() -> None:
     kube = SlowKube(broken=frozenset({"overlay"}))
     kube.let.set()
     writing = applier(kube)
@@ -120,7 +120,7 @@ async def test_an_overlay_that_was_refused_is_remembered_until_it_is_taken() -> 
         pytest.param(500, "500 X", id="and so does a server's fault"),
     ],
 )
-async def test_why_an_overlay_is_not_written_is_told(status: int, said: str) -> None:
+async def test_the_reason_for_a_failed_overlay_write_is_reported(status: int, said: str) -> None:
     kube = FakeKube(faults=[KubeError(status, "X", message="there is no namespace")])
     writing = applier(kube)
     await writing.apply([WriteOverlay("ns", "overlay", "n", "g", ("n", "uid"), 1, "sha256:00", "{}")])
@@ -128,5 +128,5 @@ async def test_why_an_overlay_is_not_written_is_told(status: int, said: str) -> 
 
 
 @pytest.mark.parametrize("round_s", [-1.0, 5.0])
-async def test_nothing_to_do_is_done(round_s: float) -> None:
+async def test_an_empty_action_list_succeeds(round_s: float) -> None:
     assert await applier(FakeKube(), round_s=round_s).apply([])

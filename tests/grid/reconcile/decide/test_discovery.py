@@ -91,14 +91,14 @@ def test_nothing_is_written(seen: ObservedState) -> None:
     assert list(site_writes(seen)) == []
 
 
-def test_of_a_declared_site_only_the_address_is_ours() -> None:
+def test_discovery_manages_only_the_address_of_a_declared_site() -> None:
     declared = site("new", gatewayEndpoint={"address": "old:1", "tls": {"serverName": "x"}})
     assert list(site_writes(world(declared))) == [
         WriteSite("new", {"gatewayEndpoint": {"address": "10.0.0.9:8443"}}, {})
     ]
 
 
-def test_a_declared_site_without_a_name_for_its_certificate_is_given_what_it_gossips() -> None:
+def test_a_declared_site_without_a_server_name_gets_the_gossiped_one() -> None:
     named = {"address": "10.0.0.9:8443", "tls": {"serverName": "new.grid.internal"}}
     assert list(site_writes(world(site("new")))) == [WriteSite("new", {"gatewayEndpoint": named}, {})]
     moved = dataclasses.replace(ALIVE, address="10.0.0.10:8443")
@@ -127,7 +127,7 @@ def test_our_own_address_is_that_of_our_gateways_service(
     assert [write.spec["gatewayEndpoint"]["address"] for write in site_writes(found)] == written
 
 
-def test_a_found_site_follows_what_it_gossips() -> None:
+def test_a_discovered_site_follows_its_gossip() -> None:
     made = resource("GridSite", "new", FOUND, labels={LABEL_AUTO_DISCOVERED: "true"})
     moved = dataclasses.replace(ALIVE, address="10.0.0.10:8443")
     (write,) = site_writes(world(made, member=moved))
@@ -138,7 +138,7 @@ def test_a_found_site_follows_what_it_gossips() -> None:
     assert [write.spec for write in site_writes(world(bare))] == [FOUND]
 
 
-def test_what_a_member_does_not_say_is_left_out() -> None:
+def test_fields_that_a_member_does_not_gossip_are_omitted() -> None:
     silent = dataclasses.replace(ALIVE, address="", facts=SiteMetadata(role="queen"))
     (write,) = site_writes(world(member=silent, labels=OPEN))
     assert write.spec == {"gridNetworkRef": "production", "role": "provider"}
@@ -169,7 +169,7 @@ DEAD = world(member=dataclasses.replace(ALIVE, state=Membership.DEAD))
         ),
     ],
 )
-def test_a_found_site_that_nobody_pinned_goes_when_it_is_gone(
+def test_an_unpinned_discovered_site_is_deleted_with_its_member(
     what: dict[str, Any], seen: ObservedState, after_s: float, *, gone: bool
 ) -> None:
     seen = dataclasses.replace(seen, sites=(read_site(what),), started_at=1_000.0)
@@ -186,6 +186,6 @@ def test_a_found_site_that_nobody_pinned_goes_when_it_is_gone(
         pytest.param({"meshes": {"production": MeshStatus(running=False, reason="x")}}, id="no mesh runs"),
     ],
 )
-def test_who_hears_nothing_removes_nothing(changes: dict[str, Any]) -> None:
+def test_an_isolated_operator_deletes_no_sites(changes: dict[str, Any]) -> None:
     made = read_site(site("new", **MADE))
     assert list(site_removals(dataclasses.replace(NOBODY, sites=(made,), **changes), TOMBSTONE_TTL_S)) == []

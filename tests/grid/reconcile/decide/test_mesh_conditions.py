@@ -52,7 +52,7 @@ def site_conditions(world: ObservedState, name: str) -> dict[str, tuple[str, str
         pytest.param(None, {}, id="not known yet"),
     ],
 )
-def test_a_network_says_how_its_membership_stands(
+def test_a_network_reports_its_membership_condition(
     standing: MeshStatus | None, expected: dict[str, tuple[str, str]]
 ) -> None:
     meshes = {"production": standing} if standing else {}
@@ -60,7 +60,7 @@ def test_a_network_says_how_its_membership_stands(
     assert network_conditions(world) == expected
 
 
-def test_a_new_leader_says_what_the_one_before_it_said_until_it_knows() -> None:
+def test_a_new_leader_keeps_the_previous_condition_until_it_has_data() -> None:
     first, _ = settle(lab(spec=KEYED, meshes={"production": RUNNING}))
     world, _ = settle(first, now=NOW + 1)
     before = network_conditions(world)
@@ -78,7 +78,7 @@ def test_a_new_leader_says_what_the_one_before_it_said_until_it_knows() -> None:
         pytest.param(Membership.LEFT, "Left", ("False", "Left"), id="left"),
     ],
 )
-def test_a_site_is_what_the_mesh_holds_of_it(
+def test_site_status_reflects_mesh_membership(
     state: Membership, phase: str, condition: tuple[str, str]
 ) -> None:
     world, _ = settle(lab(members={WEST: SiteMember(state, NOW - 1)}))

@@ -10,7 +10,7 @@ from grid.reconcile.decide.messages import ADMISSION, PROBE_ERRORS, SCRAPE_ERROR
 from grid.reconcile.observed_state import NO_ANSWER, UNTRUSTED, ScrapeReason, TlsResult
 from grid.scoring.admission import AdmissionReason
 
-# Proof, and that it was not asked.
+# These mean verified and not probed.
 _NOT_UNPROVED = {TlsResult.VERIFIED, TlsResult.TRUST_MATERIAL_MISSING}
 
 
@@ -22,6 +22,6 @@ _NOT_UNPROVED = {TlsResult.VERIFIED, TlsResult.TRUST_MATERIAL_MISSING}
         pytest.param(PROBE_ERRORS, set(TlsResult) - _NOT_UNPROVED, id="probes of sites"),
     ],
 )
-def test_each_reason_has_one(sentences: Mapping[str, str], reasons: set[str]) -> None:
+def test_each_reason_has_a_message(sentences: Mapping[str, str], reasons: set[str]) -> None:
     assert sentences.keys() == reasons
     assert len(set(sentences.values())) == len(reasons)

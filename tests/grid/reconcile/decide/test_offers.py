@@ -120,7 +120,7 @@ GRACE = dataclasses.replace(HERE, grace=True)
         ),
     ],
 )
-def test_the_hardest_limit(
+def test_the_strictest_limit_applies(
     what: ProviderCapacity, site_context: SiteContext, freshness: Freshness, reason: AdmissionReason | None
 ) -> None:
     found = limit(what, site_context, freshness)
@@ -142,7 +142,7 @@ def test_pressure(strategy: str, signals: Signals, expected: float | None) -> No
     assert pressure(signals, strategy) == expected
 
 
-def test_what_has_not_changed_keeps_its_offers() -> None:
+def test_unchanged_capacity_reuses_its_offers() -> None:
     first = admit_provider(capacity(), HERE, initial_admission(NOW), None, RULES, NOW)
     again = admit_provider(capacity(), HERE, first.admitted, first, RULES, NOW + 1)
     assert again is first
@@ -152,7 +152,7 @@ def test_what_has_not_changed_keeps_its_offers() -> None:
     assert busier.offers != first.offers
 
 
-def test_a_step_that_only_counts_keeps_its_offers_too() -> None:
+def test_a_counter_only_admission_step_reuses_its_offers() -> None:
     first = admit_provider(capacity(measured=False), HERE, initial_admission(NOW), None, RULES, NOW)
     again = admit_provider(capacity(measured=False), HERE, first.admitted, first, RULES, NOW + 1)
     assert again.admitted.sample != first.admitted.sample

@@ -44,7 +44,7 @@ UNREACHED = SiteProbe(TlsResult.CONNECTION_FAILED, HealthState(ProviderPhase.UNA
 
 
 def overlay(world: ObservedState, name: str = "edge-us-east") -> Overlay:
-    """What is stored for a gateway, read as the gateway reads it."""
+    """Parse a gateway's stored overlay as the gateway would."""
     (stored,) = [each for each in world.stored if each.gateway == name]
     assert stored.text is not None
     return parse(stored.text.encode(), expected=Scope("production", name, name))
@@ -66,7 +66,7 @@ def later(
 
 
 def quiet(world: ObservedState) -> tuple[ObservedState, Decision]:
-    """The World when there is nothing left to do about it, and the last decision that did something."""
+    """Reconcile until idle; return the final state and the last decision that had actions."""
     world, first = settle(world)
     return settle(world, first.memory)
 
@@ -77,8 +77,8 @@ def test_two_gateways_get_two_views_of_one_grid() -> None:
     assert told(world, "edge-eu-west") == [WEST, EAST]
 
 
-def test_decided_again_it_decides_nothing() -> None:
-    """First the overlays, then the statuses that say they are there, then nothing."""
+def test_reconciling_a_converged_state_produces_no_actions() -> None:
+    """The first cycle writes overlays, the second their statuses, and the third nothing."""
     world, first = settle(lab())
     world, second = settle(world, first.memory, NOW + 1)
     assert [(type(action), action.kind) for action in second.actions if isinstance(action, WriteStatus)] == [
@@ -90,7 +90,7 @@ def test_decided_again_it_decides_nothing() -> None:
 
 
 def test_a_quiet_minute_writes_nothing_but_the_refresh_of_validity() -> None:
-    """Fresh state comes in all the time; only past half its life is an overlay stamped anew, and nothing else."""
+    """Despite constant fresh reports, the only write renews an overlay past half its lifetime."""
     world, memory, written = (
         lab(spec={"gatewayRefs": [gateway("edge-us-east", maxAge="30s")]}),
         ReconcileState(),
@@ -117,14 +117,14 @@ def test_an_operator_that_restarts_rewrites_nothing() -> None:
     assert again.outcomes["production"][0].rendered.overlay.revision == 1
 
 
-def test_a_revision_goes_on_after_a_restart() -> None:
+def test_revisions_continue_after_a_restart() -> None:
     world, _ = settle(lab())
     world, _ = settle(dataclasses.replace(world, capacities=(capacity(WEST),)), None, NOW + 5)
     assert (told(world), overlay(world).revision) == ([WEST], 2)
 
 
 def test_other_weights_change_the_order_at_once() -> None:
-    """Nothing of a provider is new, but what its signals are worth."""
+    """Only the signal weights change; the providers do not."""
     full_cache, long_queue = Signals(queue=0.0, kv_cache=0.8), Signals(queue=0.8, kv_cache=0.0)
     here = (capacity(EAST, signals=full_cache), capacity(EAST, "sim-b", cluster="b", signals=long_queue))
     world, decision = quiet(lab(*here))
@@ -153,7 +153,7 @@ def test_a_configmap_edited_by_hand_is_restored() -> None:
         pytest.param(lambda stored: stored, 0, id="left alone"),
     ],
 )
-def test_what_somebody_else_changed_is_told_from_what_is_new(
+def test_drift_is_distinguished_from_an_update(
     changed: Callable[[tuple[StoredOverlay, ...]], tuple[StoredOverlay, ...]], counted: int
 ) -> None:
     world, decision = quiet(lab())
@@ -165,7 +165,7 @@ def test_what_somebody_else_changed_is_told_from_what_is_new(
     assert len(events) == counted
 
 
-def test_a_write_that_did_not_arrive_is_nobodys_change() -> None:
+def test_a_lost_write_is_not_drift() -> None:
     world, decision = quiet(lab())
     moved = dataclasses.replace(world, capacities=(capacity(WEST),))
     lost = decide(moved, decision.memory, NOW + 1)
@@ -173,7 +173,7 @@ def test_a_write_that_did_not_arrive_is_nobodys_change() -> None:
     assert [a.restored for a in again.actions if isinstance(a, WriteOverlay)] == [False, False]
 
 
-def test_a_count_goes_on_where_the_text_is_lost() -> None:
+def test_revisions_continue_when_the_overlay_text_is_lost() -> None:
     name = "grid-overlay-production-edge-us-east"
     stored = StoredOverlay("grid-system", name, "production", "edge-us-east", "{}", revision=41)
     world, decision = settle(lab(stored=(stored,)))
@@ -182,8 +182,8 @@ def test_a_count_goes_on_where_the_text_is_lost() -> None:
     assert overlay(again).revision == 42
 
 
-def test_a_count_goes_on_where_the_configmap_went_while_nobody_looked() -> None:
-    """Its readers have revision 2; one that begins at 1 again would look like yesterday's."""
+def test_revisions_continue_after_an_unobserved_configmap_deletion() -> None:
+    """Gateways already have revision 2, so restarting at 1 would look stale."""
     world, decision = quiet(lab())
     world, _ = settle(dataclasses.replace(world, capacities=(capacity(WEST),)), decision.memory, NOW + 1)
     assert overlay(world).revision == 2
@@ -192,7 +192,7 @@ def test_a_count_goes_on_where_the_configmap_went_while_nobody_looked() -> None:
 
 
 def test_a_new_operator_reorders_nothing_before_it_has_measured() -> None:
-    """What is not measured yet scores as neutral, which might be better or worse than it was."""
+    """An unmeasured provider scores as neutral, which could move it up or down."""
     idle, other = (capacity(EAST, provider=name, cluster=f"c-{name}") for name in ("a", "b"))
     busier = dataclasses.replace(other, signals=Signals(queue=0.6, kv_cache=0.6))
     world, _ = settle(lab(idle, busier))
@@ -206,7 +206,7 @@ def test_a_new_operator_reorders_nothing_before_it_has_measured() -> None:
 
 
 @pytest.mark.parametrize("text", [None, "", "not JSON", "\ud800"])
-def test_what_is_stored_and_is_no_overlay_is_as_good_as_nothing(text: str | None) -> None:
+def test_an_invalid_stored_overlay_is_treated_as_absent(text: str | None) -> None:
     stored = StoredOverlay(
         "grid-system",
         "grid-overlay-production-edge-us-east",
@@ -270,7 +270,9 @@ def test_pressure_closes_and_a_hold_down_opens_again() -> None:
         pytest.param(capacity("edge-control"), [WEST], id="one the mesh says is our own"),
     ],
 )
-def test_what_becomes_of_a_near_provider(east: ProviderCapacity, expected: list[str]) -> None:
+def test_the_overlay_reflects_the_state_of_a_near_provider(
+    east: ProviderCapacity, expected: list[str]
+) -> None:
     world, _ = settle(lab(east, capacity(WEST)))
     assert told(world) == expected
 
@@ -292,7 +294,7 @@ def test_what_becomes_of_a_near_provider(east: ProviderCapacity, expected: list[
         ),
     ],
 )
-def test_what_becomes_of_a_near_site(
+def test_the_overlay_reflects_the_state_of_a_near_site(
     member: Membership, reach: SiteProbe | None, expected: list[str]
 ) -> None:
     base = lab()
@@ -306,12 +308,12 @@ def test_what_becomes_of_a_near_site(
     assert told(world) == expected
 
 
-def test_a_site_the_mesh_does_not_hold_is_stale() -> None:
+def test_a_site_missing_from_the_mesh_is_stale() -> None:
     world, _ = settle(dataclasses.replace(lab(), members={}))
     assert told(world) == [f"={EAST}", f"={WEST}"]
 
 
-def test_after_its_time_a_stale_candidate_goes() -> None:
+def test_a_stale_candidate_is_removed_after_its_ttl() -> None:
     base = lab(spec={"staleCandidateTtlSeconds": 30})
     world, memory, _ = later(base, ReconcileState(), NOW)
     lost = {**world.members, ("production", EAST): SiteMember(Membership.DEAD, NOW + 1)}
@@ -324,7 +326,7 @@ def test_after_its_time_a_stale_candidate_goes() -> None:
     assert seen == {1: [WEST, f"={EAST}"], 2: [WEST, f"={EAST}"], 31: [WEST, f"={EAST}"], 32: [WEST]}
 
 
-def test_a_gateway_of_no_known_site_sees_everything_from_nowhere_and_says_so() -> None:
+def test_a_gateway_at_an_unknown_site_has_no_locality_and_reports_it() -> None:
     base = lab()
     lost = dataclasses.replace(base, sites=tuple(s for s in base.sites if s.metadata.name != "edge-us-east"))
     world, _ = settle(lost)
@@ -338,7 +340,7 @@ def test_a_gateway_of_no_known_site_sees_everything_from_nowhere_and_says_so() -
 
 
 @pytest.mark.parametrize("by_s", [3600.0, -3600.0], ids=["forward", "back"])
-def test_a_clock_that_is_set_ages_nothing_and_overlays_go_by_it(by_s: float) -> None:
+def test_a_wall_clock_jump_changes_overlay_timestamps_but_not_ages(by_s: float) -> None:
     world, before = settle(lab())
     later, after = settle(dataclasses.replace(world, clock_offset_s=by_s), before.memory, NOW + 1)
     assert told(later) == told(world) == [EAST, WEST]
@@ -347,7 +349,7 @@ def test_a_clock_that_is_set_ages_nothing_and_overlays_go_by_it(by_s: float) -> 
     assert after.memory.providers == before.memory.providers
 
 
-def test_a_site_of_a_network_that_is_not_there_says_so() -> None:
+def test_a_site_reports_a_missing_network() -> None:
     lost = read_site(site("provider-north", gridNetworkRef="produktion"))
     base = lab()
     world, _ = settle(dataclasses.replace(base, sites=(*base.sites, lost)))
@@ -364,7 +366,7 @@ def test_a_site_of_a_network_that_is_not_there_says_so() -> None:
     assert {site.status.reason for site in known.sites if site.status} & {"NetworkMissing"} == set()
 
 
-def test_a_site_that_was_deleted_is_routed_to_no_more_though_a_finalizer_holds_it() -> None:
+def test_a_terminating_site_gets_no_routes() -> None:
     base, deleted = lab(), provider_site(EAST, "us-east")
     deleted["metadata"] |= {"deletionTimestamp": "2026-07-25T12:00:00Z", "finalizers": ["a.example/hold"]}
     others = (each for each in base.sites if each.metadata.name != EAST)
@@ -372,7 +374,7 @@ def test_a_site_that_was_deleted_is_routed_to_no_more_though_a_finalizer_holds_i
     assert told(world) == [WEST]
 
 
-def test_an_edge_nobody_can_ask_is_not_said_to_wait_for_a_probe() -> None:
+def test_an_edge_that_cannot_be_probed_is_not_reported_as_awaiting_a_probe() -> None:
     base = lab()
     lonely = read_site(site("edge-far", role="edge", trust=TRUST))
     asked = network("production", gateway("edge-far", statusEndpoint="https://127.0.0.1:9901/status"))
@@ -408,7 +410,7 @@ def test_a_network_says_what_it_waits_for(
 
 
 def test_two_gateways_whose_configmaps_have_one_name_do_not_fight_over_it() -> None:
-    """`shop-eu` of prod and `eu` of prod-shop: who has it keeps it."""
+    """`shop-eu` in prod collides with `eu` in prod-shop. The current owner keeps the ConfigMap."""
     first = read_network(network("prod-shop", gateway("eu", localSiteName="edge-us-east")))
     second = read_network(network("prod", gateway("shop-eu", localSiteName="edge-us-east")))
     world, before = settle(lab(networks=(first,)))
@@ -425,12 +427,12 @@ def test_two_gateways_whose_configmaps_have_one_name_do_not_fight_over_it() -> N
     assert [(each.network, each.gateway) for each in world.stored] == [("prod", "shop-eu")]
 
 
-def test_nothing_eligible_is_written_as_such() -> None:
+def test_no_eligible_candidates_gives_an_empty_overlay() -> None:
     world, _ = settle(lab(capacity(EAST, phase=ProviderPhase.UNAVAILABLE)))
     assert told(world) == []
 
 
-def test_duplicates_and_slips_are_conditions() -> None:
+def test_duplicates_and_spec_mistakes_become_conditions() -> None:
     twin = capacity(EAST, provider="sim-z")
     world, _ = settle(lab(capacity(EAST), twin, spec={"swim": {"probeInterval": "often"}}))
     assert condition(world, "CandidatesDistinct") == (
@@ -473,7 +475,7 @@ def test_a_gateway_nobody_refers_to_any_more_loses_its_overlay() -> None:
     assert [stored.gateway for stored in world.stored] == ["edge-us-east"]
 
 
-def test_a_network_that_goes_takes_its_overlays_with_it() -> None:
+def test_deleting_a_network_deletes_its_overlays() -> None:
     world, decision = settle(lab())
     gone = dataclasses.replace(world, networks=())
     assert apply_actions(gone, decide(gone, decision.memory, NOW + 1).actions).stored == ()
@@ -518,7 +520,7 @@ def test_a_gateway_no_configmap_can_be_named_after_is_left_out(changes: dict[str
     assert condition(world, "GatewaysServed")[0] == "False"
 
 
-def test_what_the_api_would_not_take_is_said_where_it_belongs() -> None:
+def test_a_rejected_write_is_reported_in_the_status() -> None:
     name = "grid-overlay-production-edge-us-east"
     refused = lab(write_errors={("grid-system", name): "404 NotFound"})
     world, decision = settle(refused)
@@ -530,13 +532,13 @@ def test_what_the_api_would_not_take_is_said_where_it_belongs() -> None:
 
 
 def statuses_of(decision: Decision) -> list[dict[str, Any]]:
-    """Of each overlay, as the network's status is written."""
+    """Return the overlay entries written to the network's status."""
     (write,) = [a for a in decision.actions if isinstance(a, WriteStatus) and a.kind == "GridNetwork"]
     return list(write.status["overlayStatus"])
 
 
 def test_a_network_of_a_long_name_that_cannot_be_read_keeps_its_overlays_too() -> None:
-    """A label holds the name's beginning and a hash."""
+    """The label contains a prefix of the name and a hash."""
     name = "n" * 80
     stored = StoredOverlay("grid-system", "grid-overlay-x", label_value(name), "edge", "{}")
     broken = lab(stored=(stored,), unreadable={f"GridNetwork {name}": ("spec: wrong",)})
@@ -544,7 +546,7 @@ def test_a_network_of_a_long_name_that_cannot_be_read_keeps_its_overlays_too() -
 
 
 def test_a_gateway_in_a_namespace_that_cannot_be_read_waits_and_the_others_do_not() -> None:
-    """What stands there is not known: a document written over it might be an older one."""
+    """The stored overlay is unknown, so a write could replace it with an older revision."""
     there = read_network(network("production", gateway("edge-us-east"), gateway("other", namespace="closed")))
     closed = dataclasses.replace(lab(), networks=(there,), forbidden_namespaces={"closed": "Forbidden"})
     world, decision = settle(closed)
@@ -557,13 +559,13 @@ def test_a_gateway_in_a_namespace_that_cannot_be_read_waits_and_the_others_do_no
 
 
 def restarted(world: ObservedState, **changes: Any) -> ObservedState:
-    """The same API seen by an operator that has just begun and heard nothing yet."""
+    """Return the state as seen by a restarted operator that has no reports yet."""
     return dataclasses.replace(
         world, **{"capacities": (), "members": {}, "site_probes": {}, **GRACE, **changes}
     )
 
 
-def test_a_new_operator_narrows_nothing_before_it_has_heard_the_grid() -> None:
+def test_a_new_operator_removes_no_routes_before_peers_report() -> None:
     world, _ = settle(lab())
     before = overlay(world)
     deaf, first = settle(restarted(world), None, NOW + 100)
@@ -578,7 +580,7 @@ def test_a_new_operator_narrows_nothing_before_it_has_heard_the_grid() -> None:
     assert told(over) == [], "the grace is over, and what was not heard of is gone"
 
 
-def test_a_new_operator_may_stamp_a_document_anew_at_once() -> None:
+def test_a_new_operator_may_renew_an_overlay_immediately() -> None:
     world, _ = settle(lab(spec={"gatewayRefs": [gateway("edge-us-east", maxAge="30s")]}))
     stamped, _ = settle(restarted(world), None, NOW + 105)
     assert (overlay(stamped).revision, overlay(stamped).generated_at) == (1, NOW + 105)
@@ -600,8 +602,8 @@ def test_an_operator_without_a_stored_overlay_has_no_grace_to_wait_for() -> None
 
 
 @pytest.mark.parametrize("stored", [False, True])
-def test_what_is_new_to_a_new_operator_is_closed_until_it_is_known(stored: bool) -> None:
-    """Also where other candidates are in their grace."""
+def test_a_new_operator_keeps_new_candidates_closed_until_observed(stored: bool) -> None:
+    """This holds even while other candidates are in their grace period."""
     world, _ = settle(lab(capacity(WEST))) if stored else (lab(), None)
     new = capacity(EAST, measured=False, reading=None, phase=ProviderPhase.PENDING, at=NOW + 100)
     unknown = restarted(world, capacities=(new,), members=world.members, site_probes=world.site_probes)
@@ -612,8 +614,8 @@ def test_what_is_new_to_a_new_operator_is_closed_until_it_is_known(stored: bool)
         assert (WEST in told(after)) is stored
 
 
-def test_ghosts_are_placed_where_their_sites_say() -> None:
-    """Also one whose site has gone from the API, and one of a kind that is not rendered here."""
+def test_retained_candidates_take_their_location_from_their_sites() -> None:
+    """Includes a candidate whose site was deleted, and one of a kind that this operator does not render."""
     world, _ = settle(lab())
     without = dataclasses.replace(world, sites=tuple(s for s in world.sites if s.metadata.name != EAST))
     after, _ = settle(restarted(without), None, NOW + 100)
@@ -630,7 +632,9 @@ def test_ghosts_are_placed_where_their_sites_say() -> None:
         pytest.param("same", "same", "Serving", id="serving"),
     ],
 )
-def test_progress_is_what_the_gateway_says(accepted: str | None, serving: str | None, phase: str) -> None:
+def test_rollout_progress_comes_from_the_gateway_status(
+    accepted: str | None, serving: str | None, phase: str
+) -> None:
     from grid.contract.reasons import RejectReason
     from grid.contract.status import Coverage, GatewayStatus, Loaded, Rejection
 
@@ -678,7 +682,7 @@ def test_progress_is_what_the_gateway_says(accepted: str | None, serving: str | 
     assert (east.reason, east.message) == (refused if phase == "Distributed" else ("", ""))
 
 
-def test_a_write_that_does_not_arrive_is_decided_again() -> None:
+def test_a_lost_write_is_retried() -> None:
     lost = decide(lab(), ReconcileState(), NOW)
     again = decide(lab(), lost.memory, NOW + 1)
     texts = [
@@ -772,10 +776,10 @@ CAPACITIES = st.builds(
 
 @settings(max_examples=60)
 @given(st.lists(CAPACITIES, max_size=6), STATES, st.randoms(use_true_random=False))
-def test_the_same_world_is_the_same_actions(
+def test_decisions_are_deterministic(
     capacities: list[ProviderCapacity], state: Membership, random: Any
 ) -> None:
-    """However its parts are listed; and once they are carried out there are none."""
+    """Input order does not matter, and applying the actions leaves nothing more to do."""
     unique = list({(c.site, c.provider): c for c in capacities}.values())
     base = lab()
     members = {**base.members, ("production", EAST): SiteMember(state, NOW - 1)}

@@ -19,7 +19,7 @@ def made(**spec: Any) -> GridNetwork:
     return read_network(network("production", **spec))
 
 
-def test_what_says_nothing_has_the_documented_policy() -> None:
+def test_an_empty_spec_has_the_documented_defaults() -> None:
     assert policy.rules(made()).admission == HysteresisPolicy()
     assert policy.rules(made()).ttl_s == 300.0
     assert policy.preference(made()) == RankingPolicy(RoutingOrder.GEOGRAPHY_FIRST, Weights(), 0.25)
@@ -69,7 +69,7 @@ def test_order_and_dead_band() -> None:
     assert (found.order, found.dead_band) == (RoutingOrder.SCORE_FIRST, 0.5)
 
 
-def test_slips_are_named() -> None:
+def test_spec_mistakes_are_reported() -> None:
     bad = read_network(
         network("n", gateway("a"), gateway("b"), gateway("a"), swim={"suspicionTimeout": "a while"})
     )
@@ -124,5 +124,5 @@ def test_slips_are_named() -> None:
         ),
     ],
 )
-def test_what_is_not_done_is_said(spec: dict[str, Any], said: list[str]) -> None:
+def test_unsupported_settings_are_reported(spec: dict[str, Any], said: list[str]) -> None:
     assert list(policy.spec_warnings(read_network(network("n", **spec)), "ours")) == said

@@ -116,7 +116,7 @@ def probed(phase: ProviderPhase) -> ObservedState:
         pytest.param({"metricsConfig": {}}, ProviderPhase.PENDING, "AwaitingProbe", id="not scraped yet"),
     ],
 )
-def test_a_declaration(spec: dict[str, Any], phase: ProviderPhase, reason: str) -> None:
+def test_provider_spec_validation(spec: dict[str, Any], phase: ProviderPhase, reason: str) -> None:
     found = judged(**spec)
     assert (found.phase, found.reason) == (phase, reason)
     assert bool(found.message) == bool(reason)
@@ -131,7 +131,7 @@ def test_a_declaration(spec: dict[str, Any], phase: ProviderPhase, reason: str) 
         pytest.param(ProviderPhase.UNAVAILABLE, "HealthCheckFailed", id="no answers"),
     ],
 )
-def test_a_sound_declaration_is_judged_by_its_probes(health: ProviderPhase, reason: str) -> None:
+def test_a_valid_provider_takes_its_phase_from_probes(health: ProviderPhase, reason: str) -> None:
     found = judged(probed(health), healthCheck={})
     assert (found.phase, found.reason) == (health, reason)
     assert [each.phase for each in found.capacities] == [health]
@@ -146,7 +146,7 @@ def test_a_provider_whose_certificate_is_not_trusted_says_so() -> None:
     )
 
 
-def test_a_provider_that_was_deleted_offers_nothing_though_a_finalizer_holds_it() -> None:
+def test_a_terminating_provider_offers_nothing() -> None:
     document = provider("sim")
     document["metadata"] |= {"deletionTimestamp": "2026-07-25T12:00:00Z", "finalizers": ["a.example/hold"]}
     found = evaluate_provider(read_provider(document), NETWORKS, SITES, ObservedState(site="here"))
@@ -154,7 +154,7 @@ def test_a_provider_that_was_deleted_offers_nothing_though_a_finalizer_holds_it(
     assert found.message == "deletion is waiting for finalizers: a.example/hold"
 
 
-def test_a_wrong_declaration_offers_nothing_however_healthy() -> None:
+def test_an_invalid_provider_offers_nothing_even_if_healthy() -> None:
     assert judged(probed(ProviderPhase.AVAILABLE), healthCheck={}, models=[]).capacities == ()
 
 
@@ -188,7 +188,7 @@ def test_a_capacity_holds_what_was_declared_and_measured() -> None:
     assert found.credential == Credential("bearer_token", "grid-system", "cred", "token")
 
 
-def test_what_was_never_measured_is_not_stale() -> None:
+def test_an_unmeasured_provider_is_not_stale() -> None:
     (found,) = judged(metricsConfig={}).capacities
     assert (found.reading, found.fresh_for_s) == (None, float("inf"))
     (timed,) = judged(
@@ -205,7 +205,9 @@ def test_what_was_never_measured_is_not_stale() -> None:
         pytest.param(2, ProviderPhase.PENDING, id="another declaration is not known yet"),
     ],
 )
-def test_until_a_new_operator_has_probed(generation: int, phase: ProviderPhase) -> None:
+def test_provider_state_before_the_first_probe_of_a_new_operator(
+    generation: int, phase: ProviderPhase
+) -> None:
     status = {"phase": "Degraded", "observedGeneration": 1}
     assert judged(healthCheck={}, status=status, generation=generation).phase is phase
     assert (
@@ -218,7 +220,7 @@ def test_until_a_new_operator_has_probed(generation: int, phase: ProviderPhase) 
     )
 
 
-def test_what_is_asked_for_and_not_done_is_named() -> None:
+def test_unsupported_provider_settings_are_reported() -> None:
     asked = provider("p", healthCheck={"interval": "often"}, metricsConfig={"timeout": "5"})
     assert list(spec_warnings(read_provider(asked))) == [
         "healthCheck.interval is not a valid duration",
@@ -251,11 +253,11 @@ def test_what_is_asked_for_and_not_done_is_named() -> None:
         ),
     ],
 )
-def test_what_people_write_and_do_not_mean_is_named(spec: dict[str, Any], said: list[str]) -> None:
+def test_likely_spec_mistakes_are_reported(spec: dict[str, Any], said: list[str]) -> None:
     assert list(spec_warnings(read_provider(provider("p", **spec)))) == said
 
 
-def test_a_model_named_twice_is_one() -> None:
+def test_duplicate_models_are_merged() -> None:
     (found,) = judged(models=[{"name": "m"}, {"name": "m"}]).capacities
     assert found.models == ("m",)
 

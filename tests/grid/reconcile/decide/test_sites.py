@@ -29,7 +29,7 @@ WORLD = ObservedState(site="here")
 
 
 def east(before: str | None = None, **spec: Any) -> GridSite:
-    """A site that can be asked who it is, unless a part of that is None; *before* is the phase it had."""
+    """Build a site that can be probed unless a required field is None. *before* is its previous phase."""
     given: dict[str, Any] = {"gatewayEndpoint": ENDPOINT, "trust": PINS, **spec}
     if before is not None:
         given["status"] = {"phase": before, "observedGeneration": 1}
@@ -50,7 +50,7 @@ def world(found: SiteProbe | None = None, member: Membership | None = None) -> O
 
 
 def meshed(seen: ObservedState) -> ObservedState:
-    """In a network with a mesh."""
+    """Return the observed state with the mesh enabled on its network."""
     key = {"tls": {"swimKeyRef": {"namespace": "grid-system", "name": "grid-swim-key"}}}
     return dataclasses.replace(seen, networks=(read_network(network("production", **key)),))
 
@@ -212,7 +212,7 @@ def meshed(seen: ObservedState) -> ObservedState:
         ),
     ],
 )
-def test_standing(what: GridSite, seen: ObservedState, phase: str, reason: str) -> None:
+def test_site_phase_and_reason(what: GridSite, seen: ObservedState, phase: str, reason: str) -> None:
     found = evaluate_site(what, seen)
     assert (found.phase, found.reason) == (phase, reason)
 
@@ -280,10 +280,10 @@ def test_our_own_site_waits_for_no_peer(
         pytest.param(east(), None, "Connecting", "OwnIdentityUnusable", id="who never proved itself"),
     ],
 )
-def test_a_refusal_says_nothing_while_what_we_ask_with_is_broken(
+def test_a_rejection_is_ignored_while_the_local_identity_is_broken(
     found: TlsResult, what: GridSite, member: Membership | None, phase: str, reason: str
 ) -> None:
-    """A private key where our certificate belongs closes nobody else's site."""
+    """A private key in place of the local certificate must not close remote sites."""
     broken = IdentityCheck(TlsResult.TRUST_MATERIAL_INVALID, "tls.crt contains a private key")
     seen = dataclasses.replace(world(reach(found, 9), member), identity=broken)
     after = evaluate_site(what, seen)
@@ -293,7 +293,7 @@ def test_a_refusal_says_nothing_while_what_we_ask_with_is_broken(
 @pytest.mark.parametrize(
     "found", [TlsResult.PIN_MISMATCH, TlsResult.IDENTITY_MISMATCH, TlsResult.CERTIFICATE_EXPIRED]
 )
-def test_a_certificate_that_is_the_wrong_one_is_that_whatever_ours_is(found: TlsResult) -> None:
+def test_a_wrong_peer_certificate_is_reported_regardless_of_the_local_identity(found: TlsResult) -> None:
     broken = IdentityCheck(TlsResult.PIN_MISMATCH, "another")
     assert (
         evaluate_site(east("Active"), dataclasses.replace(world(reach(found)), identity=broken)).reason
@@ -301,7 +301,7 @@ def test_a_certificate_that_is_the_wrong_one_is_that_whatever_ours_is(found: Tls
     )
 
 
-def test_pins_that_were_taken_away_take_our_proof_with_them() -> None:
+def test_removing_pins_revokes_verification() -> None:
     missing = IdentityCheck(
         TlsResult.TRUST_MATERIAL_MISSING, "the local GridSite has no trust.canonicalFingerprints"
     )
@@ -321,7 +321,7 @@ SPECS = st.sampled_from(
 
 
 @given(st.sampled_from(list(TRANSITIONS)), SPECS, REACHES, st.none() | st.sampled_from(Membership))
-def test_a_phase_moves_only_where_the_table_lets_it(
+def test_phase_changes_follow_the_transition_table(
     before: str, spec: dict[str, Any], found: SiteProbe | None, member: Membership | None
 ) -> None:
     after = evaluate_site(east(before, **spec), world(found, member))

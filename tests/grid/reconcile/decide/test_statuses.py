@@ -59,7 +59,7 @@ def test_a_site_keeps_what_others_wrote_in_its_status() -> None:
     assert "lastTransitionTime" not in write.status, "its phase did not move"
 
 
-def test_a_member_is_a_condition() -> None:
+def test_membership_is_reported_as_a_condition() -> None:
     actions = list(
         site_status(read_site(site("a")), ACTIVE, SiteGossip(SiteMember(Membership.SUSPECT, NOW)), NOW)
     )
@@ -84,7 +84,7 @@ ALIVE = {
         pytest.param(SiteState("Left", "Left"), True, True, id="of one that left"),
     ],
 )
-def test_what_was_said_of_a_member_stands(standing: SiteState, *, synced: bool, kept: bool) -> None:
+def test_the_previous_membership_condition_is_kept(standing: SiteState, *, synced: bool, kept: bool) -> None:
     before = read_site(site("a", status={"phase": "Active", "reason": "x", "conditions": [ALIVE]}))
     write = next(iter(site_status(before, standing, SiteGossip(synced=synced), NOW)))
     assert isinstance(write, WriteStatus)
@@ -97,7 +97,7 @@ def test_a_reason_that_changes_is_an_event_too() -> None:
     assert event == Emit("GridSite", "a", "uid-a", "PinMismatch", "Connecting", warning=True)
 
 
-def test_only_a_condition_that_changes_is_no_event() -> None:
+def test_a_condition_change_alone_emits_no_event() -> None:
     judged = ProviderState(
         read_provider(provider("p", status={"phase": "Pending", "reason": "AwaitingProbe"})),
         ProviderPhase.PENDING,
@@ -211,7 +211,7 @@ def test_a_network_is_ready_when_all_its_gateways_are_served(
         pytest.param(None, None, False, id="nothing is known, and nothing was"),
     ],
 )
-def test_what_a_site_offers(before: bool | None, offers: bool | None, after: bool) -> None:
+def test_site_status_lists_its_capabilities(before: bool | None, offers: bool | None, after: bool) -> None:
     status = None if before is None else {"phase": "Connecting", "capabilities": {"inference": before}}
     write = next(
         iter(site_status(read_site(site("a", status=status)), ACTIVE, SiteGossip(offers=offers), NOW))
@@ -238,7 +238,9 @@ def test_only_a_capability_that_changes_is_written() -> None:
         pytest.param(None, "", ("Unknown", "AwaitingScrape"), id="not scraped yet"),
     ],
 )
-def test_whether_metrics_are_read(read: bool | None, unread: str, expected: tuple[str, str]) -> None:
+def test_the_metrics_condition_reflects_scrapes(
+    read: bool | None, unread: str, expected: tuple[str, str]
+) -> None:
     offered = (capacity(),)
     judged = ProviderState(
         read_provider(provider("p", metricsConfig={})),
@@ -253,7 +255,7 @@ def test_whether_metrics_are_read(read: bool | None, unread: str, expected: tupl
     assert found["MetricsRead"] == expected
 
 
-def test_an_operator_that_begins_keeps_what_is_known_of_metrics() -> None:
+def test_a_restarted_operator_keeps_the_metrics_condition() -> None:
     judged = ProviderState(
         read_provider(provider("p", metricsConfig={})),
         ProviderPhase.AVAILABLE,

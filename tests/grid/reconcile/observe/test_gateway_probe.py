@@ -111,13 +111,13 @@ async def test_another_name_is_an_identity_mismatch(parties: Parties) -> None:
 
 
 async def test_a_pinned_leaf_of_another_site_is_an_identity_mismatch(parties: Parties) -> None:
-    """One certificate pinned for two sites proves one of them."""
+    """A certificate pinned for two sites authenticates only one of them."""
     async with serving(server_context(parties.theirs)) as port:
         target = dataclasses.replace(at(port, pin(parties.theirs)), site="west")
         assert (await probe_gateway(target, parties.ours))[0] is TlsResult.IDENTITY_MISMATCH
 
 
-async def test_an_expired_certificate_is_that(parties: Parties) -> None:
+async def test_an_expired_certificate_is_reported_as_expired(parties: Parties) -> None:
     leaf = parties.authority.leaf(SITE, names=(NAME,), expired=True, file="expired")
     async with serving(server_context(leaf)) as port:
         assert (await probe_gateway(at(port, pin(leaf)), parties.ours))[0] is TlsResult.CERTIFICATE_EXPIRED
@@ -129,11 +129,11 @@ async def test_no_tls_at_all_is_a_protocol_error(parties: Parties) -> None:
     assert found in {TlsResult.TLS_PROTOCOL_ERROR, TlsResult.CONNECTION_FAILED}
 
 
-async def test_nobody_there_is_no_connection(parties: Parties) -> None:
+async def test_a_closed_port_is_a_connection_failure(parties: Parties) -> None:
     assert (await probe_gateway(at(free_port(), "00" * 32), parties.ours))[0] is TlsResult.CONNECTION_FAILED
 
 
-async def test_without_our_own_certificate_nobody_is_asked(tmp_path: Path) -> None:
+async def test_no_probe_is_sent_without_a_local_certificate(tmp_path: Path) -> None:
     assert (await probe_gateway(at(1, "00" * 32), SiteIdentity(tmp_path)))[
         0
     ] is TlsResult.TRUST_MATERIAL_MISSING
@@ -157,7 +157,7 @@ async def test_a_status_is_read_over_the_verified_connection(
         assert await probe_gateway(target, parties.ours) == (TlsResult.VERIFIED, expected)
 
 
-async def test_no_status_is_taken_from_who_is_not_the_pinned_one(parties: Parties) -> None:
+async def test_status_from_an_unpinned_peer_is_ignored(parties: Parties) -> None:
     answer = b"HTTP/1.1 200 OK\r\n\r\n" + write_status(STATUS)
     async with serving(server_context(parties.theirs), answer) as port:
         target = status_door(port, "00" * 32)
@@ -180,7 +180,7 @@ async def test_reachability_is_lost_after_three_failures_and_proved_by_one_succe
         gateway_prober.stop()
 
 
-def test_doors_are_where_a_site_can_prove_itself() -> None:
+def test_probe_targets_are_the_sites_that_can_be_verified() -> None:
     pins = {"canonicalFingerprints": ["ab" * 32]}
     tls = {"serverName": "a.grid.internal"}
     sites = [

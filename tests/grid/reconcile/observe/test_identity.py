@@ -22,7 +22,7 @@ LONG_AGO, NEVER = 1_500_000_000.0, 4_000_000_000.0
 
 
 class Mine:
-    """A sound identity of the site `mine`, and a stranger's."""
+    """A valid identity for the site `mine`, and an unrelated one."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder)
@@ -57,7 +57,7 @@ def swap(mine: Mine, leaf: Leaf) -> None:
     mine.replace("tls.key", leaf.key.read_bytes())
 
 
-def test_what_fits_together_is_us(mine: Mine) -> None:
+def test_a_consistent_identity_is_accepted(mine: Mine) -> None:
     next_one = mine.authority.leaf("mine", file="next")
     assert SiteIdentity(mine.folder).check(pinned(next_one, mine.leaf), NOW).found is TlsResult.VERIFIED
 
@@ -156,7 +156,7 @@ BROKEN: list[tuple[str, Callable[[Mine], object], TlsResult, str]] = [
 @pytest.mark.parametrize(
     ("broken", "found", "detail"), [pytest.param(*row, id=name) for name, *row in BROKEN]
 )
-def test_what_is_wrong_has_its_reason_and_says_nothing_of_the_key(
+def test_an_invalid_identity_has_a_reason_and_never_leaks_the_key(
     mine: Mine, broken: Callable[[Mine], object], found: TlsResult, detail: str
 ) -> None:
     secret = mine.key().splitlines()[1]
@@ -167,7 +167,7 @@ def test_what_is_wrong_has_its_reason_and_says_nothing_of_the_key(
     assert secret.decode() not in repr(said)
 
 
-def test_a_certificate_has_its_time(mine: Mine) -> None:
+def test_the_validity_period_is_checked(mine: Mine) -> None:
     ours = SiteIdentity(mine.folder)
     found = [ours.check(pinned(mine.leaf), now).found for now in (LONG_AGO, NOW, NEVER)]
     assert found == [TlsResult.CERTIFICATE_NOT_YET_VALID, TlsResult.VERIFIED, TlsResult.CERTIFICATE_EXPIRED]
@@ -182,7 +182,9 @@ def test_a_certificate_has_its_time(mine: Mine) -> None:
         ),
     ],
 )
-def test_without_pins_nothing_is_proved(mine: Mine, trust: dict[str, str] | None, found: TlsResult) -> None:
+def test_an_identity_without_pins_is_unverified(
+    mine: Mine, trust: dict[str, str] | None, found: TlsResult
+) -> None:
     own = read_site(site("mine", trust=trust))
     assert SiteIdentity(mine.folder).check(own, NOW).found is found
 
@@ -198,7 +200,7 @@ def test_a_renewed_secret_is_read_again(mine: Mine) -> None:
     assert ours.context(check_name=True) is not first
 
 
-def test_nothing_is_made_where_something_is_missing(mine: Mine) -> None:
+def test_no_tls_context_is_built_from_incomplete_files(mine: Mine) -> None:
     for name in ("tls.crt", "tls.key"):
         (mine.folder / name).unlink()
     ours = SiteIdentity(mine.folder)

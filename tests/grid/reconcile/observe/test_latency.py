@@ -46,7 +46,7 @@ def test_quantile(found: Buckets, expected: float | None) -> None:
         pytest.param([], (), id="nothing"),
     ],
 )
-def test_series_are_one_histogram(counted: list[tuple[float, float]], expected: Buckets) -> None:
+def test_series_are_merged_into_one_histogram(counted: list[tuple[float, float]], expected: Buckets) -> None:
     assert cumulative(counted) == expected
 
 
@@ -86,7 +86,7 @@ def p99s(*scrapes: tuple[float, Buckets]) -> list[int | None]:
         pytest.param([(0, buckets(1, 1, 1)), (1, ((0.1, 4.0), (math.inf, 4.0)))], [99, 0], id="other bounds"),
     ],
 )
-def test_the_last_minute(scrapes: list[tuple[float, Buckets]], expected: list[int | None]) -> None:
+def test_p99_covers_the_last_minute(scrapes: list[tuple[float, Buckets]], expected: list[int | None]) -> None:
     assert p99s(*scrapes) == expected
 
 
@@ -94,7 +94,7 @@ COUNTS = st.lists(st.integers(0, 50), min_size=3, max_size=3)
 
 
 @given(st.lists(st.tuples(st.floats(0, 100), COUNTS), max_size=12))
-def test_it_is_always_within_the_bounds_and_remembers_little(rounds: list[tuple[float, list[int]]]) -> None:
+def test_p99_stays_in_range_with_bounded_history(rounds: list[tuple[float, list[int]]]) -> None:
     latency, now = LatencyWindow(), 0.0
     for pause, (first, second, third) in rounds:
         now += pause

@@ -258,7 +258,7 @@ def test_durations(text: str, fields: dict[str, Any], buckets: tuple[tuple[float
         pytest.param("other 1 1700000000000\n", None, id="what is not looked at says nothing"),
     ],
 )
-def test_when_it_was_measured(text: str, at: float | None) -> None:
+def test_sample_timestamps(text: str, at: float | None) -> None:
     assert read_exposition(text.encode(), config()).sampled_at == at
 
 
@@ -288,7 +288,9 @@ def test_when_it_was_measured(text: str, at: float | None) -> None:
         pytest.param(EPP.encode(), {"poolName": "pool-c"}, ScrapeReason.POOL_MISSING, id="another pool"),
     ],
 )
-def test_what_is_no_exposition_is_refused(data: bytes, fields: dict[str, Any], reason: ScrapeReason) -> None:
+def test_invalid_exposition_text_is_rejected(
+    data: bytes, fields: dict[str, Any], reason: ScrapeReason
+) -> None:
     with pytest.raises(ScrapeRejected) as refused:
         read_exposition(data, config(**fields))
     assert refused.value.reason is reason

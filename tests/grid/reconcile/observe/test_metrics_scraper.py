@@ -42,7 +42,7 @@ async def hang(_: asyncio.StreamWriter) -> None:
 
 
 async def flood(writer: asyncio.StreamWriter) -> None:
-    """A hundred mebibytes of metrics, as far as anybody reads them."""
+    """Stream up to 100 MiB of metrics, until the client stops reading."""
     writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
     with contextlib.suppress(ConnectionError):
         for _ in range(1600):
@@ -81,7 +81,7 @@ async def serving(answer: Answer, tls: ssl.SSLContext | None = None) -> AsyncIte
 
 @contextlib.asynccontextmanager
 async def asking(**wanted: ProviderProbe) -> AsyncIterator[ProviderScraper]:
-    """A prober that has asked everything once."""
+    """Yield a prober that has probed every target once."""
     async with session() as http, asyncio.TaskGroup() as group:
         outcomes: list[str] = []
         scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0, outcomes.append)
@@ -123,7 +123,7 @@ async def test_health(answer: Answer, phase: ProviderPhase) -> None:
         await eventually(lambda: scraper.health["p"].phase is phase, f"{phase}")
 
 
-async def test_nobody_there_and_no_address_are_no_answer() -> None:
+async def test_a_closed_port_or_bad_address_is_unreachable() -> None:
     async with asking(
         a=health("http://127.0.0.1:1/"), b=health("http://[/"), c=health("ftp://x/")
     ) as scraper:
@@ -178,7 +178,7 @@ vllm:e2e_request_latency_seconds_bucket{{le="+Inf"}} {all}
 
 
 async def test_a_p99_is_that_of_the_requests_between_two_scrapes() -> None:
-    """An engine that was slow all its life, and is quick now."""
+    """The engine has a history of slow requests but is fast now."""
     counts = iter([(0, 1000), (1000, 2000)])
     last = [0, 0]
 
@@ -201,7 +201,7 @@ async def test_a_p99_is_that_of_the_requests_between_two_scrapes() -> None:
     assert [round(found[number] or 0) for number in (1, 2, 3)] == [991, 99, 99]
 
 
-async def test_a_sample_with_a_time_of_its_own_is_as_old_as_it_says_and_counts_once() -> None:
+async def test_a_timestamped_sample_keeps_its_age_and_counts_once() -> None:
     body = b"praxis_sim_queue_ratio 0.5 3000\n"
     outcomes: list[str] = []
     async with serving(said("200 OK", body)) as url, session() as http, asyncio.TaskGroup() as group:
@@ -212,7 +212,7 @@ async def test_a_sample_with_a_time_of_its_own_is_as_old_as_it_says_and_counts_o
         scraper.stop()
 
 
-async def test_scrapes_that_fail_in_a_row_are_a_reason_and_one_is_none() -> None:
+async def test_only_consecutive_scrape_failures_are_reported() -> None:
     answers = iter([b"", b"\xff", b"", b"\xff", b"\xff", b"\xff"])
     seen: list[dict[str, str]] = []
 
@@ -228,7 +228,7 @@ async def test_scrapes_that_fail_in_a_row_are_a_reason_and_one_is_none() -> None
     assert seen[:8] == [{}, {}, {}, {}, {}, {}, {"p": "malformed"}, {}]
 
 
-async def test_a_sample_from_the_future_is_one_of_now() -> None:
+async def test_a_future_timestamp_is_clamped_to_now() -> None:
     async with (
         serving(said("200 OK", b"praxis_sim_queue_ratio 0.5 99000\n")) as url,
         asking(p=metrics(url)) as scraper,
@@ -236,7 +236,7 @@ async def test_a_sample_from_the_future_is_one_of_now() -> None:
         assert scraper.readings["p"].at == 7.0
 
 
-async def test_one_that_hangs_holds_nobody_up() -> None:
+async def test_a_hanging_target_does_not_block_others() -> None:
     async with (
         serving(hang) as stuck,
         serving(said("200 OK", b"praxis_sim_queue_ratio 0.5\n")) as quick,
@@ -252,7 +252,7 @@ async def test_one_that_hangs_holds_nobody_up() -> None:
         scraper.stop()
 
 
-async def test_what_is_not_wanted_any_more_is_forgotten() -> None:
+async def test_removed_targets_are_forgotten() -> None:
     async with (
         serving(said("200 OK", b"")) as url,
         session() as http,
@@ -266,7 +266,7 @@ async def test_what_is_not_wanted_any_more_is_forgotten() -> None:
         scraper.stop()
 
 
-async def test_only_what_is_new_wakes_anybody() -> None:
+async def test_only_changed_results_trigger_a_reconcile() -> None:
     async with (
         serving(said("200 OK")) as url,
         session() as http,
@@ -312,7 +312,7 @@ async def test_probes_over_the_grids_tls(
     assert result.phase is phase
 
 
-async def test_a_certificate_nobody_here_trusts_is_told_from_silence(tmp_path: Path) -> None:
+async def test_an_untrusted_certificate_is_distinguished_from_no_response(tmp_path: Path) -> None:
     context = server_context(Authority(tmp_path).leaf("127.0.0.1"))
     async with (
         serving(said("200 OK"), context) as url,
@@ -326,7 +326,7 @@ async def test_a_certificate_nobody_here_trusts_is_told_from_silence(tmp_path: P
         assert scraper.scrape_errors() == {"q": "untrusted"}
 
 
-async def test_without_an_identity_the_grids_tls_is_no_answer() -> None:
+async def test_grid_tls_probes_fail_without_an_identity() -> None:
     probe = dataclasses.replace(
         health("https://127.0.0.1:1"), tls=EndpointTls.model_validate({"caSecretRef": MOUNTED})
     )
@@ -334,7 +334,7 @@ async def test_without_an_identity_the_grids_tls_is_no_answer() -> None:
         assert scraper.health["p"].phase is ProviderPhase.UNAVAILABLE
 
 
-def test_plans_are_the_resources() -> None:
+def test_probe_plans_are_derived_from_resources() -> None:
     declared = read_provider(
         provider(
             "p",

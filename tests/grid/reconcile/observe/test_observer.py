@@ -18,7 +18,7 @@ from tests.kit.resources import gateway, network
 SYSTEM = "grid-system"
 
 
-async def test_a_namespace_that_lets_nobody_in_is_asked_no_more_once_no_gateway_is_there(
+async def test_a_forbidden_namespace_is_unwatched_once_it_has_no_gateway(
     tmp_path: Path,
 ) -> None:
     kube, identity = FakeKube(closed={"shut"}), SiteIdentity(tmp_path)
