@@ -12,7 +12,7 @@ from forge.state import registry
 
 @pytest.fixture(autouse=True)
 def own_registry(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Tests that set XDG_STATE_HOME have their own anyway; the others would write into the user's."""
+    """Use a temporary lab registry, so tests that do not set XDG_STATE_HOME leave the user's untouched."""
     everybodys = registry._folder
 
     def folder() -> Path:

@@ -78,7 +78,7 @@ SIM = "shop/deployment/sim"
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
-    """Up; taken down at the end, and then nothing of it is left."""
+    """A running lab. Teardown runs `down` and checks for leftovers."""
     folder = tmp_path_factory.mktemp("lab")
     name = f"cc{os.getpid() % 100000}"
     (folder / "forge.yaml").write_text(FILE % name)
@@ -102,7 +102,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
 
 @pytest.fixture
 def settled(lab: Forge) -> Iterator[Forge]:
-    """As `up` left it, before and after."""
+    """The running lab, restored with `up` after the test."""
     yield lab
     lab("up")
     assert lab.data("fault", "list")["faults"] == []
@@ -194,7 +194,7 @@ def test_what_a_stack_lost_is_seen_and_applied_again(settled: Forge) -> None:
 
 
 def delete(config: Path, path: str) -> None:
-    """As anybody with the cluster's kubeconfig may."""
+    """Delete an object out of band, using the cluster's kubeconfig."""
     script = (
         "import base64, ssl, sys, tempfile, urllib.request, yaml\n"
         "c = yaml.safe_load(open(sys.argv[1]))\n"
@@ -337,7 +337,7 @@ def test_one_cluster_is_deleted_and_created_again(lab: Forge) -> None:
 
 
 def test_down_takes_the_clusters_out_of_the_users_kubeconfig(lab: Forge) -> None:
-    """The last test of the module: the lab is gone after it."""
+    """Must run last in this module, because it removes the lab."""
     file = lab.folder / "home" / "last"
     file.write_text(yaml.safe_dump(MINE))
     merged = Forge(lab.folder, {**lab.env, "KUBECONFIG": str(file)}, 180.0)

@@ -32,7 +32,7 @@ def free_port() -> int:
 
 @pytest.fixture
 def lab(tmp_path: Path, docker: Engine) -> Iterator[Forge]:
-    """The minimal lab under a name and ports of its own; its image is made here."""
+    """The minimal lab with a unique name and ports, and a locally built image."""
     python_image(docker, IMAGE)
     before = inventory(docker)
     forge = copy_of_minimal(tmp_path / "lab", docker, tmp_path / "xdg")
@@ -119,7 +119,7 @@ def test_published_on_loopback_only(lab: Forge) -> None:
 
 
 def _address_of_a_bridge() -> str:
-    """An address of this machine that is not loopback: a published wildcard port would answer there."""
+    """Return a non-loopback host address, on which a wildcard port would be reachable."""
     for line in Path("/proc/net/fib_trie").read_text().splitlines():
         found = re.search(r"\|-- (10\.\d+\.\d+\.1)$", line)
         if found:

@@ -103,7 +103,7 @@ def eventually(check: Callable[[], bool], within: float = 20.0) -> None:
     deadline = time.monotonic() + within
     while not check():
         assert time.monotonic() < deadline, "it did not become so"
-        time.sleep(0.02)  # between two looks at a real process
+        time.sleep(0.02)  # polling interval
 
 
 def edit(lab: Forge, old: str, new: str) -> None:
@@ -157,7 +157,7 @@ def test_published_on_loopback_only(lab: Forge) -> None:
 @pytest.mark.parametrize("command", ["up", "down"])
 @pytest.mark.slow
 def test_killed_after_an_entry_of_the_journal(tmp_path: Path, command: str, points: range) -> None:
-    """kill -9 of the command, for real: `up` converges, `down` leaves nothing."""
+    """After a real SIGKILL, `up` converges and `down` leaves nothing."""
     for point in points:
         lab = new_lab(tmp_path / f"{command}{point}")
         if command == "down":
@@ -218,7 +218,7 @@ def test_a_broken_file_keeps_status_and_logs_working(lab: Forge) -> None:
 
 
 def waiting_for(lab: Forge, *command: str) -> None:
-    """The store's health check becomes a command, so that a test decides when `up` goes on."""
+    """Give the store a command health check, so the test controls when `up` continues."""
     words = ", ".join(f"'{word}'" for word in command)
     edit(lab, STORE_CHECK, STORE_CHECK.replace("type: http, port: 8080", f"type: exec, command: [{words}]"))
 

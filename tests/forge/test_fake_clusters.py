@@ -1,4 +1,4 @@
-"""The fake fleet of clusters keeps the contract of the real ones, so that tests on it mean something."""
+"""The fake cluster driver satisfies the same contract as the real ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The fake machine keeps the same contract as the real hosts, so what it proves holds for them."""
+"""The fake host satisfies the same contract as the real ones."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["lab", "other_owner"]
 
 
 class FakePrograms:
-    """The contract's programs in the fake machine's words."""
+    """The contract's test programs, implemented for the fake host."""
 
     def serve(self, port: int) -> tuple[str, ...]:
         return ("serve",)

@@ -1,4 +1,4 @@
-"""The Kube in memory keeps the port's contract."""
+"""The in-memory Kubernetes client satisfies the port's contract."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The material in memory keeps the same contract as the one on disk."""
+"""In-memory key material satisfies the same contract as the on-disk implementation."""
 
 from __future__ import annotations
 

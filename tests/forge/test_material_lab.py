@@ -1,4 +1,4 @@
-"""Certificates and secrets of a real lab: made, kept, renewed, and gone, whatever was cut off in between."""
+"""Creation, reuse, renewal and removal of a real lab's certificates and secrets, despite interruptions."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_a_changed_name_renews_that_leaf_and_what_reads_it(lab: Forge) -> None:
 
 
 def environment(lab: Forge) -> dict[str, str]:
-    """What the service was told."""
+    """Read PIN and WAS from the running service's environment."""
     pid = next(s["live"]["pid"] for s in lab.data("service", "list")["services"])
     found = dict(
         entry.split("=", 1) for entry in Path(f"/proc/{pid}/environ").read_text().split("\0") if "=" in entry

@@ -18,7 +18,7 @@ from tests.kit.plans import need, service, svc
 
 
 class Recording:
-    """act and await_gate that note what was called, and do what a test says for one key."""
+    """Fake `act` and `await_gate` callbacks that record calls and run per-key hooks."""
 
     def __init__(self) -> None:
         self.calls: list[str] = []
@@ -131,7 +131,7 @@ def test_no_more_actions_at_once_than_asked(parallel: int) -> None:
 
 
 def test_waiting_at_a_gate_takes_no_place() -> None:
-    """With one place, three services wait for each other at their gates."""
+    """With parallel=1, three services can still wait at their readiness gates at the same time."""
     recording = Recording()
     everyone = threading.Barrier(3, timeout=10)
     desired = [service(f"s{i}", health=True) for i in range(3)]

@@ -26,7 +26,7 @@ def kubectl(lab: Forge, cluster: str, *words: str) -> str:
 
 
 def pods(lab: Forge) -> dict[str, str]:
-    """uid of every pod -> its name: what a restart or a rollout changes."""
+    """Map pod UIDs to names, to detect restarts and rollouts."""
     found: dict[str, str] = {}
     for cluster in CLUSTERS:
         listed = json.loads(kubectl(lab, cluster, "get", "pods", "-n", "echo", "-o", "json"))
@@ -203,7 +203,7 @@ def test_up_goes_on_where_a_signal_cut_it_off(
 
 
 def write_points() -> list[Any]:
-    """Writes of the journal during `up`: a sample by default, all of them with the long tests."""
+    """Select journal writes of `up` as kill points: a sample by default, all in the long tests."""
     sampled = {7, 29}
     return [pytest.param(n, marks=() if n in sampled else (pytest.mark.long,)) for n in range(1, 46)]
 
@@ -222,7 +222,7 @@ def test_killed_at_any_write_of_its_journal_up_converges(empty: tuple[Forge, int
 @pytest.mark.parametrize("point", write_points())
 @pytest.mark.slow
 def test_killed_at_any_write_of_its_journal_down_leaves_nothing(empty: tuple[Forge, int], point: int) -> None:
-    """The fixture's own `down` ends it, and looks for what is left."""
+    """The fixture's teardown runs `down` and checks for leftovers."""
     empty[0].killed_at(point, "up")
 
 

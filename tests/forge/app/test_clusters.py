@@ -70,7 +70,7 @@ def test_killed_at_any_point_the_next_run_goes_on_and_down_leaves_nothing(
             raise Killed(now)
 
     setattr(lab.fleet, at, kill)
-    if not (call.startswith("load") and at == "halfway"):  # a load has no half
+    if not (call.startswith("load") and at == "halfway"):  # an image load has no halfway hook
         with pytest.raises(Killed):
             lab.up()
     setattr(lab.fleet, at, lambda _: None)

@@ -48,7 +48,7 @@ def test_nothing_is_left_of_a_directory_of_its_own(tmp_path: Path, monkeypatch: 
 
 
 def test_a_full_disk_keeps_nothing_from_going(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The lab's own logs may be what fills it."""
+    """The lab's own logs may have filled the disk."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     lab = FakeLab(tmp_path / "lab")
     lab.write(file("name: web, args: [serve]"))

@@ -18,7 +18,7 @@ from tests.kit.labs import FakeLab, file
 
 @pytest.fixture(autouse=True)
 def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """No environment of this machine's user, and no engine."""
+    """Isolate the test from the user's lab registry and container engine."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
 
@@ -66,7 +66,7 @@ def test_another_environment_in_its_folder_makes_an_orphan_of_it(tmp_path: Path)
 
 @pytest.mark.parametrize("lost", [".forge", ".forge/state.json"])
 def test_what_was_made_is_still_ours_when_its_state_is_lost(tmp_path: Path, lost: str) -> None:
-    """Else `up` refused it for ever as another environment's, and `down` had nothing to do."""
+    """Otherwise `up` would always reject the resources as foreign, and `down` would remove nothing."""
     fake = lab(tmp_path / "one", "one")
     before = set(fake.machine.containers)
     _lose(fake.folder / lost)

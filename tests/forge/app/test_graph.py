@@ -23,7 +23,7 @@ pytestmark = [
 
 
 def waves(folder: str, state_dir: Path) -> list[list[str]]:
-    """Stacks on clusters that can be applied at once, wave by wave."""
+    """Group the clusters' stacks into levels that can be applied in parallel."""
 
     def open_host(runtime: str, _: Path) -> Host:
         return FakeHost(Machine(frozen=True), runtime)

@@ -1,4 +1,4 @@
-"""Which lab a command without `--config` means."""
+"""Lab discovery for commands run without `--config`."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeLab:
 
 
 class Follower:
-    """logs --follow in a thread. lines: what came so far."""
+    """Runs `logs --follow` in a thread and collects the output in `lines`."""
 
     def __init__(self, lab: FakeLab, open_host: Callable[[str, Path], Host], *names: str) -> None:
         self.lines: list[LogLine] = []
@@ -86,7 +86,7 @@ def test_it_ends_when_the_service_leaves_the_lab(lab: FakeLab) -> None:
 
 
 class Stumbling(FakeHost):
-    """Its logs break off with an error after every line, a few times."""
+    """A host whose log stream fails after each line, a limited number of times."""
 
     breaks = 3
 

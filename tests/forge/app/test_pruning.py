@@ -84,7 +84,7 @@ def test_a_run_that_is_refused_leaves_no_folder(lab: FakeClusterLab, cluster: Fa
 class TestAStepThatFailedHalfWay:
     @pytest.fixture
     def half(self, lab: FakeClusterLab, cluster: FakeCluster) -> FakeClusterLab:
-        """one is made, two is refused."""
+        """A partly applied manifest: ConfigMap `one` was created and `two` was rejected."""
         lab.folder.mkdir()
         write(lab, manifest(lab, "m.yaml", "one", "two"))
         refuse(cluster, "apply ConfigMap default/two")

@@ -1,4 +1,4 @@
-"""The reference's environment files plan unmodified, on a machine that nothing may change."""
+"""The reference environment files plan unmodified, without changing the host."""
 
 from __future__ import annotations
 

@@ -258,7 +258,7 @@ def test_a_state_that_cannot_be_saved_stops_before_the_next_action(
 
 
 def _fill(lab: FakeLab, mutation: str) -> None:
-    """A directory where the temporary file goes: writing it fails from here on."""
+    """Make state writes fail by creating a directory at the temporary file's path."""
     if mutation.startswith("create_network"):
         (lab.folder / ".forge" / "state.json.tmp").mkdir()
 
@@ -281,7 +281,7 @@ def test_a_cancelled_run_saves_and_the_next_one_goes_on(lab: FakeLab) -> None:
 
 
 def test_twenty_independent_services_take_as_long_as_the_slowest(lab: FakeLab) -> None:
-    """Not a timed test: every service waits at its gate until all twenty are made."""
+    """Not a timed test: every service blocks at its readiness gate until all twenty are created."""
     made = threading.Barrier(20, timeout=20)
 
     def wait(mutation: str) -> None:
@@ -305,7 +305,7 @@ def test_two_hundred_services_come_up(lab: FakeLab) -> None:
 
 @pytest.mark.parametrize("command", ["up", "down"])
 def test_killed_after_every_entry_of_the_journal(tmp_path: Path, command: str) -> None:
-    """However a command is cut off, `up` converges and `down` leaves what was there before."""
+    """After a kill at any point, `up` converges and `down` restores the host's initial state."""
     points, killed = 0, True
     while killed:
         points += 1
@@ -330,7 +330,7 @@ def test_killed_after_every_entry_of_the_journal(tmp_path: Path, command: str) -
 
 
 def _killed(lab: FakeLab, command: str, point: int) -> bool:
-    """Runs a command and kills it after the point-th write of its state; False when it has fewer."""
+    """Run a command and kill it after state write number *point*. Return False if it has fewer writes."""
     writes = 0
     write = StateStore.write
 
@@ -354,7 +354,7 @@ def _killed(lab: FakeLab, command: str, point: int) -> bool:
 
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_killed_round_every_change_of_the_machine(tmp_path: Path, when: str) -> None:
-    """As above, at the points where the machine has changed and the journal does not know yet."""
+    """As above, but killed between a host change and its journal entry."""
     for point in range(1, 12):
         lab = FakeLab(tmp_path / f"{when}-{point}", parallel=1)
         lab.write(file(WEB, DB))
@@ -418,7 +418,7 @@ def test_inputs_and_templates_are_filled_in_and_a_changed_input_is_seen(
 
 
 def test_a_run_gives_back_what_became_known_only_on_the_way(lab: FakeLab) -> None:
-    """So that its end can say where such a service answers."""
+    """The final summary needs them to print the service's address."""
     text = file("name: web, ports: [{host: 8080, container: 80}], env: {KEY: '{{ secrets.key.sha256 }}'}")
     lab.write(text.replace("  services:", "  secrets: [{name: key, bytes: 8, encoding: hex}]\n  services:"))
     plan, _ = lab.up()

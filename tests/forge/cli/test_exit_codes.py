@@ -1,4 +1,4 @@
-"""The exit code says what went wrong, also where two things did."""
+"""Exit codes, including their precedence when two errors coincide."""
 
 from __future__ import annotations
 

@@ -178,7 +178,7 @@ def test_a_terminal_gets_a_live_block(lab: Forge) -> None:
 def _read(descriptor: int) -> bytes:
     try:
         return os.read(descriptor, 65536)
-    except OSError:  # the other side of a terminal is gone
+    except OSError:  # the other end of the pty was closed
         return b""
 
 

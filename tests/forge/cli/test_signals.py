@@ -29,7 +29,7 @@ with cancel_on_signal(lambda _: None):
 
 @pytest.mark.parametrize("session", [True, False], ids=["a session of its own", "the same session"])
 def test_the_second_signal_kills_the_children_of_every_thread(session: bool) -> None:
-    """The child holds the pipe, so reading to its end is waiting for the child's."""
+    """The child holds the pipe open, so reading to EOF waits for it to exit."""
     done = subprocess.run(
         [sys.executable, "-c", SCRIPT % session], stdout=subprocess.PIPE, timeout=30, check=False
     )

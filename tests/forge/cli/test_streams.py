@@ -34,7 +34,7 @@ def lab(tmp_path: Path) -> Iterator[Forge]:
 
 
 def shell(lab: Forge, line: str) -> subprocess.CompletedProcess[str]:
-    """A line of bash, `forge` being the command. The exit code is the command's own."""
+    """Run a bash command line in which `forge` is the CLI, preserving Forge's exit code."""
     command = shlex.join([sys.executable, "-m", "forge"])
     script = f'forge() {{ {command} "$@"; }}\n{line}\nexit ${{PIPESTATUS[0]}}'
     return subprocess.run(
@@ -43,7 +43,7 @@ def shell(lab: Forge, line: str) -> subprocess.CompletedProcess[str]:
 
 
 def wait_for(lab: Forge, words: str) -> None:
-    """Until the state says so."""
+    """Wait until state.json contains *words*."""
     state, deadline = lab.folder / ".forge" / "state.json", time.monotonic() + 30
     while not (state.exists() and words in state.read_text()):
         assert time.monotonic() < deadline, words
@@ -99,7 +99,7 @@ def test_logs_that_are_followed_end_when_nobody_reads_them(lab: Forge) -> None:
 
 
 def test_a_quiet_log_that_is_followed_ends_with_its_reader_too(lab: Forge) -> None:
-    """`logs -f | grep -m1 ready` in a script hung until the service said something more, if ever."""
+    """Otherwise `logs -f | grep -m1 ready` would hang until the service logs another line."""
     (lab.folder / "forge.yaml").write_text(
         FILE.replace("while :; do echo line; sleep 0.01; done", "echo ready; exec sleep 600")
     )

@@ -1,7 +1,7 @@
 """Replay recorded kube-apiserver exchanges against the pure functions, without a server.
 
-A pair's stored object is what the recording itself showed last, so one difference does not make the
-next. Left out: what is no business of these functions (versions, uids, names in the path, printing).
+Each exchange starts from the last object in the recording, so mismatches do not cascade. Resource versions,
+UIDs, names in the path and printing belong to other layers and are not compared.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ APPLY = "application/apply-patch+yaml"
 
 @dataclass(slots=True)
 class ReplayResult:
-    """One pair. equal: whether what was compared is equal. got, want: what was compared."""
+    """The result of one exchange: the compared values `got` and `want`, and whether they are equal."""
 
     id: str
     equal: bool
@@ -51,7 +51,7 @@ class ReplayResult:
 
 @dataclass(slots=True)
 class ReplayState:
-    """Definitions by `group/plural`, and stored objects by path."""
+    """CRDs by `group/plural`, and stored objects by path."""
 
     schemas: dict[str, dict[str, Schema]] = field(default_factory=dict)
     with_status: set[str] = field(default_factory=set)
@@ -60,12 +60,12 @@ class ReplayState:
 
     @property
     def now(self) -> str:
-        """The time of this pair: one second after the one before."""
+        """Return the timestamp of this exchange, one second after the previous one."""
         return f"2024-01-01T01:{self.second // 60:02}:{self.second % 60:02}Z"
 
 
 def pairs(name: str) -> list[JSON]:
-    """The pairs of a recording, times made real."""
+    """Load a recording's exchanges, replacing time placeholders with timestamps."""
     text = (FOLDER / f"{name}.json").read_text(encoding="utf-8")
     text = re.sub(r"\$MFTIME(\d)", r"2024-01-01T00:00:0\1Z", text.replace("$TIME", NOW))
     found: list[JSON] = json.loads(text)["pairs"]
@@ -73,7 +73,7 @@ def pairs(name: str) -> list[JSON]:
 
 
 def replay(name: str) -> list[ReplayResult]:
-    """What became of every pair of recording *name* that these functions have a say in."""
+    """Replay the exchanges of recording *name* that the pure functions handle."""
     world = ReplayState()
     outcomes = []
     for pair in pairs(name):
@@ -86,12 +86,12 @@ def replay(name: str) -> list[ReplayResult]:
 
 
 def share(outcomes: list[ReplayResult]) -> str:
-    """`95 of 96`, for the report."""
+    """Format the number of matches for the report, such as `95 of 96`."""
     return f"{sum(o.equal for o in outcomes)} of {len(outcomes)}"
 
 
 def different(outcomes: list[ReplayResult]) -> list[str]:
-    """The ids that differ."""
+    """Return the IDs of mismatched exchanges."""
     return [o.id for o in outcomes if not o.equal]
 
 
@@ -122,7 +122,7 @@ def _pair(pair: JSON, world: ReplayState) -> ReplayResult | None:
 
 
 def _elsewhere(answer: JSON) -> bool:
-    """Answers that are decided before or after these functions."""
+    """Return whether another layer, before or after the pure functions, decides the response."""
     body = answer["body"]
     message = body.get("message", "") if body.get("kind") == "Status" else ""
     if answer["status"] in (404, 405, 403, 401, 406, 413, 415):
@@ -224,7 +224,7 @@ def _apply(live: JSON | None, body: Any, write: WriteContext, has_status: bool, 
 
 
 def _kept(live: JSON, obj: JSON, write: WriteContext, has_status: bool) -> JSON:
-    """What a subresource does not take is as it was."""
+    """Restore the live values of fields that this resource or subresource cannot write."""
     if not has_status:
         return obj
     frozen = (
@@ -240,7 +240,7 @@ def _stored(live: JSON | None, obj: JSON, write: WriteContext) -> Any:
         return (422, sorted((c.reason, c.field, c.message) for c in wrong))
     entries = track_update(live, obj, write)
     if live is not None and write.subresource == "status":
-        # Metadata is booked as sent, then put back: what the recorded release does.
+        # Like the recorded release, track ownership of the sent metadata, then restore the live one.
         obj = {**obj, "metadata": live["metadata"]}
     return _shown(obj, entries)
 
@@ -329,7 +329,7 @@ def _remember(pair: JSON, world: ReplayState) -> None:
 
 
 def _recompute(pair: JSON, place: tuple[Schema, str, str, str], world: ReplayState) -> None:
-    """The recording shows a part only: the object as these functions make it."""
+    """Compute the stored object locally when the recording shows only part of it."""
     schema, key, subresource, resource = place
     request, live = pair["request"], world.objects.get(key)
     kind = request.get("headers", {}).get("Content-Type", "")
@@ -351,6 +351,6 @@ def _define(definition: JSON, world: ReplayState) -> None:
 
 
 def names() -> Iterator[str]:
-    """Every recording of custom resources."""
+    """List the recordings of custom resources."""
     if FOLDER.is_dir():
         yield from sorted(p.stem for p in FOLDER.glob("kube-apiserver-1.32-cr-*.json"))

@@ -29,7 +29,7 @@ def desk(tmp_path: Path) -> DiskMaterialHarness:
 
 @pytest.fixture
 def made(desk: DiskMaterialHarness) -> DiskMaterialHarness:
-    """With an authority, a leaf and a secret."""
+    """Key material with a CA, a leaf certificate and a secret."""
     desk.open().make_authority(desk.authority(), F)
     desk.open().make_leaf(desk.leaf(), F)
     desk.open().make_secret(desk.secret(), F)
@@ -89,8 +89,10 @@ def test_a_secret_has_as_many_random_bytes_as_asked(
 
 
 def contexts(desk: DiskMaterialHarness, client_leaf: str = "api") -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    """A server with leaf web that asks for a certificate, and a client with another leaf, both trusting
-    the lab's authority alone."""
+    """Build mutual TLS contexts that trust only the lab CA.
+
+    The server uses leaf `web`, and the client another leaf.
+    """
     found = []
     for purpose, leaf in ((ssl.Purpose.CLIENT_AUTH, "web"), (ssl.Purpose.SERVER_AUTH, client_leaf)):
         folder = Path(desk.leaf(leaf).directory)
@@ -103,7 +105,7 @@ def contexts(desk: DiskMaterialHarness, client_leaf: str = "api") -> tuple[ssl.S
 
 
 def shake(server: ssl.SSLContext, client: ssl.SSLContext, name: str) -> None:
-    """A whole handshake in memory. Raises ssl.SSLError where one side refuses."""
+    """Run a TLS handshake in memory. Raise ssl.SSLError if either side rejects it."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = [
         client.wrap_bio(to_client, to_server, server_hostname=name),
@@ -123,7 +125,7 @@ def shake(server: ssl.SSLContext, client: ssl.SSLContext, name: str) -> None:
 
 
 def with_names(desk: DiskMaterialHarness, **fields: object) -> None:
-    """The real clock, an authority, leaf web with these fields and leaf api as the client's."""
+    """Issue a CA, leaf `web` with these fields and client leaf `api`, using the real clock."""
     desk.now = __import__("time").time()
     desk.open().make_authority(desk.authority(), F)
     desk.open().make_leaf(replace(desk.leaf(), **fields), F)  # type: ignore[arg-type]
@@ -274,7 +276,7 @@ def test_nothing_that_befalls_a_leaf_changes_its_authority(
 
 
 def fits(certificate: bytes, key: bytes) -> None:
-    """Fails where the key does not belong to the certificate."""
+    """Assert that the private key matches the certificate."""
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
     from cryptography.x509 import load_pem_x509_certificate
 
@@ -283,7 +285,7 @@ def fits(certificate: bytes, key: bytes) -> None:
 
 
 def test_whoever_watches_the_folder_never_meets_a_key_that_does_not_fit(made: DiskMaterialHarness) -> None:
-    """Reads without a pause while the leaf is issued again and again, as one that resolves ..data."""
+    """Read continuously through the `..data` symlink while the leaf is reissued repeatedly."""
     folder, ended, seen = Path(made.leaf().directory), threading.Event(), set()
     wrong: list[BaseException] = []
 
@@ -293,7 +295,7 @@ def test_whoever_watches_the_folder_never_meets_a_key_that_does_not_fit(made: Di
                 now = disk.current_version(folder)
                 pair = (now / "tls.crt").read_bytes(), (now / "tls.key").read_bytes()
             except FileNotFoundError:
-                continue  # turned in between: a watcher is told of that, and looks again
+                continue  # rotated during the read: a watcher would be notified and retry
             if pair not in seen:
                 seen.add(pair)
                 try:
@@ -322,7 +324,7 @@ def test_old_versions_and_their_keys_are_gone(made: DiskMaterialHarness) -> None
 def test_no_private_byte_is_anywhere_but_in_its_file(
     made: DiskMaterialHarness, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """Nor in what is said when it fails."""
+    """Error messages must not contain private data either."""
     keys = [made.key_file().read_text(), Path(made.leaf().directory, "tls.key").read_text()]
     bodies = [line for key in keys for line in key.splitlines() if not line.startswith("-")]
     bodies.append(made.value().read_text())
@@ -403,7 +405,7 @@ def test_an_authority_whose_certificate_alone_is_gone_certifies_its_key_again(
 
 
 def test_removing_key_and_certificate_begins_anew(made: DiskMaterialHarness) -> None:
-    """What FG0771 tells to do."""
+    """This is the fix that FG0771 recommends."""
     before = made.open().observe(made.owner, [CA])[CA].id
     made.lose_key("ca")
     with pytest.raises(OperationFailed) as raised:
@@ -451,11 +453,11 @@ def test_names_that_no_certificate_carries_are_told(
 
 
 class Crash(BaseException):
-    """The command was killed here."""
+    """Simulates a kill of the command."""
 
 
 def _killed(monkeypatch: pytest.MonkeyPatch, point: int) -> Callable[[], int]:
-    """Everything after the point-th change of the disk does not happen. Gives how many there were."""
+    """Make every disk change after the first *point* raise Crash. Return a function that counts them."""
     count = 0
 
     def counted(function: Callable[..., object]) -> Callable[..., object]:
@@ -478,7 +480,7 @@ def _killed(monkeypatch: pytest.MonkeyPatch, point: int) -> Callable[[], int]:
 def test_killed_at_any_point_the_next_run_converges(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str
 ) -> None:
-    """And remove leaves nothing behind, whatever was half done."""
+    """Removal also cleans up any partial writes."""
 
     def run(desk: DiskMaterialHarness) -> None:
         authority = desk.authority()

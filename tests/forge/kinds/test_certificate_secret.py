@@ -29,7 +29,7 @@ LEAF = LeafResource("web", "ca", "web", None, ("web.test",), (), (), ("server",)
 
 @dataclass
 class Place:
-    """One cluster and one certificate. What the site cannot do here, nobody asks of it."""
+    """One cluster and one certificate. Implements only the operations that these tests need."""
 
     cluster: FakeCluster = field(default_factory=lambda: FakeCluster(uid="uid-of-east"))
     material: KeyMaterial = field(default_factory=lambda: FakeMaterial(Shelf()))

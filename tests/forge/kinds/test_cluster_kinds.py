@@ -30,7 +30,7 @@ BLOCKS = {"east": "127.20.16.0/20", "west": "127.20.32.0/20"}
 
 
 def read(spec: str) -> Environment:
-    """The environment whose spec is this, indented by two."""
+    """Load an environment from the body of its `spec`, indented by two spaces."""
     head = "apiVersion: forge.praxis.dev/v1alpha1\nkind: Environment\nmetadata: {name: lab}\nspec:\n"
     return load_text(head + spec, file="forge.yaml").environment
 

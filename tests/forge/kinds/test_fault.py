@@ -88,7 +88,7 @@ def test_holding_down_twice_changes_nothing_more(place: Place) -> None:
 
 
 def test_one_that_was_never_stopped_is_left(place: Place) -> None:
-    """The command was killed after it was recorded."""
+    """Simulates a kill after the fault was recorded but before it was injected."""
     assert faults.restore(place.fault(), place.site) is None
     assert place.said == ["the workload is already scaled up"]
 

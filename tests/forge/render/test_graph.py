@@ -126,7 +126,7 @@ def test_a_circle_is_an_error_and_no_endless_loop() -> None:
 
 def closure(needs: Mapping[Key, tuple[Need, ...]]) -> set[tuple[Key, Key]]:
     found: set[tuple[Key, Key]] = set()
-    for key, direct in needs.items():  # in an order in which needs come first
+    for key, direct in needs.items():  # in topological order
         for need in direct:
             found.add((need.key, key))
             found |= {(a, key) for a, b in found if b == need.key}

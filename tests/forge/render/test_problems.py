@@ -1,4 +1,4 @@
-"""Problems read like a compiler's, are safe on a terminal, and are plain values for programs."""
+"""Problems render as compiler-style diagnostics, safe for terminals, and as machine-readable data."""
 
 from __future__ import annotations
 

@@ -25,7 +25,10 @@ spec:
 
 @dataclass(frozen=True, slots=True)
 class KnownFiles:
-    """Keeps the port Files: texts by path; None is a folder. outside: what links lead out of the root."""
+    """An in-memory Files port that maps paths to text, or to None for a directory.
+
+    `outside` lists the symlinks that escape the root.
+    """
 
     texts: Mapping[str, str | None] = field(default_factory=dict)
     outside: frozenset[str] = frozenset()
@@ -44,7 +47,7 @@ class KnownFiles:
 def problems(
     added: str, *, head: str = HEAD, files: KnownFiles | None = None, environ: Mapping[str, str] | None = None
 ) -> tuple[Problem, ...]:
-    """Everything that is wrong with a file: errors and warnings, by place."""
+    """Return a file's errors and warnings, sorted by location."""
     try:
         return load_text(head + added, environ=environ, files=files).warnings
     except ConfigErrors as errors:

@@ -51,7 +51,7 @@ spec:
 
 
 def everything_said(text: str) -> str:
-    """All that Forge says of a file, in every form: errors, JSON, annotations, tracebacks, what is shown."""
+    """Collect all output about a file: errors, JSON, annotations, tracebacks and `config show`."""
     try:
         loaded = load_text(text)
     except ConfigErrors as errors:
@@ -140,8 +140,10 @@ def test_a_file_without_a_slip_does_not_show_it_either() -> None:
     ),
 )
 def test_no_damage_anywhere_shows_the_secret(at: int, removed: int, inserted: str) -> None:
-    """Whatever is cut out or put in, the word does not come through whole. Keys may be shown, so a
-    damage that turns a value into a key is none of it."""
+    """No deletion or insertion leaks the whole canary.
+
+    Keys may be printed, so edits that turn the value into a key are excluded.
+    """
     text = FILE[:at] + inserted + FILE[at + removed :]
     root = compose(text).root
     assume(root is None or not any(CANARY in key for key in _keys(root)))

@@ -26,7 +26,7 @@ MODULES = (captures, clusters, images, mounts, names, paths, ports, references, 
 
 
 def _rules(module: ModuleType) -> set[str]:
-    """Public functions of a module that give problems."""
+    """List a module's public functions that return problems."""
     return {
         f"{module.__name__}.{name}"
         for name, function in inspect.getmembers(module, inspect.isfunction)

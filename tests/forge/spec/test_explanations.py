@@ -1,4 +1,4 @@
-"""Every code of a configuration problem has its page, and every page a code."""
+"""Every configuration error code has an explain page, and every page has a code."""
 
 from __future__ import annotations
 

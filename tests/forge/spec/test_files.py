@@ -11,7 +11,7 @@ from forge.spec.files import MAX_TEMPLATE_BYTES, FolderFiles, Found, NoFiles, es
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """top/lab is the folder; top holds a file, and so does what lies outside of top."""
+    """Create the lab directory top/lab, with one more file in top and one outside it."""
     lab = tmp_path / "top" / "lab"
     (lab / "sub").mkdir(parents=True)
     (lab / "a.txt").write_text("ü")

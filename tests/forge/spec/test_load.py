@@ -108,7 +108,7 @@ _VALUES = st.sampled_from(
 @settings(deadline=None, max_examples=60)
 @given(st.data())
 def test_any_value_anywhere_loads_or_is_told(data: st.DataObject) -> None:
-    """The file with one value replaced by any other: never another error than ConfigErrors."""
+    """Replacing one value with any other raises nothing but ConfigErrors."""
     tree = plain(load_text(EVERYTHING).source.root)
     node: Any = tree
     while True:

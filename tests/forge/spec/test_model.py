@@ -100,12 +100,12 @@ def environment() -> Environment:
 
 
 def test_every_key_is_set_somewhere_in_the_example(environment: Environment) -> None:
-    """A key that is added to the models has to be added to the example, so that nothing is untried."""
+    """New model keys must be added to the example, so that every key is tested."""
     unset = {f"{type(shape).__name__}.{name}" for shape in _shapes(environment) for name in _unset(shape)}
     tried = {
         f"{type(shape).__name__}.{name}" for shape in _shapes(environment) for name in shape.model_fields_set
     }
-    everywhere = {"retries", "timeout", "when"}  # of any step
+    everywhere = {"retries", "timeout", "when"}  # common to all step types
     assert {name for name in unset - tried if name.split(".")[1] not in everywhere} == {"PinnedManifest.path"}
 
 

@@ -50,7 +50,7 @@ def test_choices_and_patterns_are_in_it(made: dict[str, Any]) -> None:
 
 
 def _misfits(value: object, shape: dict[str, Any], made: dict[str, Any], path: str = "$") -> Iterator[str]:
-    """Enough of JSON Schema for this schema: references, choices, types, properties, items."""
+    """A minimal JSON Schema validator: references, alternatives, types, properties and items."""
     if "$ref" in shape:
         yield from _misfits(value, made["$defs"][shape["$ref"].rsplit("/", 1)[1]], made, path)
         return

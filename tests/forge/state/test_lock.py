@@ -1,4 +1,4 @@
-"""One command at a time: a waiter learns who holds the lock, gives up in time, and a crash frees it."""
+"""The state lock is exclusive, names its holder, times out and is released by a crash."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def holder(directory: Path, source: Path = release.ROOT) -> Iterator[subprocess.
 
 @pytest.mark.parametrize("where", ["same", "other"])
 def test_a_second_command_names_the_first_and_gives_up(tmp_path: Path, where: str) -> None:
-    """Whether it works in the same state directory, or in another checkout of the same name."""
+    """Applies to the same state directory and to another checkout with the same lab name."""
     told: list[str] = []
     with (
         holder(tmp_path / "same") as process,
@@ -98,7 +98,7 @@ def test_a_holder_that_is_killed_holds_nothing(tmp_path: Path) -> None:
 
 
 def test_waiters_get_it_one_after_the_other(tmp_path: Path) -> None:
-    """Ten threads, each with descriptors of its own, as ten commands have."""
+    """Ten threads with separate file descriptors simulate ten commands."""
     inside, most, errors = 0, 0, []
     guard = threading.Lock()
 

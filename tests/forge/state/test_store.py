@@ -1,4 +1,4 @@
-"""The state file is replaced whole or not at all, is private, and a damaged one loses nothing."""
+"""The state file is written atomically, is private and can be recovered after corruption."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_what_is_written_is_read_one_generation_on(store: StateStore) -> None:
 
 
 def test_a_state_that_holds_nothing_takes_the_name_that_the_file_has_now(store: StateStore) -> None:
-    """A first `up` that was stopped at once, and a forge.yaml that was renamed since."""
+    """The first `up` was interrupted immediately, and the lab was then renamed in forge.yaml."""
     store.write(STATE)
     assert store.read_or_new("renamed").owner == Owner("renamed", "1")
     holding = store.write(STATE.with_record(Recorded(Key("network", "lab"), RecordPhase.CREATED)))
@@ -110,7 +110,7 @@ except ForgeError as error:
 
 
 def test_a_full_disk_leaves_the_file_as_it_was(store: StateStore) -> None:
-    """The kernel refuses the write half way, as a full disk does."""
+    """The kernel fails the write partway, as on a full disk."""
     written = store.write(STATE)
     done = subprocess.run(
         [sys.executable, "-c", FULL_DISK, str(store.directory)], capture_output=True, text=True, check=True

@@ -85,7 +85,7 @@ class EmbeddedLab:
         return {one["metadata"]["name"]: one["spec"]["template"] for one in self.kube.find("deploy", None)}
 
     def rolled_by_up(self):
-        """Also checks that the plan named each of them, and that nothing is left to do."""
+        """Run `up` and return the restarted workloads. Check that the plan listed each and is now empty."""
         before, causes = self.templates(), " ".join(self.causes())
         self.up()
         rolled = {name for name, template in self.templates().items() if template != before[name]}

@@ -15,7 +15,7 @@ from tests.kit.embedded_cluster import EmbeddedCluster, config_map
 
 
 def _module(name: str) -> Any:
-    """The client is half typed: its modules are taken as they are."""
+    """Import a client module as Any, because the package is only partly typed."""
     return importlib.import_module(f"kubernetes.{name}")
 
 
@@ -100,7 +100,7 @@ async def test_the_asynchronous_client_watches(cluster: EmbeddedCluster) -> None
             )
             async for event in stream:
                 seen.append(event["type"])  # noqa: PERF401 - reads as what a client does
-    # The client does not wait for its TLS transports to close; they are found here, not by a later test.
+    # The client does not wait for its TLS transports to close. Collect them now, not in a later test.
     del made, core, watcher, stream
     gc.collect()
     assert seen == ["ADDED", "DELETED"]
@@ -130,7 +130,7 @@ async def test_one_of_two_leads_and_the_other_follows_when_it_is_gone(cluster: E
     api = await aio_config.new_client_from_config(str(cluster.kubeconfig))
     async with api:
         leases = aio_client.CoordinationV1Api(api)
-        # This client's own way to make the Lease fails its own validation (pretty=True is no text).
+        # The client's own Lease creation fails its validation (pretty=True is not a string).
         await leases.create_namespaced_lease("default", {"metadata": {"name": "leader"}, "spec": {}})
         tasks = {n: asyncio.create_task(_run(api, n, leads)) for n in ("one", "other")}  # noqa: TID251 - ended below
         first = await asyncio.wait_for(leads.get(), 30)
@@ -149,13 +149,13 @@ async def test_one_of_two_leads_and_the_other_follows_when_it_is_gone(cluster: E
 
 
 async def _run(api: Any, name: str, leads: asyncio.Queue[str]) -> None:
-    """A candidate that tells when it leads, until it is cancelled."""
+    """Run an election candidate until cancelled, and signal when it becomes the leader."""
 
     async def started() -> None:
         leads.put_nowait(name)
 
     async def stopped() -> None:
-        """It hands nothing over."""
+        """Do nothing when leadership ends: there is no handover."""
 
     lock = LeaseLock("leader", "default", name, api)
     await election.LeaderElection(Election(lock, 4, 3, 1, started, stopped)).run()

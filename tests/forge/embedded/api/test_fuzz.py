@@ -66,7 +66,7 @@ POD_SPEC = {
     ],
     "volumes": [{"name": "v", "configMap": {"name": "a"}}],
 }
-# A right body for each path; tests spoil one member of it.
+# A valid body for each path. Tests corrupt one field of it.
 RIGHT: dict[str, Any] = {
     "configmaps": config_map("a", k="1"),
     "secrets": {"metadata": {"name": "a"}, "stringData": {"k": "1"}, "type": "Opaque"},
@@ -119,7 +119,7 @@ def right_body(path: str) -> Any:
 
 
 def spoilt(document: Any, place: list[int], value: Any) -> Any:
-    """*document* with the member that *place* leads to replaced by *value*."""
+    """Return *document* with the field at *place* replaced by *value*."""
     if not place or not isinstance(document, (dict, list)) or not document:
         return value
     step, *rest = place

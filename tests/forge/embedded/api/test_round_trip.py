@@ -31,7 +31,7 @@ VALUES: list[Any] = [
 
 @cache
 def _requests() -> list[dict[str, Any]]:
-    """Every recorded write with a document, on paths that need no symbol of an earlier answer."""
+    """Return the recorded writes with a body whose path has no placeholder from an earlier response."""
     recorded = [p["request"] for t in TOPICS for p in pairs(f"kube-apiserver-1.32-{t}")]
     return [r for r in recorded if isinstance(r.get("body"), (dict, list)) and "$" not in str(r["path"])]
 
@@ -49,7 +49,7 @@ def _sent(machine: InProcessApi, request: dict[str, Any], body: Any) -> ApiRespo
 
 @pytest.fixture(scope="module")
 def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessApi]:
-    """What the recordings make, as far as it can be made without what they delete."""
+    """An API server populated by replaying the recorded writes, except deletions."""
     machine = InProcessApi(tmp_path_factory.mktemp("round") / "store", retained=100_000)
     requests = _requests()
     for name in sorted(

@@ -23,7 +23,7 @@ def client(cluster: EmbeddedCluster) -> Iterator[httpx.Client]:
 
 
 def said(answer: httpx.Response) -> tuple[int, str]:
-    """(code, reason and the start of the message)."""
+    """Return the status code, the reason and the start of the message."""
     body = answer.json()
     return answer.status_code, f"{body.get('reason', '')}: {body['message']}"
 

@@ -66,7 +66,7 @@ def test_a_remade_service_leads_to_its_new_pods(node: EmbeddedNode) -> None:
 
 
 def test_a_service_is_gone_with_its_slices(node: EmbeddedNode) -> None:
-    """In the foreground: it is held until they are, and they are not made again meanwhile."""
+    """Foreground deletion keeps the Service until its slices are gone, and does not recreate them."""
     node.apply(pod("held", server()), service("held", "held"))
     node.kubectl("wait --for=condition=Ready pod/held --timeout=30s")
     node.until("get endpointslices -l kubernetes.io/service-name=held -o name", "held")

@@ -40,7 +40,7 @@ def free_port() -> int:
 
 
 async def ask(one: socket.socket, port: int, text: str) -> str:
-    """The answer; asked again while there is none, as datagrams may be lost."""
+    """Send a datagram and return the reply, retrying because UDP may drop it."""
     loop = asyncio.get_running_loop()
     for _ in range(50):
         await loop.sock_sendto(one, text.encode(), ("127.0.0.1", port))

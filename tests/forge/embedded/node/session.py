@@ -1,7 +1,7 @@
 """The kubectl commands and expected output for `test_kubectl_session.py`.
 
-A step is a command (words may be quoted with '), what its output is to match, and what it reads from
-its standard input. The steps of a part build on each other.
+A step has a command (arguments may be single-quoted), an output pattern and stdin. The steps of a part
+build on each other.
 """
 
 from __future__ import annotations
@@ -117,7 +117,7 @@ metadata: {name: none}
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """expected: a pattern, found anywhere in what is printed. fails: it ends with another code than 0."""
+    """One command. `expected` is a pattern searched for in the output; `fails` expects a nonzero exit."""
 
     command: str
     expected: str

@@ -33,7 +33,7 @@ def mortal(tmp_path: Path) -> Iterator[EmbeddedNode]:
 
 
 def _processes(node: EmbeddedNode) -> list[str]:
-    """Of the pods of this node: their folder is in their environment or their working directory."""
+    """Find this node's pod processes by its path in their environment or working directory."""
     found = []
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit() and int(entry.name) != os.getpid():

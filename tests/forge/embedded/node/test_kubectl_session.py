@@ -24,7 +24,7 @@ EDITOR = '#!/bin/sh\nsed -i s/green/gold/ "$1"\n'
 def kubectl(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[EmbeddedNode]:
-    """A cluster with a node, spoken to with one kubectl, that edits by a script."""
+    """A cluster with a node, using one kubectl version and a scripted KUBE_EDITOR."""
     folder = tmp_path_factory.mktemp("session")
     editor = folder / "editor"
     editor.write_text(EDITOR)

@@ -29,7 +29,7 @@ SCOPE = "0011223344556677"
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Iterator[Path]:
-    """A daemon's folder; whatever daemon is there at the end is ended."""
+    """A daemon directory. Teardown stops any daemon still running in it."""
     place = tmp_path / ".supervisor"
     yield place
     if (pid := daemon_pid(place)) is not None:
@@ -43,7 +43,7 @@ def client(folder: Path) -> SupervisorClient:
 
 
 def daemon_pid(folder: Path) -> int | None:
-    """Of the daemon of a folder, by its command line."""
+    """Find the PID of a directory's daemon by its command line."""
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             try:
@@ -72,7 +72,7 @@ def look(client: SupervisorClient) -> ProcessStatus:
 
 
 def raw(folder: Path, *lines: bytes) -> list[dict[str, Any]]:
-    """What the daemon answers to these lines on one connection, until it closes or all are answered."""
+    """Send raw lines on one connection and collect responses until all arrive or the daemon closes it."""
     peer = wire.connect(wire.SupervisorPaths(folder), DEADLINE_S)
     assert peer is not None
     with peer, peer.makefile("rb") as answers:
@@ -205,7 +205,7 @@ def test_many_clients_at_once_share_one_daemon(
 def test_a_killed_daemon_takes_its_processes_along_and_the_next_one_repairs(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
-    """Its children die with it. A grandchild in a session of its own goes when the next daemon comes."""
+    """Children die with the daemon. The next daemon kills grandchildren that have their own session."""
     script = (
         "import signal, subprocess, sys;"
         "stay = [sys.executable, '-S', '-c', 'import signal; signal.pause()'];"
@@ -219,7 +219,7 @@ def test_a_killed_daemon_takes_its_processes_along_and_the_next_one_repairs(
 
     seen = look(client)
     assert (seen.phase, seen.id, seen.pid) == (ProcessPhase.BROKEN, made.id, None)
-    assert daemon_pid(folder) is None  # looking started none
+    assert daemon_pid(folder) is None  # the query did not start a daemon
     again = client.create(web(tmp_path), SCOPE, 1)
     assert again.id != made.id
     assert is_gone(grandchild)
@@ -252,8 +252,10 @@ def test_a_daemon_that_is_asked_to_end_ends_its_processes_first(
 def test_a_call_is_made_again_when_its_daemon_dies_under_it(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
-    """The stop waits for a process that ignores it; the daemon is killed meanwhile; the next one finds the
-    process gone, and the caller never knew."""
+    """The daemon is killed while a stop call waits for a process that ignores the signal.
+
+    The next daemon finds the process gone, and the caller sees no error.
+    """
     script = (
         "import signal; signal.pthread_sigmask(signal.SIG_BLOCK, {15}); print('ready', flush=True);"
         "signal.sigwait({15}); print('told', flush=True); signal.pause()"
@@ -355,7 +357,10 @@ def test_a_daemon_whose_folder_was_deleted_ends_its_processes(
 def test_a_folder_that_is_made_anew_has_a_daemon_of_its_own_at_once(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
-    """`rm -rf .forge`, then `up`: the earlier one's processes hold the ports, and its end is not the new one's."""
+    """Simulate `rm -rf .forge`, then `up`.
+
+    The old daemon's processes still hold the ports, and its shutdown must not affect the new daemon.
+    """
     earlier = client.create(web(tmp_path), SCOPE, 1)
     pid = pid_of(folder)
     shutil.rmtree(folder)

@@ -21,7 +21,7 @@ SMALL = LogBounds(max_bytes=2_000, max_line=50)
 
 
 def write(folder: Path, *chunks: bytes, run: int = 1, bounds: LogBounds = LARGE, at: float = NOW) -> None:
-    """One run's stdout, in the chunks in which it came."""
+    """Write one run's stdout in the given chunks."""
     writer = logs.LogWriter(folder, bounds)
     for chunk in chunks:
         writer.write(run, logs.STDOUT, chunk, at)
@@ -110,7 +110,7 @@ def test_two_files_are_kept_within_their_bounds(tmp_path: Path) -> None:
 
 def test_a_new_writer_goes_on_in_a_new_file(tmp_path: Path) -> None:
     write(tmp_path, b"one\n")
-    with logs.path(tmp_path, 1).open("ab") as torn:  # as a kill in mid-write leaves it
+    with logs.path(tmp_path, 1).open("ab") as torn:  # simulate a kill during a write
         torn.write(b"1790000000.5 1 o half of a li")
     write(tmp_path, b"two\n", run=2)
     assert texts(tmp_path) == ["one", "two"]
@@ -178,8 +178,10 @@ def test_any_output_comes_back_once_and_in_order(
 
 
 def test_a_follower_gets_every_line_once_over_rotations(tmp_path: Path) -> None:
-    """The writer rotates every 40 lines and waits for the reader once a file, as a bounded log must be kept up
-    with."""
+    """The writer rotates every 40 lines.
+
+    It waits for the reader once per file, because a bounded log drops lines if the reader falls behind.
+    """
     seen: list[str] = []
     cancel = threading.Event()
 
@@ -209,7 +211,7 @@ def test_what_was_written_before_the_cancel_is_still_given(tmp_path: Path) -> No
 
 
 def test_reading_ends_where_the_log_ended_when_it_began(tmp_path: Path) -> None:
-    """Else a writer faster than the reader would be read for ever."""
+    """Otherwise reading would never finish when the writer is faster than the reader."""
     write(tmp_path, b"one\ntwo\n")
     reading = follow.read(tmp_path)
     assert next(reading).text == "one"

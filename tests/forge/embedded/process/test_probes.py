@@ -28,7 +28,7 @@ from tests.kit.processes import is_gone, python, soon
 async def server(
     answer: bytes | None, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[tuple[int, list[bytes]]]:
-    """Says *answer* to a request and closes; None: says nothing. Gives its port and what it was asked."""
+    """Reply with *answer* and close, or stay silent if it is None. Provide the port and the requests."""
     asked: list[bytes] = []
 
     talking: set[asyncio.StreamWriter] = set()

@@ -21,7 +21,7 @@ def scope() -> str:
 
 @pytest.fixture
 def started() -> Iterator[list[subprocess.Popen[bytes]]]:
-    """Processes of a test, ended with it."""
+    """Track the test's processes and kill them on teardown."""
     found: list[subprocess.Popen[bytes]] = []
     yield found
     for process in found:
@@ -38,7 +38,7 @@ def run(started: list[subprocess.Popen[bytes]], marker: str | None) -> int:
 
 
 def python_runs(pid: int) -> bool:
-    """Whether it has come as far as its own program: before the exec it still looks like its parent."""
+    """Return whether the process has called exec. Until then it looks like its parent."""
     return b"signal.pause" in Path(f"/proc/{pid}/cmdline").read_bytes()
 
 
@@ -101,7 +101,7 @@ def test_an_unknown_process_has_no_start() -> None:
 
 
 def test_a_name_with_brackets_and_spaces_is_read_right(started: list[subprocess.Popen[bytes]]) -> None:
-    """The command's name stands unquoted in /proc/<pid>/stat, and may hold `) R 1`."""
+    """The command name is unquoted in /proc/<pid>/stat and may contain `) R 1`."""
     script = "import signal; open('/proc/self/comm','w').write('x) Z 1 (y'); print('ok', flush=True); signal.pause()"
     process = subprocess.Popen(python(script), stdout=subprocess.PIPE)
     started.append(process)

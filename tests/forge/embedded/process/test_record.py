@@ -19,7 +19,7 @@ SCOPE = f"test-{os.getpid()}"
 def kept(
     folder: Path, name: str, phase: ProcessPhase, *, scope: str = SCOPE, **fields: object
 ) -> ProcessRecord:
-    """A record on disk."""
+    """Write a process record to disk."""
     status = ProcessStatus(f"{name}.1", name, phase, **fields)  # type: ignore[arg-type]
     (folder / status.id).mkdir(parents=True)
     it = ProcessRecord(status, f"/lab/{name}/root", scope, procfs.boot_id())

@@ -21,7 +21,7 @@ Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 @contextlib.asynccontextmanager
 async def server(talk: Talk, address: str = "127.0.0.1") -> AsyncIterator[Address]:
-    """A server that has *talk* with each client; gives where it listens."""
+    """Run a server that handles each client with *talk*, and provide its address."""
 
     talking: set[asyncio.StreamWriter] = set()
 
@@ -60,7 +60,7 @@ def free_port(address: str = "127.0.0.1") -> int:
 
 
 async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Gives back everything, and ends when the client has ended."""
+    """Echo all input until the client sends EOF."""
     while data := await reader.read(65536):
         writer.write(data)
         await writer.drain()
@@ -73,7 +73,7 @@ async def say_name(name: bytes, reader: asyncio.StreamReader, writer: asyncio.St
 
 
 async def ask(where: Address, data: bytes) -> bytes:
-    """What comes back until the end, sending *data* and an end meanwhile."""
+    """Send *data* and EOF while reading the response to its end."""
     async with asyncio.timeout(DEADLINE_S):
         reader, writer = await asyncio.open_connection(*where)
 
@@ -98,7 +98,7 @@ async def test_bytes_go_both_ways_whole() -> None:
 
 async def test_an_end_in_one_direction_leaves_the_other_open() -> None:
     async def count(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        got = await reader.read(-1)  # only an end lets this return
+        got = await reader.read(-1)  # returns only at EOF
         writer.write(b"%d" % len(got))
         await writer.drain()
 
@@ -109,7 +109,7 @@ async def test_an_end_in_one_direction_leaves_the_other_open() -> None:
 
 
 async def test_a_slow_reader_slows_its_writer() -> None:
-    """What is under way stays within socket buffers, far under what the server would send."""
+    """Data in flight is limited by the socket buffers, far below what the server wants to send."""
     sent = 0
 
     async def flood(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -124,7 +124,7 @@ async def test_a_slow_reader_slows_its_writer() -> None:
             it.set_endpoints([there])
             reader, writer = await asyncio.open_connection(*it.listening[0], limit=1024)
             before = -1
-            while sent != before:  # until nothing moves any more
+            while sent != before:  # until the sender stalls
                 before = sent
                 await asyncio.sleep(0.2)
             assert 0 < sent < 64 * 1024 * 1024
@@ -241,8 +241,10 @@ async def test_many_clients_at_once() -> None:
 
 
 def test_a_machine_without_descriptors_is_waited_for() -> None:
-    """Forty clients where a relay has room for six or seven: the others wait until there is room, but for
-    one now and then that was taken just as the last descriptor went."""
+    """Forty clients connect to a relay with file descriptors for six or seven.
+
+    The rest wait their turn. An occasional client is dropped if it is accepted just as descriptors run out.
+    """
     with socket.create_server(("127.0.0.1", 0)) as server:
         threading.Thread(target=_echo_each, args=(server, 60), daemon=True).start()
         argv = [sys.executable, "-c", SHORT_OF_DESCRIPTORS, str(server.getsockname()[1])]
@@ -273,7 +275,7 @@ def _echo_one(peer: socket.socket) -> None:
 
 
 def _is_served(client: socket.socket) -> bool:
-    """Whether its word comes back; False when it was turned away. Closes it."""
+    """Return whether the client gets its echo (False if it was disconnected), then close it."""
     with client:
         try:
             client.sendall(b"x")

@@ -1,4 +1,7 @@
-"""The policy decides by exit code alone, and the back-off doubles to its cap until a run was stable."""
+"""Restart policies depend only on the exit code.
+
+Back-off doubles up to a cap and resets after a stable run.
+"""
 
 from __future__ import annotations
 

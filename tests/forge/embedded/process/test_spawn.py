@@ -50,7 +50,7 @@ def test_it_has_its_own_session_no_input_and_its_own_environment(tmp_path: Path)
 def test_no_descriptor_of_the_supervisor_is_inherited() -> None:
     with Path("/dev/null").open("rb"):
         _, out, _ = run(python("import os; print(len(os.listdir('/proc/self/fd')))"))
-    assert int(out) == 4  # the three, and the one that reads the folder
+    assert int(out) == 4  # stdin, stdout, stderr and the directory being listed
 
 
 def test_signals_the_supervisor_ignores_are_back_to_normal() -> None:
@@ -116,7 +116,7 @@ def test_groups_are_added_to_the_supervisors_own() -> None:
 
 
 def test_without_a_descriptor_to_watch_it_nothing_runs(tmp_path: Path) -> None:
-    """The pipes still fit, the handle on the process does not: it must not run unwatched."""
+    """Descriptors suffice for the pipes but not for the pidfd. The child must not run unmonitored."""
     script = (
         "import os, resource, sys\n"
         "from forge.embedded.process import spawn\n"

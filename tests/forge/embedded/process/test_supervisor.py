@@ -199,7 +199,7 @@ async def test_a_port_is_open_exactly_while_the_process_runs(supervisor: Supervi
 async def test_a_port_lost_during_the_back_off_is_told_and_taken_back(
     supervisor: Supervisor, tmp_path: Path
 ) -> None:
-    """The program itself is wanted all the same: its own address works."""
+    """The process still restarts, because it is reachable on its own address."""
     port = free_port()
     slow = Backoff(first_s=0.3, cap_s=0.3)
     it = spec(
@@ -220,7 +220,7 @@ async def test_a_port_lost_during_the_back_off_is_told_and_taken_back(
 
 
 async def test_an_end_takes_the_whole_family_along(supervisor: Supervisor, tmp_path: Path) -> None:
-    """Children in the group, and one in a session of its own, which only its marker gives away."""
+    """Covers children in the process group, and one in its own session that only its marker identifies."""
     script = (
         "import os, signal, subprocess, sys; stay = [sys.executable, '-S', '-c', 'import signal; signal.pause()'];"
         "print(subprocess.Popen(stay).pid, subprocess.Popen(stay, start_new_session=True).pid, flush=True);"
@@ -326,7 +326,7 @@ async def test_a_flood_of_output_is_bounded_and_disturbs_nobody(
 
 
 async def test_the_last_words_are_kept(supervisor: Supervisor, tmp_path: Path) -> None:
-    """All that was in the pipes when it ended, as much as they hold, and a line without an end."""
+    """Output buffered at exit is logged, even with full pipes and an unterminated last line."""
     script = "import os; os.write(1, b'x\\n' * 30000); os.write(2, b'the end'); os._exit(1)"
     supervisor.create(spec(tmp_path, python(script)))
     await reaches(supervisor, ProcessPhase.FAILED)
@@ -342,7 +342,7 @@ async def test_a_supervisor_that_comes_after_a_dead_one_knows_what_was(tmp_path:
     await reaches(first, ProcessPhase.COMPLETED, "job")
     await soon(lambda: texts(first) == ["old"])
 
-    second = Supervisor(tmp_path / "records", scope)  # the first one is as good as dead: nobody asks it again
+    second = Supervisor(tmp_path / "records", scope)  # simulate a crash: the first one is never used again
     assert [(s.name, s.phase) for s in second.statuses()] == [
         ("job", ProcessPhase.COMPLETED),
         ("web", ProcessPhase.BROKEN),

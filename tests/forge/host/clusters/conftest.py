@@ -35,7 +35,7 @@ def lab_owner() -> Owner:
 
 @pytest.fixture
 def network(docker: Engine, lab_owner: Owner) -> Iterator[str]:
-    """The owner's labelled network; its name. Whatever runs on the engine at the end goes with it."""
+    """Yield the name of the owner's labelled network. Teardown also removes the engine's containers."""
     with lab_network(docker, lab_owner) as name:
         yield name
 

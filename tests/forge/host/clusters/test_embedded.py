@@ -51,7 +51,7 @@ class TestEmbeddedClusters(ClustersContract):
 
     @pytest.fixture
     def make(self) -> Make:
-        """Two blocks of loopback addresses that no other test of this moment is likely to have."""
+        """A cluster factory with two loopback subnets that concurrent tests are unlikely to use."""
         second, third = random.randrange(128, 250), random.randrange(0, 7)
         blocks = {"east": f"127.{second}.{third * 32}.0/20", "west": f"127.{second}.{third * 32 + 16}.0/20"}
 
@@ -168,7 +168,7 @@ class TestEmbeddedClusters(ClustersContract):
     def test_one_that_cannot_start_says_what_its_daemon_said_and_leaves_nothing(
         self, create: Any, look: Any, make: Make, state_dir: Path
     ) -> None:
-        block = "198.18.0.0/20"  # not of this machine
+        block = "198.18.0.0/20"  # not a local subnet
         with pytest.raises(OperationFailed) as failed:
             create(replace(make("east"), block=block))
         assert failed.value.code == "FG0710"
@@ -222,7 +222,7 @@ def config_map(name: str) -> dict[str, Any]:
 
 
 def kill_supervisor(state_dir: Path) -> None:
-    """SIGKILL, and until all that it kept is gone too."""
+    """Send SIGKILL to the supervisor and wait for its processes to exit too."""
     pid = wire.listener_pid(wire.SupervisorPaths(state_dir / "runtime" / ".supervisor"))
     assert pid is not None
     os.kill(pid, signal.SIGKILL)

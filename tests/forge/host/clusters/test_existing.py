@@ -48,7 +48,7 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def leads_to(config: Path) -> Callable[..., None]:
-    """Writes the user's kubeconfig: context `prod` of that cluster, beside another one."""
+    """Write the user's kubeconfig, with context `prod` for this cluster and one other context."""
 
     def leads_to(cluster: EmbeddedCluster, context: str = "prod") -> None:
         document = yaml.safe_load(cluster.kubeconfig.read_text())
@@ -227,7 +227,7 @@ def test_it_is_not_stopped(leads_to: Any, prod: EmbeddedCluster, create: Any, cl
 
 
 class TestExtract:
-    """Files that a kubeconfig names come along; of two files the first that has a name wins."""
+    """Extraction includes referenced files. If two kubeconfigs define a name, the first wins."""
 
     def test_files_of_keys_come_along_and_a_tokens_stays_where_it_is(self, tmp_path: Path) -> None:
         for name in ("ca", "crt", "key"):
@@ -292,7 +292,7 @@ def test_a_program_may_give_the_access(
     config: Path,
     prod: EmbeddedCluster,
 ) -> None:
-    """With a client's certificate, as some clouds do it; a token is in tests/forge/host/kube."""
+    """The plugin returns a client certificate, as in some clouds. See tests/forge/host/kube for tokens."""
     leads_to(prod)
     document = yaml.safe_load(config.read_text())
     user = document["users"][0]["user"]

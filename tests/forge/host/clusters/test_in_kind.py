@@ -40,7 +40,7 @@ from tests.kit.host_contract import eventually
 
 @dataclass(frozen=True, slots=True)
 class Made:
-    """A cluster of three nodes. state_dir: of its environment."""
+    """A three-node cluster and its environment's state directory."""
 
     resource: ClusterResource
     owner: Owner
@@ -75,7 +75,7 @@ def images(cluster: Made, docker: Engine) -> Images:
 
 @pytest.fixture
 def tag(docker: Engine, tmp_path: Path) -> Callable[..., str]:
-    """Makes an image of a few bytes; gives its reference."""
+    """Create a tiny image and return its reference."""
 
     def tag(content: str, reference: str = "") -> str:
         reference = reference or f"praxis.test/{new_name()}:1"
@@ -284,7 +284,7 @@ class TestBuild:
 
 
 def forget(docker: Engine, name: str, reference: str) -> None:
-    """Takes an image off a node, as a garbage collector does."""
+    """Remove an image from a node, as image garbage collection does."""
     ran = docker.exec(name, ["ctr", "-n", "k8s.io", "images", "rm", qualify(reference)])
     assert ran.code == 0, ran.text
 

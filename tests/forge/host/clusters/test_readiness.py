@@ -13,7 +13,7 @@ from forge.host.clusters.api import ApiUnreachable
 
 
 class Answers:
-    """An Api of which each path has its answers in order; the last one stays."""
+    """A fake API that returns each path's responses in order, then repeats the last."""
 
     def __init__(self, **answers: list[Any]) -> None:
         self._answers = answers

@@ -16,7 +16,7 @@ from forge.plan.resources import PortBinding, ServiceResource
 
 @pytest.fixture
 def listener() -> Iterator[tuple[str, int]]:
-    """Somebody's server inside a block of loopback addresses."""
+    """A foreign server listening inside a loopback subnet."""
     with socket.socket() as server:
         server.bind(("127.91.2.3", 0))
         server.listen()

@@ -108,13 +108,13 @@ class TestContract(RealHostContract):
 def test_a_machine_without_a_loopback_block_is_told(
     host: EmbeddedHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(embedded, "_TRIAL_ADDRESS", "192.0.2.1")  # as 127.200.200.1 is elsewhere
+    monkeypatch.setattr(embedded, "_TRIAL_ADDRESS", "192.0.2.1")  # like 127.200.200.1 on other systems
     with pytest.raises(ToolMissing, match="FG0502"):
         host.describe()
 
 
 class TestImages:
-    """An image is present once its mapping was seen."""
+    """An image counts as present once its process mapping is known."""
 
     def test_one_without_a_mapping_is_refused(self, host: EmbeddedHost) -> None:
         with pytest.raises(OperationFailed, match="FG0501"):
@@ -131,7 +131,7 @@ class TestImages:
 
 
 class TestNeighbours:
-    """Two environments on one machine keep out of each other's way, and say who is in it."""
+    """Two environments on one host avoid conflicts, and errors name the conflicting one."""
 
     @pytest.fixture
     def other(self, tmp_path: Path) -> Iterator[Lab]:
@@ -176,7 +176,7 @@ class TestNeighbours:
     def test_a_published_wildcard_leaves_the_number_to_every_lab_address(
         self, lab: Lab, program: Programs, free_port: int
     ) -> None:
-        """The usual case: the same number inside and out. A real wildcard would shut the program out."""
+        """Host and container port are usually equal, so a real wildcard bind would block the service's."""
         ports = (PortBinding("0.0.0.0", free_port, free_port),)
         web = service("web", program.serve(free_port), ports=ports)
         lab.create(web)
@@ -187,7 +187,7 @@ class TestNeighbours:
 
 
 class TestAfterACrash:
-    """Whatever is killed, looking tells, `up` repairs and `down` leaves nothing."""
+    """After any kill, the damage is observed, `up` repairs it and `down` leaves nothing."""
 
     def test_a_killed_supervisor_is_told_repaired_and_cleaned(
         self, lab: Lab, program: Programs, state_dir: Path, free_port: int
@@ -228,8 +228,11 @@ class TestAfterACrash:
     def test_kills_at_any_point_leave_nothing_after_down(
         self, lab: Lab, state_dir: Path, free_port: int, seed: int
     ) -> None:
-        """The supervisor is killed while three services come and go, each with a child that left its
-        session. A call that met a kill may fail; what is there afterwards may not."""
+        """Kill the supervisor while three services are created and removed.
+
+        Each has a child in another session. An interrupted call may fail, but the final state must be
+        correct.
+        """
         chance = random.Random(seed)
         ports = (PortBinding("127.0.0.1", free_port, 80),)
         wanted = [service("one", _FAMILY, ports=ports), service("two", _FAMILY), service("three", _FAMILY)]
@@ -283,7 +286,7 @@ _FAMILY = ("python3", "-S", "-c", _FAMILY_SCRIPT)
 
 
 def meddle(lab: Lab, wanted: ServiceResource, draw: float) -> None:
-    """One change to a service, which may fail when the supervisor is killed under it."""
+    """Make one change to a service, which may fail if the supervisor is killed meanwhile."""
     key = Key("service", wanted.name)
     with contextlib.suppress(ForgeError):
         seen = lab.host.inspect_service(key, wanted.container)
@@ -298,7 +301,7 @@ def meddle(lab: Lab, wanted: ServiceResource, draw: float) -> None:
 
 
 def kill_supervisor(state_dir: Path, *, missing_ok: bool = False) -> None:
-    """SIGKILL to the daemon of a state folder; returns when it is gone."""
+    """Send SIGKILL to a state directory's daemon and wait for it to exit."""
     folder = str(state_dir / "runtime" / ".supervisor").encode()
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit() and folder in _words(entry):

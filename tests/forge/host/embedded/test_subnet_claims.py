@@ -135,7 +135,7 @@ def test_the_registry_is_the_users(environ: dict[str, str], folder: str) -> None
 
 
 def test_a_lab_is_found_where_it_was_claimed_whatever_home_is_now(registry: Path, tmp_path: Path) -> None:
-    """Else `sudo`, cron and CI steps saw its network as missing, and `up` made all of it anew."""
+    """Otherwise `sudo`, cron and CI would see the network as missing, and `up` would recreate the lab."""
     mine = claim(tmp_path)
     subnet_claims.acquire(registry, mine)
     elsewhere = {"HOME": str(tmp_path / "other")}

@@ -62,14 +62,14 @@ USER_IMAGE = "praxis.test/user:dev"
 
 @pytest.fixture
 def lab_network(lab: Lab, network: NetworkResource) -> NetworkResource:
-    """The lab network, made."""
+    """Create the lab network."""
     lab.host.create_network(NETWORK, network, lab.owner, FINGERPRINT)
     return network
 
 
 @contextlib.contextmanager
 def by_hand(docker: Engine, name: str, **body: Any) -> Iterator[str]:
-    """A container that somebody made without Forge; gives its id."""
+    """Create a container outside Forge and return its ID."""
     plain = {"Image": IMAGE, "Cmd": ["sleep", "600"]}
     made = str(docker.post("/containers/create", {"name": name}, plain | body)["Id"])
     try:
@@ -153,7 +153,7 @@ def test_a_subnet_that_shadows_a_route_is_refused(lab: Lab, network: NetworkReso
 def test_two_who_make_a_network_of_one_name_at_once_never_share_it(
     lab: Lab, network: NetworkResource, other_owner: Owner
 ) -> None:
-    """Engines take two networks of one name; whoever finds a second one takes its own back."""
+    """Engines allow duplicate network names, so a creator that finds a duplicate removes its own."""
     both = {lab.owner: network, other_owner: replace(network, subnet=f"{BASE_NEXT}.0/25", dynamic=None)}
     for _ in range(5):
         made: list[Owner] = []
@@ -169,7 +169,7 @@ def test_two_who_make_a_network_of_one_name_at_once_never_share_it(
 
 
 def make_network(lab: Lab, whose: Owner, wanted: NetworkResource, made: list[Owner]) -> None:
-    """Adds whose to made unless it is refused, as somebody else's or in the moment of a change."""
+    """Create the network and append *whose* to *made*, except on an ownership or transient error."""
     try:
         lab.host.create_network(NETWORK, wanted, whose, FINGERPRINT)
     except NotOurs:
@@ -336,7 +336,7 @@ WRITE = ("sh", "-c", "echo hello > /data/word && cat /data/word; sleep 600")
 def test_the_lab_s_own_files_are_written_by_the_hosts_group_or_by_who_runs_forge(
     inherits: bool, user: int, lab: Lab, docker: Engine, make_service: MakeService, tmp_path: Path
 ) -> None:
-    """The image says 1234; the tests are root."""
+    """The image sets USER 1234, and the tests run as root."""
     if docker.find(f"/images/{USER_IMAGE}/json") is None:
         import_tree(docker, USER_IMAGE, python_tree(), "USER 1234:1234")
     state = tmp_path / "state"
@@ -381,7 +381,7 @@ CANARY = "canary-b1c2d3e4f5a6"
 
 @contextlib.contextmanager
 def watching_argv() -> Iterator[set[bytes]]:
-    """All command lines of this machine while the block runs."""
+    """Collect the command lines of all host processes while the block runs."""
     seen: set[bytes] = set()
     done = threading.Event()
 

@@ -37,7 +37,7 @@ pytestmark = pytest.mark.docker
 
 @pytest.fixture(scope="module")
 def home(docker: Engine) -> Iterator[EngineHome]:
-    """An engine that only this file uses, since it will be ended. docker: says whether there may be one."""
+    """A dedicated engine, because these tests stop it. The `docker` fixture checks that one can run."""
     it = docker_engine.start()
     python_image(it.engine, IMAGE)
     yield it
@@ -50,7 +50,7 @@ def host(home: EngineHome, tmp_path: Path) -> ContainerHost:
 
 
 def in_thread(call: Callable[[], object]) -> tuple[threading.Thread, list[object]]:
-    """Begins the call; gives its thread, and where its outcome will be."""
+    """Start the call in a thread. Return the thread and the holder of its result."""
     outcome: list[object] = []
 
     def run() -> None:

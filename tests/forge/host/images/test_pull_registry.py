@@ -30,14 +30,14 @@ def host(docker: Engine, tmp_path: Path) -> ContainerHost:
 
 @pytest.fixture
 def shop() -> Iterator[Registry]:
-    """A registry that lets everybody in."""
+    """A registry without authentication."""
     with registry() as it:
         yield it
 
 
 @pytest.fixture(autouse=True)
 def docker_config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The docker command's configuration, empty: whoever runs the tests may be logged in somewhere."""
+    """An empty Docker config, so the developer's registry logins are not used."""
     folder = tmp_path / "docker-config"
     folder.mkdir()
     monkeypatch.setenv("DOCKER_CONFIG", str(folder))
@@ -45,7 +45,7 @@ def docker_config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def pull(host: ContainerHost, reference: str, cancel: threading.Event | None = None) -> list[str]:
-    """Makes the image present; gives what was said meanwhile."""
+    """Ensure that the image is present and return the progress messages."""
     said: list[str] = []
     assert host.ensure_image(IMAGE, ImageResource(reference), said.append, cancel or threading.Event())
     return said
@@ -78,7 +78,7 @@ def test_a_pull_that_is_cancelled_is_broken_off_at_the_engine_too(
     shop.hold.set()
 
     def progress(line: str) -> None:
-        if line == "pulling, 2 of 3 MB":  # a pull that is broken off before its first byte may go on unheard
+        if line == "pulling, 2 of 3 MB":  # a pull cancelled before its first byte may continue silently
             cancel.set()
 
     with pytest.raises(Interrupted):

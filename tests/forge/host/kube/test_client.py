@@ -129,7 +129,7 @@ def test_what_is_on_its_way_out_is_waited_for_before_it_is_made_again(kube: Kube
 
 
 def test_a_cluster_that_is_made_anew_is_reached_by_its_new_access_file(tmp_path: Path) -> None:
-    """Another authority, another port, no definitions: nothing of the old one is held to be true."""
+    """The new cluster has a different CA and port, and no CRDs, so nothing cached may be reused."""
     access_file = tmp_path / "kubeconfig"
     with running(tmp_path / "first") as first:
         access_file.write_text(first.kubeconfig.read_text())

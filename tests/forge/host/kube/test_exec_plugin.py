@@ -26,7 +26,7 @@ CANARY = "canary-7d1f-token"
 
 
 def program(folder: Path, text: str, name: str = "login") -> Path:
-    """A program beside the kubeconfig; `give` writes an ExecCredential, `count` says how often it ran."""
+    """Write a plugin next to the kubeconfig. `give` prints an ExecCredential; `count` counts the runs."""
     head = f"""#!{sys.executable} -S
 import json, os, sys, time
 info = json.loads(os.environ["KUBERNETES_EXEC_INFO"])
@@ -47,7 +47,7 @@ def runs(folder: Path) -> int:
 
 
 def kubeconfig(folder: Path, server: str = "http://127.0.0.1:1", cluster: Any = None, **plugin: Any) -> Path:
-    """A context `far` whose user is asked of ./login."""
+    """Build a kubeconfig whose context `far` gets its credentials from ./login."""
     how = {"apiVersion": V1, "command": "./login", "interactiveMode": "Never", **plugin}
     document = {
         "clusters": [{"name": "c", "cluster": {"server": server, **(cluster or {})}}],

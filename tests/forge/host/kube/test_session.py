@@ -53,12 +53,12 @@ def accepting(body: Any) -> tuple[int, Any]:
 
 
 def sent(api: ScriptedApi) -> list[str]:
-    """What was to change something."""
+    """Return the mutating (non-GET) requests."""
     return [line for line in api.asked if not line.startswith("GET")]
 
 
 def refusing(times: int, *refusal: Any) -> Any:
-    """A script that refuses so many times, then takes everything."""
+    """Build a script that rejects a number of requests, then accepts the rest."""
     left = [times]
 
     def script(method: str, path: str, body: Any) -> tuple[int, Any]:

@@ -50,7 +50,7 @@ def install(cluster: FakeCluster, told: list[str]) -> Callable[..., Any]:
 
 
 def refusing(cluster: FakeCluster, times: int, *, may_pass: bool = True) -> None:
-    """The webhook refuses the pool so often."""
+    """Make the webhook reject the pool a given number of times."""
     left = [times]
 
     def before(what: str) -> None:
@@ -190,7 +190,7 @@ class TestDownload:
                 self.wfile.write(MANIFEST.read_bytes())
 
             def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the library's
-                """Nothing."""
+                """Suppress request logging."""
 
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Answer)
         threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -35,7 +35,7 @@ ROUTES6 = (
 
 @contextmanager
 def held(address: str, *, v6only: bool = True) -> Iterator[int]:
-    """A listener on a free port of address; gives the port."""
+    """Listen on a free port of *address* and yield the port."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family) as server:
         if family == socket.AF_INET6:

@@ -15,8 +15,10 @@ from forge.host.system import probe
 
 @contextmanager
 def listener(answer: bytes | None, address: str = "127.0.0.1") -> Iterator[tuple[int, list[bytes]]]:
-    """A server for one connection: says *answer* and closes; None: says nothing until the end.
-    Gives its port and what it was asked."""
+    """Serve one connection: reply with *answer* and close, or stay silent if it is None.
+
+    Yield the port and the received request.
+    """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     asked: list[bytes] = []
     done = threading.Event()
@@ -107,7 +109,7 @@ def test_http_gives_up_on_a_peer_that_says_nothing() -> None:
 
 
 def test_http_gives_up_on_a_peer_that_drips() -> None:
-    """One deadline for the whole: a byte now and then does not extend it."""
+    """The deadline covers the whole request. Occasional bytes do not extend it."""
     stop = threading.Event()
     with socket.socket() as server:
         server.bind(("127.0.0.1", 0))

@@ -193,7 +193,7 @@ def serving(
 
 @pytest.fixture
 def trusted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[ssl.SSLContext, bytes]:
-    """A server's context with a certificate for 127.0.0.1, and the authority it is from; trusted here."""
+    """Return a server TLS context for 127.0.0.1 and its CA, which is trusted through SSL_CERT_FILE."""
     authority = Authority(tmp_path)
     leaf = authority.leaf("127.0.0.1")
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.path))

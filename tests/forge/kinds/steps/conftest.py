@@ -28,13 +28,13 @@ def kube(node: EmbeddedNode) -> Iterator[KubernetesClient]:
 
 @pytest.fixture
 def lab(tmp_path: Path, node: EmbeddedNode, kube: KubernetesClient) -> StepLab:
-    """On the real cluster; its pool is part of what the cluster itself may give away."""
+    """A lab on the real cluster, with a pool inside the cluster's LoadBalancer range."""
     pool = f"{node.balanced}.100-{node.balanced}.109"
     return StepLab(tmp_path, lambda _: kube, {"east": reach(node.cluster)}, {"east": pool})
 
 
 @pytest.fixture
 def fake(tmp_path: Path) -> tuple[StepLab, FakeCluster]:
-    """On a cluster in memory."""
+    """A lab on an in-memory cluster."""
     cluster = FakeCluster()
     return StepLab(tmp_path, lambda name: FakeKube(cluster, name)), cluster

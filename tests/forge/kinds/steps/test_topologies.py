@@ -29,7 +29,7 @@ APPLIED = {
 
 
 def before(kube: KubernetesClient) -> None:
-    """What their helm charts bring: namespace and definitions."""
+    """Provide the namespace and CRDs that the stacks' Helm charts would install."""
     objects: list[Object] = [thing("Namespace", "grid-system")]
     for file in sorted((SHARED.parent / "crds").glob("*.yaml")):
         objects += [one for one in yaml.safe_load_all(file.read_text()) if one]

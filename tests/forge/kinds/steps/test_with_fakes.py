@@ -41,7 +41,7 @@ sys.exit({code})
 
 @pytest.fixture
 def helm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A stand-in for helm, first on PATH, that says how it was called."""
+    """A fake helm, first on PATH, that records how it was called."""
     program = tmp_path / "bin" / "helm"
     program.parent.mkdir()
     program.write_text(HELM.format(python=sys.executable, code=0))
@@ -116,7 +116,7 @@ def test_helm_that_is_missing_says_so(fake: Fake, tmp_path: Path, monkeypatch: p
 
 
 class Downloads:
-    """Tools that give *files* by address, and nothing else."""
+    """A fake tools adapter that only serves *files* by URL."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self.files = files

@@ -13,7 +13,7 @@ from forge.spec.redaction.excerpts import ExcerptMasker, unparsed_excerpt
 
 
 def shown(text: str, path: Path, unknown: frozenset[Path] = frozenset()) -> str:
-    """The excerpt at a path: its text, and below it the caret."""
+    """Return the excerpt for a path, with the caret line below it."""
     root = compose(text).root
     assert root is not None
     node = at(root, path)

@@ -11,7 +11,7 @@ from forge.spec.redaction.spans import secret_spans
 
 
 def hidden_texts(text: str, *unknown: Path) -> list[str]:
-    """What is hidden, in order, of a file of one line."""
+    """Return the masked spans of a one-line file, in order."""
     root = compose(text).root
     assert root is not None
     spans = set(secret_spans(root, unknown).get(1, []))

@@ -10,7 +10,7 @@ from tests.forge.spec.reading import told
 
 
 def published(*binds: str | None) -> list[str]:
-    """What is told of one service a bind address, all on port 80."""
+    """Return the problems of a lab with one service per bind address, all on host port 80."""
     text = "  services:\n"
     for index, bind in enumerate(binds):
         address = f'bindAddress: "{bind}", ' if bind else ""

@@ -8,7 +8,7 @@ from tests.forge.spec.reading import problems, told
 
 
 def services(*lines: str) -> str:
-    """One service a line, from line 7."""
+    """The config has one service per line, starting at line 7."""
     return "  services:\n" + "".join(f"    - {{image: x, {line}}}\n" for line in lines)
 
 

@@ -19,7 +19,7 @@ CLUSTERS = """\
 
 
 def stepped(text: str, files: KnownFiles | None = None) -> list[str]:
-    """Of a stack s on clusters a and b with one exec step that says *text*: code and message."""
+    """Return problem codes and messages for an exec step with *text*, in stack s on clusters a and b."""
     stacks = f"  stacks:\n    s:\n      steps:\n        - {{type: exec, command: ['{text}']}}\n"
     return [
         line.split(" ", 2)[0] + " " + line.split(" ", 2)[2] for line in told(CLUSTERS + stacks, files=files)

@@ -132,7 +132,7 @@ def test_two_definitions_cannot_have_one_name(machine: InProcessApi) -> None:
     for name in ("items", "things"):
         document = machine.call("GET", f"{definitions}/{name}.lab.test")[1]
         said[name] = {c["type"]: (c["status"], c["reason"]) for c in document["status"]["conditions"]}
-    # Made in the same second, the name decides who came first.
+    # CRDs created in the same second are ordered by name.
     assert said == {
         "items": {
             "NamesAccepted": ("True", "NoConflicts"),

@@ -79,7 +79,10 @@ def test_a_cluster_scoped_resource_has_no_namespaces_and_a_subresource_its_verbs
 
 
 def equal(mine: Any, theirs: Any, path: str = "") -> list[str]:
-    """Where they differ; the kinds of DeleteOptions and WatchEvent are those of the groups served."""
+    """Return the paths that differ.
+
+    Ignore the kinds of DeleteOptions and WatchEvent, which depend on the served groups.
+    """
     if isinstance(mine, dict) and isinstance(theirs, dict):
         keys = [
             k for k in {*mine, *theirs} if not (k == "x-kubernetes-group-version-kind" and "meta.v1" in path)

@@ -134,7 +134,7 @@ def test_the_wire_format_is_read_as_written(values: list[tuple[int, int | bytes]
 
 
 def bare(value: Any) -> Any:
-    """Without zero values and masks: the recording kept the zeros of the wire."""
+    """Drop masked values and zero values, which the recording kept from the wire format."""
     if isinstance(value, dict):
         kept = {k: bare(v) for k, v in value.items()}
         return {k: v for k, v in kept.items() if v not in (None, "", 0, False, {}, []) and "$" not in str(v)}

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.merge import apply_merge
 
-# RFC 7386, appendix A, as far as both sides are objects.
+# The examples of RFC 7386, appendix A, in which both sides are objects.
 RFC = [
     ({"a": "b"}, {"a": "c"}, {"a": "c"}),
     ({"a": "b"}, {"b": "c"}, {"a": "b", "b": "c"}),
@@ -58,7 +58,7 @@ def objects(leaves: st.SearchStrategy[Any]) -> st.SearchStrategy[dict[str, Any]]
 LEAVES = st.booleans() | st.integers() | st.text(max_size=3)
 ANY = objects(LEAVES | st.none())
 FULL = objects(LEAVES)
-# Nulls stand for removal in objects; inside lists the real library treats them unevenly.
+# In objects, null deletes a key. Inside lists, the upstream library handles null inconsistently.
 PATCHES = st.recursive(
     FULL, lambda inner: st.dictionaries(st.sampled_from("abc"), st.none() | inner, max_size=3), max_leaves=6
 )

@@ -1,7 +1,7 @@
 """Strategic merge patches match recorded kube-apiserver responses.
 
-The recording shows parts of the object, with the defaults that the server put in: so what the patch
-made must stand in the answer, lists in the same order, and nothing may be left that is gone there.
+The recording holds partial objects with server defaults. So the patch result must be a subset of the
+response, with lists in the same order and no field that the server removed.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from tests.forge.embedded.recorded import needs_recordings, pairs
 
 RECORDING = "kube-apiserver-1.32-strategic-merge"
 STRATEGIC = "application/strategic-merge-patch+json"
-# What the server refuses after patching, by rules of the kind.
+# Patches that the server rejects afterwards, in kind-specific validation.
 JUDGED_LATER = {"env-both", "volume-no-retain", "delete-all-containers", "replace-root"}
 
 
 def differences(mine: Any, theirs: Any, path: str = "") -> list[str]:
-    """Where *mine* says something else than *theirs*; what only they have is a default."""
+    """Report where *mine* differs from *theirs*. Fields found only in *theirs* are server defaults."""
     if isinstance(mine, dict) and isinstance(theirs, dict):
         keys = [k for k, v in mine.items() if v not in ({}, [], None)]
         return [d for k in keys for d in differences(mine[k], theirs.get(k), f"{path}.{k}")]
@@ -45,7 +45,7 @@ def part(obj: JSON, path: str) -> Any:
 
 
 def stored(obj: Any, schema: Schema) -> Any:
-    """*obj* as Go would keep it: without empty values where the type leaves them out."""
+    """Return *obj* as Go would store it, without empty `omitempty` fields."""
     if isinstance(obj, list):
         return [stored(item, schema.items or Schema()) for item in obj]
     if not isinstance(obj, dict):
@@ -55,7 +55,7 @@ def stored(obj: Any, schema: Schema) -> Any:
 
 
 def removed_in(mine: Any, theirs: Any) -> bool:
-    """Whether lists of the answer are as long as mine: a patch that deletes must delete."""
+    """Return whether list lengths match the response, which shows that deletions were applied."""
     if isinstance(theirs, dict) and isinstance(mine, dict):
         return all(removed_in(mine.get(k), v) for k, v in theirs.items() if k in mine)
     if isinstance(theirs, list) and isinstance(mine, list):

@@ -8,7 +8,7 @@ import pytest
 
 from tests.forge.embedded.recorded import different, names, needs_recordings, replay, share
 
-# Pairs decided elsewhere: negotiation, versions, paths, printing.
+# Exchanges handled by other layers: content negotiation, versions, paths and printing.
 ELSEWHERE = {
     "kube-apiserver-1.32-cr-crd-lifecycle": {"migrate-1", "migrate-2", "cr-finalizer"},
     "kube-apiserver-1.32-cr-create-metadata": {"kind-missing", "system-fields-2", "fm-no-agent"},

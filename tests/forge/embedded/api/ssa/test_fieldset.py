@@ -1,4 +1,4 @@
-"""Field sets are sets, and FieldsV1 documents carry them unchanged."""
+"""Field set operations and FieldsV1 round trips."""
 
 from __future__ import annotations
 

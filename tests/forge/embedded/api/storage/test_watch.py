@@ -23,7 +23,7 @@ NAMES = ["a", "b", "c"]
 
 
 class Follower:
-    """A client that lists once and then follows, reconnecting from the last version it saw."""
+    """A client that lists once and then watches, reconnecting from the last resource version it saw."""
 
     def __init__(self, machine: InProcessApi, **query: str) -> None:
         self._machine = machine
@@ -171,7 +171,7 @@ async def test_a_connection_is_written_to_until_it_takes_no_more(machine: InProc
         machine.ask("PATCH", f"{MAPS}/a", {"data": {"k": value}})
     queued = await watcher.take()
     machine.ask("PATCH", f"{MAPS}/a", {"data": {"k": "3"}})
-    # What comes after a frame that waits, waits too; so that the order stays.
+    # Once a frame is queued, later frames are queued too, to preserve order.
     told = b"".join([*written[:1], queued, *written[1:]]).splitlines()
     assert [json.loads(line)["object"]["data"]["k"] for line in told] == ["0", "1", "2", "3"]
     assert [json.loads(line)["object"]["data"]["k"] for line in queued.splitlines()] == ["1", "2"]

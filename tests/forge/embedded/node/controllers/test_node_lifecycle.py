@@ -17,7 +17,7 @@ TAINT = {"key": "lab.test/kept", "effect": "NoSchedule"}
 
 
 class Nodes:
-    """One worker, its Lease of ten seconds, and the controller, on a clock of its own."""
+    """One worker node with a ten-second Lease, and the controller, on a fake clock."""
 
     def __init__(self, machine: InProcessApi) -> None:
         self.machine = machine
@@ -43,7 +43,7 @@ class Nodes:
         return self.controller.step()
 
     def seen(self) -> tuple[list[str], list[str]]:
-        """(the conditions' words, the taints' keys)."""
+        """Return the node's condition statuses and taint keys."""
         node: dict[str, Any] = self.machine.call("GET", f"{NODES}/worker")[1]
         taints = [str(taint["key"]) for taint in node["spec"]["taints"]]
         return [str(c["status"]) for c in node["status"]["conditions"]], taints

@@ -19,7 +19,7 @@ RULE = ProbeSettings(delay_s=0, period_s=10, timeout_s=1, successes=1, failures=
 
 
 def results(kind: ProbeKind, answers: str, law: ProbeSettings = RULE, every_s: float = 10.0) -> str:
-    """`+` or `-` after each answer: whether it passes."""
+    """Return the probe's state after each result: `+` for passing, `-` for failing."""
     standing, said = initial_state(kind), ""
     for index, answer in enumerate(answers):
         standing = record_result(standing, law, 100 + index * every_s, ok=answer == "+")

@@ -17,7 +17,7 @@ def files(**content: str) -> dict[str, VolumeFile]:
 
 
 def read(volume: Path) -> dict[str, str]:
-    """What a program that does not look at hidden names finds."""
+    """Read the volume's files, skipping hidden names."""
     found: dict[str, str] = {}
     for place in volume.iterdir():
         if not place.name.startswith(".."):

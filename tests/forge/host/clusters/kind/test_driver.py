@@ -243,7 +243,7 @@ class TestKindClusters(ClustersContract):
         other_owner: Owner,
         on_a_network_of: str,
     ) -> None:
-        """A container with kind's labels is all that there is to see of it."""
+        """A container with kind's labels is enough to simulate a foreign cluster."""
         wanted = make("east")
         owner = None if on_a_network_of == "nobody" else other_owner
         with _network_of(docker, owner) as name:
@@ -280,7 +280,7 @@ OURS = Owner("lab", "0" * 32)
 
 
 def _creating(state_dir: Path, docker: Engine, wanted: ClusterResource, owner: Owner) -> list[str]:
-    """A command that makes the cluster, to be killed."""
+    """Start a process that creates the cluster, for the test to kill."""
     code = (
         "import sys, threading; from pathlib import Path\n"
         "from forge.host.clusters.drivers import open_clusters\n"
@@ -306,7 +306,7 @@ def _runs_kind(full_name: str) -> bool:
 
 @contextlib.contextmanager
 def _network_of(docker: Engine, owner: Owner | None) -> Iterator[str]:
-    """A network of that owner, or one without labels."""
+    """Create a network labelled for *owner*, or an unlabelled one."""
     name = docker_engine.new_name()
     labels = {} if owner is None else resource_labels(Key("network", "lab"), owner, "f")
     made = docker.post("/networks/create", body={"Name": name, "CheckDuplicate": True, "Labels": labels})
