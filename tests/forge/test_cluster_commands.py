@@ -114,7 +114,7 @@ def states(lab: Forge) -> dict[str, str]:
     return {f"{o['step'].split('/')[0]}/{o['kind']}": o["state"] for o in found}
 
 
-def test_clusters_are_listed_with_how_they_are_reached(lab: Forge) -> None:
+def test_clusters_are_listed_with_connection_details(lab: Forge) -> None:
     found = lab.data("cluster", "list")["clusters"]
     assert [(c["name"], c["state"]) for c in found] == [("east", "running"), ("west", "running")]
     assert all(c["server"].startswith("https://127.") and c["pool"] and c["id"] for c in found)
@@ -129,13 +129,13 @@ def test_a_kubeconfig_is_printed_for_one_or_for_all(lab: Forge) -> None:
     assert "no cluster called 'nope'" in lab("cluster", "kubeconfig", "nope", check=2).stderr
 
 
-def test_an_exported_kubeconfig_is_its_owners_alone(lab: Forge) -> None:
+def test_an_exported_kubeconfig_is_owner_only(lab: Forge) -> None:
     file = lab.folder / "home" / "east.yaml"
     lab("cluster", "kubeconfig", "east", "--out-file", str(file))
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
 
 
-def test_merging_keeps_what_is_there_and_refuses_names_that_are_taken(lab: Forge) -> None:
+def test_merging_keeps_existing_entries_and_refuses_name_conflicts(lab: Forge) -> None:
     file = lab.folder / "home" / "config"
     file.write_text(yaml.safe_dump(MINE))
     merged = Forge(lab.folder, {**lab.env, "KUBECONFIG": str(file)}, 180.0)
@@ -152,7 +152,7 @@ def test_merging_keeps_what_is_there_and_refuses_names_that_are_taken(lab: Forge
     assert taken.read_text() == before
 
 
-def test_kubectl_runs_with_the_private_access_and_gives_its_code(lab: Forge, tmp_path: Path) -> None:
+def test_kubectl_uses_the_private_kubeconfig_and_returns_its_exit_code(lab: Forge, tmp_path: Path) -> None:
     program = tmp_path / "kubectl"
     program.write_text('#!/bin/sh\ncat "$KUBECONFIG" > "$OUT"\necho "$@"\nexit 7\n')
     program.chmod(0o755)
@@ -164,7 +164,7 @@ def test_kubectl_runs_with_the_private_access_and_gives_its_code(lab: Forge, tmp
     assert "kubectl not found" in bare("cluster", "kubectl", "west", "--", "version", check=7).stderr
 
 
-def test_stacks_are_listed_planned_applied_and_looked_at(lab: Forge) -> None:
+def test_stacks_are_listed_planned_applied_and_inspected(lab: Forge) -> None:
     assert lab.data("stack", "list")["stacks"] == [
         {"name": "app", "steps": 2, "clusters": ["east", "west"], "description": "two programs"}
     ]
@@ -182,7 +182,7 @@ def test_stacks_are_listed_planned_applied_and_looked_at(lab: Forge) -> None:
     )
 
 
-def test_what_a_stack_lost_is_seen_and_applied_again(settled: Forge) -> None:
+def test_deleted_stack_objects_are_detected_and_reapplied(settled: Forge) -> None:
     config = settled.folder / "home" / "west.yaml"
     settled("cluster", "kubeconfig", "west", "--out-file", str(config))
     delete(config, "apis/apps/v1/namespaces/shop/deployments/sim")
@@ -214,7 +214,7 @@ def eventually_state(lab: Forge, name: str, state: str) -> None:
     eventually(lambda: states(lab)[name] == state)
 
 
-def test_the_graph_is_of_the_whole_file(lab: Forge) -> None:
+def test_the_graph_covers_the_whole_config(lab: Forge) -> None:
     lines = lab("graph").stdout.splitlines()
     assert any(
         line.startswith("step/east/app/02-wait ") and line.endswith("<- step/east/app/01-manifest")
@@ -226,7 +226,7 @@ def test_the_graph_is_of_the_whole_file(lab: Forge) -> None:
 
 
 @pytest.mark.parametrize("how", ["stop", "kill"])
-def test_a_workload_is_held_down_and_restored_as_it_was(settled: Forge, how: str) -> None:
+def test_a_workload_is_stopped_and_restored_unchanged(settled: Forge, how: str) -> None:
     termed = settled.folder / "termed"
     termed.unlink(missing_ok=True)
     before = processes_with(str(termed))
@@ -245,7 +245,7 @@ def test_a_workload_is_held_down_and_restored_as_it_was(settled: Forge, how: str
     settled("fault", "restore", "--all")
 
 
-def test_a_fault_that_was_cut_off_is_ended_by_up(settled: Forge) -> None:
+def test_up_clears_an_interrupted_fault(settled: Forge) -> None:
     point = 1
     while settled.killed_at(point, "fault", "stop", f"east/{SIM}"):
         assert len(settled.data("fault", "list")["faults"]) == 1
@@ -256,7 +256,7 @@ def test_a_fault_that_was_cut_off_is_ended_by_up(settled: Forge) -> None:
     assert point > 1
 
 
-def test_restoring_that_was_cut_off_goes_on(settled: Forge) -> None:
+def test_an_interrupted_restore_resumes(settled: Forge) -> None:
     settled("fault", "stop", f"west/{SIM}", "idle")
     point = 1
     while settled.killed_at(point, "fault", "restore", "--all"):
@@ -266,7 +266,7 @@ def test_restoring_that_was_cut_off_goes_on(settled: Forge) -> None:
     assert point > 1
 
 
-def test_each_fault_is_dated_when_its_turn_comes(settled: Forge) -> None:
+def test_each_fault_is_timestamped_at_injection(settled: Forge) -> None:
     first, second = settled.data("fault", "stop", "idle", f"west/{SIM}")["faults"]
     settled("fault", "restore", "--all")
     assert (first["name"], first["at"] < second["at"]) == ("service/idle", True)
@@ -283,14 +283,14 @@ def test_a_whole_cluster_is_stopped_and_restored(settled: Forge) -> None:
     eventually_state(settled, "west/Deployment", "ready")
 
 
-def test_names_that_mean_nothing_change_nothing(lab: Forge) -> None:
+def test_unknown_names_change_nothing(lab: Forge) -> None:
     for name in ("nope", "east/pod/sim", "east/deployment/nope", "nope/deployment/sim"):
         assert lab("fault", "stop", name, "idle", check=2).stderr.startswith("error[FG0780]")
     assert lab.data("fault", "list")["faults"] == []
     assert "idle" in lab("service", "list").stdout
 
 
-def test_ctrl_c_while_a_workload_ends_leaves_it_held_down(settled: Forge) -> None:
+def test_ctrl_c_while_a_workload_stops_keeps_the_fault(settled: Forge) -> None:
     with settled.running("fault", "stop", f"east/{SIM}") as process:
         eventually(lambda: settled.data("fault", "list")["faults"] or process.poll() is not None)
         process.send_signal(signal.SIGINT)

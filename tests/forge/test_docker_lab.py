@@ -95,7 +95,7 @@ def containers(lab: Forge) -> dict[str, Any]:
     return {s["name"]: s["live"] for s in lab.data("service", "list")["services"]}
 
 
-def test_from_nothing_to_an_answer_and_back(lab: Forge) -> None:
+def test_up_serves_requests_and_down_cleans_up(lab: Forge) -> None:
     assert (
         "4 to create" in lab("plan").stdout.replace("3 to create, 0", "4 to create, 0")
         or "3 to create" in lab("plan").stdout
@@ -152,7 +152,7 @@ def test_killed_after_an_entry_of_the_journal(
             return
 
 
-def test_a_container_of_somebody_else_is_refused(lab: Forge, docker: Engine) -> None:
+def test_a_foreign_container_is_refused(lab: Forge, docker: Engine) -> None:
     name = f"{lab.data('plan')['environment']}-web"
     made = docker.post("/containers/create", {"name": name}, {"Image": IMAGE, "Cmd": ["sleep", "600"]})
     try:
@@ -210,7 +210,7 @@ def test_a_subnet_that_is_taken_is_refused(lab: Forge, docker: Engine) -> None:
         docker.delete(f"/networks/{made['Id']}")
 
 
-def test_two_labs_beside_each_other(lab: Forge, docker: Engine, tmp_path: Path) -> None:
+def test_two_labs_run_side_by_side(lab: Forge, docker: Engine, tmp_path: Path) -> None:
     other = copy_of_minimal(tmp_path / "other", docker, tmp_path / "xdg")
     lab("up")
     other("up")
@@ -245,7 +245,7 @@ def test_exec_gives_the_exit_code(lab: Forge) -> None:
     lab("service", "exec", "store", "sh", "-c", "exit 9", check=9)
 
 
-def test_the_canary_is_nowhere(lab: Forge) -> None:
+def test_the_canary_secret_never_leaks(lab: Forge) -> None:
     """The secret reaches its container by the engine's API: no argv, file, label or output has it."""
     edit(lab, "      env:\n", "      env:\n        TOKEN: canary-d00d17\n")
     said = [

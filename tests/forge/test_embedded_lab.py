@@ -113,7 +113,7 @@ def edit(lab: Forge, old: str, new: str) -> None:
     path.write_text(text.replace(old, new))
 
 
-def test_from_nothing_to_an_answer_and_back_to_nothing(lab: Forge) -> None:
+def test_up_serves_requests_and_down_cleans_up(lab: Forge) -> None:
     before = sorted(p.name for p in lab.folder.iterdir())
     assert lab("plan", "--detailed-exitcode", check=3).stdout.startswith("  + network/lab")
     lab("up")
@@ -199,7 +199,7 @@ def test_a_supervisor_that_was_killed_does_not_hinder_down(lab: Forge) -> None:
     eventually(lambda: processes_with(str(lab.folder)) == {})
 
 
-def test_the_file_may_be_gone_when_it_comes_to_down(lab: Forge) -> None:
+def test_down_works_without_the_config_file(lab: Forge) -> None:
     lab("up")
     (lab.folder / "forge.yaml").unlink()
     lab("down")
@@ -234,7 +234,7 @@ def test_two_ups_at_once(lab: Forge) -> None:
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
-def test_a_signal_saves_the_state_and_up_goes_on(lab: Forge, number: int, code: int) -> None:
+def test_a_signal_saves_the_state_and_up_resumes(lab: Forge, number: int, code: int) -> None:
     waiting_for(lab, "test", "-e", str(lab.folder / "go"))
     with lab.running("up") as process:
         eventually(lambda: "store" in _state(lab))
@@ -294,7 +294,7 @@ def test_an_image_without_a_process_is_refused_before_anything_is_done(lab: Forg
     assert not (lab.folder / ".forge" / "state.json").exists()
 
 
-def test_a_service_without_anything_to_run_is_refused_with_all_others(lab: Forge) -> None:
+def test_a_service_without_a_command_is_reported_with_all_other_problems(lab: Forge) -> None:
     more = "    - {name: idle, image: 'app:1'}\n    - {name: web2, image: nginx}\n"
     (lab.folder / "forge.yaml").write_text((lab.folder / "forge.yaml").read_text().rstrip("\n") + "\n" + more)
     done = lab("plan", check=2)
@@ -321,7 +321,7 @@ def test_stop_start_and_status_agree(lab: Forge) -> None:
     assert lab.data("status")["ok"] is True
 
 
-def test_a_service_that_was_killed_is_drift_and_up_mends_it(lab: Forge) -> None:
+def test_a_killed_service_is_drift_and_up_fixes_it(lab: Forge) -> None:
     lab("up")
     os.kill(pids(lab)["store"], signal.SIGKILL)
     eventually(lambda: lab("status", check=None).returncode == 6)
@@ -329,13 +329,13 @@ def test_a_service_that_was_killed_is_drift_and_up_mends_it(lab: Forge) -> None:
     assert "~ service/store" in lab("up").stdout
 
 
-def test_exec_runs_beside_the_service_and_gives_its_code(lab: Forge) -> None:
+def test_exec_runs_in_the_service_context_and_returns_its_exit_code(lab: Forge) -> None:
     lab("up")
     lab("service", "exec", "store", "--", "sh", "-c", 'test "$TOKEN" = canary-a81f03 && exit 7', check=7)
     assert lab("service", "exec", "nope", "true", check=2).stderr.startswith("error[FG0408]")
 
 
-def test_logs_of_both_over_a_restart(lab: Forge) -> None:
+def test_logs_of_both_services_span_a_restart(lab: Forge) -> None:
     lab("up")
     with lab.running("service", "logs", "--follow", "--output", "json") as follower:
         assert follower.stdout is not None
@@ -354,7 +354,7 @@ def test_logs_of_both_over_a_restart(lab: Forge) -> None:
     assert len({line["run"] for line in lines if line["service"] == "web"}) == 3
 
 
-def test_a_follower_ends_when_the_lab_goes(lab: Forge) -> None:
+def test_log_following_ends_when_the_lab_is_removed(lab: Forge) -> None:
     lab("up")
     with lab.running("service", "logs", "--follow") as follower:
         assert follower.stdout is not None
@@ -363,7 +363,7 @@ def test_a_follower_ends_when_the_lab_goes(lab: Forge) -> None:
         assert follower.wait(20) == 0
 
 
-def test_the_canary_is_nowhere(lab: Forge) -> None:
+def test_the_canary_secret_never_leaks(lab: Forge) -> None:
     """The secret value reaches its service, and nothing else: no output, file, argv or error."""
     said: list[str] = []
     for words in (
@@ -391,7 +391,7 @@ def test_the_canary_is_nowhere(lab: Forge) -> None:
     assert not any(b"canary-a81f03" in line for line in argv)
 
 
-def test_a_damaged_state_names_the_way_back(lab: Forge) -> None:
+def test_corrupt_state_gives_recovery_instructions(lab: Forge) -> None:
     lab("up")
     state = lab.folder / ".forge" / "state.json"
     state.write_text(state.read_text()[:-40])

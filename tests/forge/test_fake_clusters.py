@@ -32,7 +32,9 @@ class TestFakeClusters(ClustersContract):
 
         return make
 
-    def test_a_creation_fails_as_often_as_it_is_told_to(self, create: Any, fleet: Fleet, make: Make) -> None:
+    def test_creation_fails_the_configured_number_of_times(
+        self, create: Any, fleet: Fleet, make: Make
+    ) -> None:
         fleet.fail["create_cluster east"] = [OperationFailed("FG0703", "it failed")]
         with pytest.raises(OperationFailed, match="it failed"):
             create(make("east"))
@@ -50,7 +52,7 @@ class TestFakeClusters(ClustersContract):
             create(make("east"))
         assert fleet.inventory() == set()
 
-    def test_one_that_is_killed_half_way_leaves_a_broken_one(
+    def test_a_killed_creation_leaves_a_broken_cluster(
         self, create: Any, look: Any, fleet: Fleet, make: Make
     ) -> None:
         def killed(call: str) -> None:

@@ -12,7 +12,7 @@ FOLDER = Path(str(forge.__file__)).parent
 TEXTS = (".py", ".md", ".txt", ".json", ".yaml")
 
 
-def test_no_word_of_the_grid_is_in_forge() -> None:
+def test_forge_contains_no_grid_terms() -> None:
     files = [path for path in FOLDER.rglob("*") if path.suffix in TEXTS]
     found = [
         f"{path.relative_to(FOLDER)}:{number}: {line.strip()}"

@@ -73,7 +73,7 @@ ROWS = [
 
 
 @pytest.mark.parametrize(("path", "expected"), ROWS)
-def test_a_path_gives_what_it_leads_to(path: str, expected: str) -> None:
+def test_path_evaluation(path: str, expected: str) -> None:
     assert parse(path).text(SERVICE) == expected
 
 
@@ -93,7 +93,7 @@ def test_a_path_gives_what_it_leads_to(path: str, expected: str) -> None:
         pytest.param("." + "a" * 5000, "characters", id="too long"),
     ],
 )
-def test_a_path_that_cannot_be_read_is_refused(path: str, reason: str) -> None:
+def test_an_invalid_path_is_rejected(path: str, reason: str) -> None:
     with pytest.raises(InvalidJsonPath, match=re.escape(reason)):
         parse(path)
 

@@ -60,7 +60,7 @@ def left(lab: Forge) -> set[str]:
     }
 
 
-def test_a_changed_name_renews_that_leaf_and_what_reads_it(lab: Forge) -> None:
+def test_a_changed_name_renews_the_leaf_and_its_consumers(lab: Forge) -> None:
     lab("up")
     before = hashes(lab)
     assert "No changes" in lab("up").stdout
@@ -83,7 +83,7 @@ def environment(lab: Forge) -> dict[str, str]:
     return {name: found[name] for name in ("PIN", "WAS")}
 
 
-def test_damage_is_seen_told_and_mended_without_a_new_authority(lab: Forge) -> None:
+def test_corruption_is_reported_and_repaired_without_a_new_ca(lab: Forge) -> None:
     lab("up")
     before = hashes(lab)
     (lab.folder / ".forge" / "runtime" / "certs" / "web" / "tls.key").write_text("rubbish")
@@ -131,7 +131,7 @@ def test_killed_at_a_write_up_converges_and_down_leaves_nothing(lab: Forge, stri
     assert left(lab) == set()
 
 
-def test_no_private_byte_is_said_anywhere(lab: Forge) -> None:
+def test_no_private_data_appears_in_output(lab: Forge) -> None:
     lab("up")
     runtime, secrets = lab.folder / ".forge" / "runtime" / "certs", lab.folder / ".forge" / "secrets"
     keys = [

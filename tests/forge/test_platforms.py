@@ -108,7 +108,7 @@ def test_a_remote_engine_runs_services(remote, make_lab, free_port):
         ({"services": [WEB | {"ports": [{"bindAddress": "127.0.0.1", "host": 8080, "container": 8080}]}]}, "port 127.0.0.1:8080 of service 'web'"),
     ],
 )  # fmt: skip
-def test_a_remote_engine_refuses_the_rest_before_any_change(remote, make_lab, spec, named):
+def test_a_remote_engine_refuses_unsupported_features_before_any_change(remote, make_lab, spec, named):
     engine, env = remote
     before = {network.id for network in engine.networks()}
     result = make_lab("docker", env, **spec)("up", check=None)

@@ -108,7 +108,7 @@ def test_a_failure_fails_what_depends_on_it_and_nothing_else() -> None:
     assert [e.text for e in recording.events if e.type is StepEventType.FAILED] == ["port 5432 is held"]
 
 
-def test_a_gate_that_is_lost_fails_its_service() -> None:
+def test_a_failed_gate_fails_its_service() -> None:
     recording = Recording()
     recording.on_gate[svc("db"), Condition.HEALTHY] = _raise(Unhealthy("FG0402", "db", why="exited with 1"))
     outcome = run(
@@ -120,7 +120,7 @@ def test_a_gate_that_is_lost_fails_its_service() -> None:
 
 
 @pytest.mark.parametrize("parallel", [1, 3])
-def test_no_more_actions_at_once_than_asked(parallel: int) -> None:
+def test_the_parallelism_limit_is_respected(parallel: int) -> None:
     recording = Recording()
     everyone = threading.Barrier(parallel, timeout=10)
     desired = [service(f"s{i}") for i in range(3 * parallel)]
@@ -130,7 +130,7 @@ def test_no_more_actions_at_once_than_asked(parallel: int) -> None:
     assert recording.most == parallel
 
 
-def test_waiting_at_a_gate_takes_no_place() -> None:
+def test_waiting_at_a_gate_uses_no_worker_slot() -> None:
     """With parallel=1, three services can still wait at their readiness gates at the same time."""
     recording = Recording()
     everyone = threading.Barrier(3, timeout=10)
@@ -140,7 +140,7 @@ def test_waiting_at_a_gate_takes_no_place() -> None:
     assert run(desired, recording, parallel=1).is_complete
 
 
-def test_a_cancelled_run_begins_nothing_more_and_lets_what_runs_end() -> None:
+def test_a_cancelled_run_starts_nothing_new_and_lets_running_steps_finish() -> None:
     recording, cancel = Recording(), threading.Event()
     recording.on_act[svc("a")] = cancel.set
     outcome = run([service("a"), service("b", needs=(need("a"),))], recording, cancel=cancel)
@@ -159,7 +159,7 @@ def test_a_step_that_is_interrupted_is_stopped_and_has_not_failed() -> None:
     assert outcome.skipped == {svc("a"): "the run was stopped"}
 
 
-def test_removing_goes_on_after_a_failure() -> None:
+def test_removal_continues_after_a_failure() -> None:
     recording = Recording()
     recording.on_act[svc("a")] = _raise(OperationFailed("FG0302", "a is stuck"))
     steps = (
@@ -171,20 +171,20 @@ def test_removing_goes_on_after_a_failure() -> None:
     assert outcome.done == (svc("b"),)
 
 
-def test_a_wait_waits_without_acting() -> None:
+def test_a_wait_step_only_awaits_its_gate() -> None:
     recording = Recording()
     assert run([service("a", health=True)], recording, verb=Verb.WAIT).is_complete
     assert recording.calls == ["a healthy"]
 
 
-def test_a_bug_in_a_step_comes_through() -> None:
+def test_an_unexpected_exception_propagates() -> None:
     recording = Recording()
     recording.on_act[svc("a")] = _raise(ZeroDivisionError())
     with pytest.raises(ZeroDivisionError):
         run([service("a"), service("b")], recording)
 
 
-def test_the_times_tell_the_critical_path() -> None:
+def test_timings_give_the_critical_path() -> None:
     from forge.plan.reports.run import critical_path
 
     recording = Recording()
@@ -201,7 +201,7 @@ def test_the_times_tell_the_critical_path() -> None:
     assert set(critical_path(outcome.timings)) <= set(outcome.timings)
 
 
-def test_two_hundred_steps_in_a_chain_and_beside_each_other() -> None:
+def test_two_hundred_steps_in_sequence_and_in_parallel() -> None:
     chain = [service(f"c{i:03}", needs=(need(f"c{i - 1:03}"),) if i else ()) for i in range(100)]
     outcome = run([*chain, *(service(f"s{i}") for i in range(100))], Recording())
     assert len(outcome.done) == 200

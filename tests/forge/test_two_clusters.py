@@ -67,7 +67,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Forge, int]]
 
 
 @needs_kubectl
-def test_it_comes_up_once_and_stays_as_it_is(lab: tuple[Forge, int]) -> None:
+def test_up_is_idempotent(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     assert said(port) == WHOLE
     assert forge.data("status")["ok"]
@@ -79,7 +79,7 @@ def test_it_comes_up_once_and_stays_as_it_is(lab: tuple[Forge, int]) -> None:
 
 
 @needs_kubectl
-def test_only_what_changed_is_done_again(lab: tuple[Forge, int]) -> None:
+def test_only_changed_steps_are_reapplied(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     before = pods(forge)
     replaced(
@@ -96,7 +96,7 @@ def test_only_what_changed_is_done_again(lab: tuple[Forge, int]) -> None:
 
 
 @needs_kubectl
-def test_what_a_hand_changed_or_deleted_is_put_back(lab: tuple[Forge, int]) -> None:
+def test_manual_changes_and_deletions_are_reverted(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     kubectl(forge, "east", "delete", "service", "echo", "-n", "echo")
     kubectl(
@@ -120,7 +120,7 @@ def test_what_a_hand_changed_or_deleted_is_put_back(lab: tuple[Forge, int]) -> N
 
 
 @needs_kubectl
-def test_what_others_write_beside_it_is_left(lab: tuple[Forge, int]) -> None:
+def test_unrelated_external_changes_are_kept(lab: tuple[Forge, int]) -> None:
     forge, _ = lab
     kubectl(forge, "east", "annotate", "deployment", "echo", "-n", "echo", "somebody=else")
     assert planned(forge) == []
@@ -128,7 +128,7 @@ def test_what_others_write_beside_it_is_left(lab: tuple[Forge, int]) -> None:
 
 @needs_kubectl
 @pytest.mark.slow
-def test_a_step_that_leaves_the_file_takes_its_objects_along(empty: tuple[Forge, int]) -> None:
+def test_removing_a_step_prunes_its_objects(empty: tuple[Forge, int]) -> None:
     forge, _ = empty
     forge("up")
     replaced(forge.folder / "forge.yaml", "stacks: [namespace, peers, echo]", "stacks: [namespace, echo]")
@@ -137,7 +137,7 @@ def test_a_step_that_leaves_the_file_takes_its_objects_along(empty: tuple[Forge,
     assert "peers" not in kubectl(forge, "west", "get", "configmaps", "-n", "echo")
 
 
-def test_a_daemon_that_is_killed_comes_back_by_itself_with_all_it_had(lab: tuple[Forge, int]) -> None:
+def test_a_killed_daemon_restarts_with_its_data(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     daemons = [pid for pid, line in processes_with(str(forge.folder)).items() if "--name two-east" in line]
     assert len(daemons) == 1
@@ -147,7 +147,7 @@ def test_a_daemon_that_is_killed_comes_back_by_itself_with_all_it_had(lab: tuple
     assert said(port) == WHOLE
 
 
-def test_a_cluster_that_is_stopped_is_started_and_looked_at(lab: tuple[Forge, int]) -> None:
+def test_a_stopped_cluster_is_started_and_checked(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     forge("fault", "stop", "cluster/east")
     plan = forge.data("plan")["changes"]
@@ -158,7 +158,7 @@ def test_a_cluster_that_is_stopped_is_started_and_looked_at(lab: tuple[Forge, in
 
 
 @needs_kubectl
-def test_a_workload_held_down_is_restored_by_up(lab: tuple[Forge, int]) -> None:
+def test_up_restores_a_faulted_workload(lab: tuple[Forge, int]) -> None:
     forge, port = lab
     forge("fault", "kill", "east/echo/deployment/echo")
     assert "0/0" in kubectl(forge, "east", "get", "deployment", "echo", "-n", "echo")
@@ -186,9 +186,7 @@ def test_the_graph_names_the_edge_between_the_clusters(empty: tuple[Forge, int])
     ],
 )
 @pytest.mark.slow
-def test_up_goes_on_where_a_signal_cut_it_off(
-    empty: tuple[Forge, int], told: str, number: signal.Signals
-) -> None:
+def test_up_resumes_after_a_signal(empty: tuple[Forge, int], told: str, number: signal.Signals) -> None:
     forge, port = empty
     with forge.running("up") as process:
         assert process.stderr is not None
@@ -227,7 +225,7 @@ def test_killed_at_any_write_of_its_journal_down_leaves_nothing(empty: tuple[For
 
 
 @pytest.mark.slow
-def test_two_ups_at_once_are_one_after_the_other(empty: tuple[Forge, int]) -> None:
+def test_concurrent_ups_are_serialized(empty: tuple[Forge, int]) -> None:
     forge, port = empty
     with forge.running("up") as first:
         forge("up")

@@ -54,7 +54,7 @@ def planned(lab: Two) -> list[str]:
     return [f"{c['verb']} {c['kind']}/{c['name']}" for c in lab.forge.data("plan")["changes"]]
 
 
-def test_the_door_asks_west_which_asks_east(lab: Two) -> None:
+def test_a_request_passes_through_west_to_east(lab: Two) -> None:
     assert said(lab.port) == WHOLE
 
 
@@ -65,7 +65,7 @@ def test_a_second_up_changes_and_restarts_nothing(lab: Two) -> None:
     assert lab.forge.data("status")["ok"]
 
 
-def test_addresses_are_of_the_lab_s_own_network_and_disjoint(lab: Two) -> None:
+def test_addresses_are_disjoint_and_inside_the_lab_network(lab: Two) -> None:
     shown = lab.forge.data("cluster", "list")
     assert [c["name"] for c in shown["clusters"]] == ["east", "west"]
     addresses = set()
@@ -85,7 +85,7 @@ def test_after_an_engine_restart_the_lab_answers_as_soon_as_up_returns(lab: Two)
     assert planned(lab) == []
 
 
-def test_a_workload_held_down_is_restored_by_up(lab: Two) -> None:
+def test_up_restores_a_faulted_workload(lab: Two) -> None:
     lab.forge("fault", "stop", "east/echo/deployment/echo")
     lab.forge("up")
     assert planned(lab) == []

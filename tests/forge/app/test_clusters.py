@@ -47,7 +47,7 @@ def clean(lab: FakeClusterLab) -> None:
     assert lab.inventory() == set()
 
 
-def test_it_comes_up_whole_and_then_there_is_nothing_to_do(lab: FakeClusterLab) -> None:
+def test_up_creates_everything_and_is_idempotent(lab: FakeClusterLab) -> None:
     assert lab.up()[1].is_complete
     calls = list(lab.fleet.calls)
     assert sorted(calls[:2]) == ["create_cluster east", "create_cluster west"]
@@ -60,9 +60,7 @@ def test_it_comes_up_whole_and_then_there_is_nothing_to_do(lab: FakeClusterLab) 
 
 @pytest.mark.parametrize("at", ["before", "halfway", "after"])
 @pytest.mark.parametrize("call", CALLS)
-def test_killed_at_any_point_the_next_run_goes_on_and_down_leaves_nothing(
-    lab: FakeClusterLab, call: str, at: str
-) -> None:
+def test_up_resumes_after_any_kill_and_down_leaves_nothing(lab: FakeClusterLab, call: str, at: str) -> None:
     lab.parallel = 1
 
     def kill(now: str) -> None:
@@ -80,7 +78,7 @@ def test_killed_at_any_point_the_next_run_goes_on_and_down_leaves_nothing(
     clean(lab)
 
 
-def test_one_that_fails_leaves_the_other_and_is_made_by_the_next_run(lab: FakeClusterLab) -> None:
+def test_a_failed_cluster_spares_the_other_and_is_created_on_the_next_run(lab: FakeClusterLab) -> None:
     lab.fleet.fail["create_cluster west"] = [
         OperationFailed("FG0702", "kind could not make it", changed=False)
     ]
@@ -92,7 +90,7 @@ def test_one_that_fails_leaves_the_other_and_is_made_by_the_next_run(lab: FakeCl
     clean(lab)
 
 
-def test_a_half_made_one_goes_first_with_its_cause(lab: FakeClusterLab) -> None:
+def test_a_partly_created_cluster_is_replaced_with_a_cause(lab: FakeClusterLab) -> None:
     lab.parallel = 1
 
     def kill(now: str) -> None:
@@ -105,7 +103,7 @@ def test_a_half_made_one_goes_first_with_its_cause(lab: FakeClusterLab) -> None:
     assert "replace cluster/east, its last apply did not finish" in lab.plan()
 
 
-def test_one_that_does_not_answer_is_started_and_keeps_its_identity(lab: FakeClusterLab) -> None:
+def test_an_unresponsive_cluster_is_started_and_keeps_its_identity(lab: FakeClusterLab) -> None:
     lab.up()
     before = lab.fleet.clusters["forge-east"].id
     lab.fleet.clusters["forge-east"].answers = False
@@ -115,7 +113,7 @@ def test_one_that_does_not_answer_is_started_and_keeps_its_identity(lab: FakeClu
     assert "start_cluster east" in lab.fleet.calls
 
 
-def test_one_that_somebody_took_away_is_made_with_all_that_was_in_it(lab: FakeClusterLab) -> None:
+def test_a_deleted_cluster_is_recreated_with_its_contents(lab: FakeClusterLab) -> None:
     lab.up()
     del lab.fleet.clusters["forge-west"]
     plan = lab.plan()
@@ -125,7 +123,7 @@ def test_one_that_somebody_took_away_is_made_with_all_that_was_in_it(lab: FakeCl
     assert lab.up()[1].is_complete
 
 
-def test_a_foreign_one_of_that_name_stops_everything_before_anything(lab: FakeClusterLab) -> None:
+def test_a_foreign_cluster_with_the_same_name_aborts_before_any_change(lab: FakeClusterLab) -> None:
     other = FakeClusterLab(lab.folder / "other", Machine())
     other.fleet, other.apis = lab.fleet, lab.apis
     other.write(SPEC.replace("name: lab}", "name: other}"))
@@ -137,7 +135,7 @@ def test_a_foreign_one_of_that_name_stops_everything_before_anything(lab: FakeCl
     assert lab.fleet.calls == calls
 
 
-def test_more_nodes_make_it_anew_with_what_is_inside(lab: FakeClusterLab) -> None:
+def test_adding_nodes_recreates_the_cluster_and_its_contents(lab: FakeClusterLab) -> None:
     lab.up()
     before = lab.fleet.clusters["forge-west"].id
     lab.write(SPEC.replace("{name: east}", "{name: east, nodes: {workers: 2}}"))
@@ -158,7 +156,7 @@ def test_another_image_under_the_same_name_is_loaded_again(lab: FakeClusterLab) 
     assert {c.images["app:1"] for c in lab.fleet.clusters.values()} == {"sha256:app-2"}
 
 
-def test_a_cluster_that_left_the_file_goes_alone(lab: FakeClusterLab) -> None:
+def test_only_the_cluster_dropped_from_the_config_is_removed(lab: FakeClusterLab) -> None:
     lab.up()
     lab.write(SPEC.replace(", {name: west}", ""))
     lab.up()

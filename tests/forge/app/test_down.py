@@ -12,9 +12,7 @@ from forge.app import up as up_case
 from tests.kit.labs import FakeLab, file
 
 
-def test_what_others_keep_in_the_state_directory_stays(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_user_files_in_the_state_directory_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     fake = FakeLab(tmp_path / "lab")
     fake.write(file("name: web, args: [serve]"))
@@ -38,7 +36,9 @@ def test_what_others_keep_in_the_state_directory_stays(
     assert left == others
 
 
-def test_nothing_is_left_of_a_directory_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_state_directory_with_only_forge_files_is_removed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     fake = FakeLab(tmp_path / "lab")
     fake.write(file("name: web, args: [serve]"))
@@ -47,7 +47,7 @@ def test_nothing_is_left_of_a_directory_of_its_own(tmp_path: Path, monkeypatch: 
     assert [p.name for p in fake.folder.iterdir()] == ["forge.yaml"]
 
 
-def test_a_full_disk_keeps_nothing_from_going(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_full_disk_does_not_block_removal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The lab's own logs may have filled the disk."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     lab = FakeLab(tmp_path / "lab")

@@ -34,7 +34,7 @@ def found() -> list[tuple[str, EnvironmentStatus, int | None]]:
     return [(e.owner.environment, e.state, e.resources) for e in use_case.environments(print)]
 
 
-def test_what_is_up_is_listed_and_what_is_down_is_not(tmp_path: Path) -> None:
+def test_only_running_labs_are_listed(tmp_path: Path) -> None:
     one, two = lab(tmp_path / "one", "one"), lab(tmp_path / "two", "two")
     assert found() == [("one", EnvironmentStatus.UP, 2), ("two", EnvironmentStatus.UP, 2)]
     line = use_case.environments(print)[0]
@@ -46,7 +46,7 @@ def test_what_is_up_is_listed_and_what_is_down_is_not(tmp_path: Path) -> None:
     assert not (tmp_path / "xdg" / "praxis-forge" / "environments").exists()
 
 
-def test_one_whose_folder_is_gone_is_an_orphan_until_it_is_collected(tmp_path: Path) -> None:
+def test_a_lab_with_a_deleted_directory_is_an_orphan_until_gc(tmp_path: Path) -> None:
     lab(tmp_path / "one", "one")
     lab(tmp_path / "two", "two")
     shutil.rmtree(tmp_path / "one" / ".forge")
@@ -58,14 +58,14 @@ def test_one_whose_folder_is_gone_is_an_orphan_until_it_is_collected(tmp_path: P
     assert use_case.remove_orphans(print) == ()
 
 
-def test_another_environment_in_its_folder_makes_an_orphan_of_it(tmp_path: Path) -> None:
+def test_a_lab_is_an_orphan_when_another_takes_its_directory(tmp_path: Path) -> None:
     lab(tmp_path / "one", "one")
     registry.register(replace(registry.entries()[0], environment_id="earlier"))
     assert sorted(state for _, state, _ in found()) == [EnvironmentStatus.ORPHAN, EnvironmentStatus.UP]
 
 
 @pytest.mark.parametrize("lost", [".forge", ".forge/state.json"])
-def test_what_was_made_is_still_ours_when_its_state_is_lost(tmp_path: Path, lost: str) -> None:
+def test_ownership_survives_state_loss(tmp_path: Path, lost: str) -> None:
     """Otherwise `up` would always reject the resources as foreign, and `down` would remove nothing."""
     fake = lab(tmp_path / "one", "one")
     before = set(fake.machine.containers)
@@ -81,7 +81,7 @@ def test_what_was_made_is_still_ours_when_its_state_is_lost(tmp_path: Path, lost
     assert found() == []
 
 
-def test_another_name_is_refused_while_what_the_lost_one_made_stands(tmp_path: Path) -> None:
+def test_a_rename_after_state_loss_is_refused_while_resources_exist(tmp_path: Path) -> None:
     fake = lab(tmp_path / "one", "one")
     _lose(fake.folder / ".forge")
     fake.write(file("name: web, args: [serve]", name="two"))
@@ -96,7 +96,7 @@ def _lose(path: Path) -> None:
     shutil.rmtree(path) if path.is_dir() else path.unlink()
 
 
-def test_one_whose_state_is_damaged_is_no_orphan(tmp_path: Path) -> None:
+def test_a_lab_with_corrupt_state_is_not_an_orphan(tmp_path: Path) -> None:
     fake = lab(tmp_path / "one", "one")
     (fake.folder / ".forge" / "state.json").write_text("{")
     assert found() == [("one", EnvironmentStatus.UP, None)]
@@ -104,13 +104,13 @@ def test_one_whose_state_is_damaged_is_no_orphan(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"environment": 1}', '{"x": "y"}'], ids=repr)
-def test_a_note_that_cannot_be_read_is_left_out(tmp_path: Path, text: str) -> None:
+def test_an_unreadable_registry_entry_is_skipped(tmp_path: Path, text: str) -> None:
     lab(tmp_path / "one", "one")
     (tmp_path / "xdg" / "praxis-forge" / "environments" / "rubbish.json").write_text(text)
     assert [entry.environment for entry in registry.entries()] == ["one"]
 
 
-def test_what_only_the_engine_knows_is_told_apart() -> None:
+def test_labs_known_only_to_the_engine_are_distinguished() -> None:
     known = Owner("mine", "1")
     lines = {"1": EnvironmentSummary(known, EnvironmentStatus.UP)}
     engine = {Owner("z", "3"): 2, known: 5, Owner("a", "2"): 1}

@@ -48,7 +48,7 @@ def held(lab: FakeLab) -> list[str]:
 
 
 @pytest.mark.parametrize("how", list(FaultMode))
-def test_a_service_is_held_down_and_restored(lab: FakeLab, how: FaultMode) -> None:
+def test_a_service_is_stopped_and_restored(lab: FakeLab, how: FaultMode) -> None:
     hold(lab, "web", how=how)
     assert lab.running() == {"db"}
     assert held(lab) == [f"fault {how} service/web"]
@@ -78,7 +78,7 @@ def test_restoring_one_leaves_the_others(lab: FakeLab) -> None:
     assert lab.running() == {"web", "db"}
 
 
-def test_a_service_that_does_not_start_by_itself_is_restored_too(lab: FakeLab) -> None:
+def test_a_service_without_auto_start_is_restored_too(lab: FakeLab) -> None:
     from dataclasses import replace
 
     lab.up(replace(lab.request, only=(Key("service", "tool"),)))
@@ -87,7 +87,7 @@ def test_a_service_that_does_not_start_by_itself_is_restored_too(lab: FakeLab) -
     assert lab.running() == {"web", "db", "tool"}
 
 
-def test_holding_down_twice_is_one_fault(lab: FakeLab) -> None:
+def test_stopping_twice_records_one_fault(lab: FakeLab) -> None:
     hold(lab, "web")
     hold(lab, "web", how=FaultMode.KILL)
     assert held(lab) == ["fault kill service/web"]
@@ -95,7 +95,7 @@ def test_holding_down_twice_is_one_fault(lab: FakeLab) -> None:
     assert lab.running() == {"web", "db"}
 
 
-def test_status_does_not_call_it_drift(lab: FakeLab) -> None:
+def test_status_does_not_report_a_fault_as_drift(lab: FakeLab) -> None:
     hold(lab, "web")
     assert status(lab.lab, lab.notes.append, lab.request).ok
 
@@ -110,9 +110,7 @@ def test_status_does_not_call_it_drift(lab: FakeLab) -> None:
         (["tool"], "FG0780", "no service or cluster called 'tool'"),
     ],
 )
-def test_a_name_that_means_nothing_changes_nothing(
-    lab: FakeLab, names: list[str], code: str, why: str
-) -> None:
+def test_an_unknown_target_changes_nothing(lab: FakeLab, names: list[str], code: str, why: str) -> None:
     with pytest.raises(UsageError, match=why) as raised:
         hold(lab, *names)
     assert raised.value.code == code
@@ -120,7 +118,7 @@ def test_a_name_that_means_nothing_changes_nothing(
     assert lab.running() == {"web", "db"}
 
 
-def test_what_does_not_run_cannot_be_held_down(lab: FakeLab) -> None:
+def test_a_fault_needs_a_running_target(lab: FakeLab) -> None:
     from forge.app import services
 
     services.stop(lab.lab, ["web"], lab.listener, open_host=lab.open_host)
@@ -129,19 +127,19 @@ def test_what_does_not_run_cannot_be_held_down(lab: FakeLab) -> None:
     assert raised.value.code == "FG0781"
 
 
-def test_restoring_what_is_not_held_down_is_refused(lab: FakeLab) -> None:
+def test_restoring_a_target_without_a_fault_is_refused(lab: FakeLab) -> None:
     hold(lab, "web")
     with pytest.raises(UsageError, match="'db' has no active fault") as raised:
         restore(lab, "db")
     assert raised.value.hint == "active faults: service/web"
 
 
-def test_nothing_held_down_is_nothing_to_restore(lab: FakeLab) -> None:
+def test_restore_without_faults_is_a_no_op(lab: FakeLab) -> None:
     assert use_case.restore(lab.lab, (), lab.listener, lab.cancel, request=lab.request) is None
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_one_that_was_cut_off_is_listed_and_restored(lab: FakeLab, when: str) -> None:
+def test_an_interrupted_fault_is_listed_and_restored(lab: FakeLab, when: str) -> None:
     def killed(name: str) -> None:
         if name == "stop_service web":
             raise Killed
@@ -157,14 +155,14 @@ def test_one_that_was_cut_off_is_listed_and_restored(lab: FakeLab, when: str) ->
     assert lab.plan() == ""
 
 
-def test_down_takes_what_is_held_down_too(lab: FakeLab) -> None:
+def test_down_removes_faulted_services(lab: FakeLab) -> None:
     hold(lab, "web")
     lab.down()
     assert lab.machine.inventory() == set()
     assert use_case.active_faults(lab.lab) == ()
 
 
-def test_a_service_that_left_the_file_takes_its_fault_along(lab: FakeLab) -> None:
+def test_removing_a_service_from_the_config_drops_its_fault(lab: FakeLab) -> None:
     hold(lab, "web")
     lab.write(file(DB))
     lab.up()
@@ -182,7 +180,9 @@ EAST = Key("cluster", "east")
         pytest.param(False, False, 0, id="in a cluster that goes"),
     ],
 )
-def test_down_gives_back_what_is_not_ours(tmp_path: Path, kept: bool, ours: bool, count: int) -> None:
+def test_down_restores_workloads_that_forge_does_not_own(
+    tmp_path: Path, kept: bool, ours: bool, count: int
+) -> None:
     place = Place()
     fault = place.fault()
     kinds_fault.inject(fault, place.site)
@@ -198,7 +198,7 @@ def test_down_gives_back_what_is_not_ours(tmp_path: Path, kept: bool, ours: bool
     assert (recorder.state.faults == ()) is (count == 2)
 
 
-def test_down_goes_on_where_it_cannot_give_back(tmp_path: Path) -> None:
+def test_down_continues_when_a_restore_fails(tmp_path: Path) -> None:
     place = Place()
     fault = place.fault()
     kinds_fault.inject(fault, place.site)

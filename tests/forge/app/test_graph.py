@@ -48,7 +48,7 @@ def _stack(key: Key) -> str:
     return f"{cluster}/{stack}"
 
 
-def test_three_clusters_go_side_by_side_in_six_waves(tmp_path: Path) -> None:
+def test_three_clusters_run_in_parallel_in_six_waves(tmp_path: Path) -> None:
     found = waves("grid-combined-site", tmp_path)
     assert [len(wave) for wave in found] == [3, 3, 3, 3, 3, 3]
     assert found[0] == ["central/metallb", "east/metallb", "west/metallb"]

@@ -32,7 +32,7 @@ def test_the_nearest_lab(tmp_path: Path, files: tuple[str, ...], of: str) -> Non
     assert find(LabOptions(), here).config == (here / of).resolve()
 
 
-def test_a_folder_that_was_deleted_is_no_place_to_start_from(
+def test_lab_discovery_from_a_deleted_directory_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     gone = tmp_path / "gone"

@@ -68,7 +68,7 @@ def test_lines_of_all_services_merged_by_time(lab: FakeLab) -> None:
     assert [(line.service, line.text) for line in found][-3:] == [("web", "1"), ("db", "2"), ("web", "3")]
 
 
-def test_over_a_restart_and_a_recreation(lab: FakeLab) -> None:
+def test_follow_survives_restart_and_recreation(lab: FakeLab) -> None:
     with Follower(lab, lab.open_host, "web") as follower:
         follower.comes("up", "ready")
         lab.write(TWO.replace("name: web, args: [say, up]", "name: web, args: [say, again]"))
@@ -76,7 +76,7 @@ def test_over_a_restart_and_a_recreation(lab: FakeLab) -> None:
         follower.comes("up", "ready", "again", "ready")
 
 
-def test_it_ends_when_the_service_leaves_the_lab(lab: FakeLab) -> None:
+def test_follow_ends_when_the_service_is_removed(lab: FakeLab) -> None:
     with Follower(lab, lab.open_host, "web") as follower:
         follower.comes("up", "ready")
         lab.write(file("name: db, args: [say, up]"))
@@ -101,7 +101,7 @@ class Stumbling(FakeHost):
                 raise OperationFailed("FG0302", "the engine stumbled")
 
 
-def test_an_engine_that_stumbles_loses_and_repeats_nothing(lab: FakeLab) -> None:
+def test_engine_errors_neither_lose_nor_repeat_lines(lab: FakeLab) -> None:
     Stumbling.breaks = 3
     with Follower(lab, lambda runtime, _: Stumbling(lab.machine, runtime), "web") as follower:
         follower.comes("up", "ready")
@@ -109,6 +109,6 @@ def test_an_engine_that_stumbles_loses_and_repeats_nothing(lab: FakeLab) -> None
         follower.comes("up", "ready", "more")
 
 
-def test_a_service_that_is_not_here_is_told(lab: FakeLab) -> None:
+def test_a_missing_service_is_reported(lab: FakeLab) -> None:
     with pytest.raises(UsageError, match="no service called 'wbe'"):
         list(logs(lab.lab, LogRequest(names=("wbe",)), threading.Event(), lab.open_host))

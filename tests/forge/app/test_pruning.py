@@ -93,18 +93,20 @@ class TestAStepThatFailedHalfWay:
         cluster.before = lambda _: None
         return lab
 
-    def test_goes_whole_when_the_step_goes(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
+    def test_is_fully_pruned_with_its_step(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
         write(half)
         assert "remove step/east/base/01-manifest" in half.plan()
         assert half.up()[1].is_complete
         assert cluster.inventory() == set()
 
-    def test_loses_what_the_manifest_no_longer_has(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
+    def test_prunes_objects_dropped_from_the_manifest(
+        self, half: FakeClusterLab, cluster: FakeCluster
+    ) -> None:
         manifest(half, "m.yaml", "two", "three")
         assert half.up()[1].is_complete
         assert cluster.inventory() == {"ConfigMap default/two", "ConfigMap default/three"}
 
-    def test_goes_with_down(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
+    def test_is_removed_by_down(self, half: FakeClusterLab, cluster: FakeCluster) -> None:
         half.down()
         assert cluster.inventory() == set()
 
@@ -113,7 +115,7 @@ class TestAStepThatFailedHalfWay:
         assert half.up()[0].is_empty
         assert cluster.inventory() == {"ConfigMap default/one", "ConfigMap default/two"}
 
-    def test_leaves_what_was_there_before_it(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
+    def test_keeps_preexisting_objects(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         lab.folder.mkdir()
         cluster.put(thing("ConfigMap", "one", "default"))
         write(lab, manifest(lab, "m.yaml", "one", "two"))
@@ -123,7 +125,7 @@ class TestAStepThatFailedHalfWay:
         lab.down()
         assert cluster.inventory() == {"ConfigMap default/one"}
 
-    def test_and_was_killed_there_goes_too(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
+    def test_is_pruned_after_a_kill_too(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         lab.folder.mkdir()
         write(lab, manifest(lab, "m.yaml", "one", "two"))
         cut_off(cluster, "apply ConfigMap default/one")
@@ -134,7 +136,7 @@ class TestAStepThatFailedHalfWay:
         assert lab.up()[1].is_complete
         assert cluster.inventory() == set()
 
-    def test_takes_its_file_with_it(self, lab: FakeClusterLab) -> None:
+    def test_removes_its_output_file(self, lab: FakeClusterLab) -> None:
         lab.folder.mkdir()
         (lab.folder / "t").write_text("text\n")
         write(lab, "type: template-file, source: t, target: '.forge/runtime/a/f', retries: 0")
@@ -153,7 +155,7 @@ class TestTheNamespaceOfACertificatesSecret:
         write(lab, more=CERTIFICATE % rows)
         assert lab.up()[1].is_complete
 
-    def test_goes_with_the_last_secret_in_it(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
+    def test_is_removed_with_its_last_secret(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         self.up(lab, "name: one, namespace: shop", "name: two, namespace: shop")
         assert "Namespace shop" in cluster.inventory()
         self.up(lab, "name: two, namespace: shop")
@@ -161,23 +163,19 @@ class TestTheNamespaceOfACertificatesSecret:
         self.up(lab)
         assert cluster.inventory() == set()
 
-    def test_goes_with_down(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
+    def test_is_removed_by_down(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         self.up(lab, "name: one, namespace: shop", "name: two, namespace: shop")
         lab.down()
         assert cluster.inventory() == set()
 
-    def test_stays_for_a_secret_that_takes_the_place_of_another(
-        self, lab: FakeClusterLab, cluster: FakeCluster
-    ) -> None:
+    def test_is_kept_for_a_replacement_secret(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         self.up(lab, "name: one, namespace: shop")
         uid = cluster.objects["v1", "Namespace", "", "shop"]["metadata"]["uid"]
         self.up(lab, "name: two, namespace: shop")
         assert cluster.inventory() == {"Namespace shop", "Secret shop/two"}
         assert cluster.objects["v1", "Namespace", "", "shop"]["metadata"]["uid"] == uid
 
-    def test_stays_while_something_of_others_is_in_it(
-        self, lab: FakeClusterLab, cluster: FakeCluster
-    ) -> None:
+    def test_is_kept_while_it_holds_foreign_objects(self, lab: FakeClusterLab, cluster: FakeCluster) -> None:
         self.up(lab, "name: one, namespace: shop")
         cluster.put(thing("ConfigMap", "theirs", "shop"))
         cluster.put(thing("ConfigMap", "kube-root-ca.crt", "shop"))
@@ -236,7 +234,7 @@ class TestAHelmRelease:
     def releases(self, helm: Path) -> set[str]:
         return {path.name.removeprefix("release-") for path in helm.glob("release-*")}
 
-    def test_is_uninstalled_when_its_step_goes(self, lab: FakeClusterLab, helm: Path) -> None:
+    def test_is_uninstalled_when_its_step_is_removed(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op, namespace: sys", "web")
         assert self.releases(helm) == {"sys-op", "default-web"}
         assert self.up(lab, "op, namespace: sys")
@@ -257,7 +255,7 @@ class TestAHelmRelease:
         assert self.releases(helm) == set()
         assert not (lab.folder / ".forge" / "state.json").exists()
 
-    def test_of_another_name_takes_its_place(self, lab: FakeClusterLab, helm: Path) -> None:
+    def test_is_replaced_when_renamed(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op")
         assert self.up(lab, "web")
         assert self.releases(helm) == {"default-web"}
@@ -270,7 +268,7 @@ class TestAHelmRelease:
             pytest.param(("web",), id="the one before it goes"),
         ],
     )
-    def test_that_moves_to_another_place_stays(
+    def test_is_kept_when_its_step_moves(
         self, lab: FakeClusterLab, helm: Path, after: tuple[str, ...]
     ) -> None:
         assert self.up(lab, "op", "web")
@@ -282,25 +280,25 @@ class TestAHelmRelease:
         assert self.up(lab)
         assert self.releases(helm) == set()
 
-    def test_that_was_there_before_is_never_ours(self, lab: FakeClusterLab, helm: Path) -> None:
+    def test_is_never_owned_if_preexisting(self, lab: FakeClusterLab, helm: Path) -> None:
         (helm / "release-default-op").touch()
         assert self.up(lab, "op")
         lab.down()
         assert self.releases(helm) == {"default-op"}
 
-    def test_that_failed_goes_with_its_step(self, lab: FakeClusterLab, helm: Path) -> None:
+    def test_is_uninstalled_with_its_step_after_a_failure(self, lab: FakeClusterLab, helm: Path) -> None:
         (helm / "code").write_text("1")
         assert not self.up(lab, "op")
         (helm / "code").unlink()
         assert self.up(lab)
         assert self.releases(helm) == set()
 
-    def test_that_somebody_uninstalled_is_gone(self, lab: FakeClusterLab, helm: Path) -> None:
+    def test_counts_as_removed_if_uninstalled_externally(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op")
         (helm / "release-default-op").unlink()
         assert self.up(lab)
 
-    def test_cannot_go_without_helm_and_says_so(self, lab: FakeClusterLab, helm: Path) -> None:
+    def test_removal_reports_missing_helm(self, lab: FakeClusterLab, helm: Path) -> None:
         assert self.up(lab, "op")
         (helm / "helm").unlink()
         outcome = lab.down()

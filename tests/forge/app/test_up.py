@@ -66,7 +66,7 @@ def test_the_state_directory_holds_no_env_value(lab: FakeLab) -> None:
         assert not path.is_file() or b"canary-5f1d" not in path.read_bytes()
 
 
-def test_every_service_keeps_its_address_when_others_come(lab: FakeLab) -> None:
+def test_adding_services_keeps_existing_addresses(lab: FakeLab) -> None:
     lab.up()
     before = _state(lab).allocation
     lab.write(file("name: aaa, network: environment", WEB, DB))
@@ -77,7 +77,7 @@ def test_every_service_keeps_its_address_when_others_come(lab: FakeLab) -> None:
     assert {k: v for k, v in after.addresses.items() if k in before.addresses} == before.addresses
 
 
-def test_a_lab_that_is_reached_by_a_link_is_the_same_one(lab: FakeLab) -> None:
+def test_a_symlinked_path_is_the_same_lab(lab: FakeLab) -> None:
     mounted = WEB + ", volumes: [{source: ./app, target: /app}]"
     (lab.folder / "app").mkdir()
     lab.write(file(mounted, DB))
@@ -101,7 +101,7 @@ def test_a_changed_service_is_replaced_and_nothing_else(lab: FakeLab) -> None:
     assert now["lab-web"] != ids["lab-web"]
 
 
-def test_a_service_that_left_the_file_is_removed(lab: FakeLab) -> None:
+def test_a_service_dropped_from_the_config_is_removed(lab: FakeLab) -> None:
     lab.up()
     lab.write(file(DB))
     assert lab.plan() == "remove service/web, no longer in forge.yaml\n"
@@ -120,7 +120,7 @@ def test_a_service_that_left_the_file_is_removed(lab: FakeLab) -> None:
         pytest.param(("name: db, restart: always, args: [exit, '7']",), "db", "keeps exiting (last with 7)", set(), id="a crash loop"),
     ],
 )  # fmt: skip
-def test_a_service_that_does_not_come_up_fails_what_needs_it(
+def test_a_failed_service_fails_its_dependents(
     lab: FakeLab, services: tuple[str, ...], failed: str, why: str, skipped: set[str]
 ) -> None:
     lab.write(file(*services))
@@ -160,7 +160,7 @@ def test_a_run_is_cancelled_while_a_probe_hangs(lab: FakeLab) -> None:
     assert outcome.skipped[svc("db")] == "the run was stopped"
 
 
-def test_a_service_that_never_gets_ready_ends_with_the_time_limit(lab: FakeLab) -> None:
+def test_a_service_that_never_gets_ready_times_out(lab: FakeLab) -> None:
     lab.write(file("name: db, args: [sick], " + checked(1).replace("retries: 3", "retries: 300")))
     _, outcome = lab.up(replace(lab.request, timeout_s=0.5))
     assert outcome.failed[svc("db")].why.startswith("not ready within 0.5 s (--timeout)")
@@ -177,13 +177,13 @@ def test_a_one_shot_that_exits_with_0_is_done(lab: FakeLab) -> None:
     assert lab.plan() == ""
 
 
-def test_a_service_that_does_not_start_by_itself_is_left_alone(lab: FakeLab) -> None:
+def test_a_service_without_auto_start_is_left_alone(lab: FakeLab) -> None:
     lab.write(file("name: web, autoStart: false"))
     assert lab.up()[1].is_complete
     assert lab.running() == set()
 
 
-def test_only_the_named_services_and_what_they_need(lab: FakeLab) -> None:
+def test_up_starts_only_named_services_and_their_dependencies(lab: FakeLab) -> None:
     lab.write(file(WEB, DB, "name: cron", "name: tool, autoStart: false"))
     lab.up(replace(lab.request, only=(Key("service", "web"), Key("service", "tool"))))
     assert lab.running() == {"web", "db", "tool"}
@@ -200,7 +200,7 @@ def test_a_foreign_container_with_our_name_is_refused_before_anything_is_done(la
     assert _state_or_none(lab) is None
 
 
-def test_a_port_that_is_taken_is_told_with_its_holder(lab: FakeLab) -> None:
+def test_a_port_conflict_names_the_holder(lab: FakeLab) -> None:
     lab.machine.ports[5432] = "process 4711 (postgres)"
     _, outcome = lab.up()
     assert outcome.failed[svc("db")].why == "held by process 4711 (postgres)"
@@ -208,7 +208,7 @@ def test_a_port_that_is_taken_is_told_with_its_holder(lab: FakeLab) -> None:
 
 
 @pytest.mark.parametrize("command", ["plan", "up"])
-def test_all_ports_that_are_taken_are_told_at_once(lab: FakeLab, command: str) -> None:
+def test_all_port_conflicts_are_reported_together(lab: FakeLab, command: str) -> None:
     lab.machine.ports |= {5432: "process 4711 (postgres)", 8080: "service/web of environment other"}
     getattr(lab, command)()
     assert [note for note in lab.notes if "held" in note] == [
@@ -267,7 +267,7 @@ def _empty(lab: FakeLab) -> None:
     (lab.folder / ".forge" / "state.json.tmp").rmdir()
 
 
-def test_a_cancelled_run_saves_and_the_next_one_goes_on(lab: FakeLab) -> None:
+def test_a_cancelled_run_saves_state_and_the_next_resumes(lab: FakeLab) -> None:
     lab.machine.after = lambda name: lab.cancel.set() if name == "create_service db" else None
     _, outcome = lab.up()
     assert outcome.cancelled
@@ -353,7 +353,7 @@ def _killed(lab: FakeLab, command: str, point: int) -> bool:
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_killed_round_every_change_of_the_machine(tmp_path: Path, when: str) -> None:
+def test_killed_around_every_host_change(tmp_path: Path, when: str) -> None:
     """As above, but killed between a host change and its journal entry."""
     for point in range(1, 12):
         lab = FakeLab(tmp_path / f"{when}-{point}", parallel=1)
@@ -376,7 +376,7 @@ def test_killed_round_every_change_of_the_machine(tmp_path: Path, when: str) -> 
         assert lab.machine.inventory() == set()
 
 
-def test_owner_of_what_was_made_is_this_environment(lab: FakeLab) -> None:
+def test_created_resources_are_owned_by_this_environment(lab: FakeLab) -> None:
     lab.up()
     owners = {thing.owner for thing in lab.machine.containers.values()}
     assert owners == {Owner("lab", _state(lab).owner.environment_id)}
@@ -417,7 +417,7 @@ def test_inputs_and_templates_are_filled_in_and_a_changed_input_is_seen(
     assert lab.plan() == "replace service/web, configuration differs\n"
 
 
-def test_a_run_gives_back_what_became_known_only_on_the_way(lab: FakeLab) -> None:
+def test_up_returns_values_resolved_during_the_run(lab: FakeLab) -> None:
     """The final summary needs them to print the service's address."""
     text = file("name: web, ports: [{host: 8080, container: 80}], env: {KEY: '{{ secrets.key.sha256 }}'}")
     lab.write(text.replace("  services:", "  secrets: [{name: key, bytes: 8, encoding: hex}]\n  services:"))

@@ -27,7 +27,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Forge]:
     forge("down", check=None)
 
 
-def test_status_of_a_broken_file_shows_what_runs_and_says_that_the_file_is_not_followed(lab: Forge) -> None:
+def test_status_with_an_invalid_config_shows_running_services_and_reports_the_config(lab: Forge) -> None:
     lab("up")
     (lab.folder / "forge.yaml").write_text(FILE.replace("image: 'app:1'", "imgae: 'app:1'"))
     shown = lab("status", check=2)
@@ -38,7 +38,9 @@ def test_status_of_a_broken_file_shows_what_runs_and_says_that_the_file_is_not_f
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_while_waiting_for_the_lock_is_told_as_one(lab: Forge, number: signal.Signals) -> None:
+def test_a_signal_during_the_lock_wait_is_reported_as_an_interruption(
+    lab: Forge, number: signal.Signals
+) -> None:
     holding = locked(lab.folder / ".forge", "codes", "another", timeout_s=0, on_wait=lambda _: None)
     with holding, lab.running("up") as process:
         assert process.stderr is not None

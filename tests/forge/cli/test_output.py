@@ -79,7 +79,7 @@ def test_json_alone_on_stdout(lab: Forge, running: Forge, words: list[str]) -> N
 
 
 @pytest.mark.parametrize("before", [True, False], ids=["before the command", "after the command"])
-def test_global_flags_stand_on_either_side(lab: Forge, before: bool) -> None:
+def test_global_flags_work_before_and_after_the_command(lab: Forge, before: bool) -> None:
     flags = ["-c", str(lab.folder / "forge.yaml"), "-o", "json"]
     words = [*flags, "plan"] if before else ["plan", *flags]
     assert json.loads(lab(*words).stdout)["data"]["counts"]["create"] == 3
@@ -121,7 +121,7 @@ def test_every_problem_of_the_file_is_in_the_json(lab: Forge) -> None:
     assert len(places) >= 2
 
 
-def test_problems_stand_beside_their_lines_on_githubs_runners(lab: Forge) -> None:
+def test_problems_become_annotations_on_github_actions(lab: Forge) -> None:
     (lab.folder / "forge.yaml").write_text(FILE.replace("dependsOn: [one]", "dependsOn: [oen]"))
     runner = replace(lab, env={**lab.env, "GITHUB_ACTIONS": "true"})
     for command in (["plan"], ["config", "validate", "-o", "json"]):
@@ -138,7 +138,7 @@ def test_the_dry_runs_touch_nothing(lab: Forge) -> None:
     assert lab.data("status")["ok"]
 
 
-def test_progress_goes_to_stderr_a_timestamped_line_a_transition(lab: Forge) -> None:
+def test_progress_prints_one_timestamped_stderr_line_per_transition(lab: Forge) -> None:
     done = lab("up")
     lines = done.stderr.splitlines()
     assert all(re.match(r"\d\d:\d\d:\d\d \w+/\w+ ", line) for line in lines), lines
@@ -200,7 +200,7 @@ def test_logs_with_times(running: Forge) -> None:
     assert re.fullmatch(r"one \| \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z err\n", line)
 
 
-def test_a_since_that_cannot_be_read_says_what_can(running: Forge) -> None:
+def test_an_invalid_since_lists_the_valid_formats(running: Forge) -> None:
     assert "10s, 5m, 2h" in running("service", "logs", "--since", "yesterday", check=2).stderr
 
 
@@ -221,7 +221,7 @@ def test_explain_prints_the_page_of_a_code(tmp_path: Path) -> None:
     assert forge("explain", "FG9999", check=2).stderr.startswith("error[FG0413]")
 
 
-def test_a_reader_that_went_away_is_no_error(lab: Forge) -> None:
+def test_a_broken_pipe_is_not_an_error(lab: Forge) -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "forge", "explain"],
         env=lab.environ,

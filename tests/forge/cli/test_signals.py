@@ -59,7 +59,7 @@ with cancel_on_signal(console.note_from_signal) as stop:
 """
 
 
-def test_a_signal_in_the_middle_of_a_line_is_told_and_does_not_hang() -> None:
+def test_a_signal_during_output_is_reported_and_does_not_hang() -> None:
     done = subprocess.run(
         [sys.executable, "-c", IN_A_LINE], capture_output=True, text=True, timeout=30, check=False
     )
@@ -96,7 +96,7 @@ main()
         pytest.param("last", signal.SIGTERM, 0, id="SIGTERM when all is said"),
     ],
 )
-def test_a_signal_in_the_first_or_last_moment_is_no_death_by_it(moment: str, number: int, code: int) -> None:
+def test_a_signal_at_startup_or_exit_does_not_kill_the_process(moment: str, number: int, code: int) -> None:
     done = subprocess.run(
         [sys.executable, "-c", AT_THE_EDGE, moment, str(int(number))],
         capture_output=True,

@@ -58,7 +58,7 @@ def wait_for(lab: Forge, words: str) -> None:
         pytest.param("forge up >&- 2>&- <&-", id="all are closed"),
     ],
 )
-def test_a_run_goes_on_to_its_end_whoever_listens(lab: Forge, line: str) -> None:
+def test_a_run_completes_despite_broken_output_streams(lab: Forge, line: str) -> None:
     shell(lab, line)
     state = json.loads((lab.folder / ".forge" / "state.json").read_text())
     assert state["lastOperation"]["outcome"] == "done"
@@ -82,9 +82,7 @@ def test_a_run_goes_on_to_its_end_whoever_listens(lab: Forge, line: str) -> None
         pytest.param("forge config schema >/dev/full", 1, id="a full disk behind the schema"),
     ],
 )
-def test_the_exit_code_is_the_commands_own_and_nothing_is_a_traceback(
-    lab: Forge, line: str, code: int
-) -> None:
+def test_stream_errors_keep_the_exit_code_and_print_no_traceback(lab: Forge, line: str, code: int) -> None:
     done = shell(lab, line)
     assert done.returncode == code, done.stderr
     assert "Traceback" not in done.stderr
@@ -98,7 +96,7 @@ def test_logs_that_are_followed_end_when_nobody_reads_them(lab: Forge) -> None:
     assert shell(lab, "forge service logs --follow one | head -1").returncode == 0
 
 
-def test_a_quiet_log_that_is_followed_ends_with_its_reader_too(lab: Forge) -> None:
+def test_following_an_idle_log_ends_when_the_reader_exits(lab: Forge) -> None:
     """Otherwise `logs -f | grep -m1 ready` would hang until the service logs another line."""
     (lab.folder / "forge.yaml").write_text(
         FILE.replace("while :; do echo line; sleep 0.01; done", "echo ready; exec sleep 600")

@@ -62,9 +62,7 @@ def test_flags_become_settings(flags: list[str], expected: ClusterSettings) -> N
         ),
     ],
 )
-def test_flags_that_cannot_be_are_refused(
-    flags: list[str], said: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_flags_are_rejected(flags: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         command.parse([*NEEDED, *flags])
     assert ended.value.code == 2

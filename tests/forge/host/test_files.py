@@ -28,7 +28,7 @@ def files(folder: Path, tmp_path: Path) -> LabFiles:
     return LabFiles(folder, tmp_path / "state")
 
 
-def test_paths_are_relative_to_the_file_and_forge_is_the_state(
+def test_paths_are_relative_to_the_config_and_dot_forge_is_the_state_directory(
     files: LabFiles, folder: Path, tmp_path: Path
 ) -> None:
     assert files.read("own.yaml") == b"own"
@@ -39,7 +39,7 @@ def test_paths_are_relative_to_the_file_and_forge_is_the_state(
 @pytest.mark.parametrize(
     "path", ["../../shared.yaml", "/etc/passwd", ".forge/../own.yaml", "../lab2/x", "a\x00b"]
 )
-def test_what_leads_out_is_not_read(files: LabFiles, tmp_path: Path, path: str) -> None:
+def test_paths_outside_the_root_are_not_read(files: LabFiles, tmp_path: Path, path: str) -> None:
     with pytest.raises(OperationFailed, match="FG0731"):
         files.read(path)
     with pytest.raises(OperationFailed, match=r"FG0731|FG0756"):
@@ -47,13 +47,13 @@ def test_what_leads_out_is_not_read(files: LabFiles, tmp_path: Path, path: str) 
     assert not (tmp_path / "environments" / "lab2").exists()
 
 
-def test_a_wider_root_reads_further(files: LabFiles) -> None:
+def test_a_wider_root_allows_more_paths(files: LabFiles) -> None:
     assert files.within("../..").read("../../shared.yaml") == b"shared"
     with pytest.raises(OperationFailed, match="FG0731"):
         files.within("..").read("../../shared.yaml")
 
 
-def test_a_link_that_leads_out_is_not_followed(files: LabFiles, folder: Path, tmp_path: Path) -> None:
+def test_a_symlink_out_of_the_root_is_not_followed(files: LabFiles, folder: Path, tmp_path: Path) -> None:
     (folder / "link.yaml").symlink_to(tmp_path / "shared.yaml")
     (folder / "out").symlink_to(tmp_path)
     (folder / "in.yaml").symlink_to("own.yaml")
@@ -67,7 +67,7 @@ def test_a_link_that_leads_out_is_not_followed(files: LabFiles, folder: Path, tm
     assert not (tmp_path / "new.yaml").exists()
 
 
-def test_what_cannot_be_read_is_said(files: LabFiles, folder: Path) -> None:
+def test_an_unreadable_file_is_reported(files: LabFiles, folder: Path) -> None:
     with pytest.raises(OperationFailed, match=r"FG0732: cannot read 'none\.yaml': No such file"):
         files.read("none.yaml")
     with pytest.raises(OperationFailed, match="FG0732"):
@@ -84,7 +84,7 @@ def test_a_folder_is_listed_by_name(files: LabFiles, folder: Path) -> None:
     assert files.folder("none") is None
 
 
-def test_a_file_is_replaced_whole(files: LabFiles, tmp_path: Path) -> None:
+def test_a_file_is_replaced_atomically(files: LabFiles, tmp_path: Path) -> None:
     files.write(".forge/runtime/east/config", b"one", 0o600)
     target = tmp_path / "state" / "runtime" / "east" / "config"
     before = target.stat().st_ino
@@ -104,7 +104,7 @@ def test_a_link_in_place_of_the_target_is_replaced_and_not_followed(
     assert (tmp_path / "shared.yaml").read_text() == "shared"
 
 
-def test_a_folder_that_is_a_file_is_said(files: LabFiles) -> None:
+def test_a_file_in_place_of_a_directory_is_reported(files: LabFiles) -> None:
     with pytest.raises(OperationFailed, match="FG0756"):
         files.write("own.yaml/below", b"x")
 

@@ -40,7 +40,7 @@ class TestDiskMaterial(MaterialContract):
     pass
 
 
-def test_what_lies_where_and_who_may_read_it(made: DiskMaterialHarness) -> None:
+def test_file_layout_and_permissions(made: DiskMaterialHarness) -> None:
     modes = {
         str(path.relative_to(made.folder)): oct(path.stat().st_mode & 0o777)
         for path in made.folder.rglob("*")
@@ -143,9 +143,7 @@ def with_names(desk: DiskMaterialHarness, **fields: object) -> None:
         pytest.param({"common_name": "any other name"}, "web.test", id="whatever the common name"),
     ],
 )
-def test_both_sides_take_each_others_certificates(
-    desk: DiskMaterialHarness, fields: dict[str, object], name: str
-) -> None:
+def test_mutual_tls_succeeds(desk: DiskMaterialHarness, fields: dict[str, object], name: str) -> None:
     with_names(desk, **fields)
     shake(*contexts(desk), name)
 
@@ -158,7 +156,7 @@ def test_both_sides_take_each_others_certificates(
         pytest.param({}, "web", "web.test", "", id="a server's own as a client's is fine"),
     ],
 )
-def test_what_a_certificate_is_not_for_is_refused(
+def test_a_certificate_is_rejected_outside_its_purpose(
     desk: DiskMaterialHarness, fields: dict[str, object], client: str, name: str, why: str
 ) -> None:
     with_names(desk, **fields)
@@ -177,7 +175,7 @@ def test_leaves_of_another_authority_are_refused(desk: DiskMaterialHarness) -> N
         shake(*contexts(desk), "web.test")
 
 
-def test_leaves_stay_good_when_their_authority_is_certified_again(desk: DiskMaterialHarness) -> None:
+def test_leaves_stay_valid_when_the_ca_certificate_is_renewed(desk: DiskMaterialHarness) -> None:
     with_names(desk)
     old_server, old_client = contexts(desk)
     desk.open().make_authority(replace(desk.authority(), lifetime_s=7300 * DAY), G)
@@ -189,7 +187,7 @@ def test_leaves_stay_good_when_their_authority_is_certified_again(desk: DiskMate
     shake(server, old_client, "web.test")
 
 
-def test_a_leaf_ends_no_later_than_its_authority(desk: DiskMaterialHarness) -> None:
+def test_a_leaf_expires_no_later_than_its_ca(desk: DiskMaterialHarness) -> None:
     desk.open().make_authority(replace(desk.authority(), lifetime_s=30 * DAY), F)
     desk.open().make_leaf(desk.leaf(), F)
     desk.later(19 * DAY)
@@ -202,7 +200,7 @@ def test_a_leaf_ends_no_later_than_its_authority(desk: DiskMaterialHarness) -> N
     }
 
 
-def test_openssl_takes_what_was_made(desk: DiskMaterialHarness) -> None:
+def test_openssl_accepts_the_certificates(desk: DiskMaterialHarness) -> None:
     with_names(desk)
     folder = Path(desk.leaf().directory)
     done = subprocess.run(
@@ -231,7 +229,7 @@ MISHAPS = ("san", "usage", "lose leaf", "lose file", "spoil", "lose ca", "renew"
 
 @given(st.lists(st.sampled_from(MISHAPS), max_size=6))
 @settings(max_examples=25, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_nothing_that_befalls_a_leaf_changes_its_authority(
+def test_leaf_changes_never_affect_the_ca(
     tmp_path_factory: pytest.TempPathFactory, mishaps: list[str]
 ) -> None:
     desk = DiskMaterialHarness(tmp_path_factory.mktemp("lab"))
@@ -284,7 +282,7 @@ def fits(certificate: bytes, key: bytes) -> None:
     assert load_pem_x509_certificate(certificate).public_key() == public
 
 
-def test_whoever_watches_the_folder_never_meets_a_key_that_does_not_fit(made: DiskMaterialHarness) -> None:
+def test_a_reader_never_sees_a_mismatched_key_during_rotation(made: DiskMaterialHarness) -> None:
     """Read continuously through the `..data` symlink while the leaf is reissued repeatedly."""
     folder, ended, seen = Path(made.leaf().directory), threading.Event(), set()
     wrong: list[BaseException] = []
@@ -321,7 +319,7 @@ def test_old_versions_and_their_keys_are_gone(made: DiskMaterialHarness) -> None
     assert len(list(Path(made.leaf().directory).glob("..forge-*"))) == 1
 
 
-def test_no_private_byte_is_anywhere_but_in_its_file(
+def test_private_data_appears_only_in_its_own_file(
     made: DiskMaterialHarness, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """Error messages must not contain private data either."""
@@ -349,7 +347,7 @@ def test_no_private_byte_is_anywhere_but_in_its_file(
         assert not any(body in text for text in said)
 
 
-def test_nothing_is_left_of_what_was_removed(desk: DiskMaterialHarness) -> None:
+def test_removal_leaves_no_files(desk: DiskMaterialHarness) -> None:
     desk.state_dir.mkdir()
     desk.open().make_authority(desk.authority(), F)
     for name in ("web", "api"):
@@ -360,7 +358,7 @@ def test_nothing_is_left_of_what_was_removed(desk: DiskMaterialHarness) -> None:
     assert desk.files() - {".forge/runtime"} == {".forge"}
 
 
-def test_what_a_user_put_beside_it_stays(made: DiskMaterialHarness) -> None:
+def test_user_files_are_kept(made: DiskMaterialHarness) -> None:
     mine = [made.folder / "tls" / "web" / "mine.pem", made.state_dir / "secrets" / "other" / "value"]
     for file in mine:
         file.parent.mkdir(exist_ok=True)
@@ -392,7 +390,7 @@ def test_an_index_that_cannot_be_read_changes_no_key(made: DiskMaterialHarness, 
     assert made.open().observe(made.owner, [CA])[CA].phase is Phase.PRESENT
 
 
-def test_an_authority_whose_certificate_alone_is_gone_certifies_its_key_again(
+def test_a_lost_ca_certificate_is_reissued_for_the_same_key(
     made: DiskMaterialHarness,
 ) -> None:
     key = made.key_file().read_bytes()
@@ -404,7 +402,7 @@ def test_an_authority_whose_certificate_alone_is_gone_certifies_its_key_again(
     assert {o.phase for o in made.open().observe(made.owner, [CA, WEB]).values()} == {Phase.PRESENT}
 
 
-def test_removing_key_and_certificate_begins_anew(made: DiskMaterialHarness) -> None:
+def test_removing_key_and_certificate_creates_a_new_ca(made: DiskMaterialHarness) -> None:
     """This is the fix that FG0771 recommends."""
     before = made.open().observe(made.owner, [CA])[CA].id
     made.lose_key("ca")
@@ -442,7 +440,7 @@ def test_a_folder_that_cannot_be_written_is_named_and_nothing_is_lost(made: Disk
         ),
     ],
 )
-def test_names_that_no_certificate_carries_are_told(
+def test_invalid_certificate_names_are_reported(
     made: DiskMaterialHarness, call: Callable[[DiskMaterialHarness], str], name: str
 ) -> None:
     with pytest.raises(OperationFailed) as raised:
@@ -532,7 +530,7 @@ def test_killed_at_any_point_the_next_run_converges(
     assert point > 5
 
 
-def test_records_hold_nothing_of_a_value(made: DiskMaterialHarness) -> None:
+def test_records_contain_no_secret_values(made: DiskMaterialHarness) -> None:
     for shelf in (made.state_dir / "secrets" / "_forge").rglob("*.json"):
         assert made.value().read_text() not in shelf.read_text()
     assert records.VERSION == 1

@@ -25,7 +25,7 @@ __all__ = ["attached", "host", "image", "lab", "make_service", "network", "other
 pytestmark = pytest.mark.docker
 
 
-def test_an_orphans_things_go_and_others_stay(
+def test_only_resources_of_the_orphan_are_removed(
     lab: Lab,
     docker: Engine,
     network: NetworkResource,

@@ -78,7 +78,7 @@ def place() -> Place:
     return Place()
 
 
-def test_it_carries_the_certificate_in_a_namespace_that_is_made(place: Place) -> None:
+def test_the_secret_and_its_namespace_are_created(place: Place) -> None:
     made = place.apply()
     found = place.cluster.objects[SECRET]
     assert found["type"] == "kubernetes.io/tls"
@@ -91,7 +91,7 @@ def test_it_carries_the_certificate_in_a_namespace_that_is_made(place: Place) ->
     assert place.cluster.inventory() == {"Namespace shop", "Secret shop/web-tls"}
 
 
-def test_a_namespace_that_is_there_is_left_as_it_is(place: Place) -> None:
+def test_an_existing_namespace_is_unchanged(place: Place) -> None:
     place.cluster.put(
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "labels": {"a": "b"}}}
     )
@@ -99,7 +99,7 @@ def test_a_namespace_that_is_there_is_left_as_it_is(place: Place) -> None:
     assert place.cluster.objects["v1", "Namespace", "", "shop"]["metadata"]["labels"] == {"a": "b"}
 
 
-def test_a_renewed_certificate_comes_in_its_place(place: Place) -> None:
+def test_a_renewed_certificate_updates_the_secret(place: Place) -> None:
     first = place.apply()
     place.material.make_leaf(LEAF, "another")
     second = place.apply()
@@ -125,14 +125,14 @@ def test_a_foreign_secret_is_refused_and_left(place: Place, labels: dict[str, st
     assert place.data() == {"tls.crt": b"x"}
 
 
-def test_one_that_was_half_made_is_taken_up(place: Place) -> None:
+def test_a_partly_created_secret_is_adopted(place: Place) -> None:
     place.apply()
     place.previous = None
     assert place.apply().objects[0].uid == place.cluster.objects[SECRET]["metadata"]["uid"]
 
 
 @pytest.mark.parametrize("known", [True, False], ids=["recorded", "killed before it was recorded"])
-def test_removing_takes_it_away_and_can_be_repeated(place: Place, known: bool) -> None:
+def test_removal_deletes_the_secret_and_is_idempotent(place: Place, known: bool) -> None:
     made = place.apply()
     for _ in range(2):
         place.previous = made if known else None
@@ -150,14 +150,14 @@ def test_a_foreign_secret_of_its_name_is_not_removed(place: Place) -> None:
     assert SECRET in place.cluster.objects
 
 
-def test_a_cluster_that_does_not_answer_is_said(place: Place) -> None:
+def test_an_unreachable_cluster_is_reported(place: Place) -> None:
     place.cluster.down = True
     with pytest.raises(OperationFailed) as raised:
         place.apply()
     assert raised.value.may_pass
 
 
-def test_no_key_is_in_what_it_gives_back(place: Place) -> None:
+def test_the_result_contains_no_private_key(place: Place) -> None:
     made = place.apply()
     assert "PRIVATE KEY" not in repr(made)
     assert "PRIVATE KEY" not in repr(place.desired)

@@ -54,7 +54,7 @@ class TestCluster:
         assert (east.key, east.name, east.needs) == (Key("cluster", "east"), "grid-east", (LAB,))
         assert west.replaces_with == (LAB.key,)
 
-    def test_on_embedded_it_has_its_block_and_what_stands_for_images(self) -> None:
+    def test_an_embedded_cluster_has_a_subnet_and_an_image_map(self) -> None:
         spec = read(TWO + "  images: [{name: 'app:1', process: [app, -v]}, {name: 'tools:1'}]\n")
         east = cluster.desire(spec, context("embedded"))[0]
         assert east.resource == ClusterResource(
@@ -67,7 +67,7 @@ class TestCluster:
         )
         assert (east.needs, east.replaces_with) == ((LAB,), ())
 
-    def test_an_existing_one_needs_nothing(self) -> None:
+    def test_an_existing_cluster_has_no_dependencies(self) -> None:
         spec = read("  runtime: {}\n  clusters: [{name: far, driver: existing, context: prod}]\n")
         (far,) = cluster.desire(spec, context())
         assert far.resource == ClusterResource("far", "forge-far", Driver.EXISTING, context="prod")
@@ -100,13 +100,13 @@ class TestCluster:
             pytest.param("secrets: [{name: s, bytes: 8, encoding: hex}]", True, id="something else"),
         ],
     )
-    def test_what_changes_nothing_in_it_is_no_difference(self, other: str, same: bool) -> None:
+    def test_only_relevant_settings_cause_a_diff(self, other: str, same: bool) -> None:
         before, after = (
             cluster.desire(read(TWO + rest), context("embedded"))[0] for rest in ("", f"  {other}\n")
         )
         assert (before.fingerprint == after.fingerprint) is same
 
-    def test_another_pool_is_no_difference_and_another_block_is_one(self) -> None:
+    def test_a_subnet_change_causes_a_diff_and_a_pool_change_does_not(self) -> None:
         def print_of(pools: dict[str, str], blocks: dict[str, str]) -> str:
             allocation = Allocation("127.20.0.0/16", {}, pools, blocks)
             where = PlanContext("/lab", "/lab/.forge", "embedded", allocation)
@@ -116,7 +116,7 @@ class TestCluster:
         assert print_of({**POOLS, "east": "127.20.20.0-127.20.20.9"}, BLOCKS) == before
         assert print_of(POOLS, {**BLOCKS, "east": "127.20.48.0/20"}) != before
 
-    def test_more_nodes_are_a_difference(self) -> None:
+    def test_adding_nodes_causes_a_diff(self) -> None:
         one, two = (
             cluster.desire(
                 read(f"  runtime: {{}}\n  clusters: [{{name: east, nodes: {{workers: {n}}}}}]\n"), context()
@@ -147,7 +147,7 @@ class TestLoadBalancer:
         assert east.in_place
 
     @pytest.mark.parametrize("network", ["", "  network: {}\n"])
-    def test_a_kind_cluster_is_left_to_its_stacks_where_the_file_says_nothing(self, network: str) -> None:
+    def test_a_kind_cluster_leaves_load_balancing_to_its_stacks_by_default(self, network: str) -> None:
         assert load_balancer.desire(read(TWO + network), context()) == ()
 
     def test_an_embedded_cluster_has_its_pool_in_any_case(self) -> None:
@@ -155,7 +155,7 @@ class TestLoadBalancer:
         assert [d.resource for d in found] == [BalancerResource(name, pool) for name, pool in POOLS.items()]
 
     @pytest.mark.parametrize("runtime", ["docker", "embedded"])
-    def test_none_means_none(self, runtime: str) -> None:
+    def test_none_disables_the_load_balancer(self, runtime: str) -> None:
         spec = read(TWO + "  network: {loadBalancer: {type: none}}\n")
         assert load_balancer.desire(spec, context(runtime)) == ()
 
@@ -178,7 +178,7 @@ class TestLoad:
     def test_on_embedded_there_is_nothing_to_load(self) -> None:
         assert image_load.desire(read(self.SPEC), context("embedded")) == ()
 
-    def test_all_means_all_that_forge_makes(self) -> None:
+    def test_all_selects_the_clusters_that_forge_creates(self) -> None:
         spec = read(
             "  runtime: {}\n  clusters: [{name: east}, {name: far, driver: existing, context: c}]\n"
             "  images: [{name: 'app:1', load: all}]\n"
@@ -211,7 +211,7 @@ class TestImage:
         where = replace(context(), root=str(root), files=LabFiles(root, root / ".forge"))
         return image.desire(read(spec), where)[0]
 
-    def test_what_is_built_is_settled(self, root: Path) -> None:
+    def test_build_context_and_arguments_are_resolved(self, root: Path) -> None:
         found = self.desired(root)
         assert isinstance(found.resource, ImageResource)
         assert found.resource.build is not None
@@ -228,12 +228,12 @@ class TestImage:
             pytest.param("elsewhere", True, id="one outside"),
         ],
     )
-    def test_it_differs_when_what_the_build_sees_differs(self, root: Path, path: str, same: bool) -> None:
+    def test_the_fingerprint_tracks_the_build_context(self, root: Path, path: str, same: bool) -> None:
         before = self.desired(root).fingerprint
         (root / path).write_text("two")
         assert (self.desired(root).fingerprint == before) is same
 
-    def test_a_time_alone_is_no_difference(self, root: Path) -> None:
+    def test_an_mtime_change_causes_no_diff(self, root: Path) -> None:
         before = self.desired(root).fingerprint
         (root / "src" / "inner" / "main.py").touch()
         assert self.desired(root).fingerprint == before
@@ -246,12 +246,12 @@ class TestImage:
             pytest.param(".", id="in a circle"),
         ],
     )
-    def test_a_link_is_a_link(self, root: Path, target: str) -> None:
+    def test_a_symlink_is_fingerprinted_as_a_link(self, root: Path, target: str) -> None:
         before = self.desired(root).fingerprint
         (root / "src" / "inner" / "link").symlink_to(target)
         assert self.desired(root).fingerprint == self.desired(root).fingerprint != before
 
-    def test_other_arguments_are_a_difference(self, root: Path) -> None:
+    def test_changed_build_arguments_cause_a_diff(self, root: Path) -> None:
         slow = self.SPEC.replace("fast", "slow")
         assert self.desired(root, slow).fingerprint != self.desired(root).fingerprint
 

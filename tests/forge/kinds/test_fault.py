@@ -19,7 +19,7 @@ def place() -> Place:
 
 
 @pytest.mark.parametrize("how", list(FaultMode))
-def test_it_is_held_down_and_let_go_as_it_was(place: Place, how: FaultMode) -> None:
+def test_a_workload_is_stopped_and_restored_unchanged(place: Place, how: FaultMode) -> None:
     fault = place.fault(how)
     faults.inject(fault, place.site)
     assert (place.thing["spec"]["replicas"], place.pods()) == (0, [])
@@ -27,7 +27,7 @@ def test_it_is_held_down_and_let_go_as_it_was(place: Place, how: FaultMode) -> N
     assert (place.thing["spec"]["replicas"], place.pods()) == (2, ["sim-0", "sim-1"])
 
 
-def test_pods_that_are_killed_are_marked_before_anything_ends(place: Place) -> None:
+def test_kill_annotates_pods_before_scaling_down(place: Place) -> None:
     marks: list[list[str | None]] = []
 
     def before(name: str) -> None:
@@ -79,7 +79,7 @@ def test_kill_in_an_existing_cluster_warns_about_sigterm(place: Place) -> None:
     assert (place.pods(), place.fleet.calls) == ([], [])
 
 
-def test_holding_down_twice_changes_nothing_more(place: Place) -> None:
+def test_injection_is_idempotent(place: Place) -> None:
     fault = place.fault()
     faults.inject(fault, place.site)
     generation = place.thing["metadata"]["generation"]
@@ -87,13 +87,13 @@ def test_holding_down_twice_changes_nothing_more(place: Place) -> None:
     assert place.thing["metadata"]["generation"] == generation
 
 
-def test_one_that_was_never_stopped_is_left(place: Place) -> None:
+def test_restore_skips_a_workload_that_was_never_stopped(place: Place) -> None:
     """Simulates a kill after the fault was recorded but before it was injected."""
     assert faults.restore(place.fault(), place.site) is None
     assert place.said == ["the workload is already scaled up"]
 
 
-def test_one_that_somebody_scaled_meanwhile_is_left(place: Place) -> None:
+def test_restore_skips_an_externally_scaled_workload(place: Place) -> None:
     fault = place.fault()
     faults.inject(fault, place.site)
     place.kube("east").patch(*SIM, {"spec": {"replicas": 1}})
@@ -101,7 +101,7 @@ def test_one_that_somebody_scaled_meanwhile_is_left(place: Place) -> None:
     assert place.thing["spec"]["replicas"] == 1
 
 
-def test_one_that_somebody_changed_meanwhile_comes_back_but_is_not_as_it_was(place: Place) -> None:
+def test_an_externally_changed_workload_is_restored_without_returning_a_generation(place: Place) -> None:
     fault = place.fault()
     faults.inject(fault, place.site)
     place.kube("east").patch(*SIM, {"spec": {"paused": True}})
@@ -109,7 +109,7 @@ def test_one_that_somebody_changed_meanwhile_comes_back_but_is_not_as_it_was(pla
     assert place.thing["spec"]["replicas"] == 2
 
 
-def test_another_one_of_that_name_is_left(place: Place) -> None:
+def test_restore_skips_a_different_workload_with_the_same_name(place: Place) -> None:
     fault = place.fault()
     faults.inject(fault, place.site)
     place.cluster.drop(SIM)
@@ -126,7 +126,7 @@ def test_another_one_of_that_name_is_left(place: Place) -> None:
     assert place.said[-1:] == ["the workload no longer exists"]
 
 
-def test_pods_that_do_not_end_are_waited_for_until_it_is_stopped(place: Place) -> None:
+def test_terminating_pods_are_waited_for_until_cancelled(place: Place) -> None:
     place.frozen = True
     place.cancel.set()
     with pytest.raises(Interrupted):
@@ -135,7 +135,7 @@ def test_pods_that_do_not_end_are_waited_for_until_it_is_stopped(place: Place) -
     assert place.thing["spec"]["replicas"] == 0
 
 
-def test_a_workload_that_gives_up_is_told(place: Place) -> None:
+def test_restore_reports_an_exceeded_progress_deadline(place: Place) -> None:
     fault = place.fault()
     faults.inject(fault, place.site)
     place.frozen = True
@@ -146,7 +146,7 @@ def test_a_workload_that_gives_up_is_told(place: Place) -> None:
     assert raised.value.code == "FG0782"
 
 
-def test_a_cluster_that_does_not_answer_may_be_tried_again(place: Place) -> None:
+def test_an_unreachable_cluster_is_a_retryable_error(place: Place) -> None:
     fault = place.fault()
     place.cluster.down = True
     with pytest.raises(OperationFailed) as raised:
@@ -164,5 +164,5 @@ def test_a_cluster_that_does_not_answer_may_be_tried_again(place: Place) -> None
         ({"matchExpressions": [{"key": "a", "operator": "DoesNotExist"}]}, "!a"),
     ],
 )
-def test_a_selector_is_asked_as_it_is_meant(selector: Object, text: str) -> None:
+def test_pod_selector_formatting(selector: Object, text: str) -> None:
     assert pod_selector({"spec": {"selector": selector}}) == text

@@ -49,7 +49,7 @@ def only(desired: tuple[Desired, ...], name: str) -> Desired:
     return next(d for d in desired if PurePosixPath(d.key.name).name == name)
 
 
-def test_an_authority_is_as_the_file_says() -> None:
+def test_a_ca_matches_the_config() -> None:
     (found,) = authority.desire(spec(), context())
     assert found.resource == AuthorityResource(
         "lab-ca", "Lab CA", "Lab", 30 * 86400.0, "/state/runtime/certs/lab-ca"
@@ -57,7 +57,7 @@ def test_an_authority_is_as_the_file_says() -> None:
     assert (found.key, found.needs, found.in_place) == (Key("authority", "lab-ca"), (), True)
 
 
-def test_a_leaf_is_as_the_file_says_and_follows_its_authority() -> None:
+def test_a_leaf_matches_the_config_and_follows_its_ca() -> None:
     found = only(certificate.desire(spec(), context()), "web")
     assert found.resource == LeafResource(
         name="web",
@@ -83,19 +83,19 @@ def test_a_leaf_is_as_the_file_says_and_follows_its_authority() -> None:
         ("own", "/state/own"),
     ],
 )
-def test_a_leaf_is_written_where_the_file_says(leaf: str, directory: str) -> None:
+def test_a_leaf_is_written_to_the_configured_path(leaf: str, directory: str) -> None:
     resource = only(certificate.desire(spec(), context()), leaf).resource
     assert isinstance(resource, LeafResource)
     assert resource.directory == directory
 
 
-def test_a_secret_is_as_the_file_says() -> None:
+def test_a_secret_matches_the_config() -> None:
     (found,) = secret.desire(spec(), context())
     assert found.resource == SecretResource("token", 8, "raw", "/state/secrets/token/value")
     assert (found.key, found.needs, found.in_place) == (Key("secret", "token"), (), True)
 
 
-def test_a_secret_of_a_certificate_waits_for_both() -> None:
+def test_a_certificate_secret_depends_on_certificate_and_cluster() -> None:
     (found,) = certificate_secret.desire(spec(), context())
     assert found.resource == LeafSecretResource("web", "east", "web-tls", "shop")
     assert found.key == Key("certificate-secret", "east/web/shop/web-tls")
@@ -104,7 +104,7 @@ def test_a_secret_of_a_certificate_waits_for_both() -> None:
     assert found.follows == (Key("certificate", "web"),)
 
 
-def test_its_fingerprint_is_of_the_certificate_it_carries() -> None:
+def test_a_secret_fingerprint_tracks_its_certificate() -> None:
     prints = [
         certificate_secret.desire(spec(), context(**issued))[0].fingerprint
         for issued in ({}, {"web": "a"}, {"web": "b"}, {"web": "a"})
@@ -113,7 +113,7 @@ def test_its_fingerprint_is_of_the_certificate_it_carries() -> None:
     assert prints[1] == prints[3] != prints[2]
 
 
-def test_every_name_that_no_certificate_can_carry_is_told_at_once() -> None:
+def test_all_invalid_certificate_names_are_reported_together() -> None:
     long = "x" * 65
     text = FILE.replace("web.test", "bücher.test").replace("name: api,", f"name: api, organization: {long},")
     with pytest.raises(UsageError) as raised:
@@ -125,7 +125,7 @@ def test_every_name_that_no_certificate_can_carry_is_told_at_once() -> None:
         authority.desire(spec(FILE.replace("Lab CA", long)), context())
 
 
-def test_a_file_without_any_asks_for_nothing() -> None:
+def test_a_config_without_key_material_has_no_resources() -> None:
     bare = spec(
         "apiVersion: forge.praxis.dev/v1alpha1\nkind: Environment\nmetadata: {name: lab}\nspec: {runtime: {}}\n"
     )
@@ -150,7 +150,7 @@ def test_a_file_without_any_asks_for_nothing() -> None:
         ),
     ],
 )
-def test_certificates_do_not_take_each_others_place(leaf: str, why: str) -> None:
+def test_certificates_cannot_overwrite_each_other(leaf: str, why: str) -> None:
     text = FILE.replace("  secrets: [{name: token", f"      - {leaf}\n  secrets: [{{name: token")
     with pytest.raises(UsageError) as raised:
         [kind.desire(spec(text), context()) for kind in (certificate, certificate_secret)]

@@ -19,7 +19,7 @@ def wanted(
     return AllocationRequest("lab", runtime, network, services, subnet)
 
 
-def test_without_a_network_there_is_nothing_to_give() -> None:
+def test_nothing_is_allocated_without_a_network() -> None:
     assert allocate(wanted(network=False), Allocation(), {}) == Allocation()
 
 
@@ -27,20 +27,20 @@ def test_the_same_name_finds_the_same_subnet_again() -> None:
     assert allocate(wanted(), Allocation(), {}) == allocate(wanted(), Allocation(), {})
 
 
-def test_what_was_given_is_kept_when_others_come_before_it() -> None:
+def test_allocations_survive_insertions() -> None:
     first = allocate(wanted("b", "d"), Allocation(), {})
     then = allocate(wanted("a", "b", "c", "d"), first, {"0.0.0.0/0": "default route", "0.0.0.0/1": "tun0"})
     assert {name: then.addresses[name] for name in ("b", "d")} == first.addresses
     assert len(set(then.addresses.values())) == 4
 
 
-def test_an_address_that_is_free_again_is_given_again() -> None:
+def test_a_freed_address_is_reused() -> None:
     first = allocate(wanted("a", "b"), Allocation(), {})
     then = allocate(wanted("b", "c"), first, {})
     assert then.addresses["c"] == first.addresses["a"]
 
 
-def test_a_subnet_in_use_is_passed_over() -> None:
+def test_a_subnet_in_use_is_skipped() -> None:
     free = allocate(wanted(), Allocation(), {}).subnet
     assert free is not None
     moved = allocate(wanted(), Allocation(), {free: "network x"}).subnet
@@ -56,7 +56,7 @@ def test_a_subnet_in_use_is_passed_over() -> None:
         pytest.param(wanted(), {"10.64.0.0/10": "a VPN"}, "FG0601", "every candidate overlaps", id="no room anywhere"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_given_is_said(
+def test_allocation_failures_are_reported(
     want: AllocationRequest, taken: dict[str, str], code: str, why: str
 ) -> None:
     with pytest.raises(ForgeError) as raised:
@@ -65,7 +65,7 @@ def test_what_cannot_be_given_is_said(
     assert why in raised.value.why
 
 
-def test_a_fixed_subnet_that_is_already_ours_is_not_taken() -> None:
+def test_our_own_fixed_subnet_is_not_a_conflict() -> None:
     mine = Allocation("10.0.0.0/24", {})
     assert (
         allocate(wanted(subnet="10.0.0.0/24"), mine, {"10.0.0.0/24": "network lab-net"}).subnet
@@ -83,7 +83,7 @@ def test_a_changed_subnet_drops_the_old_addresses() -> None:
     st.sets(st.from_regex(r"[a-z]{1,8}", fullmatch=True), max_size=60),
     st.sampled_from(["docker", "embedded"]),
 )
-def test_addresses_are_distinct_and_outside_what_the_engine_gives(names: set[str], runtime: str) -> None:
+def test_addresses_are_distinct_and_outside_the_engine_range(names: set[str], runtime: str) -> None:
     given_ = allocate(wanted(*sorted(names), runtime=runtime), Allocation(), {})
     subnet = IPv4Network(str(given_.subnet))
     addresses = [IPv4Address(a) for a in given_.addresses.values()]

@@ -126,12 +126,12 @@ def test_one_resource(
     assert _plan([desired], [observed], [recorded]) == expected
 
 
-def test_what_is_no_longer_in_the_file_is_removed() -> None:
+def test_resources_dropped_from_the_config_are_removed() -> None:
     assert _plan([], [live(WEB)], [record(WEB)]) == "remove service/web, no longer in forge.yaml\n"
 
 
 @pytest.mark.parametrize("owner", [None, OTHER, Owner("lab", "id-of-another-checkout")])
-def test_nothing_of_others_is_ever_removed(owner: Owner | None) -> None:
+def test_foreign_resources_are_never_removed(owner: Owner | None) -> None:
     changes = diff(ME, [], {svc("web"): live(WEB, owner=owner)}, {})
     assert changes == ()
     assert removal(ME, {svc("web"): live(WEB, owner=owner)}) == ()
@@ -145,21 +145,21 @@ def test_nothing_of_others_is_ever_removed(owner: Owner | None) -> None:
         pytest.param(Owner("lab", "id-9"), "another environment called 'lab'", id="of another checkout"),
     ],
 )
-def test_a_wanted_name_that_is_taken_is_refused(owner: Owner | None, why: str) -> None:
+def test_a_name_conflict_is_refused(owner: Owner | None, why: str) -> None:
     with pytest.raises(NotOurs) as raised:
         diff(ME, [WEB], {svc("web"): live(WEB, owner=owner)}, {})
     assert raised.value.exit_code == 8
     assert why in raised.value.why
 
 
-def test_all_names_that_are_taken_are_told_at_once() -> None:
+def test_all_name_conflicts_are_reported_together() -> None:
     api = service("api")
     with pytest.raises(NotOurs) as raised:
         diff(ME, [WEB, api], {d.key: live(d, owner=OTHER) for d in (WEB, api)}, {})
     assert len(raised.value.detail) == 1
 
 
-def test_a_replaced_network_takes_its_services_along() -> None:
+def test_replacing_a_network_replaces_its_services() -> None:
     net, api = network(), service("api", on_network=True)
     text = _plan([net, api], [live(net, fingerprint="old"), live(api)], [record(net), record(api)])
     assert text == (
@@ -168,7 +168,7 @@ def test_a_replaced_network_takes_its_services_along() -> None:
     )
 
 
-def test_a_network_that_is_gone_takes_its_services_along() -> None:
+def test_a_missing_network_replaces_its_services() -> None:
     net, api = network(), service("api", on_network=True)
     assert _plan([net, api], [None, live(api)], [record(net), record(api)]) == (
         "create network/lab, not found, though it was created earlier\n"
@@ -198,7 +198,7 @@ def test_after_all_changes_are_made_nothing_is_left_to_do(desired: list[Desired]
 
 
 @given(desires, st.dictionaries(names, st.sampled_from(Phase), max_size=4))
-def test_every_wanted_key_has_exactly_one_change(desired: list[Desired], phases: dict[str, Phase]) -> None:
+def test_every_desired_key_has_exactly_one_change(desired: list[Desired], phases: dict[str, Phase]) -> None:
     observed = {svc(name): live(service(name), phase) for name, phase in phases.items()}
     keys = [c.key for c in diff(ME, desired, observed, {})]
     assert len(keys) == len(set(keys))

@@ -75,22 +75,22 @@ def planned(observed: dict[Key, Observed], desired: tuple[Desired, ...] = ALL) -
         ),
     ],
 )
-def test_what_differs_is_mended(observed: dict[Key, Observed], expected: str) -> None:
+def test_differences_are_reconciled(observed: dict[Key, Observed], expected: str) -> None:
     assert planned(observed) == expected
 
 
-def test_what_is_known_only_later_is_looked_at_in_its_turn() -> None:
+def test_values_known_only_during_up_plan_an_update() -> None:
     late = replace(CAPTURE, fingerprint="")
     text = planned(seen(CLUSTER, STEP, CAPTURE), (CLUSTER, STEP, late))
     assert text == "update step/east/base/02-capture, depends on values known only during `up`\n"
 
 
-def test_nothing_is_taken_out_of_a_cluster_that_goes() -> None:
+def test_nothing_is_pruned_from_a_cluster_being_removed() -> None:
     changes = removal(ME, seen(*ALL))
     assert changes == (Change(Verb.REMOVE, EAST, "down"),)
 
 
-def test_what_forge_put_into_a_cluster_that_stays_is_taken_out_latest_first() -> None:
+def test_resources_in_a_remaining_cluster_are_removed_in_reverse_order() -> None:
     kept = {**seen(*ALL), EAST: replace(live(CLUSTER, Phase.RUNNING), kept=True)}
     steps = removal_order(removal(ME, kept), {FIRST: 1.0, SECOND: 2.0})
     assert plan_text(Plan("lab", "docker", steps, (), {})) == (
@@ -100,7 +100,7 @@ def test_what_forge_put_into_a_cluster_that_stays_is_taken_out_latest_first() ->
     )
 
 
-def test_a_step_that_left_the_file_is_taken_out() -> None:
+def test_a_step_dropped_from_the_config_is_removed() -> None:
     observed = seen(*ALL)
     assert planned(observed, (CLUSTER, STEP)) == (
         "remove step/east/base/02-capture, no longer in forge.yaml\n"

@@ -33,7 +33,7 @@ NAME = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,8}[a-z0-9])?", fullmatch=True)
         ("east/shop/rs/old", FaultTarget(TargetType.WORKLOAD, "old", "east", "ReplicaSet", "shop")),
     ],
 )
-def test_a_name_means(text: str, target: FaultTarget) -> None:
+def test_target_name_resolution(text: str, target: FaultTarget) -> None:
     assert parse(text) == target
 
 
@@ -47,7 +47,7 @@ def test_a_name_means(text: str, target: FaultTarget) -> None:
         ("a/b/deploy/c/d", "write SERVICE"),
     ],
 )
-def test_a_name_that_means_nothing_is_told_why(text: str, why: str) -> None:
+def test_an_invalid_target_reports_why(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         parse(text)
 
@@ -72,13 +72,13 @@ def test_a_target_is_read_back_as_it_was_written(target: FaultTarget) -> None:
     assert parse(str(target)) == target
 
 
-def test_stopping_twice_remembers_the_first_count() -> None:
+def test_stopping_twice_keeps_the_original_replica_count() -> None:
     once = with_fault((), Fault("east/shop/deployment/sim", FaultMode.STOP, 1.0, 3, "uid"))
     twice = with_fault(once, Fault("east/shop/deployment/sim", FaultMode.KILL, 2.0, 0, "uid"))
     assert twice == (Fault("east/shop/deployment/sim", FaultMode.KILL, 1.0, 3, "uid"),)
 
 
-def test_another_object_of_that_name_is_another_fault() -> None:
+def test_a_recreated_object_gets_a_new_fault_record() -> None:
     once = with_fault((), Fault("east/shop/deployment/sim", FaultMode.STOP, 1.0, 3, "uid"))
     assert with_fault(once, Fault("east/shop/deployment/sim", FaultMode.STOP, 2.0, 2, "new"))[0].replicas == 2
 
@@ -100,11 +100,11 @@ FAULTS = tuple(
         ("api", []),
     ],
 )
-def test_which_faults_a_name_means(text: str, found: list[str]) -> None:
+def test_faults_are_matched_by_name(text: str, found: list[str]) -> None:
     assert [fault.name for fault in matching_faults(FAULTS, parse(text))] == found
 
 
-def test_one_that_is_ended_is_gone() -> None:
+def test_a_restored_fault_is_removed() -> None:
     assert [f.name for f in without_fault(FAULTS, "service/web")] == [f.name for f in FAULTS[1:]]
 
 

@@ -41,7 +41,7 @@ def at(phase: Phase, code: int | None = None) -> Observed:
         pytest.param(COMPLETED, None, ServiceSample(at(Phase.FAILED, 1), 99), 0, "failed", "exited with 1", id="done badly"),
     ],
 )  # fmt: skip
-def test_judgement(
+def test_health_gate_states(
     condition: Condition,
     check: HealthCheck | None,
     look: ServiceSample,

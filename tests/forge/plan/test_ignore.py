@@ -41,7 +41,7 @@ from forge.plan.ignore import DockerIgnore
         pytest.param("[z-a]\n[[\nb\\\na", "a", True, id="bad patterns are skipped"),
     ],
 )
-def test_hides(text: str, path: str, hidden: bool) -> None:
+def test_ignored_paths(text: str, path: str, hidden: bool) -> None:
     assert DockerIgnore.parse(text).excludes(path) is hidden
 
 
@@ -57,12 +57,12 @@ def test_hides(text: str, path: str, hidden: bool) -> None:
         pytest.param("!a/b\na", True, id="excluded again later"),
     ],
 )
-def test_hides_all_of_a_folder(text: str, hidden: bool) -> None:
+def test_fully_ignored_directories(text: str, hidden: bool) -> None:
     assert DockerIgnore.parse(text).excludes_tree("a") is hidden
 
 
 @given(st.text())
-def test_any_text_is_read(text: str) -> None:
+def test_arbitrary_patterns_parse(text: str) -> None:
     DockerIgnore.parse(text).excludes("a/b")
 
 

@@ -43,7 +43,7 @@ def names(document: dict[str, Any]) -> list[str]:
     return [entry.get("name", "") for entry in document["contexts"]]
 
 
-def test_ours_come_beside_what_is_there() -> None:
+def test_merging_keeps_existing_entries() -> None:
     found = merge_entries(MINE, config("east", "west"), OURS)
     assert names(found) == ["work", "east", "west"]
     assert found["current-context"] == "work"
@@ -56,18 +56,18 @@ def test_an_empty_file_gets_a_current_context() -> None:
     assert (found["apiVersion"], found["kind"], found["current-context"]) == ("v1", "Config", "east")
 
 
-def test_merging_again_brings_them_up_to_date_and_drops_what_went() -> None:
+def test_merging_again_updates_entries_and_drops_stale_ones() -> None:
     once = merge_entries(MINE, config("east", "west"), OURS)
     again = merge_entries(once, config("east", server="https://moved"), OURS)
     assert names(again) == ["work", "east"]
     assert again["clusters"][1]["cluster"]["server"] == "https://moved"
 
 
-def test_taking_them_out_leaves_what_was_there() -> None:
+def test_removal_keeps_the_users_entries() -> None:
     assert remove_entries(merge_entries(MINE, config("east"), OURS), OURS) == MINE
 
 
-def test_a_current_context_that_went_is_empty() -> None:
+def test_a_removed_current_context_is_cleared() -> None:
     found = merge_entries(MINE, config("east"), OURS) | {"current-context": "east"}
     assert remove_entries(found, OURS)["current-context"] == ""
 
@@ -87,11 +87,11 @@ def test_a_current_context_that_went_is_empty() -> None:
         pytest.param({"users": [{"name": "east", "user": {}}]}, ("user east",), id="a user alone"),
     ],
 )
-def test_names_that_are_taken(there: dict[str, Any], taken: tuple[str, ...]) -> None:
+def test_name_conflicts(there: dict[str, Any], taken: tuple[str, ...]) -> None:
     assert conflicting_entries(there, config("east"), OURS) == taken
 
 
-def test_one_document_of_several() -> None:
+def test_several_kubeconfigs_combine_into_one() -> None:
     found = combine_kubeconfigs([config("east"), config("west")])
     assert names(found) == ["east", "west"]
     assert found["current-context"] == "east"
@@ -105,7 +105,7 @@ JUNK = st.recursive(
 
 
 @given(st.dictionaries(st.sampled_from(["clusters", "users", "contexts", "current-context", "x"]), JUNK))
-def test_whatever_the_file_holds_ours_come_and_go(document: dict[str, Any]) -> None:
+def test_merge_and_removal_work_on_any_kubeconfig(document: dict[str, Any]) -> None:
     if conflicting_entries(document, config("east"), OURS):
         return
     found = merge_entries(document, config("east"), OURS)
@@ -115,7 +115,7 @@ def test_whatever_the_file_holds_ours_come_and_go(document: dict[str, Any]) -> N
     assert remove_entries(gone, OURS) == gone
 
 
-def test_what_is_empty() -> None:
+def test_empty_kubeconfig_detection() -> None:
     assert is_empty({})
     assert is_empty({"clusters": [], "current-context": ""})
     assert not is_empty(MINE)

@@ -31,13 +31,13 @@ def test_dependencies_come_first_with_their_conditions() -> None:
     )
 
 
-def test_a_need_that_is_kept_holds_already() -> None:
+def test_an_unchanged_dependency_is_not_waited_for() -> None:
     desired = {d.key: d for d in (service("web", needs=(need("db"),)), service("db"))}
     changes = [Change(Verb.CREATE, svc("web"), "not found"), Change(Verb.KEEP, svc("db"), "running")]
     assert _text(order(changes, desired)) == "create service/web, not found\n"
 
 
-def test_down_removes_users_before_what_they_use() -> None:
+def test_down_removes_dependents_first() -> None:
     changes = [Change(Verb.REMOVE, key, "down") for key in (NET, svc("a"), svc("b"))]
     steps = removal_order(changes, {})
     assert _text(steps) == (

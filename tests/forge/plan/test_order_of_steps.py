@@ -7,7 +7,7 @@ from forge.plan.reports.text import need_text
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
 
-def test_a_step_goes_after_all_that_may_take_over_what_it_made() -> None:
+def test_a_step_is_removed_after_steps_that_may_adopt_its_objects() -> None:
     changes = [
         Change(Verb.REMOVE, Key("step", "east/base/01-manifest"), "no longer in forge.yaml"),
         Change(Verb.CREATE, Key("step", "east/base/02-manifest"), "not found"),

@@ -26,7 +26,7 @@ def addresses(pool: str) -> set[IPv4Address]:
 
 
 @pytest.mark.parametrize("runtime", ["docker", "embedded"])
-def test_an_insertion_before_others_moves_nobody(runtime: str) -> None:
+def test_pools_survive_insertions(runtime: str) -> None:
     first = allocate(wanted("b", "d", runtime=runtime), Allocation(), {})
     then = allocate(wanted("a", "b", "c", "d", runtime=runtime), first, {})
     assert {name: then.pools[name] for name in ("b", "d")} == first.pools
@@ -34,7 +34,7 @@ def test_an_insertion_before_others_moves_nobody(runtime: str) -> None:
     assert is_allocated(wanted("a", "b", "c", "d", runtime=runtime), then)
 
 
-def test_a_pool_that_is_free_again_is_given_again() -> None:
+def test_a_freed_pool_is_reused() -> None:
     first = allocate(wanted("a", "b"), Allocation(), {})
     then = allocate(wanted("b", "c"), first, {})
     assert then.pools["c"] == first.pools["a"]
@@ -51,7 +51,7 @@ def test_another_size_gives_another_pool() -> None:
     size=st.integers(1, 60),
     runtime=st.sampled_from(["docker", "embedded"]),
 )
-def test_no_address_is_given_twice(names: list[str], size: int, runtime: str) -> None:
+def test_no_address_is_allocated_twice(names: list[str], size: int, runtime: str) -> None:
     given_ = allocate(wanted(*names, runtime=runtime, size=size), Allocation(), {})
     subnet = IPv4Network(str(given_.subnet))
     pools = [addresses(pool) for pool in given_.pools.values()]
@@ -64,7 +64,7 @@ def test_no_address_is_given_twice(names: list[str], size: int, runtime: str) ->
 
 
 @given(st.lists(st.sampled_from("abcdefgh"), unique=True, min_size=1))
-def test_an_embedded_cluster_has_its_own_block_for_all_it_needs(names: list[str]) -> None:
+def test_an_embedded_cluster_allocates_everything_from_its_own_block(names: list[str]) -> None:
     given_ = allocate(wanted(*names, runtime="embedded"), Allocation(), {})
     blocks = [IPv4Network(b) for b in given_.blocks.values()]
     assert not any(a.overlaps(b) for a in blocks for b in blocks if a != b)
@@ -76,7 +76,7 @@ def test_an_embedded_cluster_has_its_own_block_for_all_it_needs(names: list[str]
         assert not any(a in part for a in addresses(given_.pools[name]) for part in parts)
 
 
-def test_too_small_a_subnet_is_said() -> None:
+def test_a_too_small_subnet_is_reported() -> None:
     with pytest.raises(UsageError) as raised:
         allocate(wanted("a", "b", "c", subnet="10.9.0.0/26"), Allocation(), {})
     assert raised.value.code == "FG0602"

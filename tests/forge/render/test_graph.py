@@ -95,23 +95,23 @@ digraph lab {
 
 
 @pytest.mark.parametrize(("style", "text"), [("text", TEXT), ("mermaid", MERMAID), ("dot", DOT)])
-def test_a_lab_drawn(style: str, text: str) -> None:
+def test_a_lab_renders_as_a_graph(style: str, text: str) -> None:
     assert "\n".join(graph_lines(LAB, style)) + "\n" == text
 
 
-def test_the_same_as_data() -> None:
+def test_a_graph_renders_as_data() -> None:
     found = graph_json(LAB)
     assert found["nodes"][4] == {"key": "step/east/app/01-manifest", "kind": "step", "cluster": "east"}
     assert {"from": "service/db", "to": str(WEB), "condition": "healthy"} in found["edges"]
 
 
 @pytest.mark.parametrize("style", FORMATS)
-def test_nothing_is_a_graph_too(style: str) -> None:
+def test_an_empty_graph_renders(style: str) -> None:
     assert isinstance(graph_lines({}, style), tuple)
 
 
 @pytest.mark.skipif(shutil.which("dot") is None, reason="Graphviz is not here")
-def test_graphviz_takes_it() -> None:
+def test_graphviz_accepts_the_output() -> None:
     source = "\n".join(graph_lines(LAB, "dot"))
     done = subprocess.run(
         ["dot", "-Tsvg"], input=source, capture_output=True, text=True, timeout=60, check=False
@@ -119,7 +119,7 @@ def test_graphviz_takes_it() -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_a_circle_is_an_error_and_no_endless_loop() -> None:
+def test_a_cycle_raises_instead_of_looping() -> None:
     with pytest.raises(ValueError, match="cycle"):
         transitive_reduction(wanted({DB: (WEB,), WEB: (DB,)}))
 
@@ -138,7 +138,7 @@ def closure(needs: Mapping[Key, tuple[Need, ...]]) -> set[tuple[Key, Key]]:
         lambda n: st.tuples(st.just(n), st.sets(st.tuples(st.integers(0, n - 1), st.integers(0, n - 1))))
     )
 )
-def test_leaving_edges_out_loses_nothing(drawn: tuple[int, set[tuple[int, int]]]) -> None:
+def test_transitive_reduction_preserves_reachability(drawn: tuple[int, set[tuple[int, int]]]) -> None:
     size, pairs = drawn
     keys = [Key("service", f"s{i}") for i in range(size)]
     needs = {key: tuple(keys[a] for a, b in sorted(pairs) if b == i and a < i) for i, key in enumerate(keys)}

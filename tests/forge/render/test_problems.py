@@ -148,7 +148,7 @@ def test_any_error_as_text(error: ForgeError, expected: str) -> None:
     ],
     ids=["none", "one", "several"],
 )
-def test_counted(problems: list[Problem], expected: str) -> None:
+def test_problem_counts(problems: list[Problem], expected: str) -> None:
     assert count_summary(problems) == expected
 
 
@@ -176,7 +176,7 @@ def test_an_annotation_is_one_line_with_its_separators_escaped() -> None:
     assert annotation(whole) == "::warning file=forge.yaml,title=FG0120 a%2Cb%3Ac::m"
 
 
-def test_nothing_from_a_file_moves_the_cursor() -> None:
+def test_file_content_cannot_emit_terminal_control_codes() -> None:
     evil = "\x1b[2J\r\x07\u202ename"
     shown = problem(message=evil, path=evil, help_=evil, excerpt=Excerpt(evil, 1, 3))
     for text in (

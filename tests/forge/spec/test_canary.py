@@ -115,17 +115,17 @@ SLIPS = [
 ]
 
 
-def test_the_file_has_a_problem_of_its_own() -> None:
+def test_the_sample_config_produces_a_diagnostic() -> None:
     assert "captures.c.none" in everything_said(FILE)
 
 
 @pytest.mark.parametrize(("right", "wrong"), SLIPS)
-def test_no_slip_shows_the_secret(right: str, wrong: str) -> None:
+def test_no_config_mistake_leaks_the_secret(right: str, wrong: str) -> None:
     assert right in FILE
     assert CANARY not in everything_said(FILE.replace(right, wrong))
 
 
-def test_a_file_without_a_slip_does_not_show_it_either() -> None:
+def test_a_valid_config_does_not_leak_the_secret() -> None:
     text = FILE.replace("{{ captures.c.none }}", "")
     load_text(text)
     assert CANARY not in everything_said(text)
@@ -139,7 +139,7 @@ def test_a_file_without_a_slip_does_not_show_it_either() -> None:
         ["", ":", " ", "\n", "'", '"', "{", "}", "[", "]", "\t", "- ", "#", "*", "&", "|", ",", "{{", "x"]
     ),
 )
-def test_no_damage_anywhere_shows_the_secret(at: int, removed: int, inserted: str) -> None:
+def test_no_random_edit_leaks_the_secret(at: int, removed: int, inserted: str) -> None:
     """No deletion or insertion leaks the whole canary.
 
     Keys may be printed, so edits that turn the value into a key are excluded.
@@ -162,7 +162,7 @@ def _keys(node: Node) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("data", [b"\xff", b"\x00"])
-def test_bytes_that_are_no_text_show_nothing(data: bytes) -> None:
+def test_undecodable_bytes_leak_nothing(data: bytes) -> None:
     text = FILE.encode() + data
     with pytest.raises(ConfigErrors) as raised:
         load_bytes(text)

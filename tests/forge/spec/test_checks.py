@@ -42,7 +42,7 @@ def test_every_rule_is_listed_once() -> None:
     assert len(listed) == len(set(listed))
 
 
-def test_rules_of_different_modules_are_told_together() -> None:
+def test_problems_from_different_rule_modules_are_reported_together() -> None:
     found = problems("""\
   clusters: [{name: a, stacks: [none]}]
   services:

@@ -19,7 +19,7 @@ from forge.spec.expression import (
 )
 
 
-def test_a_text_comes_in_pieces_with_their_offsets() -> None:
+def test_text_splits_into_segments_with_offsets() -> None:
     assert list(parse('a {{ b.c }}-{{"{{"}}d')) == [
         "a ",
         Expression(("b", "c"), "", 2, 11),
@@ -35,7 +35,7 @@ def test_a_text_comes_in_pieces_with_their_offsets() -> None:
     "text",
     ["{{", "{{ a", "{{}}", "{{ . }}", "{{ a. }}", "{{ a b }}", "{{ {{ a }}", '{{ "a }}', "{{ a\n.b }}"],
 )
-def test_what_cannot_be_read_says_where(text: str) -> None:
+def test_a_syntax_error_has_a_location(text: str) -> None:
     with pytest.raises(TemplateSyntaxError) as raised:
         expressions("xx" + text)
     assert raised.value.offset == 2
@@ -54,7 +54,7 @@ SCOPE: dict[str, object] = {"a": {"b": [1, {"c": "x"}], "later": Unknown.LATER, 
         ("a.any.x.y", Unknown.LATER),
     ],
 )
-def test_where_a_path_leads(path: str, value: object) -> None:
+def test_path_lookup(path: str, value: object) -> None:
     assert look_up(tuple(path.split(".")), SCOPE) == value
 
 
@@ -69,7 +69,7 @@ def test_where_a_path_leads(path: str, value: object) -> None:
         ("a.later.x", 2, ()),
     ],
 )
-def test_where_a_path_ends_in_nothing(path: str, depth: int, known: tuple[str, ...]) -> None:
+def test_unresolved_paths(path: str, depth: int, known: tuple[str, ...]) -> None:
     with pytest.raises(UndefinedPath) as raised:
         look_up(tuple(path.split(".")), SCOPE)
     assert (raised.value.depth, raised.value.known) == (depth, known)
@@ -78,12 +78,12 @@ def test_where_a_path_ends_in_nothing(path: str, depth: int, known: tuple[str, .
 @pytest.mark.parametrize(
     ("value", "text"), [("x", "x"), (1, "1"), (1.5, "1.5"), (True, "true"), (False, "false"), ("", "")]
 )
-def test_what_stands_as_text(value: object, text: str) -> None:
+def test_values_formatted_as_text(value: object, text: str) -> None:
     assert as_text(value) == text
 
 
 @pytest.mark.parametrize(("value", "what"), [(None, "empty"), ([], "a list"), ({}, "a mapping")])
-def test_what_is_no_text(value: object, what: str) -> None:
+def test_values_without_a_text_form(value: object, what: str) -> None:
     with pytest.raises(ValueError, match=what):
         as_text(value)
 
@@ -107,7 +107,7 @@ def test_conditions(when: str, expected: bool | None) -> None:
 
 @settings(deadline=None)
 @given(st.text(alphabet='{}ab. "', max_size=40))
-def test_pieces_cover_the_text_up_to_what_cannot_be_read(text: str) -> None:
+def test_segments_cover_the_text_up_to_a_syntax_error(text: str) -> None:
     covered, end = "", len(text)
     try:
         for piece in parse(text):

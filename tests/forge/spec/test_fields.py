@@ -37,7 +37,7 @@ TYPES: dict[str, TypeAdapter[Any]] = {
         ("Port", 1), ("Port", 65535), ("Text", ""), ("Flag", False), ("Integer", 0),
     ],
 )  # fmt: skip
-def test_what_a_type_takes(kind: str, value: object) -> None:
+def test_accepted_values(kind: str, value: object) -> None:
     assert TYPES[kind].validate_python(value) == value
 
 
@@ -65,7 +65,7 @@ def test_what_a_type_takes(kind: str, value: object) -> None:
         ("Text", 1), ("Text", None), ("Flag", "true"), ("Flag", 1), ("Integer", 1.0), ("Integer", True),
     ],
 )  # fmt: skip
-def test_what_a_type_refuses(kind: str, value: object) -> None:
+def test_rejected_values(kind: str, value: object) -> None:
     with pytest.raises(ValidationError):
         TYPES[kind].validate_python(value)
 
@@ -78,7 +78,7 @@ def test_durations_are_seconds(text: str, seconds: float) -> None:
     assert fields.seconds(text) == seconds
 
 
-def test_a_text_that_is_no_duration_has_no_seconds() -> None:
+def test_an_invalid_duration_does_not_parse() -> None:
     with pytest.raises(ValueError, match="not a duration"):
         fields.seconds("soon")
 

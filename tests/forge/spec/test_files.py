@@ -46,11 +46,11 @@ def folder(tmp_path: Path) -> Path:
         ("x" * 5000, ".", Found.MISSING),
     ],
 )
-def test_what_is_found(path: str, root: str, found: Found, folder: Path) -> None:
+def test_file_lookup(path: str, root: str, found: Found, folder: Path) -> None:
     assert FolderFiles(folder).find(path, root) is found
 
 
-def test_what_is_read(folder: Path) -> None:
+def test_file_reading(folder: Path) -> None:
     files = FolderFiles(folder)
     assert files.read("a.txt", ".") == "ü"
     assert files.read("up-link", "..") == "up"
@@ -58,12 +58,12 @@ def test_what_is_read(folder: Path) -> None:
         assert files.read(path, ".") is None, path
 
 
-def test_what_is_too_large_is_not_read(folder: Path) -> None:
+def test_an_oversized_file_is_not_read(folder: Path) -> None:
     (folder / "big").write_bytes(b"a" * (MAX_TEMPLATE_BYTES + 1))
     assert FolderFiles(folder).read("big", ".") is None
 
 
-def test_without_a_folder_everything_is_there_and_nothing_is_read() -> None:
+def test_without_a_directory_all_paths_exist_and_none_is_read() -> None:
     assert NoFiles().find("x", ".") is Found.FILE
     assert NoFiles().read("x", ".") is None
 
@@ -76,5 +76,5 @@ def test_without_a_folder_everything_is_there_and_nothing_is_read() -> None:
         (".forge/../../x", ".", True),
     ],
 )  # fmt: skip
-def test_a_path_leaves_by_its_words(path: str, root: str, expected: bool) -> None:
+def test_root_escapes_are_detected_lexically(path: str, root: str, expected: bool) -> None:
     assert escapes_root(path, root) is expected

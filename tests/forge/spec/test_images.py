@@ -20,6 +20,6 @@ def test_where_an_image_is_loaded(load: str, into: list[str]) -> None:
     assert [name for name in ("a", "b") if image.is_loaded_into(name)] == into
 
 
-def test_a_process_of_nothing_is_not_no_process() -> None:
+def test_an_empty_process_differs_from_an_unset_one() -> None:
     images = load_text(f"{HEAD}  images: [{{name: x, process: []}}, {{name: y}}]\n").environment.spec.images
     assert [image.process for image in images] == [(), None]

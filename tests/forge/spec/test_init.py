@@ -42,6 +42,6 @@ def test_the_starter_explains_itself() -> None:
         ("null", "null"),
     ],
 )
-def test_a_folder_gives_a_name(folder: str, name: str) -> None:
+def test_the_lab_name_derives_from_the_directory(folder: str, name: str) -> None:
     assert name_from(folder) == name
     assert load_text(starter(name_from(folder))).environment.metadata.name == name

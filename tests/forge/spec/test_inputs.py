@@ -14,7 +14,7 @@ def service(rest: str) -> str:
     return f"{INPUTS}  services:\n    - name: a\n{rest}"
 
 
-def test_a_variable_is_taken_before_the_default() -> None:
+def test_a_variable_overrides_the_default() -> None:
     text = HEAD + service("      image: x:${env:TAG}\n")
     assert load_text(text, environ={"PORT": "1"}).environment.spec.services[0].image == "x:v1"
     loaded = load_text(text, environ={"PORT": "1", "TAG": "v2"})
@@ -30,7 +30,7 @@ def test_a_whole_plain_value_may_become_a_number() -> None:
     assert told(quoted, environ={"PORT": "8080"}) == ["FG0104 11:17 expected an integer, got a string"]
 
 
-def test_two_dollars_are_the_text_itself() -> None:
+def test_a_double_dollar_escapes_substitution() -> None:
     text = HEAD + service("      image: x\n      args: ['$${env:TAG}', '$${env:OTHER} ${env:TAG}']\n")
     assert load_text(text).environment.spec.services[0].args == ("${env:TAG}", "${env:OTHER} v1")
 
@@ -48,7 +48,7 @@ def test_a_variable_without_a_value(rest: str, expected: str, way_out: str) -> N
     assert problems(service(rest))[0].help == way_out
 
 
-def test_a_missing_number_is_told_once() -> None:
+def test_a_missing_number_is_reported_once() -> None:
     rest = "      image: x\n      ports:\n        - host: ${env:PORT}\n          container: 80\n"
     assert [p.code for p in problems(service(rest))] == ["FG0134"]
 

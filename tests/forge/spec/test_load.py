@@ -45,7 +45,7 @@ def test_a_small_file_loads_with_its_defaults() -> None:
     assert loaded.warnings == ()
 
 
-def test_what_was_loaded_does_not_show_its_text() -> None:
+def test_a_loaded_config_does_not_expose_its_source() -> None:
     text = SMALL + "  services: [{name: a, image: x, env: {K: CANARY}}]\n"
     assert "CANARY" not in repr(load_text(text))
 
@@ -61,7 +61,7 @@ def test_a_file_that_is_not_there_is_one_problem(tmp_path: Path) -> None:
     assert raised.value.exit_code == 2
 
 
-def test_all_slips_are_told_at_once_and_in_order() -> None:
+def test_all_mistakes_are_reported_together_in_order() -> None:
     text = (
         SMALL
         + """\
@@ -94,7 +94,7 @@ _PIECES = st.sampled_from(
 
 @settings(deadline=None, max_examples=60)
 @given(st.integers(0, len(EVERYTHING)), st.integers(0, 30), _PIECES)
-def test_any_damage_to_the_text_loads_or_is_told(at: int, removed: int, inserted: str) -> None:
+def test_any_corrupted_text_loads_or_reports_problems(at: int, removed: int, inserted: str) -> None:
     for problem in problems("", head=EVERYTHING[:at] + inserted + EVERYTHING[at + removed :]):
         assert problem.message
         assert 0 <= problem.place.line <= EVERYTHING.count("\n") + 2
@@ -107,7 +107,7 @@ _VALUES = st.sampled_from(
 
 @settings(deadline=None, max_examples=60)
 @given(st.data())
-def test_any_value_anywhere_loads_or_is_told(data: st.DataObject) -> None:
+def test_any_replaced_value_loads_or_reports_problems(data: st.DataObject) -> None:
     """Replacing one value with any other raises nothing but ConfigErrors."""
     tree = plain(load_text(EVERYTHING).source.root)
     node: Any = tree
@@ -131,7 +131,7 @@ def test_every_topology_loads_unmodified(file: Path) -> None:
 
 
 @pytest.mark.shared
-def test_the_topologies_are_where_this_test_looks() -> None:
+def test_the_topology_fixtures_exist() -> None:
     if not SHARED.is_dir():
         pytest.skip("../shared is not here")
     assert len(list(SHARED.rglob("forge*.yaml"))) >= 8

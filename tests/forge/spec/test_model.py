@@ -126,7 +126,7 @@ def test_all_nineteen_step_types_are_read(environment: Environment) -> None:
     assert len({step.type for step in environment.spec.stacks["all"].steps}) == 19
 
 
-def test_values_are_what_the_file_says(environment: Environment) -> None:
+def test_values_match_the_config(environment: Environment) -> None:
     service = environment.spec.services[0]
     check = service.health_check
     assert check is not None
@@ -136,7 +136,7 @@ def test_values_are_what_the_file_says(environment: Environment) -> None:
     assert environment.spec.clusters[0].properties["nested"] == {"deep": [True, None, 1.5]}
 
 
-def test_what_a_service_waits_for(environment: Environment) -> None:
+def test_service_dependencies(environment: Environment) -> None:
     web, api, init = environment.spec.services
     assert [web.condition_for(d, t) for d, t in zip(web.depends_on, (api, init), strict=True)] == [
         "healthy",
@@ -147,7 +147,7 @@ def test_what_a_service_waits_for(environment: Environment) -> None:
     assert web.condition_for(plain, api.model_copy(update={"health_gate": False})) == "started"
 
 
-def test_an_image_is_loaded_where_it_says(environment: Environment) -> None:
+def test_image_load_targets(environment: Environment) -> None:
     web, api = environment.spec.images
     assert [web.is_loaded_into("east"), web.is_loaded_into("far"), api.is_loaded_into("far")] == [
         True,
@@ -156,7 +156,7 @@ def test_an_image_is_loaded_where_it_says(environment: Environment) -> None:
     ]
 
 
-def test_a_value_cannot_change(environment: Environment) -> None:
+def test_models_are_frozen(environment: Environment) -> None:
     with pytest.raises(ValidationError):
         environment.metadata.name = "other"  # type: ignore[misc]  # the point of the test
 
@@ -195,5 +195,5 @@ def test_secret_values_are_not_in_a_repr(environment: Environment) -> None:
         pytest.param("  profiles: {}\n", "FG0103", id="profiles are not there yet"),
     ],
 )  # fmt: skip
-def test_what_the_shape_refuses(added: str, code: str) -> None:
+def test_schema_violations(added: str, code: str) -> None:
     assert [p.code for p in problems(added)] == [code]

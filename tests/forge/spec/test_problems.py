@@ -10,7 +10,7 @@ def problem(line: int, code: str = "FG0104", severity: Severity = Severity.ERROR
     return Problem(code, severity, f"m{line}", Place("f", line, 1), help="h")
 
 
-def test_by_place_sorts_and_drops_repetition() -> None:
+def test_problems_are_sorted_by_location_and_deduplicated() -> None:
     assert by_place([problem(3), problem(1), problem(3), problem(2)]) == (problem(1), problem(2), problem(3))
 
 
@@ -22,5 +22,5 @@ def test_config_errors_are_a_usage_error_that_changed_nothing() -> None:
     assert [p.place.line for p in errors.problems] == [1, 3, 5]
 
 
-def test_one_problem_is_one() -> None:
+def test_a_single_problem_uses_the_singular() -> None:
     assert ConfigErrors("f", [problem(1)]).what == "f cannot be used: 1 problem"

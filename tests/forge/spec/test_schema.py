@@ -20,7 +20,7 @@ def made() -> dict[str, Any]:
     return json.loads(json.dumps(schema()))  # type: ignore[no-any-return]  # JSON
 
 
-def test_it_names_its_draft_and_itself(made: dict[str, Any]) -> None:
+def test_the_schema_declares_its_draft_and_identity(made: dict[str, Any]) -> None:
     assert made["$schema"] == "https://json-schema.org/draft/2020-12/schema"
     assert made["title"]
     assert made["$id"].startswith("https://forge.praxis.dev/v1alpha1/")
@@ -40,7 +40,7 @@ def test_unknown_keys_are_refused_everywhere(made: dict[str, Any]) -> None:
     assert {name for name, shape in shapes.items() if shape["additionalProperties"] is not False} == set()
 
 
-def test_choices_and_patterns_are_in_it(made: dict[str, Any]) -> None:
+def test_the_schema_has_enums_and_patterns(made: dict[str, Any]) -> None:
     service = made["$defs"]["Service"]["properties"]
     assert service["restart"]["enum"] == ["no", "on-failure", "always", "unless-stopped"]
     assert service["name"]["pattern"].startswith("^[a-z0-9]")
@@ -84,7 +84,7 @@ def _written(text: str) -> object:
     return plain(load_text(text).source.root)
 
 
-def test_what_the_models_take_fits(made: dict[str, Any]) -> None:
+def test_the_schema_accepts_valid_configs(made: dict[str, Any]) -> None:
     assert list(_misfits(_written(EVERYTHING), made, made)) == []
     short = HEAD + "  services: [{name: a, image: x, dependsOn: [b]}, {name: b, image: x}]\n"
     assert list(_misfits(_written(short), made, made)) == []
@@ -94,7 +94,7 @@ def test_what_the_models_take_fits(made: dict[str, Any]) -> None:
     "service", [{"name": "a"}, {"name": "a", "image": "x", "bogus": 1}, {"name": "a", "image": "x", "restart": "x"},
                 {"name": "a", "image": "x", "dependsOn": [{"nome": "b"}]}, {"name": "a", "image": "x", "dependsOn": [1]}],
 )  # fmt: skip
-def test_what_the_models_refuse_does_not(service: dict[str, object], made: dict[str, Any]) -> None:
+def test_the_schema_rejects_invalid_configs(service: dict[str, object], made: dict[str, Any]) -> None:
     file = {"apiVersion": "forge.praxis.dev/v1alpha1", "kind": "Environment", "metadata": {"name": "a"}}
     assert list(_misfits({**file, "spec": {"runtime": {}, "services": [service]}}, made, made))
 
@@ -103,6 +103,6 @@ def test_what_the_models_refuse_does_not(service: dict[str, object], made: dict[
 @pytest.mark.parametrize(
     "file", sorted(SHARED.rglob("forge*.yaml")), ids=lambda f: f"{f.parent.name}/{f.name}"
 )
-def test_topologies_fit(file: object, made: dict[str, Any]) -> None:
+def test_topologies_match_the_schema(file: object, made: dict[str, Any]) -> None:
     loaded = load(SHARED.joinpath(str(file)))
     assert list(_misfits(plain(loaded.source.root), made, made)) == []

@@ -36,7 +36,7 @@ from tests.forge.spec.reading import problems
         ("  profiles: {a: {}}\n", "profiles are not supported yet", "remove it"),
     ],
 )  # fmt: skip
-def test_what_is_said(added: str, message: str, way_out: str) -> None:
+def test_error_messages(added: str, message: str, way_out: str) -> None:
     (problem,) = problems(added)
     assert (problem.message, problem.help) == (message, way_out)
 

@@ -47,7 +47,7 @@ def test_no_secret_is_shown_unless_it_is_asked_for(resolved: bool) -> None:
 
 
 @pytest.mark.parametrize("text", [SECRET, EVERYTHING], ids=["secrets", "every key"])
-def test_what_is_shown_loads_again(text: str) -> None:
+def test_shown_output_loads_again(text: str) -> None:
     loaded = load_text(text)
     again = load_text(show(loaded, reveal=True))
     assert again.environment == loaded.environment
@@ -55,7 +55,7 @@ def test_what_is_shown_loads_again(text: str) -> None:
     load_text(show(loaded, resolved=True))
 
 
-def test_resolved_leaves_nothing_open() -> None:
+def test_resolved_output_includes_all_defaults() -> None:
     spec = config(load_text(SECRET), resolved=True)["spec"]
     b = spec["services"][1]
     assert b["dependsOn"] == [{"name": "a", "condition": "started"}]
@@ -66,7 +66,7 @@ def test_resolved_leaves_nothing_open() -> None:
     assert resolved["network"]["dnsZone"] == "lab.test"
 
 
-def test_resolved_names_what_is_derived() -> None:
+def test_resolved_output_includes_derived_values() -> None:
     loaded = load_text(SECRET)
     assert derived_names(loaded.environment) == {
         "network": "lab-net",
@@ -76,7 +76,7 @@ def test_resolved_names_what_is_derived() -> None:
     assert "#   network: lab-net\n" in show(loaded, resolved=True)
 
 
-def test_a_resolved_file_means_the_same() -> None:
+def test_resolved_output_is_equivalent() -> None:
     loaded = load_text(EVERYTHING)
     again = load_text(show(loaded, resolved=True, reveal=True))
     assert again.environment.spec.stacks == loaded.environment.spec.stacks
@@ -94,7 +94,7 @@ _TEXTS = st.text(
         st.text("abc", min_size=1), _TEXTS | st.integers(-9, 9) | st.booleans() | st.none(), max_size=5
     )
 )
-def test_texts_come_back_as_texts(data: dict[str, object]) -> None:
+def test_strings_round_trip(data: dict[str, object]) -> None:
     root = compose(yaml_text(data)).root
     assert root is not None
     assert plain(root) == data
@@ -103,7 +103,7 @@ def test_texts_come_back_as_texts(data: dict[str, object]) -> None:
 @pytest.mark.parametrize(
     "text", ["no", "0o17", "0x1f", "1e3", "~", "null", "010", "on", "2024-01-01", "1:30", ".5", "<<", "=", ""]
 )
-def test_a_text_that_looks_like_something_else_is_quoted(text: str) -> None:
+def test_an_ambiguous_string_is_quoted(text: str) -> None:
     root = compose(yaml_text({"a": text})).root
     assert root is not None
     assert plain(root) == {"a": text}
@@ -113,6 +113,6 @@ def test_a_text_that_looks_like_something_else_is_quoted(text: str) -> None:
 @pytest.mark.parametrize(
     "file", sorted(SHARED.rglob("forge*.yaml")), ids=lambda f: f"{f.parent.name}/{f.name}"
 )
-def test_topologies_come_back(file: object) -> None:
+def test_topologies_round_trip(file: object) -> None:
     loaded = load(SHARED.joinpath(str(file)))
     assert load_text(show(loaded, reveal=True)).environment == loaded.environment

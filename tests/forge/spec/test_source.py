@@ -44,7 +44,7 @@ def source(**kwargs: object) -> Source:
         pytest.param((), "1:1", id="the whole file"),
     ],
 )
-def test_places(path: Path, place: str) -> None:
+def test_source_locations(path: Path, place: str) -> None:
     assert str(source().place(path)) == f"f:{place}"
 
 
@@ -68,7 +68,7 @@ def test_declared_names_are_read_from_the_file() -> None:
     assert source().names(("spec", "nowhere")) == frozenset()
 
 
-def test_damage_is_known_by_what_is_above_it() -> None:
+def test_ancestors_of_an_invalid_element_count_as_damaged() -> None:
     hurt = source(damaged=frozenset({("spec", "services", 0, "ports", 1)}))
     assert hurt.is_damaged(("spec", "services"))
     assert hurt.is_damaged(("spec", "map"), ("spec", "services", 0, "ports"))

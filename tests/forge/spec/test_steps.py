@@ -31,16 +31,16 @@ NEEDS = {
 
 
 @pytest.mark.parametrize(("kind", "keys"), NEEDS.items(), ids=NEEDS)
-def test_what_a_step_needs(kind: str, keys: list[str]) -> None:
+def test_required_step_fields(kind: str, keys: list[str]) -> None:
     found = problems(f"  stacks: {{s: {{steps: [{{type: {kind}}}]}}}}\n")
     assert sorted(p.message for p in found) == sorted(f'"{key}" is missing' for key in keys)
 
 
-def test_every_type_is_tried_above() -> None:
+def test_every_step_type_is_covered() -> None:
     assert set(step_types()) == {*NEEDS, "delete"}
 
 
-def test_what_is_rendered_is_a_field_of_its_step() -> None:
+def test_templated_fields_exist_on_their_step() -> None:
     for shape in BaseStep.__subclasses__():
         assert set(shape.TEMPLATED) <= set(shape.model_fields), shape.__name__
 
@@ -54,5 +54,5 @@ def test_what_is_rendered_is_a_field_of_its_step() -> None:
         "{type: manifest, path: a, retries: -1}",
     ],
 )
-def test_what_any_step_may_say_is_checked(step: str) -> None:
+def test_common_step_fields_are_validated(step: str) -> None:
     assert [p.code for p in problems(f"  stacks: {{s: {{steps: [{step}]}}}}\n")] == ["FG0104"]

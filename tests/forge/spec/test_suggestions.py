@@ -11,11 +11,11 @@ from forge.spec.suggestions import description_at, did_you_mean, keys_at, neares
     ("word", "expected"),
     [("Docker", "docker"), ("auto_start", "autoStart"), ("environment", "env"), ("xyz", ""), ("", "")],
 )
-def test_the_nearest_word(word: str, expected: str) -> None:
+def test_the_closest_match_is_suggested(word: str, expected: str) -> None:
     assert nearest(word, ["docker", "autoStart", "env"]) == expected
 
 
-def test_far_words_are_listed_while_they_are_few() -> None:
+def test_without_a_close_match_a_short_list_of_choices_is_shown() -> None:
     assert did_you_mean("x", ["b", "a"]) == "available: a, b"
     assert did_you_mean("x", [f"name{i}" for i in range(26)]) == ""
     assert did_you_mean("x", []) == ""

@@ -9,7 +9,7 @@ from forge.spec.validate import validate
 from tests.forge.spec.reading import HEAD, told
 
 
-def test_shape_and_rules_are_told_together() -> None:
+def test_schema_and_rule_problems_are_reported_together() -> None:
     assert told("""\
   services:
     - {name: a, image: x, bogus: 1, dependsOn: [b]}
@@ -28,7 +28,7 @@ def test_shape_and_rules_are_told_together() -> None:
     ]  # fmt: skip
 
 
-def test_places_are_right_behind_what_was_left_out() -> None:
+def test_locations_stay_correct_after_dropped_elements() -> None:
     found = told("""\
   services:
     - 1
@@ -50,20 +50,20 @@ def test_places_are_right_behind_what_was_left_out() -> None:
         pytest.param(HEAD.replace("runtime: {}", "runtime: docker"), id="a runtime that is none"),
     ],
 )
-def test_a_broken_head_does_not_hide_the_rest(head: str) -> None:
+def test_an_invalid_header_does_not_hide_other_problems(head: str) -> None:
     found = told("  services: [{name: a, image: x, dependsOn: [a]}]\n", head=head)
     assert len(found) == 2
     assert any("FG0122" in line for line in found)
 
 
 @pytest.mark.parametrize("text", ["spec: 1\n", "a: 1\n", "spec: [x]\n", "{}"])
-def test_a_file_of_which_nothing_is_left_has_findings(text: str) -> None:
+def test_a_completely_invalid_file_reports_problems(text: str) -> None:
     root = compose(text).root
     assert root is not None
     assert validate("f", text, root).findings
 
 
-def test_a_name_of_a_key_may_be_what_is_wrong() -> None:
+def test_an_invalid_key_name_is_reported() -> None:
     assert told("  services: [{name: a, image: x, env: {1A: x, B: y}}]\n") == [
         "FG0113 6:40 invalid environment variable name"
     ]
@@ -74,7 +74,7 @@ def test_a_list_is_not_also_too_short_when_its_items_are_broken() -> None:
     assert told(stack) == ["FG0104 6:75 must have at least 1 item(s)"]
 
 
-def test_steps_in_steps_have_their_own_places() -> None:
+def test_nested_steps_have_their_own_locations() -> None:
     stack = """\
   stacks:
     s:
@@ -96,5 +96,5 @@ def test_steps_in_steps_have_their_own_places() -> None:
     ]
 
 
-def test_a_thousand_slips_are_not_all_told() -> None:
+def test_the_number_of_reported_problems_is_capped() -> None:
     assert len(told("  services:\n" + "    - {a: 1}\n" * 1000)) == 500

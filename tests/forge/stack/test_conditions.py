@@ -252,14 +252,14 @@ ROWS = [
 
 
 @pytest.mark.parametrize(("text", "objects", "pods", "state", "reason"), ROWS)
-def test_a_wait_is_judged(
+def test_wait_condition_evaluation(
     text: str, objects: list[Any], pods: list[Any], state: WaitState, reason: str
 ) -> None:
     verdict = evaluate_condition(parse_condition(text), objects, pods)
     assert (verdict.state, verdict.reason) == (state, reason)
 
 
-def test_a_lost_pod_is_named() -> None:
+def test_a_failing_pod_is_named() -> None:
     verdict = evaluate_condition(parse_condition("available"), [DOWN], [pod("ErrImagePull")])
     assert verdict == WaitResult(LOST, "pod web-1: ErrImagePull: said so", "web-1")
 
@@ -274,12 +274,12 @@ def test_a_pod_waits_for_a_node() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "a b", "jsonpath={.a", "=x", "a==b", "jsonpath={.a[}=1"])
-def test_what_is_no_condition_is_refused(text: str) -> None:
+def test_an_invalid_condition_is_rejected(text: str) -> None:
     with pytest.raises(InvalidCondition):
         parse_condition(text)
 
 
-def test_only_pods_of_the_present_template_are_looked_at() -> None:
+def test_only_pods_of_the_current_template_are_checked() -> None:
     sets = [
         {
             "metadata": {

@@ -35,11 +35,11 @@ def test_a_zone_is_forwarded(before: str, after: str) -> None:
 
 
 @given(st.lists(st.sampled_from([ROOT, OTHER, OURS, "# a comment\n", "\n"]), max_size=6))
-def test_a_second_time_changes_nothing(blocks: list[str]) -> None:
+def test_forwarding_is_idempotent(blocks: list[str]) -> None:
     once = with_forward_zone("".join(blocks), "lab.test", ("10.0.0.2",))
     assert with_forward_zone(once, "lab.test", ("10.0.0.2",)) == once
 
 
 @given(st.text(alphabet="lab.test:53 {}\n#x", max_size=60))
-def test_any_text_gets_exactly_one(text: str) -> None:
+def test_any_corefile_gets_the_zone_exactly_once(text: str) -> None:
     assert with_forward_zone(text, "lab.test", ("10.0.0.2",)).count("forward . 10.0.0.2") == 1

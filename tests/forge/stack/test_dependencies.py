@@ -85,7 +85,7 @@ def needs(desired: dict[Key, Desired], key: Key) -> set[Key]:
     return {need.key for need in desired[key].needs}
 
 
-def test_the_first_step_waits_for_the_cluster_and_all_that_stacks_stand_on(
+def test_the_first_step_waits_for_the_cluster_and_stack_prerequisites(
     desired: dict[Key, Desired],
 ) -> None:
     assert needs(desired, BASE) == {EAST, TLS, LEAF, SECRET, AUTHORITY}
@@ -107,19 +107,19 @@ def test_a_certificate_s_hash_is_followed(desired: dict[Key, Desired]) -> None:
     assert LEAF in desired[TLS].follows
 
 
-def test_what_looks_follows_what_was_applied_before_it_in_its_stack(desired: dict[Key, Desired]) -> None:
+def test_read_only_steps_follow_earlier_applies_in_their_stack(desired: dict[Key, Desired]) -> None:
     assert BASE in desired[CAPTURE].follows
     assert FILE_STEP in desired[WAIT].follows
     assert CAPTURE not in desired[WAIT].follows
 
 
-def test_what_stands_in_a_cluster_goes_and_comes_with_it(desired: dict[Key, Desired]) -> None:
+def test_in_cluster_resources_share_the_cluster_lifecycle(desired: dict[Key, Desired]) -> None:
     assert desired[SEEDS].replaces_with == (WEST,)
     assert desired[TLS].replaces_with == (EAST,)
     assert WEST in desired[SEEDS].follows
 
 
-def test_a_service_waits_for_what_writes_into_the_folders_it_mounts(desired: dict[Key, Desired]) -> None:
+def test_a_service_waits_for_writers_of_its_mounted_directories(desired: dict[Key, Desired]) -> None:
     assert needs(desired, Key("service", "edge")) == {FILE_STEP, LEAF, SECRET, CAPTURE}
     assert desired[Key("service", "edge")].follows == (CAPTURE,)
 
@@ -128,5 +128,5 @@ def test_a_service_waits_for_the_stacks_it_names(desired: dict[Key, Desired]) ->
     assert needs(desired, Key("service", "last")) == {PINS}
 
 
-def test_a_service_of_its_own_waits_for_nothing(desired: dict[Key, Desired]) -> None:
+def test_a_standalone_service_has_no_dependencies(desired: dict[Key, Desired]) -> None:
     assert needs(desired, Key("service", "alone")) == set()

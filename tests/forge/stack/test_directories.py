@@ -53,7 +53,7 @@ def test_a_folder_without_manifests_is_refused(files: LabFiles) -> None:
         directories.list_manifests("empty", files)
 
 
-def test_a_link_that_leads_round_ends(files: LabFiles, tmp_path: Path) -> None:
+def test_a_symlink_loop_terminates(files: LabFiles, tmp_path: Path) -> None:
     (tmp_path / "empty" / "round").symlink_to(tmp_path / "empty")
     with pytest.raises(OperationFailed, match="directories deep"):
         directories.list_files("empty", files)

@@ -51,7 +51,7 @@ def fingerprint(lab: StepLab, step: str, facts: RuntimeFacts | None = None) -> s
         ),
     ],
 )
-def test_what_does_something_else_differs(lab: StepLab, one: str, other: str) -> None:
+def test_different_steps_have_different_fingerprints(lab: StepLab, one: str, other: str) -> None:
     assert fingerprint(lab, one) != fingerprint(lab, other)
 
 
@@ -73,7 +73,7 @@ def test_what_does_something_else_differs(lab: StepLab, one: str, other: str) ->
         ),
     ],
 )
-def test_what_does_the_same_does_not(lab: StepLab, one: str, other: str) -> None:
+def test_equivalent_steps_have_the_same_fingerprint(lab: StepLab, one: str, other: str) -> None:
     assert fingerprint(lab, one) == fingerprint(lab, other)
 
 
@@ -93,7 +93,7 @@ def test_what_does_the_same_does_not(lab: StepLab, one: str, other: str) -> None
         ("{type: http-wait, url: 'https://a/', ca: m.yaml, timeout: 1s}", "m.yaml"),
     ],
 )
-def test_every_file_that_is_read_counts(lab: StepLab, step: str, path: str) -> None:
+def test_every_file_read_is_an_input(lab: StepLab, step: str, path: str) -> None:
     before = fingerprint(lab, step)
     assert before
     assert fingerprint(lab, step) == before
@@ -101,7 +101,7 @@ def test_every_file_that_is_read_counts(lab: StepLab, step: str, path: str) -> N
     assert fingerprint(lab, step) not in ("", before)
 
 
-def test_a_value_that_is_not_there_yet_leaves_it_open(lab: StepLab) -> None:
+def test_a_pending_value_defers_the_fingerprint(lab: StepLab) -> None:
     capture = '{type: capture, resource: svc/a, jsonpath: "{.x}", key: ip, timeout: 1s, interval: 1s}'
     spec = lab.spec(capture, '{type: exec, command: [echo, "{{ captures.east.ip }}"]}')
     _, unknown = kind.desire(spec, lab.context())
@@ -115,7 +115,7 @@ def test_a_value_that_is_not_there_yet_leaves_it_open(lab: StepLab) -> None:
     assert kind.resolve(spec, other, unknown.key).fingerprint != settled.fingerprint
 
 
-def test_captures_that_it_makes_itself_do_not_count(lab: StepLab) -> None:
+def test_a_steps_own_captures_are_not_inputs(lab: StepLab) -> None:
     before = fingerprint(lab, FOR_EACH, RuntimeFacts())
     assert before
     assert fingerprint(lab, FOR_EACH, RuntimeFacts(captures={"east": {"z-a": "10.0.0.1"}})) == before
@@ -123,21 +123,21 @@ def test_captures_that_it_makes_itself_do_not_count(lab: StepLab) -> None:
     assert fingerprint(lab, FOR_EACH, RuntimeFacts()) != before
 
 
-def test_a_generated_secret_counts_by_its_hash_alone(lab: StepLab) -> None:
+def test_only_the_hash_of_a_generated_secret_is_an_input(lab: StepLab) -> None:
     step = "{type: secret, name: a, secrets: {k: token}}"
     one = fingerprint(lab, step, RuntimeFacts(secrets={"token": "aa"}))
     assert fingerprint(lab, step, RuntimeFacts(secrets={"token": "bb"})) != one
     assert fingerprint(lab, step, RuntimeFacts()) == ""
 
 
-def test_the_pool_counts(lab: StepLab) -> None:
+def test_the_pool_is_an_input(lab: StepLab) -> None:
     step = "{type: metallb-auto-pool, name: p}"
     assert fingerprint(lab, step, RuntimeFacts(pools={"east": "a-b"})) != fingerprint(
         lab, step, RuntimeFacts(pools={"east": "c-d"})
     )
 
 
-def test_a_file_that_is_missing_leaves_it_open_and_stops_it_later(lab: StepLab) -> None:
+def test_a_missing_file_defers_the_fingerprint_and_fails_later(lab: StepLab) -> None:
     spec = lab.spec("{type: manifest, path: none.yaml}")
     (desired,) = kind.desire(spec, lab.context())
     assert desired.fingerprint == ""
@@ -145,7 +145,7 @@ def test_a_file_that_is_missing_leaves_it_open_and_stops_it_later(lab: StepLab) 
         lab.settled(spec, desired.key)
 
 
-def test_a_property_that_turns_out_to_be_no_list_is_said(lab: StepLab) -> None:
+def test_a_non_list_property_is_reported(lab: StepLab) -> None:
     capture = '{type: capture, resource: svc/a, jsonpath: "{.x}", key: p, timeout: 1s, interval: 1s}'
     spec = lab.spec(
         capture, '{type: for-each, property: "{{ captures.east.p }}", steps: [{type: exec, command: [echo]}]}'
@@ -155,7 +155,7 @@ def test_a_property_that_turns_out_to_be_no_list_is_said(lab: StepLab) -> None:
         kind.resolve(spec, known, Key("step", "east/base/02-for-each"))
 
 
-def test_a_list_that_is_too_long_is_said(lab: StepLab) -> None:
+def test_an_oversized_list_is_reported(lab: StepLab) -> None:
     spec = lab.spec("{type: for-each, property: zones, steps: [{type: exec, command: [echo]}]}")
     (east,) = spec.spec.clusters
     long = east.model_copy(update={"properties": {"zones": [str(n) for n in range(257)]}})
@@ -180,7 +180,7 @@ def test_a_template_that_cannot_be_rendered_is_named(lab: StepLab, content: byte
     assert re.search(why, caught.value.what)
 
 
-def test_a_stand_in_that_fits_nowhere_leaves_the_step_as_it_is_written(lab: StepLab) -> None:
+def test_an_invalid_placeholder_falls_back_to_the_unrendered_step(lab: StepLab) -> None:
     step = """{type: for-each, property: zones, steps: [
       {type: capture, resource: svc/a, jsonpath: "{.x}", key: sum, timeout: 1s, interval: 1s},
       {type: url, url: "https://x/", sha256: "{{ captures.east.sum }}"}]}"""
@@ -189,7 +189,7 @@ def test_a_stand_in_that_fits_nowhere_leaves_the_step_as_it_is_written(lab: Step
     assert fingerprint(lab, step.replace("https://x/", "https://y/")) not in ("", before)
 
 
-def test_what_a_plan_says_of_a_step(lab: StepLab) -> None:
+def test_step_descriptions_in_a_plan(lab: StepLab) -> None:
     (desired,) = kind.desire(
         lab.spec('{type: template-file, source: m.yaml, target: ".forge/{{ cluster.name }}/x"}'),
         lab.context(),
@@ -202,7 +202,7 @@ def test_what_a_plan_says_of_a_step(lab: StepLab) -> None:
     assert "token" not in repr(desired)
 
 
-def test_programs_that_steps_need_are_known_before(lab: StepLab) -> None:
+def test_required_programs_are_known_in_advance(lab: StepLab) -> None:
     spec = lab.spec(
         "{type: helm, release: r, chart: c, version: '1'}",
         "{type: for-each, property: zones, steps: [{type: exec, command: [terraform, x]}]}",

@@ -66,6 +66,6 @@ def test_steps_come_in_list_order_with_what_they_read_and_write(tmp_path: Path) 
     ]
 
 
-def test_without_files_only_the_file_itself_is_read() -> None:
+def test_without_file_access_only_the_config_is_read() -> None:
     (found,) = (step for key, step in flatten(environment()) if key.name == "east/site/03-template-manifest")
     assert (found.index, found.step.type, found.reads) == (3, "template-manifest", ())

@@ -71,11 +71,11 @@ CAPTURE = '{type: capture, resource: svc/a, jsonpath: "{.x}", key: x, timeout: 1
     ],
     ids=lambda value: value.split(",")[0].removeprefix("{type: ") if isinstance(value, str) else "",
 )
-def test_what_a_step_names(lab: StepLab, step: str, objects: set[tuple[str, str, str, str]]) -> None:
+def test_objects_declared_by_a_step(lab: StepLab, step: str, objects: set[tuple[str, str, str, str]]) -> None:
     assert found(lab, step) == StepInventory(frozenset(objects), frozenset())
 
 
-def test_what_cannot_be_known_now_is_told_by_type(lab: StepLab) -> None:
+def test_unresolvable_steps_are_reported_by_type(lab: StepLab) -> None:
     steps = (
         CAPTURE,
         "{type: template-manifest, path: c.yaml}",
@@ -95,5 +95,5 @@ def test_what_cannot_be_known_now_is_told_by_type(lab: StepLab) -> None:
         (ObjectRef("other.test/v1", "Widget", "default", "b"), False),
     ],
 )
-def test_an_object_is_known_again_in_any_version(lab: StepLab, ref: ObjectRef, expected: bool) -> None:
+def test_object_identity_ignores_the_api_version(lab: StepLab, ref: ObjectRef, expected: bool) -> None:
     assert found(lab, "{type: manifest, path: d}").has(ref) is expected

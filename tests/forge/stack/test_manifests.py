@@ -27,7 +27,7 @@ def refused(*files: tuple[str, bytes]) -> OperationFailed:
     return caught.value
 
 
-def test_documents_come_in_order_with_their_places() -> None:
+def test_documents_keep_their_order_and_locations() -> None:
     other = HEAD.replace("name: a", "name: b")
     found = read([("x.yaml", f"# head\n{HEAD}---\n---\n{other}".encode()), ("y.yaml", b"# nothing\n")])
     assert [(d.object["metadata"]["name"], d.place) for d in found] == [
@@ -36,7 +36,7 @@ def test_documents_come_in_order_with_their_places() -> None:
     ]
 
 
-def test_a_list_is_taken_apart() -> None:
+def test_a_list_is_expanded_into_items() -> None:
     items = [{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": n}} for n in "ab"]
     text = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
     assert [(d.object["metadata"]["name"], d.place) for d in read([("l.json", text.encode())])] == [
@@ -69,11 +69,11 @@ def test_items_of_a_list_of_one_kind_get_its_kind() -> None:
         pytest.param("100m", "100m", id="quantity"),
     ],
 )
-def test_a_word_is_what_kubernetes_takes_it_for(written: str, value: object) -> None:
+def test_scalars_resolve_as_in_kubernetes(written: str, value: object) -> None:
     assert one(f"{HEAD}data: {{x: {written}}}")["data"] == {"x": value}
 
 
-def test_keys_are_texts() -> None:
+def test_keys_are_strings() -> None:
     assert one(f"{HEAD}data: {{80: a, true: b}}")["data"] == {"80": "a", "true": "b"}
 
 
@@ -117,7 +117,7 @@ def test_keys_are_texts() -> None:
         pytest.param("{apiVersion: v1, kind: List, items: 3}", "expected an object", 1, id="list of no list"),
     ],
 )
-def test_what_is_no_object_is_refused_with_its_place(text: str, reason: str, line: int) -> None:
+def test_a_non_object_is_rejected_with_its_location(text: str, reason: str, line: int) -> None:
     error = refused(("a.yaml", text.encode()))
     assert (error.code, error.changed) == ("FG0734", False)
     assert reason in error.why
@@ -125,7 +125,7 @@ def test_what_is_no_object_is_refused_with_its_place(text: str, reason: str, lin
     assert (error.place.file, error.place.line) == ("a.yaml", line)
 
 
-def test_all_problems_of_all_files_are_told_at_once() -> None:
+def test_problems_of_all_files_are_reported_together() -> None:
     error = refused(("a.yaml", b"kind: X\n---\n- 1\n"), ("b.yaml", b"\xff"))
     assert error.what == "3 documents of the manifests cannot be read"
     assert error.why == "document 1: it has no apiVersion"
@@ -135,13 +135,13 @@ def test_all_problems_of_all_files_are_told_at_once() -> None:
     )
 
 
-def test_many_aliases_are_no_bomb() -> None:
+def test_an_alias_bomb_is_rejected() -> None:
     rows = [f"b{i}: &b{i} [{', '.join([f'*b{i - 1}'] * 10)}]" for i in range(1, 9)]
     text = HEAD + "b0: &b0 [1,1,1,1,1,1,1,1,1,1]\n" + "\n".join(rows)
     assert "values after expanding aliases" in refused(("a.yaml", text.encode())).why
 
 
-def test_an_object_stands_once() -> None:
+def test_duplicate_objects_are_rejected() -> None:
     error = refused(("a.yaml", HEAD.encode()), ("b.yaml", f"---\n{HEAD}".encode()))
     assert (error.code, error.what) == ("FG0748", "ConfigMap shop/a is defined twice in one step")
     assert error.why == "a.yaml, document 1 (line 1) and b.yaml, document 1 (line 2)"
@@ -171,7 +171,7 @@ PIECES = st.sampled_from(
 
 
 @given(st.lists(PIECES, max_size=25).map("".join).map(str.encode) | st.binary(max_size=60))
-def test_any_bytes_are_objects_or_one_error_with_a_place(data: bytes) -> None:
+def test_any_bytes_yield_objects_or_one_error_with_a_location(data: bytes) -> None:
     try:
         found = read([("a.yaml", data)])
     except OperationFailed as error:
@@ -190,7 +190,7 @@ VALUES = st.recursive(
 
 
 @given(VALUES)
-def test_what_a_writer_wrote_is_read_again(value: object) -> None:
+def test_serialized_objects_round_trip(value: object) -> None:
     thing = {"apiVersion": "v1", "kind": "X", "metadata": {"name": "a"}, "spec": value}
     assert one(json.dumps(thing)) == thing
     assert one(yaml.safe_dump(thing)) == thing

@@ -94,14 +94,14 @@ def condition(type_: str, status: str = "True", **rest: Any) -> dict[str, Any]:
         pytest.param({"kind": "Service", "metadata": None, "spec": "x"}, "there", "", id="rubbish"),
     ],
 )
-def test_an_object_stands(found: Object | None, expected: str, reason: str) -> None:
+def test_object_readiness(found: Object | None, expected: str, reason: str) -> None:
     state, why = readiness(found)
     assert state.value == expected
     assert reason in why
     assert state.is_ok is (why == "")
 
 
-def test_a_pod_that_cannot_start_is_to_blame() -> None:
+def test_a_pod_that_cannot_start_is_reported_as_the_cause() -> None:
     pod = thing(
         "Pod",
         {"containerStatuses": [{"state": {"waiting": {"reason": "ImagePullBackOff", "message": "no"}}}]},

@@ -106,19 +106,19 @@ def test_a_template_is_replaced_by_its_value(text: str, expected: str, values: d
         pytest.param("{{ cluster.name.x }}", "cluster.name.x", id="a field of a text"),
     ],
 )
-def test_what_leads_nowhere_stops_the_step(text: str, fact: str, values: dict[str, object]) -> None:
+def test_an_unresolved_path_fails_the_step(text: str, fact: str, values: dict[str, object]) -> None:
     with pytest.raises(TemplateFailed) as raised:
         render(text, values)
     assert fact in f"{raised.value.what} {raised.value.why}"
 
 
-def test_a_rendered_text_has_a_bound(values: dict[str, object]) -> None:
+def test_rendered_text_has_a_size_limit(values: dict[str, object]) -> None:
     assert len(render("{{ cluster.name }}" * 5, values, max_bytes=20)) == 20
     with pytest.raises(TemplateFailed, match="too long"):
         render("{{ cluster.name }}" * 6, values, max_bytes=20)
 
 
-def test_a_step_is_rendered_where_it_says_so(environment: Environment, values: dict[str, object]) -> None:
+def test_only_templated_step_fields_are_rendered(environment: Environment, values: dict[str, object]) -> None:
     helm, manifest = environment.spec.stacks["base"].steps[:2]
     rendered = render_step(helm, values)
     assert isinstance(rendered, HelmStep)
@@ -155,7 +155,7 @@ def test_a_service_is_rendered_in_args_and_env(environment: Environment) -> None
         render_service(service.model_copy(update={"from_cluster": None}), environment, FACTS)
 
 
-def test_a_value_cannot_turn_a_path_into_another_place(environment: Environment) -> None:
+def test_a_rendered_path_is_validated_again(environment: Environment) -> None:
     step = ManifestStep.model_validate({"type": "manifest", "path": "{{ item }}"})
     with pytest.raises(TemplateFailed, match="invalid once it is rendered"):
         render_step(step, {"item": "/etc/passwd"})
@@ -176,7 +176,7 @@ def test_when(when: str | None, expected: bool, values: dict[str, object]) -> No
     assert should_run(when, values) is expected
 
 
-def test_a_value_with_a_sign_in_it_does_not_decide() -> None:
+def test_an_operator_inside_a_value_is_not_evaluated() -> None:
     assert not should_run("{{ item }} == x", {"item": "x == x"})
 
 

@@ -84,12 +84,12 @@ def test_the_lock_excludes_the_last_release_both_ways(tmp_path: Path, first: str
     assert attempt().stdout == "held\n"
 
 
-def test_environments_of_other_names_are_not_in_the_way(tmp_path: Path) -> None:
+def test_differently_named_environments_do_not_block_each_other(tmp_path: Path) -> None:
     with holder(tmp_path / "a"), locked(tmp_path / "b", "another", "up", timeout_s=0, on_wait=pytest.fail):
         pass
 
 
-def test_a_holder_that_is_killed_holds_nothing(tmp_path: Path) -> None:
+def test_killing_the_holder_releases_the_lock(tmp_path: Path) -> None:
     with holder(tmp_path / "a") as process:
         process.kill()
         process.wait()
@@ -97,7 +97,7 @@ def test_a_holder_that_is_killed_holds_nothing(tmp_path: Path) -> None:
             pass
 
 
-def test_waiters_get_it_one_after_the_other(tmp_path: Path) -> None:
+def test_waiters_acquire_the_lock_in_turn(tmp_path: Path) -> None:
     """Ten threads with separate file descriptors simulate ten commands."""
     inside, most, errors = 0, 0, []
     guard = threading.Lock()
@@ -122,7 +122,7 @@ def test_waiters_get_it_one_after_the_other(tmp_path: Path) -> None:
     assert (most, errors) == (1, [])
 
 
-def test_nothing_is_left_when_it_is_let_go(tmp_path: Path) -> None:
+def test_release_leaves_no_files(tmp_path: Path) -> None:
     with locked(tmp_path / "a", "lab", "up", timeout_s=0, on_wait=pytest.fail):
         assert (tmp_path / "a" / "lock").exists()
     assert not (tmp_path / "a").exists()
@@ -144,7 +144,7 @@ def test_a_directory_that_was_there_stays(tmp_path: Path) -> None:
         pytest.param(("lock", "mine"), {"lock", "mine"}, id="one with something else stays as it is"),
     ],
 )
-def test_sweeping_takes_what_is_forges_alone(
+def test_cleanup_removes_only_forge_files(
     tmp_path: Path, names: tuple[str, ...], left: set[str] | None
 ) -> None:
     directory = tmp_path / "a"
@@ -155,13 +155,13 @@ def test_sweeping_takes_what_is_forges_alone(
     assert (None if not directory.exists() else {path.name for path in directory.iterdir()}) == left
 
 
-def test_sweeping_leaves_a_lock_that_is_held(tmp_path: Path) -> None:
+def test_cleanup_keeps_a_held_lock(tmp_path: Path) -> None:
     with holder(tmp_path / "a"):
         sweep(tmp_path / "a")
         assert (tmp_path / "a" / "lock").exists()
 
 
-def test_it_is_held_though_the_disk_takes_no_word_of_who_holds_it(
+def test_the_lock_works_when_holder_info_cannot_be_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(*_: object) -> int:

@@ -47,7 +47,7 @@ states = st.builds(
 
 
 @given(states)
-def test_a_state_survives_its_json(state: State) -> None:
+def test_state_round_trips_through_json(state: State) -> None:
     assert from_json(json.loads(json.dumps(to_json(state))), "state.json") == state
 
 
@@ -63,7 +63,7 @@ def test_a_state_survives_its_json(state: State) -> None:
         pytest.param({"version": None}, "another program wrote it", id="the same API without a version"),
     ],
 )
-def test_what_is_not_for_us_is_refused(change: dict[str, Any], why: str) -> None:
+def test_incompatible_state_is_refused(change: dict[str, Any], why: str) -> None:
     document = to_json(State(Owner("lab", "1"))) | change
     with pytest.raises(ForgeError) as raised:
         from_json(document, "x/state.json")
@@ -72,7 +72,7 @@ def test_what_is_not_for_us_is_refused(change: dict[str, Any], why: str) -> None
     assert "x/state.json" in raised.value.what
 
 
-def test_an_older_document_is_brought_up_to_date_step_by_step() -> None:
+def test_older_state_is_migrated_step_by_step() -> None:
     document = to_json(State(Owner("lab", "1"))) | {"version": 1}
     del document["runtime"]
     migrations = {
@@ -99,14 +99,14 @@ def test_the_document_names_its_version() -> None:
         ),
     ],
 )
-def test_what_is_no_address_is_no_state(network: dict[str, object]) -> None:
+def test_state_with_an_invalid_address_is_refused(network: dict[str, object]) -> None:
     document = to_json(State(Owner("lab", "id"))) | {"network": network}
     with pytest.raises(ValueError, match=r"."):
         from_json(document, "state.json")
 
 
 @pytest.mark.parametrize("version", [0, -5, True, "2", None])
-def test_a_version_that_is_none_is_another_programs(version: object) -> None:
+def test_an_invalid_version_is_treated_as_foreign_state(version: object) -> None:
     document = to_json(State(Owner("lab", "id"))) | {"version": version}
     with pytest.raises(ForgeError, match="FG0202"):
         from_json(document, "state.json")

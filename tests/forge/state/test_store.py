@@ -25,16 +25,16 @@ def store(tmp_path: Path) -> StateStore:
     return StateStore(tmp_path / "my lab" / ".forge")
 
 
-def test_nothing_written_is_no_state(store: StateStore) -> None:
+def test_a_missing_file_means_no_state(store: StateStore) -> None:
     assert store.read() is None
 
 
-def test_what_is_written_is_read_one_generation_on(store: StateStore) -> None:
+def test_a_write_increments_the_generation(store: StateStore) -> None:
     assert store.write(STATE) == replace(STATE, generation=1)
     assert store.read() == replace(STATE, generation=1)
 
 
-def test_a_state_that_holds_nothing_takes_the_name_that_the_file_has_now(store: StateStore) -> None:
+def test_an_empty_state_adopts_the_current_lab_name(store: StateStore) -> None:
     """The first `up` was interrupted immediately, and the lab was then renamed in forge.yaml."""
     store.write(STATE)
     assert store.read_or_new("renamed").owner == Owner("renamed", "1")
@@ -42,7 +42,7 @@ def test_a_state_that_holds_nothing_takes_the_name_that_the_file_has_now(store: 
     assert store.read_or_new("renamed") == holding
 
 
-def test_the_generation_before_is_kept(store: StateStore) -> None:
+def test_the_previous_generation_is_kept(store: StateStore) -> None:
     second = store.write(store.write(STATE))
     assert store.read() == second
     assert StateStore(store.directory).backup.read_bytes() != store.path.read_bytes()
@@ -68,7 +68,7 @@ def test_files_are_private_and_ignored_by_git(store: StateStore) -> None:
         pytest.param(b"[" * 100_000, id="nested without end"),
     ],
 )
-def test_a_damaged_file_names_the_backup_and_the_way_back(store: StateStore, damage: bytes) -> None:
+def test_a_corrupt_file_error_explains_how_to_restore_the_backup(store: StateStore, damage: bytes) -> None:
     store.write(store.write(STATE))
     store.path.write_bytes(damage)
     with pytest.raises(ForgeError) as raised:
@@ -80,9 +80,7 @@ def test_a_damaged_file_names_the_backup_and_the_way_back(store: StateStore, dam
 
 
 @pytest.mark.parametrize("backup", [None, "{"], ids=["none", "damaged too"])
-def test_a_damaged_file_without_a_good_backup_is_to_be_moved_away(
-    store: StateStore, backup: str | None
-) -> None:
+def test_a_corrupt_file_without_a_backup_suggests_moving_it(store: StateStore, backup: str | None) -> None:
     store.write(STATE)
     store.path.write_text("{")
     if backup is not None:
@@ -121,7 +119,7 @@ def test_a_full_disk_leaves_the_file_as_it_was(store: StateStore) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root may write anywhere")
-def test_a_directory_without_permission_is_said(store: StateStore) -> None:
+def test_a_permission_error_is_reported(store: StateStore) -> None:
     store.write(STATE)
     store.directory.chmod(0o500)
     with pytest.raises(ForgeError) as raised:

@@ -34,7 +34,7 @@ def api(cluster: EmbeddedCluster) -> Iterator[Any]:
     made.close()
 
 
-def test_typed_objects_live_and_die(api: Any) -> None:
+def test_typed_object_lifecycle(api: Any) -> None:
     core = client.CoreV1Api(api)
     core.create_namespaced_config_map("default", config_map("typed", k="1"))
     core.patch_namespaced_config_map("typed", "default", {"data": {"k": "2"}})
@@ -46,7 +46,7 @@ def test_typed_objects_live_and_die(api: Any) -> None:
     assert refused.value.status == 404
 
 
-def test_a_watch_tells_what_happens(api: Any) -> None:
+def test_a_watch_delivers_events(api: Any) -> None:
     core = client.CoreV1Api(api)
     start = core.list_namespaced_config_map("default").metadata.resource_version
     core.create_namespaced_config_map("default", config_map("watched", k="1"))
@@ -125,7 +125,7 @@ async def test_the_asynchronous_dynamic_client_finds_kinds_and_applies(cluster: 
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-async def test_one_of_two_leads_and_the_other_follows_when_it_is_gone(cluster: EmbeddedCluster) -> None:
+async def test_leader_election_picks_one_leader_and_fails_over(cluster: EmbeddedCluster) -> None:
     leads: asyncio.Queue[str] = asyncio.Queue()
     api = await aio_config.new_client_from_config(str(cluster.kubeconfig))
     async with api:

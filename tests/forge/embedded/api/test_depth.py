@@ -58,7 +58,7 @@ def sent(client: httpx.Client, method: str, path: str, body: str, media: str) ->
     return client.request(method, path, content=body, headers={"Content-Type": media}).status_code
 
 
-def test_what_was_let_in_can_be_used_in_every_way(client: httpx.Client) -> None:
+def test_accepted_documents_work_in_every_operation(client: httpx.Client) -> None:
     body = thing("deep", nested(950))
     assert sent(client, "POST", THINGS, body, "application/json") == 201
     assert sent(client, "PATCH", f"{THINGS}/deep?fieldManager=x&force=true", body, APPLY) == 200
@@ -87,7 +87,7 @@ def test_what_was_let_in_can_be_used_in_every_way(client: httpx.Client) -> None:
         ),
     ],
 )  # fmt: skip
-def test_what_is_too_deep_is_refused(client: httpx.Client, method: str, media: str, body: str) -> None:
+def test_excessive_nesting_is_rejected(client: httpx.Client, method: str, media: str, body: str) -> None:
     sent(client, "POST", THINGS, thing("base", nested(600)), "application/json")
     query = "?fieldManager=x&force=true" if media == APPLY else ""
     path = THINGS if method == "POST" else f"{THINGS}/base{query}"

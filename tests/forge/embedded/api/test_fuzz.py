@@ -161,7 +161,7 @@ def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessApi]:
         max_size=3,
     ),
 )
-def test_any_write_has_an_answer(
+def test_any_write_gets_a_response(
     machine: InProcessApi, method: str, path: str, media: str, body: bytes, query: dict[str, str]
 ) -> None:
     target = path.rsplit("/", 1)[0] if method == "POST" and path.endswith("/a") else path
@@ -187,7 +187,7 @@ def test_any_write_has_an_answer(
     place=st.lists(st.integers(0, 5), min_size=1, max_size=6),
     value=VALUES,
 )
-def test_a_right_body_with_one_wrong_member_has_an_answer(
+def test_a_body_with_one_corrupt_field_gets_a_response(
     machine: InProcessApi, method: str, path: str, media: str, place: list[int], value: Any
 ) -> None:
     target = path.rsplit("/", 1)[0] if method == "POST" and path.endswith("/a") else path
@@ -215,7 +215,7 @@ def test_a_right_body_with_one_wrong_member_has_an_answer(
         max_size=4,
     ),
 )  # fmt: skip
-def test_any_question_has_an_answer(
+def test_any_query_gets_a_response(
     machine: InProcessApi, path: str, accept: str, query: dict[str, str]
 ) -> None:
     for target in (path, path.rsplit("/", 1)[0] or "/"):

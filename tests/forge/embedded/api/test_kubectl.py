@@ -155,7 +155,7 @@ STEPS = [
 ]  # fmt: skip
 
 
-def test_the_commands_people_use(kubectl: Callable[..., str]) -> None:
+def test_common_commands(kubectl: Callable[..., str]) -> None:
     for command, given, expected in STEPS:
         output = kubectl(command, given)
         assert re.match(expected, output), f"{command}: {output!r} is not {expected!r}"
@@ -184,7 +184,7 @@ def test_the_commands_people_use(kubectl: Callable[..., str]) -> None:
         ),
     ],
 )
-def test_what_cannot_be_is_said_clearly(
+def test_failing_commands_give_clear_errors(
     kubectl: Callable[..., str], command: str, given: str, expected: str
 ) -> None:
     assert re.search(expected, kubectl(command, given, fails=True))

@@ -21,7 +21,7 @@ def machine(tmp_path: Path) -> Iterator[InProcessApi]:
     made.journal.close()
 
 
-def test_objects_are_the_callers_own(machine: InProcessApi) -> None:
+def test_callers_get_copies_of_objects(machine: InProcessApi) -> None:
     client = LocalClient(machine.cluster, "kubelet")
     maps = client.resource("configmaps")
     client.create(maps, config_map("a", k="1"), "default")["data"]["k"] = "spoilt"
@@ -31,7 +31,7 @@ def test_objects_are_the_callers_own(machine: InProcessApi) -> None:
     assert found["metadata"]["managedFields"][0]["manager"] == "kubelet"
 
 
-def test_a_status_is_written_apart(machine: InProcessApi) -> None:
+def test_status_is_written_separately(machine: InProcessApi) -> None:
     client = LocalClient(machine.cluster, "deployment-controller")
     deployments = client.resource("deployments", "apps")
     labels = {"app": "a"}
@@ -60,7 +60,7 @@ def test_a_stale_update_is_a_conflict(machine: InProcessApi) -> None:
     assert refused.value.code == 409
 
 
-async def test_a_watch_goes_on_from_a_list(machine: InProcessApi) -> None:
+async def test_a_watch_resumes_from_a_list(machine: InProcessApi) -> None:
     client = LocalClient(machine.cluster, "x")
     maps = client.resource("configmaps")
     listed, version = client.list(maps, "default")

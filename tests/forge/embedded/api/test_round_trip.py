@@ -49,7 +49,7 @@ def _sent(machine: InProcessApi, request: dict[str, Any], body: Any) -> ApiRespo
 
 @pytest.fixture(scope="module")
 def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessApi]:
-    """An API server populated by replaying the recorded writes, except deletions."""
+    """An API server populated by replaying only the recorded POST requests."""
     machine = InProcessApi(tmp_path_factory.mktemp("round") / "store", retained=100_000)
     requests = _requests()
     for name in sorted(
@@ -79,7 +79,7 @@ def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessApi
     place=st.lists(st.integers(0, 6), min_size=1, max_size=7),
     value=st.sampled_from(VALUES),
 )
-def test_a_recorded_write_with_one_wrong_member_has_an_answer(
+def test_a_recorded_write_with_one_corrupt_field_gets_a_response(
     furnished: InProcessApi, number: int, place: list[int], value: Any
 ) -> None:
     requests = _requests()
@@ -91,7 +91,7 @@ def test_a_recorded_write_with_one_wrong_member_has_an_answer(
 
 @pytest.mark.shared
 @needs_recordings
-def test_every_stored_object_comes_back_as_it_is(furnished: InProcessApi) -> None:
+def test_every_stored_object_round_trips(furnished: InProcessApi) -> None:
     resources = {r.storage: r for r in furnished.cluster.registry if r.storage_group is None}
     seen = 0
     for storage in furnished.cluster.store.resources():

@@ -34,7 +34,7 @@ def test_the_version_says_that_this_is_not_kubernetes(client: httpx.Client) -> N
 
 
 @pytest.mark.parametrize("endpoint", ["healthz", "livez", "readyz"])
-def test_health_is_a_word_or_a_list(client: httpx.Client, endpoint: str) -> None:
+def test_health_has_short_and_verbose_forms(client: httpx.Client, endpoint: str) -> None:
     assert client.get(f"/{endpoint}").text == "ok"
     lines = client.get(f"/{endpoint}?verbose").text.splitlines()
     assert lines[0] == "[+]ping ok"
@@ -104,7 +104,7 @@ def test_bad_bodies_are_refused(
         pytest.param("/nosuch", (404, 'NotFound: configmaps "nosuch" not found'), id="an object"),
     ],
 )
-def test_bad_questions_are_refused(client: httpx.Client, path: str, expected: tuple[int, str]) -> None:
+def test_bad_queries_are_rejected(client: httpx.Client, path: str, expected: tuple[int, str]) -> None:
     code, text = said(client.get(MAPS + path))
     assert (code, text[: len(expected[1])]) == expected
 
@@ -138,7 +138,7 @@ def test_patches_that_break_the_object_are_invalid(client: httpx.Client, patch: 
     assert (answer.status_code, answer.json()["reason"]) == (422, "Invalid")
 
 
-def test_a_stale_write_is_a_conflict_and_a_no_op_is_none(client: httpx.Client) -> None:
+def test_a_stale_write_conflicts_and_a_no_op_writes_nothing(client: httpx.Client) -> None:
     made = client.post(MAPS, json=config_map("stale", k="1")).json()
     again = client.put(f"{MAPS}/stale", json=made).json()
     assert again["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
@@ -153,7 +153,7 @@ def test_a_dry_run_changes_nothing(client: httpx.Client) -> None:
     assert client.get(f"{MAPS}/dry").status_code == 404
 
 
-def test_pages_fit_together_whatever_is_written_in_between(client: httpx.Client) -> None:
+def test_pagination_is_consistent_under_concurrent_writes(client: httpx.Client) -> None:
     for index in range(5):
         client.post(MAPS, json=config_map(f"page-{index}", k="1"))
     seen: list[str] = []
@@ -220,7 +220,9 @@ def test_a_reader_that_pauses_misses_nothing(cluster: EmbeddedCluster) -> None:
         ),
     ],
 )
-def test_what_is_no_request_is_answered_and_leaves_no_trace(cluster: EmbeddedCluster, sent: bytes) -> None:
+def test_a_malformed_request_gets_a_response_without_a_traceback(
+    cluster: EmbeddedCluster, sent: bytes
+) -> None:
     host, _, port = cluster.url.removeprefix("https://").rpartition(":")
     with (
         socket.create_connection((host, int(port)), 60) as plain,
@@ -250,7 +252,7 @@ def test_what_is_no_request_is_answered_and_leaves_no_trace(cluster: EmbeddedClu
         ),
     ],
 )
-def test_delete_options_that_are_none_are_refused(client: httpx.Client, body: str, message: str) -> None:
+def test_invalid_delete_options_are_rejected(client: httpx.Client, body: str, message: str) -> None:
     client.post(MAPS, json=config_map("stays", k="v"))
     answer = client.request(
         "DELETE", f"{MAPS}/stays", content=body, headers={"Content-Type": "application/json"}
@@ -274,7 +276,7 @@ def test_delete_options_that_are_none_are_refused(client: httpx.Client, body: st
         pytest.param({"type": "object", "dependencies": {"a": 1}}, 422, "dependencies is not supported", id="dependencies"),
     ],
 )  # fmt: skip
-def test_schemas_that_are_none_are_refused(
+def test_invalid_schemas_are_rejected(
     client: httpx.Client, spec: dict[str, Any], code: int, message: str
 ) -> None:
     document = definition("odds", "Odd", {"type": "object", "properties": {"spec": spec}})

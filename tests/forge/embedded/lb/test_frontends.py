@@ -44,7 +44,7 @@ def listeners(one: dict[str, Any], *slices: dict[str, Any]) -> dict[str, list[st
     }
 
 
-def test_a_cluster_address_leads_to_ready_endpoints() -> None:
+def test_a_cluster_ip_routes_to_ready_endpoints() -> None:
     found = listeners(service("web", clusterIP="127.96.0.9"), endpoints("web", p2=True, p3=False, p4=True))
     assert found == {"TCP 127.96.0.9:80": ["127.1.0.2:8080", "127.1.0.4:8080"]}
 
@@ -53,7 +53,7 @@ def test_a_headless_service_has_no_listener() -> None:
     assert listeners(service("web", clusterIP="None"), endpoints("web", p2=True)) == {}
 
 
-def test_every_address_of_a_service_leads_to_the_same_place() -> None:
+def test_all_service_addresses_share_the_same_backends() -> None:
     ports = [{"name": "http", "port": 80, "nodePort": 30080}]
     one = service(
         "web", clusterIP="127.96.0.9", balanced="127.88.0.3", externalIPs=["127.7.7.7"], ports=ports
@@ -67,11 +67,11 @@ def test_every_address_of_a_service_leads_to_the_same_place() -> None:
     }
 
 
-def test_an_address_nobody_advertises_leads_nowhere() -> None:
+def test_an_unadvertised_address_is_not_routed() -> None:
     assert listeners(service("web", clusterIP="None", balanced="127.89.0.3"), endpoints("web", p2=True)) == {}
 
 
-def test_slices_of_other_services_are_not_its_own() -> None:
+def test_slices_of_other_services_are_ignored() -> None:
     found = listeners(service("web", clusterIP="127.96.0.9"), endpoints("api", p2=True))
     assert found == {"TCP 127.96.0.9:80": []}
     assert Frontend("TCP", "127.96.0.9", 80) == ("TCP", "127.96.0.9", 80)

@@ -30,7 +30,7 @@ print(seen)
 """
 
 
-def test_an_address_comes_and_goes_with_its_service() -> None:
+def test_an_address_is_added_and_removed_with_its_service() -> None:
     argv = ["unshare", "--net", sys.executable, "-c", SCRIPT]
     done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60)
     if "unshare" in done.stderr:
@@ -39,13 +39,13 @@ def test_an_address_comes_and_goes_with_its_service() -> None:
     assert done.stdout.strip() == str([{}, "bound", {}, {}, absent, "bound", ["198.51.100.8"]]), done.stderr
 
 
-def test_what_the_kernel_refuses_is_told_by_address() -> None:
+def test_kernel_errors_are_reported_per_address() -> None:
     assert NetworkInterface("none0").hold(["198.51.100.7"]) == {
         "198.51.100.7": "none0: no interface with this name"
     }
 
 
-def test_messages_are_what_rtnetlink_reads() -> None:
+def test_messages_use_the_rtnetlink_format() -> None:
     message = request(20, 0x500, 3, "198.51.100.7")
     assert message.hex() == (
         "28000000140005050100000000000000022000000300000008000200c633640708000100c6336407"

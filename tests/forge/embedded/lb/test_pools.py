@@ -103,7 +103,7 @@ def service(
         ),
     ],
 )
-def test_the_address_of_a_service_is(
+def test_service_address_allocation(
     asks: dict[str, Any], taken: dict[str, str], expected: Allocation
 ) -> None:
     assert pools.choose(asks, ALL, taken) == expected
@@ -141,6 +141,6 @@ def test_pools_of_objects_are_advertised_by_name_label_or_all() -> None:
 
 
 @pytest.mark.parametrize("text", ["127.0.0.9-127.0.0.1", "127.0.0.1-", "300.1.1.1/8", "a"])
-def test_a_range_that_is_none_is_refused(text: str) -> None:
+def test_an_invalid_range_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"."):
         pools.parse_pool(text)

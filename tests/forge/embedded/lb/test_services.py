@@ -18,7 +18,7 @@ def _balanced(node: EmbeddedNode, name: str) -> str:
     return node.kubectl(f"get svc {name} -o jsonpath={{.status.loadBalancer.ingress[*].ip}}")
 
 
-def test_a_cluster_address_is_shared_by_the_ready_pods(node: EmbeddedNode) -> None:
+def test_a_cluster_ip_balances_across_ready_pods(node: EmbeddedNode) -> None:
     node.apply(deployment("web", 2, server()), service("web", "web"))
     node.kubectl("rollout status deploy/web --timeout=30s")
     address = node.kubectl("get svc web -o jsonpath={.spec.clusterIP}")
@@ -35,7 +35,7 @@ def test_a_cluster_address_is_shared_by_the_ready_pods(node: EmbeddedNode) -> No
     eventually(lambda: fetch(address), "refused".__eq__)
 
 
-def test_a_balanced_address_is_given_reached_and_given_back(node: EmbeddedNode) -> None:
+def test_a_load_balancer_ip_is_allocated_reachable_and_released(node: EmbeddedNode) -> None:
     first, last = f"{node.balanced}.10", f"{node.balanced}.12"
     node.apply(pod("one", server()), *(service(f"b{i}", "one", type="LoadBalancer") for i in range(4)))
     node.kubectl("wait --for=condition=Ready pod/one --timeout=30s")
@@ -53,7 +53,7 @@ def test_a_balanced_address_is_given_reached_and_given_back(node: EmbeddedNode) 
     eventually(lambda: fetch(last), "refused".__eq__)
 
 
-def test_a_remade_service_leads_to_its_new_pods(node: EmbeddedNode) -> None:
+def test_a_recreated_service_routes_to_its_new_pods(node: EmbeddedNode) -> None:
     node.apply(pod("old", server()), pod("new", server()), service("moves", "old", type="LoadBalancer"))
     node.kubectl("wait --for=condition=Ready pod/old pod/new --timeout=30s")
     address = eventually(lambda: _balanced(node, "moves"), bool)
@@ -65,7 +65,7 @@ def test_a_remade_service_leads_to_its_new_pods(node: EmbeddedNode) -> None:
     node.kubectl("delete svc moves")
 
 
-def test_a_service_is_gone_with_its_slices(node: EmbeddedNode) -> None:
+def test_a_service_is_deleted_with_its_slices(node: EmbeddedNode) -> None:
     """Foreground deletion keeps the Service until its slices are gone, and does not recreate them."""
     node.apply(pod("held", server()), service("held", "held"))
     node.kubectl("wait --for=condition=Ready pod/held --timeout=30s")
@@ -84,7 +84,7 @@ def test_expose_and_node_ports(node: EmbeddedNode) -> None:
     eventually(lambda: fetch(host, number), _addresses(node, "shown").__contains__)
 
 
-def test_datagrams_are_passed_on(node: EmbeddedNode) -> None:
+def test_udp_is_forwarded(node: EmbeddedNode) -> None:
     node.apply(pod("talks", server()), service("talks", "talks", protocol="UDP"))
     node.kubectl("wait --for=condition=Ready pod/talks --timeout=30s")
     address = node.kubectl("get svc talks -o jsonpath={.spec.clusterIP}")
@@ -102,7 +102,7 @@ def test_datagrams_are_passed_on(node: EmbeddedNode) -> None:
     assert eventually(ask, bool) == f"{_addresses(node, 'talks').pop()} hello"
 
 
-def test_pods_know_the_services_that_were_there_before_them(node: EmbeddedNode) -> None:
+def test_pods_get_variables_for_preexisting_services(node: EmbeddedNode) -> None:
     node.apply(service("before-me", "nobody"))
     node.apply(pod("knows", server()))
     node.kubectl("wait --for=condition=Ready pod/knows --timeout=30s")
@@ -135,7 +135,7 @@ def _crd(plural: str, kind: str) -> dict[str, Any]:
     return found
 
 
-def test_pools_may_be_objects_of_metallb(node: EmbeddedNode) -> None:
+def test_pools_can_be_metallb_objects(node: EmbeddedNode) -> None:
     node.apply(_crd("ipaddresspools", "IPAddressPool"), _crd("l2advertisements", "L2Advertisement"))
     node.kubectl("wait --for=condition=Established crd ipaddresspools.metallb.io l2advertisements.metallb.io")
     node.kubectl("create namespace metallb-system")

@@ -73,7 +73,7 @@ async def test_a_client_keeps_its_endpoint_while_it_is_there() -> None:
     b.close()
 
 
-async def test_without_endpoints_nobody_listens() -> None:
+async def test_no_listener_without_endpoints() -> None:
     loop, port = asyncio.get_running_loop(), free_port()
     relay = UdpRelay(loop, ("127.0.0.1", port))
     transport, address = await echo("a")

@@ -46,7 +46,7 @@ def _processes(node: EmbeddedNode) -> list[str]:
 
 
 @pytest.mark.parametrize("end", ["kill", "stop"])
-def test_pods_go_on_with_the_next_daemon(mortal: EmbeddedNode, end: str) -> None:
+def test_a_new_daemon_restarts_the_pods(mortal: EmbeddedNode, end: str) -> None:
     once = pod("once", shell("echo said"), restartPolicy="Never")
     mortal.apply(deployment("web", 2, server()), service("web", "web", type="LoadBalancer"), once)
     mortal.kubectl("rollout status deploy/web --timeout=30s")
@@ -70,7 +70,7 @@ def _pods(node: EmbeddedNode) -> list[dict[str, dict[str, str]]]:
     return found
 
 
-def test_a_pod_deleted_while_nobody_ran_it_is_cleared(mortal: EmbeddedNode) -> None:
+def test_a_pod_deleted_while_no_kubelet_ran_is_cleaned_up(mortal: EmbeddedNode) -> None:
     mortal.apply(pod("gone", shell("exec sleep 600")))
     mortal.kubectl("wait --for=condition=Ready pod/gone --timeout=30s")
     mortal.kubectl("delete pod gone --grace-period=300 --wait=false")
@@ -80,7 +80,7 @@ def test_a_pod_deleted_while_nobody_ran_it_is_cleared(mortal: EmbeddedNode) -> N
     assert not any((mortal.folder / "cluster" / "node" / "pods").iterdir())
 
 
-def test_loopback_addresses_are_asked_for_before_anything_starts(tmp_path: Path) -> None:
+def test_an_unbindable_pod_cidr_fails_at_startup(tmp_path: Path) -> None:
     argv = [sys.executable, "-m", "forge.embedded", "--name", "lab", "--dir", str(tmp_path / "c")]
     done = subprocess.run(
         [*argv, "--pod-cidr", "203.0.113.0/24"], capture_output=True, text=True, check=False, timeout=60
@@ -89,7 +89,7 @@ def test_loopback_addresses_are_asked_for_before_anything_starts(tmp_path: Path)
     assert "cannot bind addresses in 203.0.113.0/24" in done.stderr
 
 
-def test_what_holds_secrets_is_its_owners_alone(mortal: EmbeddedNode) -> None:
+def test_files_with_secrets_are_owner_only(mortal: EmbeddedNode) -> None:
     folder = mortal.folder / "cluster"
     places = (
         folder / "store.sqlite",
@@ -111,7 +111,7 @@ def test_one_folder_has_one_daemon(mortal: EmbeddedNode) -> None:
     assert mortal.kubectl("get --raw /readyz") == "ok"
 
 
-def test_a_store_that_is_none_is_said_so(tmp_path: Path) -> None:
+def test_an_invalid_store_is_reported(tmp_path: Path) -> None:
     (tmp_path / "store.sqlite").write_bytes(bytes(range(256)) * 20)
     argv = [sys.executable, "-m", "forge.embedded", "--name", "lab", "--dir", str(tmp_path), "--api-only"]
     done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60)

@@ -18,7 +18,7 @@ def test_two_replicas_become_available(node: EmbeddedNode) -> None:
     assert "successfully rolled out" in node.kubectl("rollout status deploy/web --timeout=30s")
 
 
-def test_a_roll_out_replaces_every_pod_and_keeps_enough(node: EmbeddedNode) -> None:
+def test_a_rollout_replaces_every_pod_and_keeps_minimum_availability(node: EmbeddedNode) -> None:
     strategy = {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
     node.apply(deployment("rolls", 3, server(), strategy=strategy))
     node.kubectl("rollout status deploy/rolls --timeout=60s")
@@ -35,7 +35,7 @@ def test_a_roll_out_replaces_every_pod_and_keeps_enough(node: EmbeddedNode) -> N
     assert not before & after
 
 
-def test_history_is_kept_and_gone_back_to(node: EmbeddedNode) -> None:
+def test_rollout_history_and_undo(node: EmbeddedNode) -> None:
     node.apply(deployment("past", 1, server()))
     node.kubectl("rollout status deploy/past --timeout=30s")
     node.kubectl("set image deploy/past main=server:2")
@@ -47,7 +47,7 @@ def test_history_is_kept_and_gone_back_to(node: EmbeddedNode) -> None:
     assert node.kubectl("get deploy past -o jsonpath={.spec.template.spec.containers[0].image}") == "server:1"
 
 
-def test_scaling_makes_and_ends_pods(node: EmbeddedNode) -> None:
+def test_scaling_creates_and_deletes_pods(node: EmbeddedNode) -> None:
     node.apply(deployment("sized", 1, shell("exec sleep 600")))
     node.kubectl("scale deploy/sized --replicas=3")
     node.until("get deploy sized", r"3/3 +3 +3")
@@ -56,7 +56,7 @@ def test_scaling_makes_and_ends_pods(node: EmbeddedNode) -> None:
     eventually(lambda: node.kubectl("get pods -l app=sized -o name"), "".__eq__)
 
 
-def test_a_roll_out_that_cannot_go_on_leaves_what_works(node: EmbeddedNode) -> None:
+def test_a_stuck_rollout_keeps_the_working_pods(node: EmbeddedNode) -> None:
     node.apply(deployment("stuck", 2, server()))
     node.kubectl("rollout status deploy/stuck --timeout=30s")
     node.apply(deployment("stuck", 2, server(image="registry.test/none:1"), progressDeadlineSeconds=1))
@@ -67,7 +67,7 @@ def test_a_roll_out_that_cannot_go_on_leaves_what_works(node: EmbeddedNode) -> N
     node.kubectl("rollout status deploy/stuck --timeout=30s")
 
 
-def test_recreate_ends_the_old_before_the_new(node: EmbeddedNode) -> None:
+def test_recreate_stops_old_pods_before_starting_new_ones(node: EmbeddedNode) -> None:
     node.apply(deployment("again", 2, server(), strategy={"type": "Recreate"}))
     node.kubectl("rollout status deploy/again --timeout=30s")
     node.kubectl("set env deploy/again COLOR=red")
@@ -89,7 +89,7 @@ def test_a_paused_deployment_waits(node: EmbeddedNode) -> None:
     node.until("get pods -l app=paused -o jsonpath={.items[*].spec.containers[0].image}", "^server:2$")
 
 
-def test_deleted_pods_are_replaced_and_owners_take_theirs_along(node: EmbeddedNode) -> None:
+def test_deleted_pods_are_replaced_and_owner_deletion_cascades(node: EmbeddedNode) -> None:
     node.apply(deployment("owns", 2, shell("exec sleep 600")))
     node.kubectl("rollout status deploy/owns --timeout=30s")
     first = node.kubectl("get pods -l app=owns -o name").split()[0]
@@ -99,7 +99,7 @@ def test_deleted_pods_are_replaced_and_owners_take_theirs_along(node: EmbeddedNo
     assert node.kubectl("get rs,pods -l app=owns -o name") == ""
 
 
-def test_pods_left_behind_are_adopted(node: EmbeddedNode) -> None:
+def test_orphaned_pods_are_adopted(node: EmbeddedNode) -> None:
     document = deployment("orphan", 1, shell("exec sleep 600"))
     node.apply(document)
     node.kubectl("rollout status deploy/orphan --timeout=30s")

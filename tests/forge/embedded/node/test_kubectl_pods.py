@@ -65,7 +65,7 @@ def test_readiness_is_what_the_probe_says(node: EmbeddedNode) -> None:
     )
 
 
-def test_a_container_that_is_not_alive_is_started_again(node: EmbeddedNode) -> None:
+def test_a_failed_liveness_probe_restarts_the_container(node: EmbeddedNode) -> None:
     alive = node.folder / "alive"
     probe = {"exec": {"command": ["test", "-f", str(alive)]}, "periodSeconds": 1, "failureThreshold": 1}
     node.apply(pod("lives", shell(f"echo up; touch {alive}; exec sleep 600", livenessProbe=probe)))
@@ -77,7 +77,7 @@ def test_a_container_that_is_not_alive_is_started_again(node: EmbeddedNode) -> N
     assert "will be restarted" in node.kubectl("get events --field-selector involvedObject.name=lives")
 
 
-def test_a_startup_probe_holds_the_others_back(node: EmbeddedNode) -> None:
+def test_a_startup_probe_delays_the_other_probes(node: EmbeddedNode) -> None:
     gate = node.folder / "started"
     probe = {"exec": {"command": ["test", "-f", str(gate)]}, "periodSeconds": 1, "failureThreshold": 30}
     node.apply(pod("starts", server(startupProbe=probe)))
@@ -90,7 +90,7 @@ def test_a_startup_probe_holds_the_others_back(node: EmbeddedNode) -> None:
     node.kubectl("wait --for=condition=Ready pod/starts --timeout=30s")
 
 
-def test_a_crash_is_restarted_with_a_pause_and_told(node: EmbeddedNode) -> None:
+def test_a_crash_is_reported_and_restarted_with_backoff(node: EmbeddedNode) -> None:
     node.apply(pod("crashes", shell("echo run; exit 3")))
     node.until("get pod crashes", r"CrashLoopBackOff")
     ended = node.get("pod", "crashes")["status"]["containerStatuses"][0]["lastState"]["terminated"]
@@ -99,7 +99,7 @@ def test_a_crash_is_restarted_with_a_pause_and_told(node: EmbeddedNode) -> None:
     node.kubectl("delete pod crashes")
 
 
-def test_restart_policies_decide_what_an_end_means(node: EmbeddedNode) -> None:
+def test_restart_policies_apply_on_exit(node: EmbeddedNode) -> None:
     flag = node.folder / "second"
     node.apply(
         pod("fails", shell("exit 4"), restartPolicy="Never"),
@@ -111,7 +111,7 @@ def test_restart_policies_decide_what_an_end_means(node: EmbeddedNode) -> None:
     assert node.get("pod", "retries")["status"]["phase"] == "Succeeded"
 
 
-def test_an_image_without_a_process_says_why_until_it_has_one(node: EmbeddedNode) -> None:
+def test_an_unmapped_image_is_reported_until_it_is_mapped(node: EmbeddedNode) -> None:
     before = node.images.read_text()
     node.apply(pod("pulls", {"name": "main", "image": "registry.test/none:9", "args": ["exec sleep 600"]}))
     node.until("get pod pulls", r"0/1 +ImagePullBackOff")
@@ -121,7 +121,7 @@ def test_an_image_without_a_process_says_why_until_it_has_one(node: EmbeddedNode
     node.kubectl("wait --for=condition=Ready pod/pulls --timeout=30s")
 
 
-def test_a_missing_key_holds_a_container_back_until_it_comes(node: EmbeddedNode) -> None:
+def test_a_missing_key_blocks_the_container_until_it_exists(node: EmbeddedNode) -> None:
     reference = {"configMapKeyRef": {"name": "late", "key": "k"}}
     node.apply(pod("waits", shell("echo $K; exec sleep 600", env=[{"name": "K", "valueFrom": reference}])))
     node.until("get pod waits", "CreateContainerConfigError")
@@ -130,7 +130,7 @@ def test_a_missing_key_holds_a_container_back_until_it_comes(node: EmbeddedNode)
     eventually(lambda: node.kubectl("logs waits"), "here".__eq__)
 
 
-def test_a_deleted_pod_is_given_its_hook_and_its_grace(node: EmbeddedNode) -> None:
+def test_a_deleted_pod_gets_its_pre_stop_hook_and_grace_period(node: EmbeddedNode) -> None:
     hook, ended = node.folder / "hook", node.folder / "ended"
     script = f"trap 'touch {ended}; exit 0' TERM; echo on; while true; do sleep 0.05; done"
     stop = {"preStop": {"exec": {"command": ["touch", str(hook)]}}}
@@ -143,7 +143,7 @@ def test_a_deleted_pod_is_given_its_hook_and_its_grace(node: EmbeddedNode) -> No
     assert "NotFound" in node.kubectl("get pod leaves", fails=True)
 
 
-def test_a_stubborn_pod_goes_when_its_grace_is_over_or_cut(node: EmbeddedNode) -> None:
+def test_a_pod_is_killed_when_its_grace_period_expires_or_is_shortened(node: EmbeddedNode) -> None:
     stubborn = shell("trap '' TERM; echo on; while true; do sleep 0.1; done")
     node.apply(pod("stays", stubborn), pod("forced", stubborn))
     for name in ("stays", "forced"):
@@ -173,7 +173,7 @@ def test_logs_are_followed_to_the_end_of_the_run(node: EmbeddedNode) -> None:
     assert node.kubectl("logs talks --since=1h --limit-bytes=4") == "one"
 
 
-def test_containers_of_one_pod_are_told_apart(node: EmbeddedNode) -> None:
+def test_containers_of_one_pod_are_distinguished(node: EmbeddedNode) -> None:
     two = shell("echo second; exec sleep 600") | {"name": "other"}
     node.apply(pod("pair", shell("echo first; exec sleep 600"), two))
     node.kubectl("wait --for=condition=Ready pod/pair --timeout=30s")
@@ -207,7 +207,7 @@ def test_a_cordoned_node_takes_no_pods(node: EmbeddedNode) -> None:
     node.kubectl("wait --for=condition=Ready pod/shut --timeout=30s")
 
 
-def test_kubectl_run_and_the_node_say_what_they_are(node: EmbeddedNode) -> None:
+def test_kubectl_run_and_node_info(node: EmbeddedNode) -> None:
     node.kubectl("run once --image=sh --restart=Never -- 'echo ran'")
     node.until("get pod once", "Completed")
     assert node.kubectl("logs once") == "ran"
@@ -217,7 +217,7 @@ def test_kubectl_run_and_the_node_say_what_they_are(node: EmbeddedNode) -> None:
     assert node.kubectl("get nodes -o jsonpath={.items..status.conditions[-1:].status}") == "True"
 
 
-def test_another_run_has_the_environment_and_the_image_of_its_moment(node: EmbeddedNode) -> None:
+def test_a_restart_uses_the_current_environment_and_image(node: EmbeddedNode) -> None:
     node.kubectl("create configmap moment --from-literal=k=first")
     reference = {"configMapKeyRef": {"name": "moment", "key": "k"}}
     node.apply(pod("moments", server(env=[{"name": "K", "valueFrom": reference}])))
@@ -230,7 +230,7 @@ def test_another_run_has_the_environment_and_the_image_of_its_moment(node: Embed
     assert fetch(status["podIP"], path="/env/K") == "second"
 
 
-def test_a_mount_over_the_nodes_own_folder_hides_nothing_that_it_gave(node: EmbeddedNode) -> None:
+def test_a_mount_over_the_node_directory_keeps_api_credentials_usable(node: EmbeddedNode) -> None:
     whoami = [KUBECTL, "auth", "whoami", "-o", "jsonpath={.status.userInfo.username}"]
     mount = {"name": "tmp", "mountPath": str(node.folder)}
     asks = {"name": "main", "image": "tool", "command": whoami, "volumeMounts": [mount]}
@@ -239,7 +239,7 @@ def test_a_mount_over_the_nodes_own_folder_hides_nothing_that_it_gave(node: Embe
     assert node.kubectl("logs tmp") == "system:serviceaccount:default:default"
 
 
-def test_a_pod_that_is_kept_by_a_finalizer_tells_how_it_ended(node: EmbeddedNode) -> None:
+def test_a_pod_held_by_a_finalizer_reports_its_termination(node: EmbeddedNode) -> None:
     kept = pod("kept", shell("trap 'exit 5' TERM; echo on; while true; do sleep 0.05; done"))
     kept["metadata"]["finalizers"] = ["lab.test/keep"]
     node.apply(kept)

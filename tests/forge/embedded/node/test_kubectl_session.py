@@ -44,7 +44,7 @@ def kubectl(
         pytest.param(session.REFUSED, id="what is refused, and clearly"),
     ],
 )
-def test_each_command_prints_what_people_expect(kubectl: EmbeddedNode, steps: Sequence[Step]) -> None:
+def test_each_command_prints_the_expected_output(kubectl: EmbeddedNode, steps: Sequence[Step]) -> None:
     for step in steps:
         done = kubectl.run(step.command, step.given)
         printed = (done.stdout + done.stderr if step.fails else done.stdout).strip()

@@ -24,7 +24,7 @@ def cluster() -> Cluster:
     return made
 
 
-def test_what_is_said_again_is_counted() -> None:
+def test_repeated_events_are_counted() -> None:
     here = cluster()
     recorder = EventRecorder(here, "kubelet", "lab")
     for _ in range(3):
@@ -37,7 +37,7 @@ def test_what_is_said_again_is_counted() -> None:
     assert found["BackOff"]["source"] == {"component": "kubelet", "host": "lab"}
 
 
-def test_a_namespace_that_goes_takes_no_events() -> None:
+def test_a_terminating_namespace_gets_no_events() -> None:
     here = cluster()
     client = LocalClient(here, "test")
     namespaces = client.resource("namespaces")

@@ -82,7 +82,7 @@ def raw(folder: Path, *lines: bytes) -> list[dict[str, Any]]:
         return [json.loads(line) for line in answers]
 
 
-def test_looking_starts_nothing(client: SupervisorClient, folder: Path) -> None:
+def test_a_query_does_not_start_the_daemon(client: SupervisorClient, folder: Path) -> None:
     assert client.statuses() == []
     assert client.status("web") is None
     assert client.command("web", ["true"]) is None
@@ -91,7 +91,7 @@ def test_looking_starts_nothing(client: SupervisorClient, folder: Path) -> None:
     assert not folder.exists()
 
 
-def test_a_daemon_is_nobodys_child_and_in_no_terminals_session(
+def test_the_daemon_detaches_from_its_parent_and_terminal(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
@@ -105,7 +105,7 @@ def test_a_daemon_is_nobodys_child_and_in_no_terminals_session(
         assert str(Path(f"/proc/{pid}/fd/{number}").readlink()) in ("/dev/null", str(folder / "log"))
 
 
-def test_everything_is_the_users_alone_and_no_value_is_on_disk(
+def test_files_are_owner_only_and_hold_no_env_values(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     env = {"PATH": os.environ["PATH"], "TOKEN": "hunter2-hunter2"}
@@ -121,7 +121,7 @@ def test_everything_is_the_users_alone_and_no_value_is_on_disk(
             continue
 
 
-def test_a_long_path_is_no_trouble(tmp_path: Path) -> None:
+def test_long_paths_work(tmp_path: Path) -> None:
     deep = tmp_path / ("d" * 100) / ("e" * 100) / ".supervisor"
     client = SupervisorClient(deep)
     client.create(web(tmp_path), SCOPE, 1)
@@ -131,7 +131,7 @@ def test_a_long_path_is_no_trouble(tmp_path: Path) -> None:
     assert not deep.exists()
 
 
-def test_ending_needs_an_empty_daemon(client: SupervisorClient, folder: Path, tmp_path: Path) -> None:
+def test_shutdown_requires_an_empty_daemon(client: SupervisorClient, folder: Path, tmp_path: Path) -> None:
     made = client.create(web(tmp_path), SCOPE, 1)
     assert not client.end()
     assert look(client).pid == made.pid
@@ -160,13 +160,15 @@ def test_an_error_comes_back_as_it_was_raised(client: SupervisorClient, tmp_path
         client.create(spec(tmp_path, labels={"owner": "else"}), SCOPE, 1)
 
 
-def test_a_daemon_has_room_for_connections(client: SupervisorClient, folder: Path, tmp_path: Path) -> None:
+def test_the_daemon_has_enough_descriptors_for_connections(
+    client: SupervisorClient, folder: Path, tmp_path: Path
+) -> None:
     client.create(web(tmp_path), SCOPE, 1)
     soft, hard = resource.prlimit(pid_of(folder), resource.RLIMIT_NOFILE)
     assert soft >= (min(hard, 65_536) if hard != resource.RLIM_INFINITY else 65_536)
 
 
-def test_a_daemon_that_hangs_is_named(
+def test_a_hung_daemon_is_reported(
     client: SupervisorClient, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
@@ -202,7 +204,7 @@ def test_many_clients_at_once_share_one_daemon(
     assert [s.name for s in client.statuses()] == [f"web{n}" for n in range(6)]
 
 
-def test_a_killed_daemon_takes_its_processes_along_and_the_next_one_repairs(
+def test_processes_die_with_a_killed_daemon_and_the_next_one_recovers(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     """Children die with the daemon. The next daemon kills grandchildren that have their own session."""
@@ -226,7 +228,7 @@ def test_a_killed_daemon_takes_its_processes_along_and_the_next_one_repairs(
     assert [p.name for p in (folder / "services").iterdir()] == [again.id]
 
 
-def test_a_killed_daemons_things_can_be_removed(
+def test_a_killed_daemons_leftovers_can_be_removed(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     made = client.create(web(tmp_path), SCOPE, 1)
@@ -238,7 +240,7 @@ def test_a_killed_daemons_things_can_be_removed(
     assert not (tmp_path / "web").exists()
 
 
-def test_a_daemon_that_is_asked_to_end_ends_its_processes_first(
+def test_a_terminated_daemon_stops_its_processes_first(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     made = client.create(web(tmp_path), SCOPE, 1)
@@ -249,7 +251,7 @@ def test_a_daemon_that_is_asked_to_end_ends_its_processes_first(
     assert look(client).phase is ProcessPhase.STOPPED
 
 
-def test_a_call_is_made_again_when_its_daemon_dies_under_it(
+def test_a_call_is_retried_when_the_daemon_dies(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     """The daemon is killed while a stop call waits for a process that ignores the signal.
@@ -300,7 +302,7 @@ def test_a_client_that_dies_in_mid_request_harms_nothing(
         ),
     ],
 )
-def test_what_is_not_understood_is_answered_with_an_error(
+def test_an_invalid_request_gets_an_error_response(
     client: SupervisorClient, folder: Path, tmp_path: Path, line: bytes
 ) -> None:
     client.create(web(tmp_path), SCOPE, 1)
@@ -354,7 +356,7 @@ def test_a_daemon_whose_folder_was_deleted_ends_its_processes(
     assert is_gone(made.pid or 0)
 
 
-def test_a_folder_that_is_made_anew_has_a_daemon_of_its_own_at_once(
+def test_a_recreated_directory_gets_a_new_daemon_immediately(
     client: SupervisorClient, folder: Path, tmp_path: Path
 ) -> None:
     """Simulate `rm -rf .forge`, then `up`.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from forge.embedded.process import environ
 
 
-def test_only_what_a_program_needs_is_kept() -> None:
+def test_only_essential_variables_are_inherited() -> None:
     outer = {
         "PATH": "/usr/bin",
         "HOME": "/home/u",
@@ -25,5 +25,5 @@ def test_only_what_a_program_needs_is_kept() -> None:
     }
 
 
-def test_a_caller_without_a_path_gets_the_usual_one() -> None:
+def test_an_unset_path_gets_the_default() -> None:
     assert environ.base({}, "/venv/bin")["PATH"].startswith("/venv/bin:/usr/local/sbin:")

@@ -57,7 +57,7 @@ def test_a_line_keeps_its_time_stream_and_run(tmp_path: Path) -> None:
         pytest.param(["größe\n".encode()[:3], "größe\n".encode()[3:]], ["größe"], id="a character in two"),
     ],
 )
-def test_lines_come_back(tmp_path: Path, chunks: list[bytes], expected: list[str]) -> None:
+def test_lines_round_trip(tmp_path: Path, chunks: list[bytes], expected: list[str]) -> None:
     write(tmp_path, *chunks)
     assert texts(tmp_path) == expected
 
@@ -71,7 +71,7 @@ def test_streams_do_not_mix_their_unfinished_lines(tmp_path: Path) -> None:
     assert texts(tmp_path) == ["err", "out-put"]
 
 
-def test_an_unfinished_line_ends_with_its_run(tmp_path: Path) -> None:
+def test_a_partial_line_is_flushed_when_its_run_ends(tmp_path: Path) -> None:
     writer = logs.LogWriter(tmp_path, LogBounds())
     writer.write(1, logs.STDOUT, b"cut", NOW)
     writer.end_run(1, NOW)
@@ -80,7 +80,7 @@ def test_an_unfinished_line_ends_with_its_run(tmp_path: Path) -> None:
     assert [(line.run, line.text) for line in follow.read(tmp_path)] == [(1, "cut"), (2, "new")]
 
 
-def test_a_long_line_is_several_and_never_held_whole(tmp_path: Path) -> None:
+def test_a_long_line_is_split_and_never_fully_buffered(tmp_path: Path) -> None:
     writer = logs.LogWriter(tmp_path, LogBounds(max_line=1000))
     for _ in range(100):
         writer.write(1, logs.STDOUT, b"x" * 10_000, NOW)
@@ -108,7 +108,7 @@ def test_two_files_are_kept_within_their_bounds(tmp_path: Path) -> None:
     assert len(kept) > 50
 
 
-def test_a_new_writer_goes_on_in_a_new_file(tmp_path: Path) -> None:
+def test_a_new_writer_continues_in_a_new_file(tmp_path: Path) -> None:
     write(tmp_path, b"one\n")
     with logs.path(tmp_path, 1).open("ab") as torn:  # simulate a kill during a write
         torn.write(b"1790000000.5 1 o half of a li")
@@ -116,7 +116,7 @@ def test_a_new_writer_goes_on_in_a_new_file(tmp_path: Path) -> None:
     assert texts(tmp_path) == ["one", "two"]
 
 
-def test_a_disk_that_refuses_costs_lines_and_says_how_many(tmp_path: Path) -> None:
+def test_write_failures_drop_lines_and_report_the_count(tmp_path: Path) -> None:
     writer = logs.LogWriter(tmp_path, LogBounds())
     good = os.dup(writer._fd)
     full = os.open("/dev/full", os.O_WRONLY)
@@ -131,13 +131,13 @@ def test_a_disk_that_refuses_costs_lines_and_says_how_many(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("tail", [0, 1, 5, 60, 10_000])
-def test_a_tail_is_the_end_of_everything(tmp_path: Path, tail: int) -> None:
+def test_tail_returns_the_last_lines_of_the_whole_log(tmp_path: Path, tail: int) -> None:
     write(tmp_path, *(b"%04d\n" % n for n in range(200)), bounds=SMALL)
     everything = texts(tmp_path)
     assert texts(tmp_path, tail) == everything[len(everything) - min(tail, len(everything)) :]
 
 
-def test_one_run_is_read_alone(tmp_path: Path) -> None:
+def test_logs_can_be_filtered_by_run(tmp_path: Path) -> None:
     for run in (1, 2, 3):
         write(tmp_path, b"a\nb\n", run=run)
     assert [(line.run, line.text) for line in follow.read(tmp_path, run=2, tail=1)] == [(2, "b")]
@@ -154,7 +154,7 @@ def test_a_missing_folder_has_no_lines(tmp_path: Path) -> None:
     assert list(follow.follow(tmp_path / "none", None)) == []
 
 
-def test_foreign_lines_are_passed_over(tmp_path: Path) -> None:
+def test_foreign_lines_are_skipped(tmp_path: Path) -> None:
     logs.path(tmp_path, 1).write_bytes(b"hello\n1 2 x y\nx 1 o y\n1.5 1 o good\n\n")
     assert texts(tmp_path) == ["good"]
 
@@ -203,14 +203,14 @@ def test_a_follower_gets_every_line_once_over_rotations(tmp_path: Path) -> None:
     assert seen == [str(n) for n in range(400)]
 
 
-def test_what_was_written_before_the_cancel_is_still_given(tmp_path: Path) -> None:
+def test_lines_written_before_a_cancel_are_delivered(tmp_path: Path) -> None:
     write(tmp_path, b"one\ntwo\n")
     cancel = threading.Event()
     cancel.set()
     assert [line.text for line in follow.follow(tmp_path, cancel)] == ["one", "two"]
 
 
-def test_reading_ends_where_the_log_ended_when_it_began(tmp_path: Path) -> None:
+def test_reading_stops_at_the_initial_end_of_the_log(tmp_path: Path) -> None:
     """Otherwise reading would never finish when the writer is faster than the reader."""
     write(tmp_path, b"one\ntwo\n")
     reading = follow.read(tmp_path)
@@ -219,7 +219,7 @@ def test_reading_ends_where_the_log_ended_when_it_began(tmp_path: Path) -> None:
     assert [line.text for line in reading] == ["two"]
 
 
-def test_a_tail_ends_there_too_however_much_came_since(tmp_path: Path) -> None:
+def test_tail_ignores_lines_written_after_it_began(tmp_path: Path) -> None:
     write(tmp_path, b"one\ntwo\n")
     file = logs.path(tmp_path, 1)
     end = (1, file.stat().st_size)

@@ -41,20 +41,20 @@ TARGETS = ("/etc/app", "/etc/app/certs", "/data", "/etc/we.ird+")
         pytest.param("", "", id="nothing"),
     ],
 )
-def test_a_word_follows_the_mounts(word: str, expected: str) -> None:
+def test_arguments_are_rewritten_for_mounts(word: str, expected: str) -> None:
     assert mounts.rewriter("R", TARGETS)(word) == expected
 
 
-def test_without_mounts_words_stay() -> None:
+def test_arguments_are_unchanged_without_mounts() -> None:
     assert mounts.rewriter("R", ())("/etc/app") == "/etc/app"
 
 
 @given(st.text(alphabet="/etcapdR=: .", max_size=40))
-def test_nothing_but_roots_is_added(word: str) -> None:
+def test_rewriting_only_adds_root_prefixes(word: str) -> None:
     assert mounts.rewriter("\0", TARGETS)(word).replace("\0", "") == word
 
 
-def test_a_mount_is_the_folder_itself(tmp_path: Path) -> None:
+def test_a_mount_exposes_the_source_directory_itself(tmp_path: Path) -> None:
     source = folder(tmp_path / "conf", a="1")
     root = tmp_path / "web" / "root"
     mounts.materialise(str(root), [BindMount(str(source), "/etc/app")])
@@ -70,7 +70,7 @@ def test_a_file_is_mounted_too(tmp_path: Path) -> None:
     assert (root / "etc/app/app.yaml").read_text() == "1"
 
 
-def test_a_target_inside_another_one_covers_an_entry_of_it(tmp_path: Path) -> None:
+def test_a_nested_mount_shadows_an_entry_of_its_parent(tmp_path: Path) -> None:
     outer = folder(tmp_path / "conf", a="1", certs="hidden")
     inner = folder(tmp_path / "certs", key="k")
     deep = folder(tmp_path / "deep", d="4")
@@ -91,7 +91,7 @@ def test_a_target_inside_another_one_covers_an_entry_of_it(tmp_path: Path) -> No
     assert (outer / "certs").read_text() == "hidden"
 
 
-def test_making_them_again_replaces_mounts_and_keeps_the_rest(tmp_path: Path) -> None:
+def test_remounting_replaces_mounts_and_keeps_other_files(tmp_path: Path) -> None:
     outer, inner = folder(tmp_path / "conf", a="1"), folder(tmp_path / "certs", key="k")
     root = tmp_path / "web" / "root"
     nested = [BindMount(str(outer), "/etc/app"), BindMount(str(inner), "/etc/app/certs")]
@@ -135,7 +135,7 @@ def test_a_missing_source_is_made_for_owner_and_group(tmp_path: Path) -> None:
         pytest.param(["/data", "/data/"], "share a target", id="one target twice"),
     ],
 )
-def test_what_cannot_be_mounted_is_refused(tmp_path: Path, targets: list[str], why: str) -> None:
+def test_invalid_mounts_are_rejected(tmp_path: Path, targets: list[str], why: str) -> None:
     root = tmp_path / "web" / "root"
     with pytest.raises(OperationFailed) as failure:
         mounts.materialise(str(root), [BindMount(str(tmp_path / "missing"), target) for target in targets])

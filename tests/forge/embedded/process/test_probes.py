@@ -64,7 +64,7 @@ def command(*argv: str) -> ResolvedCommand:
     return ResolvedCommand(argv, {"PATH": os.environ["PATH"]}, "/")
 
 
-async def test_tcp_passes_where_a_connection_is_taken() -> None:
+async def test_tcp_passes_when_the_connection_is_accepted() -> None:
     async with server(b"") as (port, _):
         assert (await probes.tcp("127.0.0.1", port, 20)).ok
     assert await probes.tcp("127.0.0.1", closed_port(), 20) == probes.ProbeResult(
@@ -83,7 +83,7 @@ async def test_tcp_passes_where_a_connection_is_taken() -> None:
         pytest.param(None, False, "no response within 0.2 s", id="silence fails"),
     ],
 )
-async def test_http_judges_the_status(answer: bytes | None, ok: bool, detail: str) -> None:
+async def test_http_checks_the_status_code(answer: bytes | None, ok: bool, detail: str) -> None:
     async with server(answer) as (port, _):
         got = await probes.http("127.0.0.1", port, "/", 0.2 if answer is None else 20)
     assert (got.ok, got.detail) == (ok, detail)
@@ -96,7 +96,7 @@ async def test_http_sends_the_headers_it_is_given() -> None:
     assert b"\r\nX-A: b\r\n" in asked[0]
 
 
-async def test_http_over_tls_does_not_look_at_the_certificate(tmp_path: Path) -> None:
+async def test_https_skips_certificate_verification(tmp_path: Path) -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "nobody")])
     day = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
@@ -113,7 +113,7 @@ async def test_http_over_tls_does_not_look_at_the_certificate(tmp_path: Path) ->
         assert not (await probes.http("127.0.0.1", port, "/", 20)).ok
 
 
-async def test_http_says_refused() -> None:
+async def test_http_reports_connection_refused() -> None:
     assert (await probes.http("127.0.0.1", closed_port(), "/", 20)).detail == "connection refused"
 
 
@@ -135,7 +135,7 @@ async def test_a_command_is_judged_by_its_exit_code(argv: tuple[str, ...], ok: b
     assert await probes.command("web", command(*argv), 20) == probes.ProbeResult(ok, detail)
 
 
-async def test_a_command_that_does_not_end_is_killed_with_its_family(tmp_path: Path) -> None:
+async def test_a_hung_command_is_killed_with_its_descendants(tmp_path: Path) -> None:
     script = f"sleep 600 & echo $! > {tmp_path}/pid; sleep 600"
     running = asyncio.ensure_future(probes.command("web", command("sh", "-c", script), 2))
     await soon(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text())
@@ -144,7 +144,7 @@ async def test_a_command_that_does_not_end_is_killed_with_its_family(tmp_path: P
     await soon(lambda: is_gone(pid))
 
 
-async def test_output_is_kept_up_to_its_bound() -> None:
+async def test_output_is_truncated_at_the_limit() -> None:
     script = "import os; os.write(2, b'e'); [os.write(1, b'x' * 9999) for _ in range(100)]"
     ended = await execute.run("web", command(*python(script)), 20)
     assert (ended.code, ended.stdout, ended.stderr) == (0, b"x" * execute.MAX_OUTPUT, b"e")
@@ -160,6 +160,6 @@ async def test_a_cancelled_command_leaves_nothing(tmp_path: Path) -> None:
     assert is_gone(int((tmp_path / "pid").read_text()))
 
 
-async def test_what_cannot_start_is_refused() -> None:
+async def test_an_unstartable_command_is_rejected() -> None:
     with pytest.raises(OperationFailed, match="FG0503"):
         await execute.run("web", command("nothing-there"), 20)

@@ -42,7 +42,7 @@ def python_runs(pid: int) -> bool:
     return b"signal.pause" in Path(f"/proc/{pid}/cmdline").read_bytes()
 
 
-def test_marked_processes_of_a_scope_are_ended_and_no_others(
+def test_only_marked_processes_in_the_scope_are_killed(
     scope: str, started: list[subprocess.Popen[bytes]]
 ) -> None:
     one, two = run(started, f"{scope}/web/1"), run(started, f"{scope}/job/2")
@@ -53,14 +53,14 @@ def test_marked_processes_of_a_scope_are_ended_and_no_others(
     assert procfs.kill_all(f"{scope}/") == 0
 
 
-def test_one_instance_is_ended_alone(scope: str, started: list[subprocess.Popen[bytes]]) -> None:
+def test_only_the_selected_instance_is_killed(scope: str, started: list[subprocess.Popen[bytes]]) -> None:
     one, two = run(started, f"{scope}/web/1"), run(started, f"{scope}/web/2")
     assert procfs.kill_once(f"{scope}/web/1") == {one}
     eventually(lambda: is_gone(one))
     assert not is_gone(two)
 
 
-def test_a_known_process_is_ended_without_its_marker(
+def test_a_recorded_process_is_killed_without_its_marker(
     scope: str, started: list[subprocess.Popen[bytes]]
 ) -> None:
     pid = run(started, None)
@@ -77,7 +77,7 @@ def test_a_known_process_is_ended_without_its_marker(
         pytest.param(0, "another-boot", id="the machine was started anew"),
     ],
 )
-def test_a_process_that_only_has_the_id_is_left_alone(
+def test_a_process_with_a_reused_pid_is_left_alone(
     scope: str, started: list[subprocess.Popen[bytes]], later: int, boot: str | None
 ) -> None:
     pid = run(started, None)
@@ -96,7 +96,7 @@ def test_a_process_that_has_ended_is_not_alive(started: list[subprocess.Popen[by
     )
 
 
-def test_an_unknown_process_has_no_start() -> None:
+def test_an_unknown_process_has_no_start_time() -> None:
     assert procfs.start_ticks(2**22 + 1) is None
 
 

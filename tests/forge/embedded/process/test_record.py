@@ -50,9 +50,7 @@ def test_a_missing_folder_has_no_records(tmp_path: Path) -> None:
         pytest.param(ProcessPhase.BROKEN, ProcessPhase.BROKEN, id="what never started never did"),
     ],
 )
-def test_how_things_stand_without_their_supervisor(
-    tmp_path: Path, phase: ProcessPhase, after: ProcessPhase
-) -> None:
+def test_phases_after_a_supervisor_crash(tmp_path: Path, phase: ProcessPhase, after: ProcessPhase) -> None:
     kept(tmp_path, "web", phase, pid=2**22, ticks=7, ports=(("127.0.0.1", 1),))
     (found,) = record.recover(tmp_path, SCOPE)
     assert (found.status.phase, found.status.pid, found.status.ports) == (after, None, ())
@@ -67,7 +65,7 @@ def test_a_creation_that_never_began_is_cleared_away(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_what_the_dead_one_left_running_is_ended(tmp_path: Path) -> None:
+def test_orphans_of_a_dead_supervisor_are_killed(tmp_path: Path) -> None:
     marked = subprocess.Popen(STAY, env={**os.environ, procfs.MARKER: f"{SCOPE}/web/web.1"})
     renamed = subprocess.Popen(STAY)  # it overwrote its environment
     try:
@@ -82,7 +80,7 @@ def test_what_the_dead_one_left_running_is_ended(tmp_path: Path) -> None:
             process.wait()
 
 
-def test_a_copied_folder_ends_nothing_of_the_original(tmp_path: Path) -> None:
+def test_a_copied_directory_kills_no_process_of_the_original(tmp_path: Path) -> None:
     original = subprocess.Popen(STAY, env={**os.environ, procfs.MARKER: f"{SCOPE}-original/web/web.1"})
     try:
         ticks = procfs.start_ticks(original.pid)

@@ -88,7 +88,7 @@ async def ask(where: Address, data: bytes) -> bytes:
     return answer
 
 
-async def test_bytes_go_both_ways_whole() -> None:
+async def test_data_is_relayed_intact_in_both_directions() -> None:
     data = os.urandom(8 * 1024 * 1024)
     async with server(echo) as there:
         with relay() as it:
@@ -96,7 +96,7 @@ async def test_bytes_go_both_ways_whole() -> None:
             assert await ask(it.listening[0], data) == data
 
 
-async def test_an_end_in_one_direction_leaves_the_other_open() -> None:
+async def test_a_half_close_leaves_the_other_direction_open() -> None:
     async def count(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         got = await reader.read(-1)  # returns only at EOF
         writer.write(b"%d" % len(got))
@@ -133,7 +133,7 @@ async def test_a_slow_reader_slows_its_writer() -> None:
             writer.transport.abort()
 
 
-async def test_endpoints_take_turns() -> None:
+async def test_endpoints_are_used_round_robin() -> None:
     async with (
         server(lambda r, w: say_name(b"one", r, w)) as one,
         server(lambda r, w: say_name(b"two", r, w)) as two,
@@ -181,7 +181,7 @@ async def test_a_reset_by_the_endpoint_is_a_reset_for_the_client() -> None:
                 await ask(it.listening[0], b"x")
 
 
-async def test_a_client_that_goes_away_ends_the_endpoints_side() -> None:
+async def test_a_client_disconnect_closes_the_backend_connection() -> None:
     ended = asyncio.Event()
 
     async def stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -203,7 +203,7 @@ async def test_a_client_that_goes_away_ends_the_endpoints_side() -> None:
                 await ended.wait()
 
 
-async def test_closing_resets_what_is_under_way() -> None:
+async def test_closing_resets_active_connections() -> None:
     async with server(echo) as there:
         with relay() as it:
             it.set_endpoints([there])
@@ -218,7 +218,7 @@ async def test_closing_resets_what_is_under_way() -> None:
                 await writer.wait_closed()
 
 
-async def test_taking_endpoints_away_leaves_running_connections() -> None:
+async def test_removing_endpoints_keeps_active_connections() -> None:
     async with server(echo) as there:
         with relay() as it:
             it.set_endpoints([there])
@@ -240,7 +240,7 @@ async def test_many_clients_at_once() -> None:
     assert answers == [b"%d" % n for n in range(200)]
 
 
-def test_a_machine_without_descriptors_is_waited_for() -> None:
+def test_clients_wait_when_file_descriptors_run_out() -> None:
     """Forty clients connect to a relay with file descriptors for six or seven.
 
     The rest wait their turn. An occasional client is dropped if it is accepted just as descriptors run out.
@@ -302,7 +302,7 @@ asyncio.run(main())
 """
 
 
-async def test_ipv6_is_passed_on_to_ipv4() -> None:
+async def test_ipv6_is_forwarded_to_ipv4() -> None:
     async with server(echo) as there:
         with relay(("::1", free_port("::1"))) as it:
             it.set_endpoints([there])
@@ -319,7 +319,7 @@ async def test_listeners_open_together_or_not_at_all() -> None:
         open_listener("127.0.0.1", port).close()
 
 
-async def test_an_address_that_has_gone_is_passed_over_only_where_that_is_allowed() -> None:
+async def test_an_unavailable_address_is_skipped_only_if_allowed() -> None:
     port = free_port()
     listen = (("127.0.0.1", port), ("192.0.2.7", port))
     with relay(*listen, optional=("192.0.2.7",)) as it:

@@ -30,25 +30,25 @@ DOCKER = Backoff(first_s=0.1, cap_s=10.0, stable_s=10.0)
         ),
     ],
 )
-def test_the_policy_decides(policy: ProcessRestartPolicy, code: int, again: bool) -> None:
+def test_restart_policies(policy: ProcessRestartPolicy, code: int, again: bool) -> None:
     assert restart.should_restart(policy, code) is again
 
 
-def test_an_end_is_a_success_or_a_failure() -> None:
+def test_an_exit_is_classified_as_success_or_failure() -> None:
     assert restart.final_phase(0) is ProcessPhase.COMPLETED
     assert restart.final_phase(143) is ProcessPhase.FAILED
 
 
-def test_waits_double_to_the_cap() -> None:
+def test_backoff_doubles_up_to_the_cap() -> None:
     waits = [restart.delay_s(n, DOCKER) for n in range(1, 10)]
     assert waits == [0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10.0, 10.0]
 
 
-def test_a_stable_run_starts_the_row_anew() -> None:
+def test_a_stable_run_resets_the_backoff() -> None:
     assert restart.count_quick_exits(7, 10.0, DOCKER) == 0
     assert restart.count_quick_exits(7, 9.99, DOCKER) == 8
 
 
 @given(st.integers(0, 10_000))
-def test_a_wait_is_never_shorter_than_the_first_nor_longer_than_the_cap(quick_exits: int) -> None:
+def test_backoff_stays_between_the_initial_delay_and_the_cap(quick_exits: int) -> None:
     assert 0.1 <= restart.delay_s(quick_exits, DOCKER) <= 10.0

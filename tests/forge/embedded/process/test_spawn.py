@@ -34,11 +34,11 @@ def test_output_and_exit_code_come_back() -> None:
     assert run(python(script)) == (3, b"out\n", b"err\n")
 
 
-def test_a_signal_is_128_and_its_number() -> None:
+def test_a_signal_exits_with_128_plus_its_number() -> None:
     assert run(python("import os; os.kill(os.getpid(), 15)"))[0] == 143
 
 
-def test_it_has_its_own_session_no_input_and_its_own_environment(tmp_path: Path) -> None:
+def test_a_child_has_its_own_session_and_environment_and_no_stdin(tmp_path: Path) -> None:
     script = (
         "import os, sys; "
         "print(os.getsid(0) == os.getpgid(0) == os.getpid(), sys.stdin.read(), os.getcwd(), sorted(os.environ))"
@@ -71,14 +71,14 @@ def test_signals_the_supervisor_ignores_are_back_to_normal() -> None:
         pytest.param(("sh", "-c", "a\0b"), "null byte", id="a word no program can get"),
     ],
 )
-def test_what_cannot_start_is_refused(argv: tuple[str, ...], why: str) -> None:
+def test_an_unstartable_command_is_rejected(argv: tuple[str, ...], why: str) -> None:
     with pytest.raises(OperationFailed) as failure:
         spawn.start("web", argv, {"PATH": PATH}, "/")
     assert failure.value.code == "FG0503"
     assert why in failure.value.why
 
 
-def test_a_relative_path_is_taken_from_its_folder(tmp_path: Path) -> None:
+def test_a_relative_path_resolves_from_the_working_directory(tmp_path: Path) -> None:
     program = tmp_path / "run.sh"
     program.write_text("#!/bin/sh\necho here\n")
     program.chmod(0o755)
@@ -115,7 +115,7 @@ def test_groups_are_added_to_the_supervisors_own() -> None:
     os.close(child.stderr)
 
 
-def test_without_a_descriptor_to_watch_it_nothing_runs(tmp_path: Path) -> None:
+def test_a_child_does_not_run_if_its_pidfd_cannot_be_opened(tmp_path: Path) -> None:
     """Descriptors suffice for the pipes but not for the pidfd. The child must not run unmonitored."""
     script = (
         "import os, resource, sys\n"

@@ -79,7 +79,7 @@ async def test_a_process_runs_with_its_mounts_and_environment(supervisor: Superv
     assert said[3].endswith(f"/web/{made.id}")
 
 
-async def test_a_working_folder_follows_the_mounts(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_the_working_directory_is_rewritten_for_mounts(supervisor: Supervisor, tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     binds = (BindMount(str(tmp_path / "data"), "/data"),)
     supervisor.create(spec(tmp_path, ("sh", "-c", "pwd -P"), cwd="/data", mounts=binds))
@@ -87,7 +87,7 @@ async def test_a_working_folder_follows_the_mounts(supervisor: Supervisor, tmp_p
     assert texts(supervisor) == [str(tmp_path / "data")]
 
 
-async def test_the_machines_own_part_of_the_environment_is_left_as_it_is(
+async def test_the_base_environment_is_not_rewritten_for_mounts(
     supervisor: Supervisor, tmp_path: Path
 ) -> None:
     (tmp_path / "data").mkdir()
@@ -100,7 +100,7 @@ async def test_the_machines_own_part_of_the_environment_is_left_as_it_is(
     assert texts(supervisor) == [f"/data/x {tmp_path}/web/root/data/x env"]
 
 
-async def test_another_start_takes_new_settings_but_never_beside_a_running_process(
+async def test_start_takes_new_settings_only_when_the_process_is_not_running(
     supervisor: Supervisor, tmp_path: Path
 ) -> None:
     supervisor.create(spec(tmp_path, STAY))
@@ -112,7 +112,9 @@ async def test_another_start_takes_new_settings_but_never_beside_a_running_proce
     assert texts(supervisor)[-1] == "other"
 
 
-async def test_watchers_see_each_change_until_they_leave(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_watchers_see_each_change_until_they_unsubscribe(
+    supervisor: Supervisor, tmp_path: Path
+) -> None:
     seen: list[tuple[ProcessPhase, int]] = []
     leave = supervisor.subscribe(lambda s: seen.append((s.phase, s.run)))
     supervisor.create(spec(tmp_path, python("raise SystemExit(1)"), restart=ProcessRestartPolicy.ON_FAILURE))
@@ -128,7 +130,7 @@ async def test_watchers_see_each_change_until_they_leave(supervisor: Supervisor,
     assert ProcessPhase.STOPPED not in [phase for phase, _ in seen]
 
 
-async def test_a_watcher_that_fails_harms_nobody(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_a_failing_watcher_is_isolated(supervisor: Supervisor, tmp_path: Path) -> None:
     told: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context["exception"]))
 
@@ -143,7 +145,7 @@ async def test_a_watcher_that_fails_harms_nobody(supervisor: Supervisor, tmp_pat
     assert [str(error) for error in told] == ["watcher", "watcher"]
 
 
-async def test_a_disk_without_room_is_told_and_leaves_nothing(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_a_disk_error_is_reported_and_leaves_nothing(supervisor: Supervisor, tmp_path: Path) -> None:
     records = tmp_path / "records"
     records.rmdir()
     records.write_text("in the way")
@@ -152,7 +154,7 @@ async def test_a_disk_without_room_is_told_and_leaves_nothing(supervisor: Superv
     assert supervisor.statuses() == []
 
 
-async def test_the_wait_before_a_restart_is_told_and_grows(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_restart_backoff_is_reported_and_grows(supervisor: Supervisor, tmp_path: Path) -> None:
     details: list[str] = []
     supervisor.subscribe(lambda s: details.append(s.detail) if s.phase is ProcessPhase.STARTING else None)
     failing = python("raise SystemExit(2)")
@@ -196,7 +198,7 @@ async def test_a_port_is_open_exactly_while_the_process_runs(supervisor: Supervi
     assert supervisor.start("web").ports == (("127.0.0.1", port),)
 
 
-async def test_a_port_lost_during_the_back_off_is_told_and_taken_back(
+async def test_a_port_lost_during_backoff_is_reported_and_reclaimed(
     supervisor: Supervisor, tmp_path: Path
 ) -> None:
     """The process still restarts, because it is reachable on its own address."""
@@ -219,7 +221,7 @@ async def test_a_port_lost_during_the_back_off_is_told_and_taken_back(
     assert (seen.detail, seen.pid) == ("", status(supervisor).pid)
 
 
-async def test_an_end_takes_the_whole_family_along(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_descendants_die_with_the_process(supervisor: Supervisor, tmp_path: Path) -> None:
     """Covers children in the process group, and one in its own session that only its marker identifies."""
     script = (
         "import os, signal, subprocess, sys; stay = [sys.executable, '-S', '-c', 'import signal; signal.pause()'];"
@@ -235,7 +237,7 @@ async def test_an_end_takes_the_whole_family_along(supervisor: Supervisor, tmp_p
     assert [is_gone(pid) for pid in (made.pid, inner, outer)] == [True, True, True]
 
 
-async def test_what_ignores_sigterm_is_killed(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_a_process_that_ignores_sigterm_is_killed(supervisor: Supervisor, tmp_path: Path) -> None:
     supervisor.create(spec(tmp_path, IGNORE))
     await soon(lambda: texts(supervisor) == ["ready"])
     await supervisor.stop("web", 0.05)
@@ -251,21 +253,23 @@ async def test_a_frozen_process_is_killed(supervisor: Supervisor, tmp_path: Path
     assert is_gone(made.pid)
 
 
-async def test_two_may_stop_it_at_once(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_concurrent_stops_succeed(supervisor: Supervisor, tmp_path: Path) -> None:
     supervisor.create(spec(tmp_path, IGNORE))
     await soon(lambda: texts(supervisor) == ["ready"])
     await asyncio.gather(supervisor.stop("web", 30), supervisor.stop("web", 0.05))
     assert status(supervisor).phase is ProcessPhase.STOPPED
 
 
-async def test_stopping_what_has_ended_keeps_its_end(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_stopping_an_exited_process_keeps_its_exit_status(
+    supervisor: Supervisor, tmp_path: Path
+) -> None:
     supervisor.create(spec(tmp_path, python("raise SystemExit(4)")))
     failed = await reaches(supervisor, ProcessPhase.FAILED)
     await supervisor.stop("web", 1)
     assert status(supervisor) == failed
 
 
-async def test_removal_takes_everything_but_what_is_not_ours(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_removal_keeps_only_foreign_files(supervisor: Supervisor, tmp_path: Path) -> None:
     source = tmp_path / "conf"
     source.mkdir()
     made = supervisor.create(spec(tmp_path, mounts=(BindMount(str(source), "/etc/app"),)))
@@ -286,7 +290,7 @@ async def test_a_name_in_use_is_refused(supervisor: Supervisor, tmp_path: Path) 
         supervisor.create(spec(tmp_path))
 
 
-async def test_the_unknown_is_refused(supervisor: Supervisor) -> None:
+async def test_an_unknown_process_is_rejected(supervisor: Supervisor) -> None:
     for call in (lambda: supervisor.start("web"), lambda: supervisor.command("web", ["true"])):
         with pytest.raises(OperationFailed, match="FG0510"):
             call()
@@ -296,7 +300,9 @@ async def test_the_unknown_is_refused(supervisor: Supervisor) -> None:
     assert supervisor.log_folder("web") is None
 
 
-async def test_a_command_beside_it_has_its_place(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_exec_uses_the_mounts_and_working_directory_of_the_process(
+    supervisor: Supervisor, tmp_path: Path
+) -> None:
     (tmp_path / "conf").mkdir()
     supervisor.create(spec(tmp_path, mounts=(BindMount(str(tmp_path / "conf"), "/etc/app"),)))
     beside = supervisor.command("web", ["cat", "/etc/app/a"])
@@ -305,9 +311,7 @@ async def test_a_command_beside_it_has_its_place(supervisor: Supervisor, tmp_pat
     assert procfs.MARKER not in beside.env
 
 
-async def test_a_flood_of_output_is_bounded_and_disturbs_nobody(
-    supervisor: Supervisor, tmp_path: Path
-) -> None:
+async def test_an_output_flood_is_bounded_and_isolated(supervisor: Supervisor, tmp_path: Path) -> None:
     bounds = LogBounds(max_bytes=100_000, max_line=200)
     flood = python(
         "import sys\nwhile True: sys.stdout.write('x' * 150 + '\\n'); sys.stderr.write('y' * 99999)"
@@ -325,7 +329,7 @@ async def test_a_flood_of_output_is_bounded_and_disturbs_nobody(
     await supervisor.remove("flood", 0.1)
 
 
-async def test_the_last_words_are_kept(supervisor: Supervisor, tmp_path: Path) -> None:
+async def test_output_buffered_at_exit_is_logged(supervisor: Supervisor, tmp_path: Path) -> None:
     """Output buffered at exit is logged, even with full pipes and an unterminated last line."""
     script = "import os; os.write(1, b'x\\n' * 30000); os.write(2, b'the end'); os._exit(1)"
     supervisor.create(spec(tmp_path, python(script)))
@@ -334,7 +338,7 @@ async def test_the_last_words_are_kept(supervisor: Supervisor, tmp_path: Path) -
     assert texts(supervisor).count("the end") == 1
 
 
-async def test_a_supervisor_that_comes_after_a_dead_one_knows_what_was(tmp_path: Path) -> None:
+async def test_a_new_supervisor_recovers_the_previous_state(tmp_path: Path) -> None:
     scope = f"test-{os.getpid()}-{os.urandom(4).hex()}"
     first = Supervisor(tmp_path / "records", scope)
     ran = first.create(spec(tmp_path, python("import signal; print('old', flush=True); signal.pause()")))
@@ -361,7 +365,7 @@ async def test_a_supervisor_that_comes_after_a_dead_one_knows_what_was(tmp_path:
     await first.close()
 
 
-async def test_closing_ends_all_at_the_same_time(tmp_path: Path) -> None:
+async def test_closing_stops_all_processes_concurrently(tmp_path: Path) -> None:
     it = Supervisor(tmp_path / "records", f"test-{os.getpid()}-{os.urandom(4).hex()}")
     made = [it.create(spec(tmp_path, IGNORE, name=f"web{n}", grace_s=0.3)) for n in range(5)]
     for one in made:

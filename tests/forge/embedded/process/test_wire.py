@@ -30,14 +30,14 @@ def files(tmp_path: Path) -> wire.SupervisorPaths:
         pytest.param(NotOurs("FG0508", "what"), id="its class"),
     ],
 )
-def test_an_error_crosses_whole(error: ForgeError) -> None:
+def test_an_error_round_trips(error: ForgeError) -> None:
     crossed = wire.decode_error(json.loads(json.dumps(wire.encode_error(error))))
     assert type(crossed) is type(error)
     assert vars(crossed) == vars(error)
     assert str(crossed) == str(error)
 
 
-def test_both_ends_meet_on_a_path_too_long_for_a_socket(files: wire.SupervisorPaths) -> None:
+def test_connecting_works_beyond_the_socket_path_limit(files: wire.SupervisorPaths) -> None:
     assert len(str(files.socket)) > 107
     with wire.listen(files) as server:
         peer = wire.connect(files, 5)
@@ -49,7 +49,7 @@ def test_both_ends_meet_on_a_path_too_long_for_a_socket(files: wire.SupervisorPa
 
 
 @pytest.mark.parametrize("left", ["nothing", "a dead socket", "no folder"])
-def test_nobody_listening_is_none(files: wire.SupervisorPaths, left: str) -> None:
+def test_connecting_without_a_listener_returns_none(files: wire.SupervisorPaths, left: str) -> None:
     if left == "a dead socket":
         wire.listen(files).close()
     if left == "no folder":

@@ -64,13 +64,13 @@ class TestEmbeddedClusters(ClustersContract):
     def supervisor(self, state_dir: Path) -> SupervisorClient:
         return SupervisorClient(state_dir / "runtime" / ".supervisor")
 
-    def test_its_host_sees_no_service_in_it(
+    def test_the_cluster_daemon_is_not_listed_as_a_service(
         self, create: Any, make: Make, state_dir: Path, tmp_path: Path, owner: Owner
     ) -> None:
         create(make("east"))
         assert EmbeddedHost(state_dir, tmp_path / "registry").observe(owner, {}) == {}
 
-    def test_a_killed_daemon_comes_back_by_itself(
+    def test_a_killed_daemon_restarts_automatically(
         self, create: Any, look: Any, make: Make, clusters: Clusters
     ) -> None:
         create(make("east"))
@@ -84,7 +84,7 @@ class TestEmbeddedClusters(ClustersContract):
         assert (after.phase, after.id) == (Phase.RUNNING, before.id)
         assert api.get(f"{MAPS}/kept")[0] == 200
 
-    def test_a_killed_supervisor_leaves_it_stopped_with_all_that_is_in_it(
+    def test_a_killed_supervisor_leaves_the_cluster_stopped_with_its_data(
         self, create: Any, look: Any, make: Make, clusters: Clusters, state_dir: Path
     ) -> None:
         identity = create(make("east"))
@@ -96,7 +96,7 @@ class TestEmbeddedClusters(ClustersContract):
         assert look(make("east"))[EAST].id == identity
         assert api_of(clusters).get(f"{MAPS}/kept")[0] == 200
 
-    def test_one_whose_supervisor_has_lost_all_records_is_started_again(
+    def test_a_cluster_restarts_after_the_supervisor_loses_its_records(
         self, create: Any, look: Any, make: Make, clusters: Clusters, state_dir: Path
     ) -> None:
         identity = create(make("east"))
@@ -105,7 +105,7 @@ class TestEmbeddedClusters(ClustersContract):
         clusters.start(look(make("east"))[EAST], make("east"), silent, threading.Event())
         assert look(make("east"))[EAST].id == identity
 
-    def test_a_daemon_that_hangs_is_stopped_in_our_eyes_and_started_anew(
+    def test_a_hung_daemon_counts_as_stopped_and_is_restarted(
         self, create: Any, look: Any, make: Make, clusters: Clusters
     ) -> None:
         identity = create(make("east"))
@@ -117,7 +117,7 @@ class TestEmbeddedClusters(ClustersContract):
         clusters.start(found, make("east"), silent, threading.Event())
         assert look(make("east"))[EAST].id == identity
 
-    def test_a_command_killed_while_it_is_made_leaves_a_broken_one_that_gives_way(
+    def test_a_killed_creation_leaves_a_broken_cluster_that_can_be_replaced(
         self, create: Any, look: Any, make: Make, state_dir: Path
     ) -> None:
         folder = state_dir / "clusters" / "east"
@@ -128,7 +128,9 @@ class TestEmbeddedClusters(ClustersContract):
         assert (found.phase, found.detail) == (Phase.BROKEN, "its creation was interrupted")
         assert create(make("east")) != first
 
-    def test_it_outlives_the_command_that_made_it(self, make: Make, look: Any, state_dir: Path) -> None:
+    def test_a_cluster_outlives_the_command_that_created_it(
+        self, make: Make, look: Any, state_dir: Path
+    ) -> None:
         code = (
             "import sys, threading; from pathlib import Path\n"
             "from forge.host.clusters.drivers import open_clusters\n"
@@ -143,7 +145,7 @@ class TestEmbeddedClusters(ClustersContract):
         subprocess.run(argv, check=True, timeout=120)
         assert look(make("east"))[EAST].phase is Phase.RUNNING
 
-    def test_what_stands_for_an_image_is_read_anew(
+    def test_the_image_map_is_reloaded(
         self, create: Any, make: Make, clusters: Clusters, state_dir: Path
     ) -> None:
         create(make("east", images={"app:1": ("old",)}))
@@ -165,7 +167,7 @@ class TestEmbeddedClusters(ClustersContract):
             holder.listen()
             yield 6443
 
-    def test_one_that_cannot_start_says_what_its_daemon_said_and_leaves_nothing(
+    def test_a_failed_start_reports_daemon_output_and_leaves_nothing(
         self, create: Any, look: Any, make: Make, state_dir: Path
     ) -> None:
         block = "198.18.0.0/20"  # not a local subnet
@@ -176,7 +178,7 @@ class TestEmbeddedClusters(ClustersContract):
         assert look(make("east")) == {}
         assert not (state_dir / "clusters").exists()
 
-    def test_a_folder_alone_is_removed_with_what_was_begun(
+    def test_removal_deletes_the_directory_and_the_supervised_process(
         self,
         create: Any,
         look: Any,
@@ -190,7 +192,7 @@ class TestEmbeddedClusters(ClustersContract):
         assert supervisor.statuses() == []
         assert not (state_dir / "clusters").exists()
 
-    def test_everything_it_listens_on_is_inside_its_block(
+    def test_all_listeners_are_inside_the_cluster_subnet(
         self, create: Any, make: Make, look: Any, listening: Callable[[int], set[str]]
     ) -> None:
         create(make("east"))

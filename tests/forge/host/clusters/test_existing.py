@@ -84,12 +84,12 @@ def objects(cluster: EmbeddedCluster) -> set[str]:
     return {i["metadata"]["name"] for i in found}
 
 
-def test_it_is_not_seen_before_it_was_taken(leads_to: Any, prod: EmbeddedCluster, look: Any) -> None:
+def test_a_cluster_is_not_observed_before_adoption(leads_to: Any, prod: EmbeddedCluster, look: Any) -> None:
     leads_to(prod)
     assert look() is None
 
 
-def test_taking_it_checks_it_and_writes_nothing_but_an_access_file_with_that_context(
+def test_adoption_verifies_the_cluster_and_writes_only_its_kubeconfig(
     leads_to: Any, prod: EmbeddedCluster, create: Any, clusters: Clusters, look: Any, config: Path
 ) -> None:
     leads_to(prod)
@@ -106,7 +106,7 @@ def test_taking_it_checks_it_and_writes_nothing_but_an_access_file_with_that_con
     assert (objects(prod), config.read_bytes()) == (before, user)
 
 
-def test_removing_it_removes_our_traces_alone(
+def test_removal_deletes_only_local_state(
     leads_to: Any, prod: EmbeddedCluster, create: Any, clusters: Clusters, look: Any, tmp_path: Path
 ) -> None:
     leads_to(prod)
@@ -147,7 +147,7 @@ def test_a_context_that_cannot_be_used_says_why_and_leaves_nothing(
     assert not (tmp_path / "state" / "clusters").exists()
 
 
-def test_one_that_does_not_answer_is_not_taken(
+def test_an_unreachable_cluster_is_not_adopted(
     leads_to: Any, prod: EmbeddedCluster, create: Any, config: Path, tmp_path: Path
 ) -> None:
     leads_to(prod)
@@ -157,7 +157,7 @@ def test_one_that_does_not_answer_is_not_taken(
     assert not (tmp_path / "state" / "clusters").exists()
 
 
-def test_a_context_that_leads_elsewhere_now_is_refused(
+def test_a_context_that_now_points_to_another_cluster_is_refused(
     leads_to: Any, prod: EmbeddedCluster, other: EmbeddedCluster, create: Any, look: Any, clusters: Clusters
 ) -> None:
     leads_to(prod)
@@ -175,7 +175,7 @@ def test_a_context_that_leads_elsewhere_now_is_refused(
     assert look().id == identity
 
 
-def test_another_cluster_behind_the_same_access_is_seen(
+def test_another_cluster_behind_the_same_kubeconfig_is_detected(
     leads_to: Any, prod: EmbeddedCluster, create: Any, look: Any, tmp_path: Path
 ) -> None:
     leads_to(prod)
@@ -198,7 +198,7 @@ def test_another_address_of_the_same_cluster_is_followed(
     assert "localhost" in clusters.access("far").server
 
 
-def test_a_context_that_is_gone_is_told(
+def test_a_missing_context_is_reported(
     leads_to: Any, prod: EmbeddedCluster, create: Any, look: Any, config: Path
 ) -> None:
     leads_to(prod)
@@ -209,7 +209,7 @@ def test_a_context_that_is_gone_is_told(
     assert "has no context 'prod'" in found.detail
 
 
-def test_another_environment_in_the_same_folder_does_not_get_it(
+def test_another_environment_in_the_same_directory_does_not_own_the_cluster(
     leads_to: Any, prod: EmbeddedCluster, create: Any
 ) -> None:
     leads_to(prod)
@@ -218,7 +218,9 @@ def test_another_environment_in_the_same_folder_does_not_get_it(
         create(owner=Owner("other", "1" * 32))
 
 
-def test_it_is_not_stopped(leads_to: Any, prod: EmbeddedCluster, create: Any, clusters: Clusters) -> None:
+def test_an_existing_cluster_is_never_stopped(
+    leads_to: Any, prod: EmbeddedCluster, create: Any, clusters: Clusters
+) -> None:
     leads_to(prod)
     create()
     with pytest.raises(OperationFailed) as refused:
@@ -229,7 +231,7 @@ def test_it_is_not_stopped(leads_to: Any, prod: EmbeddedCluster, create: Any, cl
 class TestExtract:
     """Extraction includes referenced files. If two kubeconfigs define a name, the first wins."""
 
-    def test_files_of_keys_come_along_and_a_tokens_stays_where_it_is(self, tmp_path: Path) -> None:
+    def test_key_files_are_inlined_and_token_files_stay_referenced(self, tmp_path: Path) -> None:
         for name in ("ca", "crt", "key"):
             (tmp_path / name).write_text(name)
         document = {
@@ -272,11 +274,11 @@ class TestExtract:
             pytest.param({"KUBECONFIG": "/a:/b"}, ["/a", "/b"], id="several"),
         ],
     )
-    def test_where_it_looks(self, environ: dict[str, str], paths: list[str]) -> None:
+    def test_kubeconfig_search_paths(self, environ: dict[str, str], paths: list[str]) -> None:
         assert [str(p) for p in kubeconfig.paths(environ)] == paths
 
 
-def test_a_cluster_that_changed_its_context_is_another(
+def test_a_context_for_another_cluster_changes_the_identity(
     create: Any, leads_to: Any, prod: Any, other: Any
 ) -> None:
     leads_to(prod)
@@ -285,7 +287,7 @@ def test_a_cluster_that_changed_its_context_is_another(
     assert create(replace(WANTED, context="new")) != first
 
 
-def test_a_program_may_give_the_access(
+def test_an_exec_plugin_can_provide_credentials(
     clusters: Clusters,
     create: Callable[..., str],
     leads_to: Callable[..., None],

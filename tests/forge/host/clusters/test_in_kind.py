@@ -101,7 +101,7 @@ def load(images: Images, cluster: Made, reference: str, told: list[str] | None =
 
 @pytest.mark.kind
 class TestLoad:
-    def test_an_image_comes_onto_every_node_and_stays(
+    def test_an_image_is_loaded_onto_every_node_and_stays(
         self, images: Images, cluster: Made, docker: Engine, tag: Any
     ) -> None:
         reference = tag("one")
@@ -114,14 +114,14 @@ class TestLoad:
             reference: identity(docker, reference)
         }
 
-    def test_a_second_time_nothing_is_saved(self, images: Images, cluster: Made, tag: Any) -> None:
+    def test_a_second_load_does_not_save_the_image(self, images: Images, cluster: Made, tag: Any) -> None:
         reference = tag("one")
         load(images, cluster, reference)
         told: list[str] = []
         load(images, cluster, reference, told)
         assert told == []
 
-    def test_only_nodes_that_lack_it_get_it(
+    def test_only_nodes_without_the_image_load_it(
         self, images: Images, cluster: Made, docker: Engine, tag: Any
     ) -> None:
         reference = tag("one")
@@ -142,7 +142,7 @@ class TestLoad:
         assert load(images, cluster, reference) == identity(docker, reference)
         assert images.on_nodes(cluster.resource, (reference,)) == {reference: identity(docker, reference)}
 
-    def test_two_loads_at_once_save_it_once(self, images: Images, cluster: Made, tag: Any) -> None:
+    def test_concurrent_loads_save_the_image_once(self, images: Images, cluster: Made, tag: Any) -> None:
         reference = tag("one")
         told: list[str] = []
         threads = [threading.Thread(target=load, args=(images, cluster, reference, told)) for _ in range(2)]
@@ -152,12 +152,12 @@ class TestLoad:
             thread.join(60)
         assert told.count("saving the image") == 1
 
-    def test_what_the_engine_does_not_have_is_refused(self, images: Images, cluster: Made) -> None:
+    def test_an_image_missing_from_the_engine_is_refused(self, images: Images, cluster: Made) -> None:
         with pytest.raises(OperationFailed) as failed:
             load(images, cluster, "praxis.test/nowhere:1")
         assert (failed.value.code, failed.value.changed) == ("FG0712", False)
 
-    def test_a_node_that_cannot_take_it_is_named_with_its_words(
+    def test_a_failed_import_reports_the_node_and_its_output(
         self, images: Images, cluster: Made, docker: Engine, tag: Any
     ) -> None:
         reference, worker = tag("one"), node(cluster, "worker")
@@ -165,7 +165,7 @@ class TestLoad:
             load(images, cluster, reference)
         assert (failed.value.code, failed.value.why) == ("FG0713", "no space left on device")
 
-    def test_a_node_that_says_it_has_it_and_does_not_show_it_is_not_believed(
+    def test_an_import_fails_if_the_node_does_not_list_the_image(
         self, images: Images, cluster: Made, docker: Engine, tag: Any
     ) -> None:
         reference, worker = tag("one"), node(cluster, "worker")
@@ -173,13 +173,13 @@ class TestLoad:
         with broken(docker, worker, "/bin/ctr", code=0), not_shown:
             load(images, cluster, reference)
 
-    def test_cancelled_it_ends_at_once(self, images: Images, cluster: Made, tag: Any) -> None:
+    def test_a_cancelled_load_stops_immediately(self, images: Images, cluster: Made, tag: Any) -> None:
         cancel = threading.Event()
         cancel.set()
         with pytest.raises(Interrupted):
             images.load(tag("one"), (cluster.resource,), silent, cancel)
 
-    def test_nothing_of_it_is_left_on_disk(self, images: Images, cluster: Made, tag: Any) -> None:
+    def test_a_load_leaves_no_files_on_disk(self, images: Images, cluster: Made, tag: Any) -> None:
         load(images, cluster, tag("one"))
         assert [p.name for p in (cluster.state_dir / "cache").iterdir() if p.name != "node-images.json"] == []
 
@@ -242,19 +242,19 @@ class TestBuild:
 
         return build
 
-    def test_it_is_built_and_says_how_far_it_is(
-        self, build: Any, recipe: BuildRecipe, docker: Engine
-    ) -> None:
+    def test_a_build_reports_progress(self, build: Any, recipe: BuildRecipe, docker: Engine) -> None:
         told: list[str] = []
         reference = f"praxis.test/{new_name()}:1"
         assert build(recipe, reference, told.append) == identity(docker, reference)
         assert [line for line in told if "COPY word /word" in line]
 
-    def test_a_second_build_of_the_same_gives_the_same(self, build: Any, recipe: BuildRecipe) -> None:
+    def test_an_unchanged_rebuild_gives_the_same_image(self, build: Any, recipe: BuildRecipe) -> None:
         reference = f"praxis.test/{new_name()}:1"
         assert build(recipe, reference) == build(recipe, reference)
 
-    def test_a_failure_shows_its_lines_and_no_argument(self, build: Any, recipe: BuildRecipe) -> None:
+    def test_a_failed_build_shows_output_but_no_build_arguments(
+        self, build: Any, recipe: BuildRecipe
+    ) -> None:
         wrong = replace(recipe, args={**recipe.args, "TOKEN": Secret("another-token-2")})
         with pytest.raises(OperationFailed) as failed:
             build(wrong, "praxis.test/broken:1")
@@ -270,7 +270,7 @@ class TestBuild:
             build(BuildRecipe(str(tmp_path / "empty")), "praxis.test/none:1")
         assert failed.value.code == "FG0711"
 
-    def test_cancelled_it_ends(self, build: Any, recipe: BuildRecipe) -> None:
+    def test_a_cancelled_build_stops(self, build: Any, recipe: BuildRecipe) -> None:
         dockerfile = Path(recipe.context) / "Dockerfile"
         dockerfile.write_text("FROM praxis.test/base:dev\nRUN sleep 300\n")
         cancel = threading.Event()

@@ -18,7 +18,7 @@ from tests.kit.clusters_contract import FINGERPRINT, silent
 pytestmark = pytest.mark.kind
 
 
-def test_an_orphaned_cluster_goes_with_its_network(
+def test_an_orphaned_cluster_is_removed_with_its_network(
     docker: Engine,
     kind_binary: Path,
     node_image: str,

@@ -63,23 +63,23 @@ WANTED = readiness.ReadinessGoal("east", 1)
         pytest.param(whole(default=[404]), 1, "the default ServiceAccount", id="no account"),
     ],
 )  # fmt: skip
-def test_what_is_missing(api: Any, count: int, missing: str) -> None:
+def test_pending_readiness_checks(api: Any, count: int, missing: str) -> None:
     assert readiness.pending(api, readiness.ReadinessGoal("east", count)) == missing
 
 
-def test_it_returns_once_all_is_there() -> None:
+def test_the_wait_returns_once_ready() -> None:
     api: Any = whole(readyz=[ApiUnreachable("no"), 500, 200], nodes=[nodes(), nodes(node("a"))])
     readiness.wait(api, WANTED, print, threading.Event())
 
 
-def test_what_never_comes_is_named() -> None:
+def test_a_timeout_names_the_pending_check() -> None:
     api: Any = whole(default=[404])
     with pytest.raises(Unhealthy, match="the default ServiceAccount") as late:
         readiness.wait(api, WANTED, print, threading.Event(), timeout_s=0.0)
     assert (late.value.code, late.value.exit_code) == ("FG0703", 6)
 
 
-def test_cancelled_it_stops() -> None:
+def test_a_cancel_stops_the_wait() -> None:
     cancel = threading.Event()
     cancel.set()
     api: Any = whole(readyz=[500])
@@ -87,7 +87,7 @@ def test_cancelled_it_stops() -> None:
         readiness.wait(api, WANTED, print, cancel)
 
 
-def test_a_long_wait_says_what_for_and_says_it_once() -> None:
+def test_a_long_wait_reports_its_reason_once() -> None:
     told: list[str] = []
     cancel = threading.Event()
     api: Any = whole(default=[404])
@@ -101,7 +101,7 @@ def test_a_long_wait_says_what_for_and_says_it_once() -> None:
     assert told == ["waiting for the default ServiceAccount"]
 
 
-def test_what_has_died_is_not_waited_for() -> None:
+def test_the_wait_aborts_when_the_cluster_dies() -> None:
     api: Any = whole(readyz=[500])
     with pytest.raises(OperationFailed, match="it died"):
         readiness.wait(api, WANTED, print, threading.Event(), lambda: OperationFailed("FG0710", "it died"))

@@ -15,7 +15,7 @@ from forge.plan.resources import Driver
 ABOUT = ClusterMetadata(Driver.KIND, "forge-east", "lab", "0" * 32, "f" * 32, port=6443)
 
 
-def test_what_is_written_is_read_again_and_nobody_elses(tmp_path: Path) -> None:
+def test_state_files_round_trip_and_are_private(tmp_path: Path) -> None:
     folder = ClusterDirectory(tmp_path, "east")
     assert folder.read_metadata() is None
     for about in (ABOUT, replace(ABOUT, made=True, id="uid")):
@@ -30,13 +30,13 @@ def test_what_is_written_is_read_again_and_nobody_elses(tmp_path: Path) -> None:
     "text",
     ["", "{", "[]", "{}", '{"driver": "kind"}', '{"driver": "else", "full_name": "x"}', '{"more": 1}'],
 )
-def test_what_cannot_be_read_is_nothing(tmp_path: Path, text: str) -> None:
+def test_unreadable_metadata_counts_as_missing(tmp_path: Path, text: str) -> None:
     folder = ClusterDirectory(tmp_path, "east")
     folder.write_file("about.json", text.encode())
     assert folder.read_metadata() is None
 
 
-def test_the_last_one_takes_the_folder_of_all_along(tmp_path: Path) -> None:
+def test_removing_the_last_cluster_removes_the_parent_directory(tmp_path: Path) -> None:
     east, west = ClusterDirectory(tmp_path, "east"), ClusterDirectory(tmp_path, "west")
     east.write(ABOUT)
     west.write(ABOUT)
@@ -47,7 +47,7 @@ def test_the_last_one_takes_the_folder_of_all_along(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_one_is_made_while_others_go(tmp_path: Path) -> None:
+def test_creation_is_safe_during_concurrent_removals(tmp_path: Path) -> None:
     def turn(name: str) -> None:
         for _ in range(100):
             ClusterDirectory(tmp_path, name).write(ABOUT)

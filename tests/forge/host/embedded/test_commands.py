@@ -30,13 +30,13 @@ def test_a_check_is_judged_by_its_exit_code(argv: tuple[str, ...], ok: bool, det
     assert (result.ok, result.detail) == (ok, detail)
 
 
-def test_a_check_without_a_program_is_an_answer() -> None:
+def test_a_check_with_a_missing_program_returns_a_result() -> None:
     result = commands.probe(command("nothing-there"), 60)
     assert not result.ok
     assert "nothing-there" in result.detail
 
 
-def test_a_check_that_does_not_end_is_killed_with_its_group(tmp_path: Path) -> None:
+def test_a_hung_check_is_killed_with_its_process_group(tmp_path: Path) -> None:
     script = f"sleep 600 & echo $! > {tmp_path}/pid; sleep 600"
     result = commands.probe(command("sh", "-c", script), 2)
     assert (result.ok, result.detail) == (False, "did not exit within 2 s")
@@ -44,13 +44,13 @@ def test_a_check_that_does_not_end_is_killed_with_its_group(tmp_path: Path) -> N
     eventually(lambda: is_gone(pid))
 
 
-def test_on_a_terminal_it_has_its_environment_and_exit_code(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_terminal_command_keeps_its_environment_and_exit_code(capfd: pytest.CaptureFixture[str]) -> None:
     assert commands.run_interactive(command("sh", "-c", "echo $COLOUR; exit 4", COLOUR="green")) == 4
     assert capfd.readouterr().out == "green\n"
     assert commands.run_interactive(command("sh", "-c", "kill -15 $$")) == 143
 
 
-def test_what_cannot_start_is_refused() -> None:
+def test_an_unstartable_command_is_rejected() -> None:
     with pytest.raises(OperationFailed, match="FG0503") as raised:
         commands.run_interactive(command("nothing-there"))
     assert raised.value.why == "No such file or directory"

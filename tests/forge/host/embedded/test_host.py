@@ -105,7 +105,7 @@ class TestContract(RealHostContract):
     pass
 
 
-def test_a_machine_without_a_loopback_block_is_told(
+def test_a_host_without_a_loopback_range_is_reported(
     host: EmbeddedHost, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(embedded, "_TRIAL_ADDRESS", "192.0.2.1")  # like 127.200.200.1 on other systems
@@ -116,12 +116,12 @@ def test_a_machine_without_a_loopback_block_is_told(
 class TestImages:
     """An image counts as present once its process mapping is known."""
 
-    def test_one_without_a_mapping_is_refused(self, host: EmbeddedHost) -> None:
+    def test_an_unmapped_image_is_refused(self, host: EmbeddedHost) -> None:
         with pytest.raises(OperationFailed, match="FG0501"):
             host.ensure_image(IMAGE, ImageResource("app:dev"), lambda _: None, threading.Event())
         assert host.observe(OWNER, {IMAGE: "app:dev"}) == {}
 
-    def test_no_process_at_all_is_a_mapping_too(self, host: EmbeddedHost, image: ImageResource) -> None:
+    def test_an_empty_process_is_a_valid_mapping(self, host: EmbeddedHost, image: ImageResource) -> None:
         assert host.ensure_image(IMAGE, image, lambda _: None, threading.Event()) == "lab/app:dev"
         other = Key("image", "other")
         host.ensure_image(other, ImageResource("b:1", process=("x",)), lambda _: None, threading.Event())
@@ -141,7 +141,7 @@ class TestNeighbours:
         yield it
         it.clean(it.owner)
 
-    def test_another_environments_block_is_taken_and_the_own_is_not(
+    def test_only_subnets_of_other_environments_count_as_taken(
         self, lab: Lab, other: Lab, network: NetworkResource, tmp_path: Path
     ) -> None:
         lab.host.create_network(NETWORK, network, lab.owner, "f")
@@ -151,7 +151,7 @@ class TestNeighbours:
         assert "127.77.0.0/16" not in subnets
         assert list(lab.host.observe(lab.owner, {})) == [NETWORK]
 
-    def test_a_block_somebody_listens_in_is_taken(self, lab: Lab) -> None:
+    def test_a_subnet_with_a_listener_counts_as_taken(self, lab: Lab) -> None:
         with socket.socket() as server:
             server.bind(("127.79.3.3", 0))
             server.listen()
@@ -173,7 +173,7 @@ class TestNeighbours:
         assert failure.value.why == f"{bind}:{free_port} is held by service/web of environment elsewhere"
         assert lab.host.observe(lab.owner, {}) == {}
 
-    def test_a_published_wildcard_leaves_the_number_to_every_lab_address(
+    def test_a_published_wildcard_leaves_the_port_free_on_lab_addresses(
         self, lab: Lab, program: Programs, free_port: int
     ) -> None:
         """Host and container port are usually equal, so a real wildcard bind would block the service's."""
@@ -189,7 +189,7 @@ class TestNeighbours:
 class TestAfterACrash:
     """After any kill, the damage is observed, `up` repairs it and `down` leaves nothing."""
 
-    def test_a_killed_supervisor_is_told_repaired_and_cleaned(
+    def test_a_killed_supervisor_is_reported_repaired_and_cleaned_up(
         self, lab: Lab, program: Programs, state_dir: Path, free_port: int
     ) -> None:
         web = service("web", program.stay(), ports=(PortBinding("127.0.0.1", free_port, 80),))
@@ -249,7 +249,7 @@ class TestAfterACrash:
         assert list(procfs.find_by_marker(lab.owner.environment_id)) == []
         assert not listens(free_port)
 
-    def test_a_killed_service_comes_back_by_its_policy(self, lab: Lab, program: Programs) -> None:
+    def test_a_killed_service_restarts_according_to_its_policy(self, lab: Lab, program: Programs) -> None:
         web = service("web", program.stay(), restart=RestartPolicy.ALWAYS)
         first = lab.create(web)
         assert first.pid
@@ -266,7 +266,9 @@ class TestAfterACrash:
         assert list(state_dir.iterdir()) == []
         assert list((tmp_path / "registry").glob("*.json")) == []
 
-    def test_files_of_others_below_runtime_stay(self, lab: Lab, program: Programs, state_dir: Path) -> None:
+    def test_foreign_files_in_the_runtime_directory_are_kept(
+        self, lab: Lab, program: Programs, state_dir: Path
+    ) -> None:
         (state_dir / "runtime" / "web" / "config").mkdir(parents=True)
         lab.create(service("web", program.stay()))
         lab.clean(lab.owner)

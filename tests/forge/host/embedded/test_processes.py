@@ -73,7 +73,7 @@ def test_an_empty_process_runs_the_args_as_they_are() -> None:
     assert spec(process=(), args=("python", "-V")).argv == ("python", "-V")
 
 
-def test_an_image_without_a_process_is_refused_with_the_way_out() -> None:
+def test_an_image_without_a_process_is_refused_with_a_hint() -> None:
     with pytest.raises(OperationFailed) as failure:
         spec(process=None)
     assert failure.value.code == "FG0501"
@@ -94,7 +94,9 @@ def test_the_file_may_set_its_own_address_variable() -> None:
         pytest.param(NetworkMode.HOST, None, "127.0.0.1", id="loopback without one"),
     ],
 )
-def test_a_service_is_told_where_it_listens(network: NetworkMode, address: str | None, expected: str) -> None:
+def test_a_service_receives_its_listen_address(
+    network: NetworkMode, address: str | None, expected: str
+) -> None:
     made = spec(network=network, address=address)
     assert (made.address, made.env["POD_IP"]) == (expected, expected)
 
@@ -154,7 +156,7 @@ def test_ports_become_relays(
     assert made.labels["published"] == said
 
 
-def test_a_status_is_observed_as_the_service_it_is() -> None:
+def test_a_process_status_becomes_an_observed_service() -> None:
     labels = spec(ports=(PortBinding("127.0.0.1", 8443, 443),)).labels
     status = ProcessStatus(
         "web.1",
@@ -186,10 +188,10 @@ def test_a_status_is_observed_as_the_service_it_is() -> None:
 
 
 @pytest.mark.parametrize("phase", list(ProcessPhase))
-def test_every_phase_has_its_like(phase: ProcessPhase) -> None:
+def test_every_phase_is_mapped(phase: ProcessPhase) -> None:
     assert processes.observe_service(ProcessStatus("web.1", "web", phase)).phase.value == phase.value
 
 
 @pytest.mark.parametrize("policy", list(RestartPolicy))
-def test_every_policy_has_its_like(policy: RestartPolicy) -> None:
+def test_every_restart_policy_is_mapped(policy: RestartPolicy) -> None:
     assert spec(restart=policy).restart.value == policy.value

@@ -66,7 +66,7 @@ def test_an_overlapping_block_is_refused(registry: Path, tmp_path: Path, subnet:
     assert f"environment theirs ({tmp_path}/theirs)" in failure.value.why
 
 
-def test_taking_it_again_replaces_the_own_claim(registry: Path, tmp_path: Path) -> None:
+def test_claiming_again_replaces_the_previous_claim(registry: Path, tmp_path: Path) -> None:
     first = claim(tmp_path)
     second = claim(tmp_path, second=78, id="new")
     subnet_claims.acquire(registry, first)
@@ -75,7 +75,7 @@ def test_taking_it_again_replaces_the_own_claim(registry: Path, tmp_path: Path) 
     assert not first.marker.exists()
 
 
-def test_a_deleted_folder_holds_nothing(registry: Path, tmp_path: Path) -> None:
+def test_a_deleted_directory_loses_its_claim(registry: Path, tmp_path: Path) -> None:
     subnet_claims.acquire(registry, claim(tmp_path, "old"))
     shutil.rmtree(tmp_path / "old")
     assert subnet_claims.list_claims(registry) == []
@@ -84,7 +84,7 @@ def test_a_deleted_folder_holds_nothing(registry: Path, tmp_path: Path) -> None:
     assert subnet_claims.list_claims(registry) == [fresh]
 
 
-def test_a_folder_made_anew_inherits_nothing(registry: Path, tmp_path: Path) -> None:
+def test_a_recreated_directory_inherits_no_claim(registry: Path, tmp_path: Path) -> None:
     subnet_claims.acquire(registry, claim(tmp_path, "lab"))
     shutil.rmtree(tmp_path / "lab")
     again = claim(tmp_path, "lab", id="second-life", environment_id="another")
@@ -92,14 +92,14 @@ def test_a_folder_made_anew_inherits_nothing(registry: Path, tmp_path: Path) -> 
     assert subnet_claims.list_claims(registry) == [again]
 
 
-def test_what_cannot_be_read_is_no_claim(registry: Path, tmp_path: Path) -> None:
+def test_an_unreadable_claim_is_ignored(registry: Path, tmp_path: Path) -> None:
     registry.mkdir()
     (registry / "torn.json").write_text('{"id": "x"')
     (registry / "old.json").write_text('{"id": "x"}')
     assert subnet_claims.list_claims(registry) == []
 
 
-def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> None:
+def test_only_one_concurrent_claim_wins(registry: Path, tmp_path: Path) -> None:
     won: list[str] = []
 
     def take(name: str) -> None:
@@ -130,11 +130,11 @@ def test_of_many_at_once_one_gets_the_block(registry: Path, tmp_path: Path) -> N
         ),
     ],
 )
-def test_the_registry_is_the_users(environ: dict[str, str], folder: str) -> None:
+def test_the_registry_is_per_user(environ: dict[str, str], folder: str) -> None:
     assert subnet_claims.registry_dir(environ) == Path(folder)
 
 
-def test_a_lab_is_found_where_it_was_claimed_whatever_home_is_now(registry: Path, tmp_path: Path) -> None:
+def test_a_claim_is_found_after_home_changes(registry: Path, tmp_path: Path) -> None:
     """Otherwise `sudo`, cron and CI would see the network as missing, and `up` would recreate the lab."""
     mine = claim(tmp_path)
     subnet_claims.acquire(registry, mine)

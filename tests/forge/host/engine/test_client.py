@@ -81,7 +81,7 @@ def test_a_query_is_repeated_after_a_lost_connection(scripted):
     assert engine.networks() == []
 
 
-def test_a_log_that_breaks_off_is_an_error(scripted):
+def test_a_broken_log_stream_is_an_error(scripted):
     observed = Observed(Key("service", "web"), None, None, Phase.RUNNING, id="c1")
     with pytest.raises(OperationFailed, match="lost the connection"):
         list(logs.read(scripted("echo unexpected EOF >&2; exit 1"), observed))

@@ -90,12 +90,12 @@ def test_an_impossible_value_is_refused_by_name(name: str, value: str) -> None:
 
 
 @pytest.mark.parametrize("wanted", RestartPolicy)
-def test_a_stopped_policy_differs_and_starts_nothing(wanted: RestartPolicy) -> None:
+def test_a_stopped_container_gets_a_distinct_policy_that_does_not_restart_it(wanted: RestartPolicy) -> None:
     assert stopped_policy(wanted) != wanted
     assert stopped_policy(wanted) in ("no", "unless-stopped")
 
 
-def test_a_network_is_written_out_whole() -> None:
+def test_all_arguments_of_a_network() -> None:
     wanted = NetworkResource("lab-net", "10.64.0.0/22", "10.64.0.0/24")
     assert " ".join(network_args(wanted, {"a": "b"})) == (
         "--driver bridge --subnet 10.64.0.0/22 --gateway 10.64.0.1 --ip-range 10.64.0.0/24 --label a=b lab-net"

@@ -36,7 +36,7 @@ from forge.plan.values import Key, Owner
         pytest.param("exec: ", "exec: ", id="nothing would be left"),
     ],
 )
-def test_the_layers_are_taken_off(message: str, words: str) -> None:
+def test_error_wrappers_are_stripped(message: str, words: str) -> None:
     assert EngineError(message).reason == words
 
 
@@ -51,7 +51,7 @@ def test_the_layers_are_taken_off(message: str, words: str) -> None:
         ),
     ],
 )
-def test_what_is_not_ours_says_whose_it_is(found: dict[str, str] | None, why: str) -> None:
+def test_an_ownership_error_names_the_owner(found: dict[str, str] | None, why: str) -> None:
     refused = errors.name_conflict("docker", "container", "lab-web", found)
     assert (refused.exit_code, refused.why, refused.changed) == (8, why, False)
 

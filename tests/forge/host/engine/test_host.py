@@ -103,7 +103,7 @@ def test_a_service_has_its_fixed_address_and_knows_it(
     assert lab.look(web).address == web.address
 
 
-def test_a_network_has_its_subnet_and_the_engine_only_its_part(
+def test_a_network_limits_engine_allocation_to_part_of_its_subnet(
     docker: Engine, lab_network: NetworkResource
 ) -> None:
     (config,) = docker.get(f"/networks/{lab_network.name}")["IPAM"]["Config"]
@@ -111,7 +111,7 @@ def test_a_network_has_its_subnet_and_the_engine_only_its_part(
     assert config == {"Subnet": lab_network.subnet, "IPRange": lab_network.dynamic, "Gateway": gateway}
 
 
-def test_twins_of_a_network_are_removed_together(lab: Lab, docker: Engine, network: NetworkResource) -> None:
+def test_duplicate_networks_are_removed_together(lab: Lab, docker: Engine, network: NetworkResource) -> None:
     body = {"Name": network.name, "CheckDuplicate": False, "Labels": resource_labels(NETWORK, lab.owner, "f")}
     docker.post("/networks/create", body=body)
     try:
@@ -122,7 +122,7 @@ def test_twins_of_a_network_are_removed_together(lab: Lab, docker: Engine, netwo
     assert lab.host.observe(lab.owner, {NETWORK: network.name}) == {}
 
 
-def test_a_network_of_nobodys_is_refused_and_not_touched(
+def test_an_unowned_network_is_refused_and_untouched(
     lab: Lab, docker: Engine, network: NetworkResource
 ) -> None:
     made = docker.post("/networks/create", body={"Name": network.name})["Id"]
@@ -150,7 +150,7 @@ def test_a_subnet_that_shadows_a_route_is_refused(lab: Lab, network: NetworkReso
     assert lab.host.observe(lab.owner, {NETWORK: network.name}) == {}
 
 
-def test_two_who_make_a_network_of_one_name_at_once_never_share_it(
+def test_concurrent_creators_never_share_a_network(
     lab: Lab, network: NetworkResource, other_owner: Owner
 ) -> None:
     """Engines allow duplicate network names, so a creator that finds a duplicate removes its own."""
@@ -181,7 +181,7 @@ def make_network(lab: Lab, whose: Owner, wanted: NetworkResource, made: list[Own
     made.append(whose)
 
 
-def test_a_network_with_a_strangers_endpoint_is_kept_and_the_stranger_named(
+def test_a_network_with_a_foreign_endpoint_is_kept_and_the_endpoint_named(
     lab: Lab, docker: Engine, lab_network: NetworkResource, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("forge.host.engine.networks._REMOVE_S", 0.3)
@@ -209,7 +209,7 @@ def test_a_container_made_by_hand_under_our_name_is_refused_and_not_touched(
         assert docker.get(f"/containers/{made}/json")["State"]["Running"]
 
 
-def test_the_beginning_of_an_id_is_no_name(
+def test_an_id_prefix_does_not_match_as_a_name(
     lab: Lab, docker: Engine, make_service: MakeService, program: Programs
 ) -> None:
     with by_hand(docker, f"{lab.owner.environment}-other") as made:
@@ -219,7 +219,7 @@ def test_the_beginning_of_an_id_is_no_name(
         assert docker.get(f"/containers/{made}/json")["State"]["Status"] == "created"
 
 
-def test_another_checkout_of_the_same_lab_is_seen_as_somebody_else(
+def test_another_checkout_of_the_same_lab_is_a_different_owner(
     lab: Lab, make_service: MakeService, program: Programs
 ) -> None:
     twin = Owner(lab.owner.environment, "another-id")
@@ -231,7 +231,7 @@ def test_another_checkout_of_the_same_lab_is_seen_as_somebody_else(
         lab.clean(twin)
 
 
-def test_a_leftover_that_was_never_started_is_seen_and_made_anew(
+def test_a_leftover_that_never_started_is_detected_and_recreated(
     lab: Lab, docker: Engine, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
@@ -268,7 +268,7 @@ def test_a_container_removed_from_outside_is_gone(
         lab.host.exec(seen, program.true(), tty=False)
 
 
-def test_a_paused_service_counts_as_stopped_and_goes_on(
+def test_a_paused_service_counts_as_stopped_and_resumes(
     lab: Lab, docker: Engine, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
@@ -282,7 +282,7 @@ def test_a_paused_service_counts_as_stopped_and_goes_on(
     assert lab.host.observe(lab.owner, {}) == {}
 
 
-def test_what_was_stopped_has_its_policy_back_once_it_is_started(
+def test_starting_a_stopped_service_restores_its_restart_policy(
     lab: Lab, docker: Engine, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
@@ -333,7 +333,7 @@ WRITE = ("sh", "-c", "echo hello > /data/word && cat /data/word; sleep 600")
 
 
 @pytest.mark.parametrize(("inherits", "user"), [(True, 1234), (False, 0)])
-def test_the_lab_s_own_files_are_written_by_the_hosts_group_or_by_who_runs_forge(
+def test_state_files_are_written_with_the_host_group_or_as_the_calling_user(
     inherits: bool, user: int, lab: Lab, docker: Engine, make_service: MakeService, tmp_path: Path
 ) -> None:
     """The image sets USER 1234, and the tests run as root."""
@@ -353,7 +353,7 @@ def test_the_lab_s_own_files_are_written_by_the_hosts_group_or_by_who_runs_forge
     lab.host.remove_service(seen, 0.2)
 
 
-def test_a_caller_who_is_not_root_gives_its_own_user(
+def test_a_non_root_caller_passes_its_own_user(
     lab: Lab, docker: Engine, make_service: MakeService, tmp_path: Path
 ) -> None:
     who = "import os; print(os.getuid(), os.getgid(), os.getgroups(), flush=True)"
@@ -363,7 +363,7 @@ def test_a_caller_who_is_not_root_gives_its_own_user(
     eventually(lambda: lab.texts(lab.look(web)), lambda texts: texts == ["1234 1235 [1235, 4242]"])
 
 
-def test_anonymous_volumes_go_with_their_container(
+def test_anonymous_volumes_are_removed_with_their_container(
     lab: Lab, docker: Engine, make_service: MakeService, program: Programs
 ) -> None:
     tag = "praxis.test/volume:dev"

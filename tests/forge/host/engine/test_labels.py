@@ -25,7 +25,7 @@ def test_labels_can_be_read_back() -> None:
 
 
 @pytest.mark.parametrize("found", [None, {}, {"maintainer": "me"}, {labels.ENVIRONMENT: "lab"}])
-def test_without_an_id_it_is_nobodys(found: dict[str, str] | None) -> None:
+def test_labels_without_an_id_have_no_owner(found: dict[str, str] | None) -> None:
     assert labels.owner_of(found) is None
     assert labels.key_of(found) is None
     assert not labels.belongs_to(found, WEB, OWNER)
@@ -40,5 +40,5 @@ def test_without_an_id_it_is_nobodys(found: dict[str, str] | None) -> None:
         pytest.param(Key("service", "db"), OWNER, False, id="another resource of ours"),
     ],
 )
-def test_ours_is_told_by_the_id_and_the_key(key: Key, owner: Owner, is_ours: bool) -> None:
+def test_ownership_requires_the_id_and_the_key(key: Key, owner: Owner, is_ours: bool) -> None:
     assert labels.belongs_to(labels.resource_labels(key, owner, "f1"), WEB, OWNER) is is_ours

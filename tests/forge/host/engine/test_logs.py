@@ -37,7 +37,7 @@ def test_podman_chunks_are_joined_and_the_programs_timestamps_kept():
     assert parse_entry("stdout", line, podman=True).text == f"{own.decode()}ab"
 
 
-def test_a_message_of_the_client_is_no_entry():
+def test_a_client_message_is_not_a_log_entry():
     assert parse_entry("stderr", b"Error response from daemon: No such container\n") is None
 
 

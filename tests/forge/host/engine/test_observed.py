@@ -29,7 +29,7 @@ def container(state: dict[str, Any], **fields: Any) -> ContainerInfo:
     return ContainerInfo.parse(plain | fields)
 
 
-def test_a_running_container_is_read_whole() -> None:
+def test_a_running_container_is_fully_parsed() -> None:
     seen = observe_service(WEB, container({"Pid": 4711}, RestartCount=2), {"n1"}, last_exit=3)
     assert seen == Observed(
         key=WEB,
@@ -107,7 +107,7 @@ def test_a_stopped_container_keeps_its_fixed_address() -> None:
     assert observe_service(WEB, found).address == "10.64.1.9"
 
 
-def test_a_container_without_labels_is_nobodys() -> None:
+def test_a_container_without_labels_has_no_owner() -> None:
     seen = observe_service(WEB, container({"Status": "exited"}, Config={"Labels": None}))
     assert (seen.owner, seen.fingerprint, seen.phase) == (None, None, Phase.COMPLETED)
 

@@ -38,7 +38,7 @@ from forge.host.engine.ports import binds_overlap, parse_port_conflict
         pytest.param("Address already in use", None, id="an address of the lab network"),
     ],
 )
-def test_a_refused_port_is_read(message: str, place: tuple[str, int] | None) -> None:
+def test_a_port_conflict_is_parsed(message: str, place: tuple[str, int] | None) -> None:
     assert parse_port_conflict(message) == place
 
 

@@ -71,7 +71,7 @@ def kill(home: EngineHome) -> None:
     eventually(lambda: home.pid() is None)
 
 
-def test_a_look_waits_for_an_engine_that_restarts(lab: Lab, home: EngineHome) -> None:
+def test_observation_waits_for_an_engine_restart(lab: Lab, home: EngineHome) -> None:
     assert lab.host.observe(lab.owner, {}) == {}
     halt(home)
     looking, outcome = in_thread(lambda: lab.host.observe(lab.owner, {}))
@@ -93,7 +93,7 @@ def test_an_engine_that_does_not_come_back_is_missing(
         launch(home)
 
 
-def test_following_goes_on_over_an_engine_that_restarts(
+def test_log_following_survives_an_engine_restart(
     lab: Lab, home: EngineHome, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.say("one", "two"), restart=RestartPolicy.ALWAYS)
@@ -107,7 +107,7 @@ def test_following_goes_on_over_an_engine_that_restarts(
     assert [line.text for line in lines] == ["one", "two", "ready"] * 2
 
 
-def test_an_action_that_the_engine_dies_in_may_be_done_again(
+def test_an_action_interrupted_by_an_engine_crash_is_retryable(
     lab: Lab, home: EngineHome, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.ignore_term())

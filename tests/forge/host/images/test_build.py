@@ -22,7 +22,7 @@ from forge.plan.resources import BuildRecipe
         pytest.param("Step 1/1 : RUN " + "x" * 200, ["step 1/1: RUN " + "x" * 66], id="a long one is cut"),
     ],
 )
-def test_its_steps_are_told(line: str, told: list[str]) -> None:
+def test_build_steps_are_reported(line: str, told: list[str]) -> None:
     found: list[str] = []
     tell = build.step_reporter(found.append)
     tell(line)
@@ -37,7 +37,7 @@ def test_its_steps_are_told(line: str, told: list[str]) -> None:
         pytest.param(["Containerfile", "Dockerfile"], "Containerfile", id="both"),
     ],
 )
-def test_the_file_it_is_built_by(tmp_path: Path, names: list[str], found: str) -> None:
+def test_containerfile_lookup(tmp_path: Path, names: list[str], found: str) -> None:
     for name in names:
         (tmp_path / name).touch()
     assert build.containerfile("app", BuildRecipe(str(tmp_path))) == tmp_path / found
@@ -45,7 +45,7 @@ def test_the_file_it_is_built_by(tmp_path: Path, names: list[str], found: str) -
     assert build.containerfile("app", named) == Path("/elsewhere/File")
 
 
-def test_a_context_without_one_is_refused(tmp_path: Path) -> None:
+def test_a_context_without_a_containerfile_is_refused(tmp_path: Path) -> None:
     with pytest.raises(OperationFailed, match="no Containerfile and no Dockerfile"):
         build.containerfile("app", BuildRecipe(str(tmp_path)))
 

@@ -53,5 +53,7 @@ def test_the_snapshotter(configuration: str, expected: str) -> None:
         ),
     ],
 )
-def test_nodes_have_it_alike_or_not_at_all(held: list[dict[str, str]], expected: str | None) -> None:
+def test_a_common_image_id_requires_all_nodes_to_agree(
+    held: list[dict[str, str]], expected: str | None
+) -> None:
     assert kind_nodes.common_id(held, "app:1") == expected

@@ -30,7 +30,7 @@ def layer(name: str, status: str, current: int = 0, total: int = 0) -> dict[str,
     return {"id": name, "status": status, "progressDetail": {"current": current, "total": total}}
 
 
-def test_progress_is_the_sum_of_the_layers_and_never_said_twice() -> None:
+def test_progress_sums_the_layers_without_repeats() -> None:
     said: list[str] = []
     progress = PullProgress(said.append)
     for event in [

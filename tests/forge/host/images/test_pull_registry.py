@@ -57,7 +57,7 @@ def test_a_missing_image_is_pulled_once(host: ContainerHost, docker: Engine, sho
     docker.delete(f"/images/{shop.reference}")
 
 
-def test_a_pull_tells_how_far_it_is(host: ContainerHost, docker: Engine, shop: Registry) -> None:
+def test_a_pull_reports_progress(host: ContainerHost, docker: Engine, shop: Registry) -> None:
     said = threading.Event()
     shop.hold.set()
 
@@ -71,7 +71,7 @@ def test_a_pull_tells_how_far_it_is(host: ContainerHost, docker: Engine, shop: R
     docker.delete(f"/images/{shop.reference}")
 
 
-def test_a_pull_that_is_cancelled_is_broken_off_at_the_engine_too(
+def test_a_cancelled_pull_is_aborted_in_the_engine(
     host: ContainerHost, docker: Engine, shop: Registry
 ) -> None:
     cancel = threading.Event()
@@ -99,13 +99,13 @@ def test_an_unknown_image_says_so(host: ContainerHost, shop: Registry) -> None:
     assert (failed.value.code, failed.value.may_pass) == ("FG0307", False)
 
 
-def test_a_registry_that_is_not_there_says_so(host: ContainerHost) -> None:
+def test_an_unreachable_registry_is_reported(host: ContainerHost) -> None:
     with pytest.raises(OperationFailed, match="connection refused") as failed:
         pull(host, "127.0.0.1:1/lab/app:v1")
     assert "docker load" in failed.value.hint
 
 
-def test_a_registry_with_a_login_refuses_who_has_none(host: ContainerHost) -> None:
+def test_a_private_registry_rejects_anonymous_pulls(host: ContainerHost) -> None:
     with registry("me:secret") as shop, pytest.raises(OperationFailed, match="cannot be pulled"):
         pull(host, shop.reference)
 

@@ -38,7 +38,7 @@ INDEX = ResourceIndex(
         ("", None),
     ],
 )
-def test_a_word_means_a_kind(word: str, expected: str | None) -> None:
+def test_a_resource_name_resolves_to_a_kind(word: str, expected: str | None) -> None:
     found = INDEX.resolve(word)
     assert (found and f"{found.api_version} {found.kind}") == expected
 
@@ -63,7 +63,7 @@ def test_type_and_name(text: str, expected: tuple[str, str]) -> None:
     assert split(text) == expected
 
 
-def test_objects_are_sent_by_what_they_need() -> None:
+def test_objects_are_applied_in_dependency_order() -> None:
     kinds = [
         ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration"),
         ("lab.test/v1", "Widget"),
@@ -79,7 +79,7 @@ def test_objects_are_sent_by_what_they_need() -> None:
     assert group_by_rank([]) == []
 
 
-def test_definitions_say_what_they_bring() -> None:
+def test_crds_declare_their_kinds() -> None:
     gone = widget_definition("gadgets")
     gone["spec"]["versions"][0]["served"] = False
     odd = thing(
@@ -90,7 +90,7 @@ def test_definitions_say_what_they_bring() -> None:
     }
 
 
-def test_work_is_done_together_in_order_and_an_error_stops_what_has_not_begun() -> None:
+def test_parallel_work_keeps_order_and_an_error_cancels_pending_items() -> None:
     assert parallel_map(lambda n: n * n, range(100), 8) == [n * n for n in range(100)]
     begun: list[int] = []
 

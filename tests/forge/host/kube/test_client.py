@@ -53,7 +53,7 @@ class TestApiKube(KubeContract):
         assert kube.observe(refs) == {ref: ref for ref in refs}
         assert "applied 2,500 of 5,000 objects" in told
 
-    def test_everything_that_is_refused_is_told(self, kube: KubernetesClient, space: str) -> None:
+    def test_every_rejected_object_is_reported(self, kube: KubernetesClient, space: str) -> None:
         objects = [
             thing("ConfigMap", "good", space),
             thing("ConfigMap", "Bad", space),
@@ -70,13 +70,13 @@ class TestApiKube(KubeContract):
         with pytest.raises(OperationFailed, match="replicsa"):
             apply(kube, thing("Deployment", "w", space, "apps/v1", spec={"replicsa": 1}))
 
-    def test_a_namespace_goes_with_what_is_in_it(self, kube: KubernetesClient) -> None:
+    def test_a_namespace_is_deleted_with_its_contents(self, kube: KubernetesClient) -> None:
         refs = apply(kube, thing("Namespace", "short-lived"), thing("ConfigMap", "a", "short-lived"))
         assert delete(kube, refs[0]) == (refs[0],)
         assert kube.observe(refs) == {}
 
 
-def test_a_server_that_comes_back_is_asked_again(tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_requests_are_retried_until_the_server_is_back(tmp_path_factory: pytest.TempPathFactory) -> None:
     with running(tmp_path_factory.mktemp("cluster")) as cluster, opened(cluster) as kube:
         apply(kube, thing("ConfigMap", "before"))
         watching = kube.watch(
@@ -95,7 +95,7 @@ def test_a_server_that_comes_back_is_asked_again(tmp_path_factory: pytest.TempPa
         assert next(watching) is not None
 
 
-def test_a_cancel_ends_an_apply_to_a_server_that_is_away(tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_a_cancel_stops_an_apply_to_an_unreachable_server(tmp_path_factory: pytest.TempPathFactory) -> None:
     with running(tmp_path_factory.mktemp("cluster")) as cluster, opened(cluster) as kube:
         kube.identity()
         cluster.kill()
@@ -105,7 +105,7 @@ def test_a_cancel_ends_an_apply_to_a_server_that_is_away(tmp_path_factory: pytes
             kube.apply([thing("ConfigMap", "a")], owner=OWNER, progress=lambda _: None, cancel=cancel)
 
 
-def test_what_is_on_its_way_out_is_waited_for_before_it_is_made_again(kube: KubernetesClient) -> None:
+def test_apply_waits_for_a_terminating_object_before_recreating_it(kube: KubernetesClient) -> None:
     held = thing("ConfigMap", "held")
     held["metadata"]["finalizers"] = ["lab.test/held"]
     (first,) = apply(kube, held)
@@ -128,7 +128,7 @@ def test_what_is_on_its_way_out_is_waited_for_before_it_is_made_again(kube: Kube
     assert kube.observe([second]) == {second: second}
 
 
-def test_a_cluster_that_is_made_anew_is_reached_by_its_new_access_file(tmp_path: Path) -> None:
+def test_a_recreated_cluster_uses_its_new_kubeconfig(tmp_path: Path) -> None:
     """The new cluster has a different CA and port, and no CRDs, so nothing cached may be reused."""
     access_file = tmp_path / "kubeconfig"
     with running(tmp_path / "first") as first:

@@ -68,12 +68,12 @@ def session_token(session: ApiSession) -> str:
 
 
 @pytest.mark.parametrize("version", [V1, "client.authentication.k8s.io/v1beta1"])
-def test_its_token_is_used(tmp_path: Path, version: str) -> None:
+def test_the_plugin_token_is_used(tmp_path: Path, version: str) -> None:
     program(tmp_path, f"give(token={CANARY!r})")
     assert token(kubeconfig(tmp_path, apiVersion=version)) == CANARY
 
 
-def test_it_gets_its_arguments_environment_and_what_is_asked_for(tmp_path: Path) -> None:
+def test_a_plugin_gets_its_arguments_environment_and_exec_info(tmp_path: Path) -> None:
     program(
         tmp_path,
         "give(token='/'.join([*sys.argv[1:], os.environ['WHO'], str(info['spec'])]).replace(' ', ''))",
@@ -83,7 +83,7 @@ def test_it_gets_its_arguments_environment_and_what_is_asked_for(tmp_path: Path)
     assert found == "get/-x/me/{'interactive':False}"
 
 
-def test_it_is_told_of_the_cluster_where_it_wants_to_be(tmp_path: Path) -> None:
+def test_a_plugin_gets_cluster_info_on_request(tmp_path: Path) -> None:
     program(tmp_path, "give(token=json.dumps(info['spec']['cluster'], separators=(',', ':')))")
     extensions = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "a"}}]
     cluster = {"tls-server-name": "api.test", "extensions": extensions}
@@ -123,13 +123,15 @@ def test_a_program_on_path_is_found_there(tmp_path: Path, monkeypatch: pytest.Mo
         pytest.param("", {"command": "no-such-cloud"}, "FG0741.*no-such-cloud", id="it is not installed"),
     ],
 )  # fmt: skip
-def test_what_gives_nothing_says_why(tmp_path: Path, text: str, plugin: dict[str, Any], words: str) -> None:
+def test_a_plugin_without_credentials_reports_why(
+    tmp_path: Path, text: str, plugin: dict[str, Any], words: str
+) -> None:
     program(tmp_path, text)
     with pytest.raises(ForgeError, match=words):
         token(kubeconfig(tmp_path, **plugin))
 
 
-def test_what_is_not_installed_says_how_to_install_it(tmp_path: Path) -> None:
+def test_a_missing_plugin_shows_the_install_hint(tmp_path: Path) -> None:
     with pytest.raises(ForgeError) as caught:
         token(kubeconfig(tmp_path, command="no-such-cloud", installHint="Install it from\n  https://x.test"))
     assert caught.value.hint == "Install it from https://x.test"
@@ -145,7 +147,7 @@ def test_nothing_secret_is_in_its_errors(tmp_path: Path) -> None:
     assert CANARY not in f"{error!r} {error.hint} {error.detail}"
 
 
-def test_nothing_secret_is_in_what_is_remembered(tmp_path: Path) -> None:
+def test_the_credential_repr_shows_no_secret(tmp_path: Path) -> None:
     program(tmp_path, f"give(token={CANARY!r})")
     assert CANARY not in repr(exec_plugin.get_credential(read(kubeconfig(tmp_path), "far")))
 
@@ -179,20 +181,20 @@ def until(delta: timedelta) -> str:
     return (datetime.fromtimestamp(time.time(), UTC) + delta).isoformat().replace("+00:00", "Z")
 
 
-def test_what_it_gave_is_kept_while_it_is_good(tmp_path: Path) -> None:
+def test_credentials_are_cached_while_valid(tmp_path: Path) -> None:
     program(tmp_path, f"give(token=str(count), expirationTimestamp={until(timedelta(hours=1))!r})")
     session = ApiSession("far", kubeconfig(tmp_path), "far")
     assert [session_token(session), token(tmp_path / "config")] == ["1", "1"]
     assert runs(tmp_path) == 1
 
 
-def test_what_has_ended_is_asked_for_anew(tmp_path: Path) -> None:
+def test_expired_credentials_are_renewed(tmp_path: Path) -> None:
     program(tmp_path, f"give(token=str(count), expirationTimestamp={until(timedelta(seconds=5))!r})")
     session = ApiSession("far", kubeconfig(tmp_path), "far")
     assert session_token(session) == "2", "so near its end it is not used"
 
 
-def test_many_at_once_ask_it_once(tmp_path: Path) -> None:
+def test_concurrent_requests_run_the_plugin_once(tmp_path: Path) -> None:
     program(tmp_path, "time.sleep(0.2); give(token=str(count))")
     file = kubeconfig(tmp_path)
     found: list[str] = []
@@ -204,7 +206,7 @@ def test_many_at_once_ask_it_once(tmp_path: Path) -> None:
     assert found == ["1"] * 8
 
 
-def test_what_the_cluster_refuses_is_asked_for_anew_once(tmp_path: Path) -> None:
+def test_rejected_credentials_are_renewed_once(tmp_path: Path) -> None:
     program(tmp_path, "give(token=f't{count}')")
     good = ["Bearer t2"]
 
@@ -225,7 +227,7 @@ def test_what_the_cluster_refuses_is_asked_for_anew_once(tmp_path: Path) -> None
         kube.close()
 
 
-def test_a_token_beside_it_wins(tmp_path: Path) -> None:
+def test_a_static_token_overrides_the_plugin(tmp_path: Path) -> None:
     file = kubeconfig(tmp_path, command="no-such-cloud")
     document = json.loads(file.read_text())
     document["users"][0]["user"]["token"] = "static"
@@ -233,7 +235,7 @@ def test_a_token_beside_it_wins(tmp_path: Path) -> None:
     assert token(file) == "static"
 
 
-def test_the_copy_of_an_existing_clusters_access_runs_the_same_program(tmp_path: Path) -> None:
+def test_an_extracted_kubeconfig_runs_the_same_plugin(tmp_path: Path) -> None:
     program(tmp_path, "give(token='t')")
     config = extract("far", {"KUBECONFIG": str(kubeconfig(tmp_path))})
     copy = tmp_path / "elsewhere" / "kubeconfig"

@@ -32,26 +32,26 @@ def document(**other: Any) -> dict[str, Any]:
     return {**json.loads(CONFIG.text()), **other}
 
 
-def test_what_is_written_is_read_again(tmp_path: Path) -> None:
+def test_a_kubeconfig_round_trips(tmp_path: Path) -> None:
     (tmp_path / "k").write_bytes(CONFIG.text())
     found = kubeconfig.read(tmp_path / "k")
     assert found == CONFIG
     assert (found.server, found.ca) == ("https://127.0.0.1:6443", b"CA")
 
 
-def test_it_is_yaml_too(tmp_path: Path) -> None:
+def test_a_kubeconfig_is_valid_yaml(tmp_path: Path) -> None:
     assert yaml.safe_load(CONFIG.text()) == document()
     (tmp_path / "k").write_text(yaml.safe_dump(document()))
     assert kubeconfig.read(tmp_path / "k") == CONFIG
 
 
-def test_another_address_changes_that_alone() -> None:
+def test_changing_the_address_keeps_other_fields() -> None:
     moved = CONFIG.with_server("https://127.0.0.1:1")
     assert moved.server == "https://127.0.0.1:1"
     assert moved.with_server(CONFIG.server) == CONFIG
 
 
-def test_no_key_shows_in_it() -> None:
+def test_the_repr_shows_no_private_key() -> None:
     assert encoded("KEY") not in repr(CONFIG)
 
 
@@ -73,7 +73,7 @@ def test_no_key_shows_in_it() -> None:
         ),
     ],
 )
-def test_what_cannot_be_used_says_why(tmp_path: Path, text: str | None, why: str) -> None:
+def test_an_invalid_kubeconfig_reports_why(tmp_path: Path, text: str | None, why: str) -> None:
     if text is not None:
         (tmp_path / "k").write_text(text)
     with pytest.raises(InvalidKubeconfig, match=why):
@@ -81,6 +81,6 @@ def test_what_cannot_be_used_says_why(tmp_path: Path, text: str | None, why: str
 
 
 @given(st.text(max_size=80))
-def test_any_text_is_a_document_or_no_kubeconfig(text: str) -> None:
+def test_any_text_parses_or_is_rejected(text: str) -> None:
     with contextlib.suppress(ValueError):
         assert isinstance(kubeconfig.parse(text), dict)

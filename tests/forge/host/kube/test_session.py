@@ -80,7 +80,7 @@ def refusing(times: int, *refusal: Any) -> Any:
         pytest.param(2, (403, "because it is being terminated", "Forbidden"), id="namespace on its way out"),
     ],
 )
-def test_a_refusal_that_passes_is_borne(times: int, refusal: tuple[Any, ...]) -> None:
+def test_a_transient_rejection_is_retried(times: int, refusal: tuple[Any, ...]) -> None:
     with speaking(refusing(times, *refusal)) as (kube, api):
         (ref,) = apply(kube, thing("ConfigMap", "a"))
         assert (ref.uid, len(sent(api))) == ("u1", times + 1)
@@ -105,7 +105,7 @@ def test_a_refusal_that_passes_is_borne(times: int, refusal: tuple[Any, ...]) ->
         pytest.param((403, 'User "x" cannot patch resource', "Forbidden"), "FG0755", id="not allowed"),
     ],
 )
-def test_a_refusal_that_stays_is_said_at_once(refusal: tuple[Any, ...], code: str) -> None:
+def test_a_permanent_rejection_is_reported_immediately(refusal: tuple[Any, ...], code: str) -> None:
     with speaking(refusing(1000, *refusal)) as (kube, api):
         with pytest.raises(OperationFailed) as caught:
             apply(kube, thing("ConfigMap", "a", "shop"), places=["cm.yaml, document 1"])
@@ -146,7 +146,7 @@ def test_a_cancel_ends_a_request_that_is_not_answered() -> None:
         release.set()
 
 
-def test_a_token_goes_along_and_never_into_an_error() -> None:
+def test_a_token_is_sent_but_never_appears_in_errors() -> None:
     with speaking(refusing(1000, 401, "Unauthorized"), token="s3cret") as (kube, api):
         with pytest.raises(OperationFailed) as caught:
             apply(kube, thing("ConfigMap", "a"))
@@ -155,7 +155,7 @@ def test_a_token_goes_along_and_never_into_an_error() -> None:
 
 
 @pytest.mark.parametrize("said", [b"<html>", b"[]", b""])
-def test_what_is_no_api_is_said(said: bytes) -> None:
+def test_a_non_kubernetes_server_is_reported(said: bytes) -> None:
     with (
         speaking(lambda *_: (200, said)) as (kube, _),
         pytest.raises(OperationFailed, match="not a JSON object"),
@@ -196,7 +196,7 @@ def test_discovery_skips_a_group_that_is_down() -> None:
         )
 
 
-def test_a_version_that_is_not_served_is_told_with_the_one_that_is() -> None:
+def test_an_unserved_version_error_names_the_served_version() -> None:
     documents = discovery("x.io/v2", "Thing")
 
     def script(method: str, path: str, body: Any) -> tuple[int, Any]:
@@ -220,7 +220,7 @@ def test_a_list_is_read_page_by_page() -> None:
         assert [one["metadata"]["name"] for one in kube.find("cm", "shop")] == ["a", "b"]
 
 
-def test_a_watch_that_is_told_its_version_is_gone_looks_again() -> None:
+def test_an_expired_watch_relists() -> None:
     versions = iter(range(10, 1000))
     gone = json.dumps({"type": "ERROR", "object": {"code": 410, "reason": "Expired"}}).encode() + b"\n"
 
@@ -236,7 +236,7 @@ def test_a_watch_that_is_told_its_version_is_gone_looks_again() -> None:
         cancel.set()
 
 
-def test_an_object_that_is_held_is_waited_for_until_cancelled() -> None:
+def test_a_blocked_deletion_waits_until_cancelled() -> None:
     cancel = threading.Event()
     asked = []
 
@@ -263,11 +263,11 @@ def test_an_object_that_is_held_is_waited_for_until_cancelled() -> None:
         (422, "Invalid", "x", False),
     ],
 )
-def test_what_may_pass(status: int, reason: str, message: str, passes: bool) -> None:
+def test_transient_error_classification(status: int, reason: str, message: str, passes: bool) -> None:
     assert ApiFailure(status, message, reason).is_transient is passes
 
 
-def test_patience_ends() -> None:
+def test_the_retry_budget_ends_on_timeout_or_cancel() -> None:
     assert RetryBudget(0.0).back_off(1) is False
     cancelled = threading.Event()
     cancelled.set()
@@ -312,9 +312,7 @@ users: [{name: u, user: {token: t}}, {name: program, user: {exec: {command: aws}
         ),
     ],
 )
-def test_an_access_file_that_cannot_be_used_is_refused(
-    tmp_path: Path, text: str, context: str, why: str
-) -> None:
+def test_an_invalid_kubeconfig_is_refused(tmp_path: Path, text: str, context: str, why: str) -> None:
     file = tmp_path / "config"
     file.write_text(text)
     with pytest.raises(OperationFailed) as caught:
@@ -329,12 +327,12 @@ def test_the_current_context_is_taken_where_none_is_named(tmp_path: Path) -> Non
     assert ApiSession("east", file, "").client().configuration.api_key == {"BearerToken": "Bearer t"}
 
 
-def test_a_missing_access_file_is_refused(tmp_path: Path) -> None:
+def test_a_missing_kubeconfig_is_refused(tmp_path: Path) -> None:
     with pytest.raises(OperationFailed, match="FG0751"):
         ApiSession("east", tmp_path / "none", "a")
 
 
-def test_deleting_asks_for_that_very_object() -> None:
+def test_delete_sends_a_uid_precondition() -> None:
     bodies = []
 
     def script(method: str, path: str, body: Any) -> tuple[int, Any]:

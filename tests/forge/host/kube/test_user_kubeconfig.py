@@ -42,7 +42,7 @@ def test_the_file_that_kubectl_would_write(
     assert users_file({"KUBECONFIG": value}, tmp_path) == tmp_path / found
 
 
-def test_a_new_file_is_its_owners_alone_and_an_old_ones_mode_stays(tmp_path: Path) -> None:
+def test_a_new_file_is_owner_only_and_an_existing_mode_is_kept(tmp_path: Path) -> None:
     file = tmp_path / ".kube" / "config"
     change(file, put(ONE))
     assert yaml.safe_load(file.read_text()) == ONE
@@ -61,7 +61,7 @@ def test_a_link_stays_a_link(tmp_path: Path) -> None:
     assert yaml.safe_load((tmp_path / "real").read_text()) == ONE
 
 
-def test_what_has_nothing_any_more_is_taken_away(tmp_path: Path) -> None:
+def test_an_emptied_kubeconfig_is_deleted(tmp_path: Path) -> None:
     file = tmp_path / "config"
     change(file, put(ONE))
     change(file, put({"clusters": []}))
@@ -84,7 +84,7 @@ def test_a_lock_is_waited_for(tmp_path: Path) -> None:
     assert not lock.exists()
 
 
-def test_a_stale_lock_is_named_and_left(tmp_path: Path) -> None:
+def test_a_stale_lock_is_reported_and_kept(tmp_path: Path) -> None:
     file, lock = tmp_path / "config", tmp_path / "config.lock"
     lock.touch()
     with pytest.raises(OperationFailed) as raised:
@@ -96,7 +96,7 @@ def test_a_stale_lock_is_named_and_left(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["{", "- a\n- b\n", "just text", "a: [1"], ids=repr)
-def test_rubbish_is_refused_and_left(tmp_path: Path, text: str) -> None:
+def test_an_invalid_file_is_refused_and_kept(tmp_path: Path, text: str) -> None:
     file = tmp_path / "config"
     file.write_text(text)
     with pytest.raises(OperationFailed) as raised:
@@ -106,7 +106,7 @@ def test_rubbish_is_refused_and_left(tmp_path: Path, text: str) -> None:
     assert not (tmp_path / "config.lock").exists()
 
 
-def test_a_change_that_raises_leaves_file_and_no_lock(tmp_path: Path) -> None:
+def test_a_failed_update_keeps_the_file_and_releases_the_lock(tmp_path: Path) -> None:
     file = tmp_path / "config"
     change(file, put(ONE))
 
@@ -119,7 +119,7 @@ def test_a_change_that_raises_leaves_file_and_no_lock(tmp_path: Path) -> None:
     assert not (tmp_path / "config.lock").exists()
 
 
-def test_an_export_is_its_owners_alone_whatever_was_there(tmp_path: Path) -> None:
+def test_an_export_is_always_owner_only(tmp_path: Path) -> None:
     file = tmp_path / "folder" / "east"
     export(file, ONE)
     file.chmod(0o644)

@@ -63,7 +63,7 @@ def refusing(cluster: FakeCluster, times: int, *, may_pass: bool = True) -> None
     cluster.before = before
 
 
-def test_the_pool_and_its_announcement_are_what_it_gives(
+def test_install_returns_the_pool_and_its_advertisement(
     install: Any, wanted: BalancerResource, cluster: FakeCluster
 ) -> None:
     refs = install(wanted)
@@ -77,7 +77,7 @@ def test_the_pool_and_its_announcement_are_what_it_gives(
     assert "Deployment metallb-system/controller" in cluster.inventory()
 
 
-def test_a_second_time_changes_nothing(install: Any, wanted: BalancerResource) -> None:
+def test_install_is_idempotent(install: Any, wanted: BalancerResource) -> None:
     assert install(wanted) == install(wanted)
 
 
@@ -89,7 +89,7 @@ def test_a_webhook_that_refuses_for_a_while_is_waited_for(
     assert [line for line in told if "webhook" in line] == [f"waiting for MetalLB's webhook ({WEBHOOK})"]
 
 
-def test_one_that_never_lets_it_pass_is_named_with_its_words(
+def test_a_persistent_webhook_rejection_is_reported_with_its_message(
     install: Any, wanted: BalancerResource, cluster: FakeCluster
 ) -> None:
     refusing(cluster, 1000)
@@ -98,7 +98,7 @@ def test_one_that_never_lets_it_pass_is_named_with_its_words(
     assert (failed.value.code, failed.value.why) == ("FG0716", WEBHOOK)
 
 
-def test_a_refusal_that_time_does_not_heal_is_passed_on_at_once(
+def test_a_permanent_rejection_is_raised_immediately(
     install: Any, wanted: BalancerResource, cluster: FakeCluster
 ) -> None:
     refusing(cluster, 1000, may_pass=False)
@@ -107,7 +107,7 @@ def test_a_refusal_that_time_does_not_heal_is_passed_on_at_once(
     assert failed.value.code == "FG0735"
 
 
-def test_a_controller_that_never_comes_is_told_with_its_events(
+def test_an_unready_controller_is_reported_with_its_events(
     install: Any, wanted: BalancerResource, cluster: FakeCluster
 ) -> None:
     cluster.lazy = True
@@ -119,7 +119,7 @@ def test_a_controller_that_never_comes_is_told_with_its_events(
     assert failed.value.detail == ("Failed: ImagePullBackOff",)
 
 
-def test_it_stops_when_it_is_told_to(install: Any, wanted: BalancerResource, cluster: FakeCluster) -> None:
+def test_install_can_be_cancelled(install: Any, wanted: BalancerResource, cluster: FakeCluster) -> None:
     refusing(cluster, 1000)
     cancel = threading.Event()
     cluster.after = lambda what: cancel.set() if "Deployment" in what else None
@@ -127,7 +127,7 @@ def test_it_stops_when_it_is_told_to(install: Any, wanted: BalancerResource, clu
         install(wanted, cancel=cancel)
 
 
-def test_without_a_manifest_only_the_objects_and_their_kinds_are_made(
+def test_without_a_manifest_only_the_objects_and_their_crds_are_created(
     install: Any, wanted: BalancerResource, cluster: FakeCluster
 ) -> None:
     refs = install(replace(wanted, manifest=None))
@@ -150,7 +150,7 @@ def test_without_a_manifest_only_the_objects_and_their_kinds_are_made(
         pytest.param("kind: Service\nmetadata: []", "lacks kind or metadata.name", id="odd metadata"),
     ],
 )
-def test_what_is_no_manifest_is_refused_before_anything_is_applied(
+def test_an_invalid_manifest_is_refused_before_any_apply(
     install: Any, cluster: FakeCluster, tmp_path: Path, text: str, why: str
 ) -> None:
     file = tmp_path / "m.yaml"
@@ -198,7 +198,7 @@ class TestDownload:
         server.shutdown()
         server.server_close()
 
-    def test_it_is_downloaded_once_and_used_without_a_network_then(
+    def test_the_manifest_is_downloaded_once_and_then_works_offline(
         self, install: Any, wanted: BalancerResource, url: str, asked: list[str]
     ) -> None:
         assert wanted.manifest is not None
@@ -207,7 +207,7 @@ class TestDownload:
         install(replace(wanted, manifest=replace(by_url, url="http://127.0.0.1:9/nobody")))
         assert asked == ["/metallb.yaml"]
 
-    def test_a_cache_that_was_tampered_with_is_not_believed(
+    def test_a_tampered_cache_is_not_trusted(
         self, install: Any, wanted: BalancerResource, url: str, asked: list[str], tmp_path: Path
     ) -> None:
         assert wanted.manifest is not None
@@ -225,7 +225,7 @@ class TestDownload:
             pytest.param("/m", "0" * 64, "FG0715", id="another file"),
         ],
     )
-    def test_what_is_not_the_file_is_refused_and_not_kept(
+    def test_a_mismatched_download_is_refused_and_not_cached(
         self,
         install: Any,
         wanted: BalancerResource,
@@ -240,7 +240,7 @@ class TestDownload:
         assert failed.value.code == code
         assert not list((tmp_path / "cache").rglob("*.yaml"))
 
-    def test_a_network_that_is_down_may_pass(self, install: Any, wanted: BalancerResource, url: str) -> None:
+    def test_a_network_failure_is_transient(self, install: Any, wanted: BalancerResource, url: str) -> None:
         with pytest.raises(OperationFailed) as failed:
             install(replace(wanted, manifest=PinnedFile(url="http://127.0.0.1:9/", sha256="0" * 64)))
         assert (failed.value.code, failed.value.may_pass) == ("FG0714", True)

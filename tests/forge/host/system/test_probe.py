@@ -48,19 +48,19 @@ def closed_port() -> int:
         return int(server.getsockname()[1])
 
 
-def test_tcp_passes_where_a_connection_is_taken() -> None:
+def test_tcp_passes_when_the_connection_is_accepted() -> None:
     with socket.socket() as server:
         server.bind(("127.0.0.1", 0))
         server.listen()
         assert probe.tcp("127.0.0.1", server.getsockname()[1], 5).ok
 
 
-def test_tcp_says_refused_where_nobody_listens() -> None:
+def test_tcp_reports_connection_refused() -> None:
     result = probe.tcp("127.0.0.1", closed_port(), 5)
     assert (result.ok, result.detail) == (False, "connection refused")
 
 
-def test_http_says_refused_where_nobody_listens() -> None:
+def test_http_reports_connection_refused() -> None:
     assert probe.http("127.0.0.1", closed_port(), "/", 5).detail == "connection refused"
 
 
@@ -80,13 +80,13 @@ def test_http_says_refused_where_nobody_listens() -> None:
         pytest.param(b"A" * 20_000, False, "the response is not HTTP", id="a head without end is bounded"),
     ],
 )
-def test_http_judges_the_status(answer: bytes, ok: bool, detail: str) -> None:
+def test_http_checks_the_status_code(answer: bytes, ok: bool, detail: str) -> None:
     with listener(answer) as (port, _):
         result = probe.http("127.0.0.1", port, "/", 10)
     assert (result.ok, result.detail) == (ok, detail)
 
 
-def test_http_asks_for_the_path_and_names_the_host() -> None:
+def test_http_sends_the_path_and_host_header() -> None:
     with listener(b"HTTP/1.1 200 OK\r\n\r\n") as (port, asked):
         probe.http("127.0.0.1", port, "/readyz?full=1", 10)
     assert asked[0].startswith(f"GET /readyz?full=1 HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n".encode())
@@ -102,13 +102,13 @@ def test_http_speaks_ipv6() -> None:
     assert f"Host: [::1]:{port}\r\n".encode() in asked[0]
 
 
-def test_http_gives_up_on_a_peer_that_says_nothing() -> None:
+def test_http_times_out_on_a_silent_peer() -> None:
     with listener(None) as (port, _):
         result = probe.http("127.0.0.1", port, "/", 0.2)
     assert (result.ok, result.detail) == (False, "no response within 0.2 s")
 
 
-def test_http_gives_up_on_a_peer_that_drips() -> None:
+def test_http_times_out_on_a_trickling_response() -> None:
     """The deadline covers the whole request. Occasional bytes do not extend it."""
     stop = threading.Event()
     with socket.socket() as server:

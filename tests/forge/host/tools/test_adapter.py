@@ -39,13 +39,13 @@ def shell(tools: LabTools, script: str, **more: Any) -> tuple[int, tuple[str, ..
     return ran.exit_code, ran.lines
 
 
-def test_a_command_runs_in_the_folder_and_says_how_it_ended(tools: LabTools, tmp_path: Path) -> None:
+def test_a_command_runs_in_the_lab_directory_and_reports_its_exit(tools: LabTools, tmp_path: Path) -> None:
     code, lines = shell(tools, 'pwd; echo "$FORGE_STATE_DIR" >&2; echo "$X"; exit 3', env={"X": "y"})
     assert code == 3
     assert sorted(lines) == sorted((str(tmp_path / "lab"), str(tmp_path / "state"), "y"))
 
 
-def test_its_whole_output_is_kept_and_its_last_lines(tools: LabTools) -> None:
+def test_full_output_and_last_lines_are_kept(tools: LabTools) -> None:
     told: list[str] = []
     ran = tools.run(("seq", "20000"), progress=told.append, cancel=never())
     assert ran.output == b"".join(b"%d\n" % n for n in range(1, 20001))
@@ -53,7 +53,7 @@ def test_its_whole_output_is_kept_and_its_last_lines(tools: LabTools) -> None:
     assert told[0] == "1"
 
 
-def test_a_line_without_end_is_bounded(tools: LabTools) -> None:
+def test_an_unterminated_line_is_bounded(tools: LabTools) -> None:
     _, lines = shell(tools, "head -c 3000000 /dev/zero | tr '\\0' x; echo; echo end")
     assert lines[-1] == "end"
     assert max(map(len, lines)) <= 2000
@@ -71,11 +71,11 @@ def test_secrets_are_masked_in_lines_and_progress(tools: LabTools) -> None:
     assert sorted(told) == ["***", "a *** b"]
 
 
-def test_it_has_no_input(tools: LabTools) -> None:
+def test_a_command_has_no_stdin(tools: LabTools) -> None:
     assert shell(tools, "cat; echo done") == (0, ("done",))
 
 
-def test_a_private_file_stands_in_its_place_and_is_gone(tools: LabTools) -> None:
+def test_a_private_temp_file_is_substituted_and_then_deleted(tools: LabTools) -> None:
     script = 'stat -c %a "$0"; cat "$0"; echo; echo "$0"'
     ran = tools.run(
         ("sh", "-c", script, "{f}"), files={"{f}": b"inside"}, progress=lambda _: None, cancel=never()
@@ -85,7 +85,7 @@ def test_a_private_file_stands_in_its_place_and_is_gone(tools: LabTools) -> None
     assert not Path(name).exists()
 
 
-def test_clusters_are_in_reach_by_name(tools: LabTools, tmp_path: Path) -> None:
+def test_clusters_are_reachable_by_name(tools: LabTools, tmp_path: Path) -> None:
     def access(name: str) -> ClusterAccess:
         config = {
             "current-context": "lab",
@@ -111,14 +111,14 @@ def test_clusters_are_in_reach_by_name(tools: LabTools, tmp_path: Path) -> None:
     assert config["users"][0] == {"name": "kind-a", "user": {"token": "token-a"}}
 
 
-def test_an_access_file_that_is_broken_is_said(tools: LabTools, tmp_path: Path) -> None:
+def test_an_invalid_kubeconfig_is_reported(tools: LabTools, tmp_path: Path) -> None:
     (tmp_path / "broken").write_text("contexts: []")
     reach = ClusterAccess(tmp_path / "broken", "lab", "", "", b"")
     with pytest.raises(OperationFailed, match="FG0751"):
         tools.run(("true",), contexts={"a": reach}, progress=lambda _: None, cancel=never())
 
 
-def test_a_program_that_is_missing_is_said(tools: LabTools, tmp_path: Path) -> None:
+def test_a_missing_program_is_reported(tools: LabTools, tmp_path: Path) -> None:
     with pytest.raises(ToolMissing, match="FG0741"):
         tools.run(("no-such-program",), progress=lambda _: None, cancel=never())
     assert tools.find("no-such-program") is None
@@ -129,7 +129,7 @@ def test_a_program_that_is_missing_is_said(tools: LabTools, tmp_path: Path) -> N
     assert tools.find("./own.sh")
 
 
-def test_a_cancel_ends_it_with_its_children(tools: LabTools, tmp_path: Path) -> None:
+def test_a_cancel_kills_the_command_and_its_children(tools: LabTools, tmp_path: Path) -> None:
     cancel = threading.Event()
     script = f"sh -c 'echo $$ > {tmp_path}/pid; exec sleep 300' & wait"
 
@@ -149,7 +149,7 @@ def test_a_cancel_ends_it_with_its_children(tools: LabTools, tmp_path: Path) -> 
     eventually(lambda: _runs(pid), lambda runs: not runs)
 
 
-def test_what_it_leaves_running_goes_with_it(tools: LabTools, tmp_path: Path) -> None:
+def test_background_processes_die_with_the_command(tools: LabTools, tmp_path: Path) -> None:
     code, _ = shell(tools, f"sleep 300 & echo $! > {tmp_path}/pid; exit 0")
     assert code == 0
     eventually(lambda: _runs(int((tmp_path / "pid").read_text())), lambda runs: not runs)
@@ -202,9 +202,7 @@ def trusted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[ssl.SSLCon
     return context, authority.path.read_bytes()
 
 
-def test_a_download_is_checked_kept_and_not_asked_for_again(
-    tools: LabTools, trusted: Any, tmp_path: Path
-) -> None:
+def test_a_download_is_verified_and_cached(tools: LabTools, trusted: Any, tmp_path: Path) -> None:
     asked: list[str] = []
 
     def answer(path: str) -> tuple[int, dict[str, str], bytes]:
@@ -230,7 +228,7 @@ def test_a_download_is_checked_kept_and_not_asked_for_again(
         pytest.param((302, {"Location": "http://127.0.0.1:9/"}, b""), "FG0738", True, id="to plain http"),
     ],
 )
-def test_a_download_that_is_not_right_is_refused(
+def test_an_invalid_download_is_refused(
     tools: LabTools, trusted: Any, tmp_path: Path, reply: Any, code: str, may_pass: bool
 ) -> None:
     with serving(lambda _: reply, trusted[0]) as url, pytest.raises(OperationFailed) as caught:
@@ -239,7 +237,7 @@ def test_a_download_that_is_not_right_is_refused(
     assert not (tmp_path / "cache" / SHA).exists()
 
 
-def test_an_address_answers(tools: LabTools, trusted: Any) -> None:
+def test_an_http_request_returns_the_response(tools: LabTools, trusted: Any) -> None:
     with serving(lambda path: (418, {}, path.encode()), None) as url:
         assert tools.http_get(f"{url}/tea", ca=None, timeout_s=60).status == 418
         assert tools.http_get(f"{url}/tea", ca=None, timeout_s=60).body == b"/tea"
@@ -251,7 +249,7 @@ def test_an_address_answers(tools: LabTools, trusted: Any) -> None:
     assert tools.http_get("http://127.0.0.1:9/", ca=b"no certificate", timeout_s=5).error
 
 
-def test_what_is_not_trusted_is_no_answer(
+def test_an_untrusted_certificate_fails_the_request(
     tools: LabTools, trusted: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("SSL_CERT_FILE")

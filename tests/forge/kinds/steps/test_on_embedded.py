@@ -30,7 +30,7 @@ def get(lab: StepLab, kind: str, name: str, namespace: str = "default", api_vers
     return lab.kube("east").get(api_version, kind, namespace, name)
 
 
-def test_every_type_of_step_has_a_doer() -> None:
+def test_every_step_type_has_a_handler() -> None:
     types = set(get_args(get_args(Step)[0]))
     assert types == {*HANDLERS, ForEachStep}
 
@@ -56,7 +56,7 @@ def test_manifest(lab: StepLab) -> None:
     assert get(lab, "Widget", "w", "m-space", "lab.test/v1") is not None
 
 
-def test_what_a_changed_manifest_no_longer_has_is_deleted(lab: StepLab) -> None:
+def test_objects_dropped_from_a_manifest_are_pruned(lab: StepLab) -> None:
     lab.write("p.yaml", f"{CONFIG % 'p1'}---\n{CONFIG % 'p2'}---\n{CONFIG % 'p3'}")
     lab.run("{type: manifest, path: p.yaml}")
     labels = {
@@ -82,7 +82,7 @@ def test_an_object_that_moves_to_another_step_is_not_deleted(lab: StepLab) -> No
     assert get(lab, "ConfigMap", "v2") is not None
 
 
-def test_removing_a_step_takes_away_what_it_applied(lab: StepLab) -> None:
+def test_removing_a_step_deletes_its_objects(lab: StepLab) -> None:
     lab.write("gone.yaml", f"{CONFIG % 'g1'}---\n{CONFIG % 'g2'}")
     lab.run("{type: manifest, path: gone.yaml}")
     (key,) = lab.made
@@ -91,7 +91,7 @@ def test_removing_a_step_takes_away_what_it_applied(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "g2") is None
 
 
-def test_what_runs_is_gone_with_its_pods(lab: StepLab) -> None:
+def test_removing_a_workload_deletes_its_pods(lab: StepLab) -> None:
     lab.run(
         "{type: deployment, name: brief, image: 'server:1'}",
         "{type: service, name: brief, port: 8080}",
@@ -124,7 +124,7 @@ def test_kustomize(lab: StepLab) -> None:
 
 
 @pytest.mark.skipif(not KUBECTL, reason="kubectl is missing")
-def test_a_kustomization_that_is_broken_says_what_kubectl_says(lab: StepLab) -> None:
+def test_an_invalid_kustomization_reports_the_kubectl_error(lab: StepLab) -> None:
     lab.write("k/kustomization.yaml", "resources: [none.yaml]\n")
     with pytest.raises(OperationFailed, match="FG0740") as caught:
         lab.run("{type: kustomize, path: k}")
@@ -146,7 +146,7 @@ def test_deployment_service_and_waits(lab: StepLab) -> None:
     assert made[6].objects == ()
 
 
-def test_a_value_of_an_object_and_its_end_are_waited_for(lab: StepLab) -> None:
+def test_wait_for_jsonpath_and_deletion(lab: StepLab) -> None:
     lab.write("cm.yaml", CONFIG % "w1")
     lab.run(
         "{type: manifest, path: cm.yaml}",
@@ -165,7 +165,7 @@ def test_delete_by_manifest(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "d1") is None
 
 
-def test_what_is_not_there_yet_is_waited_for(lab: StepLab) -> None:
+def test_a_missing_object_is_waited_for(lab: StepLab) -> None:
     kube = lab.kube("east")
     objects = [deployment("late", replicas=1)]
 
@@ -203,7 +203,7 @@ def test_what_is_not_there_yet_is_waited_for(lab: StepLab) -> None:
         ),
     ],
 )
-def test_a_wait_ends_early_where_waiting_does_not_help(
+def test_a_wait_ends_early_on_a_permanent_failure(
     lab: StepLab, container: dict[str, Any], reason: str
 ) -> None:
     name = reason.lower()
@@ -302,7 +302,7 @@ def test_an_unknown_kind_is_named_with_its_document(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "u1") is None
 
 
-def test_exec_has_the_cluster_and_hides_what_is_secret(lab: StepLab) -> None:
+def test_exec_has_cluster_access_and_masks_secrets(lab: StepLab) -> None:
     lab.write(
         "scripts/show.sh",
         'echo "in $(pwd)"; echo "cluster $FORGE_CLUSTER"; cat "$KUBECONFIG"; echo "$WORD $1"; exit 7\n',
@@ -321,7 +321,7 @@ def test_exec_has_the_cluster_and_hides_what_is_secret(lab: StepLab) -> None:
 
 
 @pytest.mark.skipif(not KUBECTL, reason="kubectl is missing")
-def test_the_references_kubectl_lines_work(lab: StepLab) -> None:
+def test_reference_kubectl_commands_work(lab: StepLab) -> None:
     lab.write("conf/praxis.yaml", "a: b\n")
     script = (
         "kubectl --context kind-pre-{{ cluster.name }} create configmap piped --from-file=conf/praxis.yaml"
@@ -407,7 +407,7 @@ def test_for_each_sees_its_own_captures(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "after")["data"] == {"x": "b"}
 
 
-def test_when_does_not_hold(lab: StepLab) -> None:
+def test_a_false_when_skips_the_step(lab: StepLab) -> None:
     lab.run('{type: configmap, name: when-1, data: {a: b}, when: "{{ cluster.name }} == east"}')
     (made,) = lab.run('{type: configmap, name: when-1, data: {a: b}, when: "{{ cluster.name }} == west"}')
     assert made.objects == ()
@@ -444,7 +444,7 @@ def test_metallb_pool_gives_addresses(lab: StepLab) -> None:
     lab.remove(next(k for k in lab.made if k.name.endswith("01-metallb-auto-pool")))
 
 
-def test_core_dns_is_told_only_once(lab: StepLab) -> None:
+def test_core_dns_is_configured_only_once(lab: StepLab) -> None:
     step = "{type: core-dns-forward, zone: lab.test, upstreams: ['10.0.0.2']}"
     (made,) = lab.run(step)
     assert made.objects == ()
@@ -495,7 +495,7 @@ def web() -> Iterator[str]:
         thread.join()
 
 
-def test_an_address_that_is_not_well_yet_is_waited_for(lab: StepLab, web: str) -> None:
+def test_an_unhealthy_url_is_waited_for(lab: StepLab, web: str) -> None:
     lab.run(f"{{type: http-wait, url: '{web}', contains: well, timeout: 60s, interval: 50ms}}")
     assert "waiting: got HTTP 503" in lab.said
 

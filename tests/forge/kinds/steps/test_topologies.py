@@ -45,7 +45,9 @@ def without_tools(environment: Environment) -> set[str]:
 @pytest.mark.slow
 @pytest.mark.shared
 @pytest.mark.parametrize("name", sorted(APPLIED))
-def test_their_stacks_apply(name: str, lab: StepLab, node: EmbeddedNode, kube: KubernetesClient) -> None:
+def test_third_party_stacks_apply(
+    name: str, lab: StepLab, node: EmbeddedNode, kube: KubernetesClient
+) -> None:
     if not SHARED.is_dir():
         pytest.skip("../shared is not here")
     shutil.copytree(SHARED / name, lab.folder / "lab", dirs_exist_ok=True, symlinks=True)

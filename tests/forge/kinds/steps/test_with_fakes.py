@@ -92,7 +92,7 @@ def test_helm_gets_its_values_by_a_private_file(fake: Fake, helm: Path, tmp_path
     assert any('"current-context": "kind-pre-east"' in line for line in lab.said)
 
 
-def test_a_chart_that_is_no_folder_is_helms_to_find(fake: Fake, helm: Path, tmp_path: Path) -> None:
+def test_a_non_local_chart_is_resolved_by_helm(fake: Fake, helm: Path, tmp_path: Path) -> None:
     lab, _ = fake
     with_access(lab, tmp_path)
     lab.run(RELEASE.replace("charts/op", "oci://registry.test/op"))
@@ -151,7 +151,7 @@ def test_url(fake: Fake) -> None:
     assert lab.tools.asked == [("https://x.test/east.yaml", "0" * 64)]
 
 
-def test_a_downloaded_document_that_is_bad_is_named_by_its_address(fake: Fake) -> None:
+def test_an_invalid_downloaded_document_is_reported_with_its_url(fake: Fake) -> None:
     lab, _ = fake
     lab.tools = Downloads({"https://x.test/": b"kind: X\n"})
     with pytest.raises(OperationFailed) as caught:
@@ -159,7 +159,7 @@ def test_a_downloaded_document_that_is_bad_is_named_by_its_address(fake: Fake) -
     assert str(caught.value.place) == "https://x.test/:1:1"
 
 
-def test_an_api_that_is_away_is_waited_for(fake: Fake) -> None:
+def test_an_unreachable_api_is_waited_for(fake: Fake) -> None:
     lab, cluster = fake
     lab.write("cm.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n")
     spec = lab.spec(
@@ -182,7 +182,7 @@ def test_an_api_that_is_away_is_waited_for(fake: Fake) -> None:
     assert "waiting: connection refused" in lab.said
 
 
-def test_an_api_that_stays_away_ends_the_wait_with_the_reason(fake: Fake) -> None:
+def test_an_api_that_stays_unreachable_fails_the_wait_with_the_reason(fake: Fake) -> None:
     lab, _ = fake
 
     class Away(FakeCluster):
@@ -215,7 +215,7 @@ def test_nothing_is_pruned_when_the_apply_failed(fake: Fake) -> None:
     assert "ConfigMap default/two" not in cluster.inventory()
 
 
-def test_retries_are_told_and_end(fake: Fake) -> None:
+def test_retries_are_reported_and_bounded(fake: Fake) -> None:
     lab, cluster = fake
     left = [2]
 
@@ -246,21 +246,21 @@ def test_secret_values_are_in_no_record(fake: Fake) -> None:
     assert "s3cret-word" not in shown
 
 
-def test_a_cluster_without_a_pool_is_said(fake: Fake) -> None:
+def test_a_cluster_without_a_pool_is_reported(fake: Fake) -> None:
     lab, _ = fake
     lab.pools = {}
     with pytest.raises(OperationFailed, match="FG0752"):
         lab.run("{type: metallb-auto-pool, name: p}")
 
 
-def test_a_cluster_without_dns_is_said(fake: Fake) -> None:
+def test_a_cluster_without_dns_is_reported(fake: Fake) -> None:
     lab, _ = fake
     lab.runtime = "docker"
     with pytest.raises(OperationFailed, match="FG0746"):
         lab.run("{type: core-dns-forward, zone: lab.test, upstreams: ['10.0.0.2']}")
 
 
-def test_metallb_whose_kinds_come_late_is_waited_for(fake: Fake) -> None:
+def test_late_metallb_crds_are_waited_for(fake: Fake) -> None:
     lab, cluster = fake
     lab.runtime = "docker"
     asked = [0]
@@ -296,9 +296,7 @@ MOVING = (
         pytest.param((MOVING[0], MOVING[2], MOVING[1]), id="types swapped"),
     ],
 )
-def test_what_only_moves_to_another_place_is_neither_deleted_nor_made_anew(
-    fake: Fake, steps: tuple[str, ...]
-) -> None:
+def test_moved_objects_are_neither_deleted_nor_recreated(fake: Fake, steps: tuple[str, ...]) -> None:
     lab, cluster = fake
     for name in ("zero", "one", "two"):
         lab.write(f"{name}.yaml", f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\n")
@@ -321,7 +319,7 @@ def test_what_only_moves_to_another_place_is_neither_deleted_nor_made_anew(
     assert cluster.inventory() == {"ConfigMap default/alone"}
 
 
-def test_what_another_download_takes_over_is_not_made_anew(fake: Fake) -> None:
+def test_objects_taken_over_by_another_download_are_not_recreated(fake: Fake) -> None:
     lab, cluster = fake
     text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\n"
     lab.tools = Downloads({f"https://x.test/{n}": (text % n).encode() for n in ("a", "b")})
@@ -340,7 +338,7 @@ def test_what_another_download_takes_over_is_not_made_anew(fake: Fake) -> None:
     assert cluster.inventory() == {"ConfigMap default/b"}
 
 
-def test_a_file_goes_with_its_step_and_when_it_is_written_elsewhere(fake: Fake) -> None:
+def test_a_file_is_deleted_when_its_step_is_removed_or_its_target_changes(fake: Fake) -> None:
     lab, _ = fake
     lab.write("t", "text\n")
     step = "{{type: template-file, source: t, target: '.forge/runtime/{}/f'}}"

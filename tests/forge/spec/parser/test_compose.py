@@ -27,7 +27,7 @@ def test_values_are_read_as_yaml_1_2(parser: str) -> None:
     }  # fmt: skip
 
 
-def test_every_node_knows_its_place(parser: str) -> None:
+def test_every_node_has_a_location(parser: str) -> None:
     root = compose("a:\n  - b: ü\n    c: {d: 'e'}\n").root
     assert isinstance(root, MapNode)
     node = at(root, ("a", 0, "c", "d"))
@@ -55,7 +55,7 @@ def test_every_node_knows_its_place(parser: str) -> None:
         pytest.param("a: !!python/object:x {}\n", ["FG0106 1:4 tags are not supported"], id="a Python tag"),
     ],
 )  # fmt: skip
-def test_what_has_no_clear_meaning_is_a_fault(text: str, expected: list[str], parser: str) -> None:
+def test_ambiguous_yaml_is_an_error(text: str, expected: list[str], parser: str) -> None:
     composed = compose(text)
     assert faults(text) == expected
     assert composed.root is not None, "the rest is still read"
@@ -69,7 +69,7 @@ def test_what_has_no_clear_meaning_is_a_fault(text: str, expected: list[str], pa
         pytest.param("a: &b [*b]\n", "FG0106 1:8 this alias is inside its own anchor", id="an endless alias"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_read_is_one_fault_where_it_is(text: str, expected: str, parser: str) -> None:
+def test_invalid_yaml_gives_one_error_with_a_location(text: str, expected: str, parser: str) -> None:
     assert faults(text) == [expected]
     assert compose(text).root is None
 
@@ -88,13 +88,13 @@ def test_aliases_are_shared_nodes(parser: str) -> None:
     assert at(root, ("a",)) is at(root, ("b",))
 
 
-def test_an_anchor_may_be_given_again(parser: str) -> None:
+def test_an_anchor_may_be_redefined(parser: str) -> None:
     root = compose("a: &x 1\nb: &x 2\nc: *x\n").root
     assert root is not None
     assert plain(root) == {"a": 1, "b": 2, "c": 2}
 
 
-def test_a_bomb_of_aliases_is_refused_before_it_goes_off(parser: str) -> None:
+def test_an_alias_bomb_is_rejected_before_expansion(parser: str) -> None:
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{i}: &a{i} [{', '.join([f'*a{i - 1}'] * 10)}]" for i in range(1, 20)]
     (fault,) = compose("\n".join(lines)).faults
@@ -116,13 +116,13 @@ def test_the_deepest_allowed_file_is_read(parser: str) -> None:
     assert compose("[" * MAX_DEPTH + "]" * MAX_DEPTH).faults == []
 
 
-def test_the_number_of_faults_is_bounded() -> None:
+def test_the_number_of_errors_is_bounded() -> None:
     assert len(compose("{" + "a: 1, " * (MAX_PROBLEMS * 2) + "}").faults) == MAX_PROBLEMS
 
 
 @settings(deadline=None)
 @given(st.text(alphabet="ab:-?&*!|>'\"%@`{}[],#\n \t1~<", max_size=60))
-def test_any_text_is_nodes_or_faults(text: str) -> None:
+def test_any_text_yields_nodes_or_errors(text: str) -> None:
     composed = compose(text)
     assert composed.root is None or isinstance(
         plain(composed.root), (dict, list, str, int, float, type(None))

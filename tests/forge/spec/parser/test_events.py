@@ -9,7 +9,7 @@ from forge.spec.parser.compose import compose
 from forge.spec.parser.events import MAX_DEPTH, FatalYamlError, events
 
 
-def test_events_come_with_their_places(parser: str) -> None:
+def test_events_have_locations(parser: str) -> None:
     found = [(type(e).__name__, e.start_mark.line, e.start_mark.column) for e in events("a: [1]")]
     assert found[2:7] == [
         ("MappingStartEvent", 0, 0),
@@ -20,7 +20,7 @@ def test_events_come_with_their_places(parser: str) -> None:
     ]
 
 
-def test_a_complaint_is_a_stop_and_no_error_of_the_parser(parser: str) -> None:
+def test_a_syntax_error_raises_fatal_yaml_error(parser: str) -> None:
     with pytest.raises(FatalYamlError) as raised:
         list(events("a: [1"))
     assert raised.value.fault.fatal
@@ -40,11 +40,11 @@ def test_a_complaint_is_a_stop_and_no_error_of_the_parser(parser: str) -> None:
         pytest.param("- a\nb: c\n", "FG0101 2:1 this line does not belong to any list or mapping above it", id="a list left"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_read_is_one_fault_where_it_is(text: str, expected: str, parser: str) -> None:
+def test_invalid_yaml_gives_one_error_with_a_location(text: str, expected: str, parser: str) -> None:
     assert [f"{f.code} {f.span.line}:{f.span.column} {f.message}" for f in compose(text).faults] == [expected]
 
 
-def test_too_many_brackets_end_the_reading(parser: str) -> None:
+def test_excessive_bracket_nesting_stops_parsing(parser: str) -> None:
     (fault,) = compose("[" * 5000).faults
     assert fault.message == f"nested deeper than {MAX_DEPTH} levels"
 
@@ -54,7 +54,7 @@ def test_an_unknown_escape_is_named(parser: str) -> None:
     assert (fault.code, fault.span.line, fault.message) == ("FG0101", 1, "an unknown escape in double quotes")
 
 
-def test_a_fault_never_quotes_a_value(parser: str) -> None:
+def test_an_error_never_quotes_a_value(parser: str) -> None:
     for text in (
         "p: *CANARY",
         "p: !CANARY x",

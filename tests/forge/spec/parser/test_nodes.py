@@ -12,7 +12,7 @@ def root(text: str) -> Node:
     return found
 
 
-def test_plain_values_are_fresh_where_nodes_are_shared() -> None:
+def test_shared_nodes_convert_to_independent_values() -> None:
     value = plain(root("a: &x [1]\nb: *x\n"))
     assert isinstance(value, dict)
     assert value["a"] == value["b"]
@@ -30,7 +30,7 @@ def test_a_child_is_found_by_key_or_index_and_by_nothing_else() -> None:
     assert child(items, "0") is None
 
 
-def test_a_path_of_nothing_is_the_node_itself() -> None:
+def test_an_empty_path_returns_the_node_itself() -> None:
     tree = root("a: 1")
     assert at(tree, ()) is tree
     found = at(tree, ("a",))
@@ -38,12 +38,12 @@ def test_a_path_of_nothing_is_the_node_itself() -> None:
     assert found.value == 1
 
 
-def test_dotted_is_how_messages_write_a_path() -> None:
+def test_dotted_path_formatting() -> None:
     assert dotted(("spec", "services", 0, "env", "PATH")) == "spec.services[0].env.PATH"
     assert dotted(()) == ""
 
 
-def test_what_was_written_stays_beside_what_was_filled_in() -> None:
+def test_source_text_is_kept_after_substitution() -> None:
     tree = root("a: ${env:X}")
     node = at(tree, ("a",))
     assert isinstance(node, ScalarNode)

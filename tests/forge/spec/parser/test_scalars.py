@@ -10,7 +10,7 @@ from forge.spec.parser.scalars import Scalar, resolve
 
 
 @pytest.mark.parametrize("text", ["", "~", "null", "Null", "NULL"])
-def test_nothing(text: str) -> None:
+def test_nulls(text: str) -> None:
     assert resolve(text) is None
 
 
@@ -30,7 +30,7 @@ def test_nothing(text: str) -> None:
         pytest.param("1.", 1.0, id="a fraction without digits"),
     ],
 )
-def test_numbers_and_truths(text: str, value: Scalar) -> None:
+def test_numbers_and_booleans(text: str, value: Scalar) -> None:
     found = resolve(text)
     assert found == value
     assert type(found) is type(value)
@@ -41,7 +41,7 @@ def test_numbers_and_truths(text: str, value: Scalar) -> None:
     ["no", "No", "on", "off", "yes", "y", "2024-01-01", "1:30", "0755", "-007", "0b1", "1_000", "0o8", "0x", ".",
      "-", "+", "1.2.3", "e3", "-.", ".inf", ".nan", "9" * 40, "nUll", "tRue", "<<", "1e99999"],
 )  # fmt: skip
-def test_everything_else_is_the_text_itself(text: str) -> None:
+def test_other_scalars_stay_strings(text: str) -> None:
     assert resolve(text) == text
 
 
@@ -56,5 +56,5 @@ def test_any_text_resolves(text: str) -> None:
 
 @settings(deadline=None)
 @given(st.integers(min_value=-(2**59), max_value=2**59))
-def test_whole_numbers_come_back(number: int) -> None:
+def test_integers_round_trip(number: int) -> None:
     assert resolve(str(number)) == number

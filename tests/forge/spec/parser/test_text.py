@@ -22,7 +22,7 @@ from forge.spec.problems import ConfigErrors
         pytest.param("a: \u2028".encode(), "f:1:4", "an invisible character (U+2028) is not allowed in YAML", id="a line separator"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_text_is_refused(data: bytes, place: str, message: str) -> None:
+def test_invalid_text_is_rejected(data: bytes, place: str, message: str) -> None:
     with pytest.raises(ConfigErrors) as raised:
         decode(data, "f")
     (problem,) = raised.value.problems

@@ -41,7 +41,7 @@ def test_a_line_and_its_caret(text: str, path: Path, expected: str) -> None:
     assert shown(text, path) == expected
 
 
-def test_what_stands_below_an_unknown_key_is_hidden() -> None:
+def test_values_under_an_unknown_key_are_masked() -> None:
     text = "enviroment: {A: CANARY}"
     assert (
         shown(text, ("enviroment", "A"), frozenset({("enviroment",)}))
@@ -70,7 +70,7 @@ def test_every_line_of_a_long_value_is_hidden(style: str) -> None:
     assert seen[4].text == "b: 1"
 
 
-def test_a_long_line_is_cut_round_its_caret() -> None:
+def test_a_long_line_is_truncated_around_its_caret() -> None:
     text = "a: [" + "x, " * 500 + "here, " + "y, " * 500 + "]"
     lines = shown(text, ("a", 500)).splitlines()
     assert len(lines[0]) <= 162
@@ -91,13 +91,13 @@ def test_beyond_the_last_line_there_is_no_excerpt() -> None:
      "KEY: &CANARY x", "KEY: !CANARY x", "KEY: |CANARY", "KEY: {A: @CANARY}", "\tKEY: CANARY", "a:CANARY@x y: z",
      "KEY: #CANARY", "url: http://u:CANARY@h", "- --token=CANARY", "KEY: >-CANARY", "KEY: -CANARY", "KEY: [CANARY"],
 )  # fmt: skip
-def test_a_line_that_was_not_understood_shows_no_word(line: str) -> None:
+def test_an_unparsed_line_is_masked(line: str) -> None:
     excerpt = unparsed_excerpt((line,), 1, 3)
     assert excerpt is not None
     assert "CANARY" not in excerpt.text
 
 
-def test_a_line_that_was_not_understood_keeps_its_keys_and_its_length() -> None:
+def test_an_unparsed_line_keeps_its_keys_and_length() -> None:
     line = "  - {host: 8443, container: x: 1}"
     excerpt = unparsed_excerpt((line,), 1, 5)
     assert excerpt is not None

@@ -33,11 +33,11 @@ def hidden_texts(text: str, *unknown: Path) -> list[str]:
         pytest.param("{1: x}", ["1", "x"], id="a key that is no text, and its value"),
     ],
 )
-def test_what_is_hidden(text: str, expected: list[str]) -> None:
+def test_masked_spans(text: str, expected: list[str]) -> None:
     assert hidden_texts(text) == expected
 
 
-def test_what_is_below_an_unknown_key_is_hidden() -> None:
+def test_values_under_an_unknown_key_are_masked() -> None:
     assert hidden_texts("evn: {A: x, B: [y]}", ("evn",)) == ["x", "y"]
     assert hidden_texts("a: [b, c]", ("a", 1)) == ["c"]
 
@@ -48,6 +48,6 @@ def test_a_long_value_is_hidden_in_each_of_its_lines() -> None:
     assert set(secret_spans(root)) >= {2, 3, 4}
 
 
-def test_a_shared_value_is_hidden_where_it_is_written() -> None:
+def test_an_aliased_value_is_masked_at_its_anchor() -> None:
     text = "{open: &x y, env: {A: *x}}"
     assert hidden_texts(text) == ["&x y"]

@@ -23,7 +23,7 @@ from forge.spec.redaction.values import without_secrets
         ("token", "token"),
     ],
 )
-def test_in_a_text(text: str, shown: str) -> None:
+def test_masking_in_text(text: str, shown: str) -> None:
     assert without_secrets(text) == shown
 
 
@@ -42,11 +42,11 @@ def test_in_a_text(text: str, shown: str) -> None:
         ({"spec": {"inputs": [{"name": "A", "default": "x"}]}}, {"spec": {"inputs": [{"name": "A", "default": "***"}]}}),
     ],
 )  # fmt: skip
-def test_in_a_value(value: object, shown: object) -> None:
+def test_masking_in_structured_values(value: object, shown: object) -> None:
     assert without_secrets(value) == shown
 
 
-def test_the_value_itself_is_left_as_it_is() -> None:
+def test_masking_does_not_mutate_its_input() -> None:
     value = {"env": {"A": ["x"]}}
     without_secrets(value)
     assert value == {"env": {"A": ["x"]}}

@@ -40,11 +40,13 @@ def messages(text: str) -> list[str]:
         pytest.param({"a": ["m", "u"]}, {"m": [f"{{type: for-each, property: l, steps: [{capture('ip-{{ item }}')}]}}"], "u": [use("captures.a.ip-x", "captures.a.ip-y")]}, id="made inside for-each, an item in the key"),
     ],
 )  # fmt: skip
-def test_a_capture_that_is_made_in_time(clusters: dict[str, list[str]], stacks: dict[str, list[str]]) -> None:
+def test_a_capture_before_its_use_is_valid(
+    clusters: dict[str, list[str]], stacks: dict[str, list[str]]
+) -> None:
     assert messages(file(clusters, stacks)) == []
 
 
-def test_a_circle_in_one_cluster_is_named_with_what_closes_it() -> None:
+def test_a_cycle_in_one_cluster_names_its_closing_edge() -> None:
     text = file(
         {"west": ["base", "site", "provider-gateway"]},
         {"base": [use("stack.name")], "site": [use("captures.west.ip")], "provider-gateway": [capture("ip")]},
@@ -57,7 +59,7 @@ def test_a_circle_in_one_cluster_is_named_with_what_closes_it() -> None:
     )
 
 
-def test_the_same_circle_in_three_clusters_is_three_circles() -> None:
+def test_a_cycle_is_reported_once_per_cluster() -> None:
     text = file(
         {name: ["site", "gateway"] for name in "abc"},
         {"site": [use("captures.a.ip", "captures.b.ip", "captures.c.ip")], "gateway": [capture("ip")]},
@@ -65,7 +67,7 @@ def test_the_same_circle_in_three_clusters_is_three_circles() -> None:
     assert len(messages(text)) == 3
 
 
-def test_a_circle_over_clusters_names_every_link() -> None:
+def test_a_cross_cluster_cycle_names_every_edge() -> None:
     text = file(
         {"a": ["use-b", "x", "make-a"], "b": ["use-a", "make-b"]},
         {
@@ -81,7 +83,7 @@ def test_a_circle_over_clusters_names_every_link() -> None:
     )
 
 
-def test_a_circle_through_a_template_file_points_into_the_file() -> None:
+def test_a_cycle_through_a_template_file_points_into_the_file() -> None:
     text = file(
         {"a": ["site", "gateway"]},
         {"site": ["{type: template-manifest, path: site.yaml}"], "gateway": [capture("ip")]},
@@ -94,25 +96,25 @@ def test_a_circle_through_a_template_file_points_into_the_file() -> None:
     )
 
 
-def test_a_step_does_not_use_what_its_own_stack_makes_later() -> None:
+def test_a_step_cannot_use_a_later_capture_of_its_stack() -> None:
     assert messages(file({"a": ["s"]}, {"s": [use("captures.a.ip"), capture("ip")]})) == [
         "FG0133 captures.a.ip is used here and captured only in line 9, later in the same stack"
     ]
 
 
-def test_what_an_earlier_stack_made_may_be_made_again() -> None:
+def test_a_later_stack_may_repeat_a_capture() -> None:
     stacks = {"first": [capture("ip")], "second": [use("captures.a.ip"), capture("ip")]}
     assert messages(file({"a": ["first", "second"]}, stacks)) == []
 
 
-def test_a_capture_of_a_stack_the_cluster_does_not_use_is_not_made() -> None:
+def test_a_capture_of_an_unused_stack_is_undefined() -> None:
     text = file({"a": ["use"]}, {"use": [use("captures.a.ip")], "make": [capture("ip")]})
     (problem,) = problems(text)
     assert problem.code == "FG0132"
     assert problem.help == 'the stack "make" does; add it to the stacks of "a"'
 
 
-def test_a_repeated_capture_wants_the_item_in_its_key() -> None:
+def test_a_for_each_capture_needs_the_item_in_its_key() -> None:
     text = file({"a": ["m"]}, {"m": [f"{{type: for-each, property: l, steps: [{capture('ip')}]}}"]})
     (line,) = told(text)
     assert line.startswith("warning FG0135")

@@ -55,7 +55,7 @@ def test_a_capture_key_has_no_dots_unless_a_template_has() -> None:
     assert [line[:6] for line in keyed("a.b")] == ["FG0104"]
 
 
-def test_podman_shares_at_best() -> None:
+def test_cross_cluster_networking_on_podman_warns() -> None:
     head = HEAD.replace("runtime: {}", "runtime: {provider: podman}")
     assert [line[:14] for line in told("  network: {crossCluster: true}\n", head=head)] == ["warning FG0127"]
     assert told("  network: {crossCluster: false}\n", head=head) == []
@@ -72,7 +72,7 @@ def test_podman_shares_at_best() -> None:
         pytest.param("crossCluster: true", True, id="a subnet Forge chooses"),
     ],
 )  # fmt: skip
-def test_the_subnet_has_room(network: str, fits: bool) -> None:
+def test_the_subnet_must_be_large_enough(network: str, fits: bool) -> None:
     found = told(
         f"  network: {{{network}}}\n  clusters: [{{name: a}}, {{name: b}}, {{name: c, driver: existing, context: x}}]\n"
     )

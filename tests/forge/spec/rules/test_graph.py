@@ -24,7 +24,7 @@ from forge.spec.rules.graph import find_cycles
         pytest.param({"a": ["b", "c"], "b": ["a"], "c": ["a"]}, [("a", "b")], id="circles that share a node: one"),
     ],
 )  # fmt: skip
-def test_circles(needs: dict[str, list[str]], expected: list[tuple[str, ...]]) -> None:
+def test_cycles(needs: dict[str, list[str]], expected: list[tuple[str, ...]]) -> None:
     assert find_cycles(needs) == expected
 
 
@@ -33,7 +33,7 @@ _GRAPHS = st.dictionaries(st.integers(0, 8), st.lists(st.integers(0, 8), max_siz
 
 @settings(deadline=None)
 @given(_GRAPHS)
-def test_a_circle_is_a_way_round_and_shares_no_node(needs: dict[int, list[int]]) -> None:
+def test_cycles_are_closed_and_disjoint(needs: dict[int, list[int]]) -> None:
     found = find_cycles(needs)
     for circle in found:
         for one, other in zip(circle, (*circle[1:], circle[0]), strict=True):
@@ -44,7 +44,7 @@ def test_a_circle_is_a_way_round_and_shares_no_node(needs: dict[int, list[int]])
 
 @settings(deadline=None)
 @given(_GRAPHS)
-def test_a_graph_without_its_circles_has_an_order(needs: dict[int, list[int]]) -> None:
+def test_a_graph_without_its_cycles_can_be_sorted(needs: dict[int, list[int]]) -> None:
     gone = {node for circle in find_cycles(needs) for node in circle}
     left = {n: [m for m in below if m not in gone] for n, below in needs.items() if n not in gone}
     assert find_cycles(left) == []

@@ -23,9 +23,9 @@ def test_on_the_embedded_runtime(images: str, expected: list[str]) -> None:
     assert told("  services: [{name: a, image: x}]\n" + images, head=EMBEDDED) == expected
 
 
-def test_a_service_that_is_not_started_needs_none() -> None:
+def test_a_service_that_is_not_started_needs_no_process() -> None:
     assert told("  services: [{name: a, image: x, autoStart: false}]\n", head=EMBEDDED) == []
 
 
-def test_an_engine_needs_none() -> None:
+def test_a_container_engine_needs_no_process() -> None:
     assert told("  services: [{name: a, image: x}]\n") == []

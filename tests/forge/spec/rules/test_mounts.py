@@ -25,7 +25,7 @@ def warned(source: str, added: str = "", services: str = "") -> list[str]:
         pytest.param(".forge/secrets/key/value", [], id="a secret is made once"),
     ],
 )  # fmt: skip
-def test_by_its_name(source: str, why: list[str]) -> None:
+def test_a_file_is_recognized_by_its_name(source: str, why: list[str]) -> None:
     assert warned(source) == why
 
 
@@ -63,7 +63,7 @@ def test_a_certificate_that_is_renewed(source: str) -> None:
     assert why.startswith("the renewal of")
 
 
-def test_the_way_out_is_the_folder() -> None:
+def test_the_fix_is_to_mount_the_directory() -> None:
     text = (
         HEAD
         + "  services: [{name: a, image: x, volumes: [{source: .forge/runtime/e/c.json, target: /etc/app/c.json}]}]\n"

@@ -20,7 +20,7 @@ from tests.forge.spec.reading import HEAD, told
         pytest.param("  services: [{name: a, image: x, volumes: [{source: a, target: /x}, {source: b, target: /x/}]}]\n", 'FG0115 6:89 "a" mounts two volumes at "/x"', id="two volumes at one place"),
     ],
 )  # fmt: skip
-def test_a_name_stands_once(added: str, expected: str) -> None:
+def test_names_must_be_unique(added: str, expected: str) -> None:
     assert [line for line in told(added) if "FG0140" not in line] == [expected]
 
 
@@ -41,7 +41,7 @@ def test_a_container_name_fits_up_to_63() -> None:
 
 
 @pytest.mark.parametrize(("length", "fits"), [(63, True), (64, False)], ids=["63", "64"])
-def test_a_name_alone_has_at_most_63(length: int, fits: bool) -> None:
+def test_a_name_has_at_most_63_characters(length: int, fits: bool) -> None:
     assert (told("", head=HEAD.replace("name: lab", f"name: {'e' * length}")) == []) is fits
 
 
@@ -65,7 +65,7 @@ def test_a_node_name_fits_up_to_63(cluster: str, node: str) -> None:
 
 
 @pytest.mark.parametrize("how", ["driver: existing, context: x", "driver: embedded"])
-def test_only_kind_has_nodes_to_name(how: str) -> None:
+def test_node_name_limits_apply_only_to_kind(how: str) -> None:
     assert told(f"  clusters: [{{name: {'c' * 63}, {how}}}]\n") == []
 
 

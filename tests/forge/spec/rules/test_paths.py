@@ -42,7 +42,7 @@ def test_paths_of_steps(text: str, expected: list[str]) -> None:
     assert step(text) == expected
 
 
-def test_what_another_step_writes_need_not_be_there() -> None:
+def test_a_file_written_by_another_step_need_not_exist() -> None:
     text = """\
   stacks:
     s:
@@ -53,7 +53,7 @@ def test_what_another_step_writes_need_not_be_there() -> None:
     assert told(text, files=FILES) == []
 
 
-def test_volumes_and_builds_are_looked_for_too() -> None:
+def test_volume_and_build_paths_are_checked() -> None:
     text = """\
   services: [{name: a, image: x, volumes: [{source: conf, target: /x}, {source: .forge/y, target: /y}]}]
   images: [{name: i, build: {context: ctx, file: F}}]
@@ -67,7 +67,7 @@ def test_volumes_and_builds_are_looked_for_too() -> None:
     ]
 
 
-def test_a_wider_root_lets_paths_climb_just_so_far() -> None:
+def test_a_wider_root_still_confines_paths() -> None:
     head = HEAD + "  root: ..\n"
     stack = "  stacks: {{s: {{steps: [{{type: manifest, path: {0}}}]}}}}\n"
     assert told(stack.format("../up.yaml"), head=head, files=FILES) == []
@@ -81,5 +81,5 @@ def test_a_root_is_this_folder_or_one_above(root: str) -> None:
 
 
 @pytest.mark.parametrize("root", ["/", "a", "../a", "''", ".../x", "a/.."])
-def test_no_other_root(root: str) -> None:
+def test_other_roots_are_rejected(root: str) -> None:
     assert [line[:6] for line in told(f"  root: {root}\n")] == ["FG0104"]

@@ -36,22 +36,22 @@ APART = [("127.0.0.1", "127.0.0.2"), ("127.0.0.1", "::1"), ("0.0.0.0", "::1")]
 
 
 @pytest.mark.parametrize(("one", "other"), [*MEET, *((b, a) for a, b in MEET)])
-def test_these_meet(one: str | None, other: str | None) -> None:
+def test_conflicting_bind_addresses(one: str | None, other: str | None) -> None:
     (line,) = published(one, other)
     assert line.startswith("FG0120 8:")
     assert line.endswith(f'is also taken by "s0", as {one or "*"}:80 in line 7')
 
 
 @pytest.mark.parametrize(("one", "other"), [*APART, *((b, a) for a, b in APART)])
-def test_these_do_not(one: str | None, other: str | None) -> None:
+def test_compatible_bind_addresses(one: str | None, other: str | None) -> None:
     assert published(one, other) == []
 
 
-def test_each_further_listener_is_told() -> None:
+def test_each_additional_listener_is_reported() -> None:
     assert len(published("127.0.0.1", "127.0.0.1", "127.0.0.1")) == 2
 
 
-def test_a_wildcard_behind_many_addresses_is_told_once() -> None:
+def test_a_wildcard_after_many_addresses_is_reported_once() -> None:
     assert len(published("127.0.0.1", "127.0.0.2", None)) == 1
 
 
@@ -60,19 +60,19 @@ def test_one_service_may_not_publish_a_port_twice() -> None:
     assert told(text) == ["FG0120 6:75 port *:80 is also taken by this service, as *:80 in line 6"]
 
 
-def test_other_ports_do_not_meet() -> None:
+def test_different_ports_do_not_conflict() -> None:
     text = "  services: [{name: a, image: x, ports: [{host: 80, container: 1}, {host: 81, container: 1}]}]\n"
     assert told(text) == []
 
 
-def test_a_host_service_listens_where_it_is_checked() -> None:
+def test_a_host_service_occupies_its_health_check_port() -> None:
     host = "    - {name: a, image: x, network: host, healthCheck: {type: tcp, port: 80}}\n"
     other = "    - {name: b, image: x, ports: [{host: 80, container: 1}]}\n"
     assert [line[:15] for line in told(f"  services:\n{host}{other}")] == ["warning FG0120 "]
     assert [line[:15] for line in told(f"  services:\n{other}{host}")] == ["warning FG0120 "]
 
 
-def test_meeting_is_mutual() -> None:
+def test_conflicts_are_symmetric() -> None:
     addresses = [None, "0.0.0.0", "::", "127.0.0.1", "127.0.0.2", "::1"]
     for one, other in itertools.combinations(addresses, 2):
         assert bool(published(one, other)) is bool(published(other, one)), (one, other)

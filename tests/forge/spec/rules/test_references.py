@@ -20,12 +20,12 @@ from tests.forge.spec.reading import problems, told
         pytest.param("  secrets: [{name: key}]\n  stacks: {s: {steps: [{type: secret, name: n, secrets: {k: kee}}]}}\n", 'FG0121 7:61 no such secret in spec.secrets', 'did you mean "key"?', id="a secret"),
     ],
 )  # fmt: skip
-def test_a_name_that_leads_nowhere(added: str, expected: str, way_out: str) -> None:
+def test_unresolved_references(added: str, expected: str, way_out: str) -> None:
     assert told(added) == [expected]
     assert problems(added)[0].help == way_out
 
 
-def test_names_that_lead_somewhere() -> None:
+def test_valid_references() -> None:
     assert told("""\
   clusters: [{name: a, stacks: [base, base]}]
   stacks: {base: {steps: [{type: secret, name: n, secrets: {k: key}}]}}
@@ -53,7 +53,7 @@ def test_a_broken_element_still_counts_as_declared() -> None:
         pytest.param(".forge/runtime/other", [], id="something of the lab"),
     ],
 )  # fmt: skip
-def test_forges_own_files_are_made_from_the_file(source: str, expected: list[str]) -> None:
+def test_mounts_of_generated_files_must_match_declarations(source: str, expected: list[str]) -> None:
     assert told(f"""\
   secrets: [{{name: key}}]
   certificates: {{authorities: [{{name: ca}}], leaves: [{{name: web, authority: ca}}]}}

@@ -62,7 +62,7 @@ def test_dependencies(lines: list[str], expected: list[str]) -> None:
         ),
     ],
 )
-def test_circles_are_named(lines: list[str], expected: list[str]) -> None:
+def test_cycles_are_reported(lines: list[str], expected: list[str]) -> None:
     assert told(services(*lines)) == expected
 
 
@@ -79,16 +79,16 @@ CHECK = "healthCheck: {type: tcp, port: 9901}"
         pytest.param("name: a, healthCheck: {type: exec, command: [x]}", [], id="a command needs no port"),
     ],
 )  # fmt: skip
-def test_a_checked_port_can_be_reached(line: str, expected: list[str]) -> None:
+def test_a_health_check_port_must_be_reachable(line: str, expected: list[str]) -> None:
     assert told(services(line)) == expected
 
 
-def test_a_port_that_is_itself_broken_is_told_once() -> None:
+def test_an_invalid_port_is_reported_once() -> None:
     line = f"name: a, {CHECK}, ports: [{{host: 0, container: 9901}}]"
     assert [p.code for p in problems(services(line))] == ["FG0104"]
 
 
-def test_a_broken_service_still_counts_as_there() -> None:
+def test_an_invalid_service_still_counts_as_declared() -> None:
     assert [
         p.code for p in problems("  services:\n    - {name: a, image: x, dependsOn: [b]}\n    - {name: b}\n")
     ] == ["FG0105"]

@@ -53,7 +53,7 @@ def test_a_file_is_read_once() -> None:
     assert found.texts == {"f": None, "g": None}
 
 
-def test_known_text_renders_what_is_known_now() -> None:
+def test_known_text_renders_statically_known_values() -> None:
     scope = {"a": {"b": 1}}
     assert render_static("plain", scope) == "plain"
     assert render_static('x{{ a.b }}{{ "{{" }}', scope) == "x1{{"

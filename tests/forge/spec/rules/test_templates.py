@@ -32,7 +32,7 @@ def stepped(text: str, files: KnownFiles | None = None) -> list[str]:
      "network.dnsZone", "network.pool", "certificates.web.sha256", "certificates.web.previousSha256",
      "services.on.address", "secrets.key.sha256"],
 )  # fmt: skip
-def test_a_path_that_leads_somewhere(path: str) -> None:
+def test_valid_template_paths(path: str) -> None:
     assert stepped(f"{{{{ {path} }}}}") == []
 
 
@@ -58,7 +58,7 @@ def test_a_path_that_leads_somewhere(path: str) -> None:
         ("secrets.other.sha256", 'FG0131 {{ secrets.other.sha256 }}: there is no "secrets.other"'),
     ],
 )  # fmt: skip
-def test_a_path_that_leads_nowhere(path: str, expected: str) -> None:
+def test_unresolved_template_paths(path: str, expected: str) -> None:
     assert stepped(f"{{{{ {path} }}}}") == [expected]
 
 
@@ -71,7 +71,7 @@ def test_a_path_that_leads_nowhere(path: str, expected: str) -> None:
         ("{{ a | b }}", 'FG0130 expected a dotted path or a double-quoted literal such as "{{"'),
     ],
 )
-def test_a_template_that_cannot_be_read(text: str, expected: str) -> None:
+def test_template_syntax_errors(text: str, expected: str) -> None:
     assert stepped(text) == [expected]
 
 
@@ -101,7 +101,7 @@ def test_for_each_has_a_bound() -> None:
     assert line.endswith('cluster "a" has 257 items in "l", and for-each takes at most 256')
 
 
-def test_for_each_in_for_each_is_looked_at_only_so_far() -> None:
+def test_nested_for_each_analysis_is_bounded() -> None:
     many = f"  clusters: [{{name: a, stacks: [s], properties: {{l: [{', '.join('x' * 256)}]}}}}]\n"
     inner = "{type: exec, command: [a]}"
     for _ in range(3):
@@ -138,7 +138,7 @@ def test_a_template_is_rendered_only_in_steps_args_and_env(added: str) -> None:
     assert [p.code for p in problems(added)] == ["FG0130"]
 
 
-def test_a_template_of_a_service_belongs_to_no_cluster_unless_it_says_so() -> None:
+def test_a_service_template_has_no_implicit_cluster() -> None:
     service = "    - {name: x, image: x, env: {A: '{{ cluster.name }}'}, args: ['{{ captures.a.ip }}']%s}\n"
     capture = "  stacks: {s: {steps: [{type: capture, resource: r, jsonpath: j, key: ip, timeout: 1s, interval: 1s}]}}\n"
     (line,) = told(CLUSTERS + service % "" + capture)
@@ -146,7 +146,7 @@ def test_a_template_of_a_service_belongs_to_no_cluster_unless_it_says_so() -> No
     assert told(CLUSTERS + service % ", fromCluster: a" + capture) == []
 
 
-def test_a_stack_no_cluster_uses_is_read_but_its_cluster_is_unknown() -> None:
+def test_an_unused_stack_is_checked_without_a_cluster() -> None:
     assert (
         told(
             "  stacks: {s: {steps: [{type: exec, command: ['{{ cluster.properties.any }} {{ stack.name }}']}]}}\n"
@@ -159,7 +159,7 @@ def test_a_stack_no_cluster_uses_is_read_but_its_cluster_is_unknown() -> None:
 TEMPLATE = "kind: A\nname: {{ cluster.name }}\nregion: {{ cluster.properties.zone }}\n"
 
 
-def test_a_template_file_is_read_and_its_place_told() -> None:
+def test_template_file_errors_have_locations() -> None:
     files = KnownFiles({"t.yaml": TEMPLATE})
     stack = "  stacks: {s: {steps: [{type: template-manifest, path: t.yaml}]}}\n"
     (problem,) = problems(CLUSTERS + stack, files=files)
@@ -182,7 +182,7 @@ def test_a_plain_manifest_may_hold_braces() -> None:
     assert told(CLUSTERS + "  stacks: {s: {steps: [{type: manifest, path: t.yaml}]}}\n", files=files) == []
 
 
-def test_values_known_to_be_wrong_are_not_told_of_what_was_left_out() -> None:
+def test_dropped_invalid_elements_cause_no_follow_on_errors() -> None:
     text = "  clusters: [{name: a, stacks: [s], nodes: 3}]\n  stacks: {s: {steps: [{type: exec, command: ['{{ captures.a.ip }}']}, {type: capture, key: ip}]}}\n"
     assert {p.code for p in problems(text)} == {"FG0104", "FG0105"}
 
@@ -193,7 +193,7 @@ def test_properties_that_are_broken_are_not_also_missing() -> None:
     assert [p.code for p in problems(text + stack)] == ["FG0104"]
 
 
-def test_an_env_variable_called_when_is_none() -> None:
+def test_an_env_variable_named_when_is_not_a_condition() -> None:
     clusters = "  clusters: [{name: a, stacks: [s]}]\n"
     step = "{type: exec, command: [a], env: {when: '{{ nope }}'}, when: 'a == b'}"
     assert told(f"{clusters}  stacks: {{s: {{steps: [{step}]}}}}\n") == []

@@ -87,7 +87,7 @@ def test_rules(held: dict[str, Any], asked: AccessRequest, expected: bool) -> No
     assert allows(held, asked) == expected
 
 
-def test_a_role_holds_in_its_namespace_only(machine: InProcessApi) -> None:
+def test_a_role_applies_only_in_its_namespace(machine: InProcessApi) -> None:
     grant(machine, rule("get list", "configmaps"))
     assert machine.call("GET", MAPS, user=BOT)[0] == 200
     code, refused = machine.call("GET", "/api/v1/configmaps", user=BOT)
@@ -96,19 +96,19 @@ def test_a_role_holds_in_its_namespace_only(machine: InProcessApi) -> None:
     assert (code, refused["message"]) == (403, said)
 
 
-def test_a_right_that_is_taken_away_is_gone_at_once(machine: InProcessApi) -> None:
+def test_revoking_a_permission_takes_effect_immediately(machine: InProcessApi) -> None:
     grant(machine, rule("list", "configmaps"), cluster=True)
     assert machine.call("GET", "/api/v1/configmaps", user=BOT)[0] == 200
     machine.call("DELETE", f"{RBAC}/clusterrolebindings/b")
     assert machine.call("GET", "/api/v1/configmaps", user=BOT)[0] == 403
 
 
-def test_a_lack_of_rights_is_told_before_an_unknown_resource(machine: InProcessApi) -> None:
+def test_forbidden_takes_precedence_over_unknown_resource(machine: InProcessApi) -> None:
     assert machine.call("GET", "/api/v1/namespaces/default/frobs", user=BOT)[0] == 403
     assert machine.call("GET", "/api/v1/namespaces/default/frobs")[0] == 404
 
 
-def test_nobody_grants_what_they_do_not_hold(machine: InProcessApi) -> None:
+def test_users_cannot_grant_permissions_they_lack(machine: InProcessApi) -> None:
     grant(machine, {"verbs": ["create"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles"]})
     body = {"metadata": {"name": "more"}, "rules": [rule("*", "secrets")]}
     code, refused = machine.call("POST", f"{RBAC}/namespaces/default/roles", body, user=BOT)
@@ -117,7 +117,7 @@ def test_nobody_grants_what_they_do_not_hold(machine: InProcessApi) -> None:
 
 
 @pytest.mark.parametrize("path", ["/healthz", "/version", "/readyz"])
-def test_anybody_may_ask_how_it_is(machine: InProcessApi, path: str) -> None:
+def test_public_endpoints_allow_anonymous_access(machine: InProcessApi, path: str) -> None:
     assert machine.ask("GET", path, user=ANONYMOUS).code == 200  # type: ignore[union-attr]
 
 
@@ -134,18 +134,18 @@ def bearer(machine: InProcessApi, value: str) -> str:
         return f"{error.code} {error.message}"
 
 
-def test_a_token_is_its_account_until_it_expires(machine: InProcessApi) -> None:
+def test_a_token_authenticates_its_account_until_it_expires(machine: InProcessApi) -> None:
     given = token(machine, expirationSeconds=600)
     assert bearer(machine, given) == "system:serviceaccount:default:bot"
     machine.pass_time(601)
     assert bearer(machine, given) == "401 Unauthorized"
 
 
-def test_a_token_for_others_is_none_here(machine: InProcessApi) -> None:
+def test_a_token_for_another_audience_is_rejected(machine: InProcessApi) -> None:
     assert bearer(machine, token(machine, audiences=["vault"])) == "401 Unauthorized"
 
 
-def test_a_token_ends_with_its_account(machine: InProcessApi) -> None:
+def test_deleting_an_account_invalidates_its_tokens(machine: InProcessApi) -> None:
     given = token(machine)
     machine.call("DELETE", "/api/v1/namespaces/default/serviceaccounts/bot")
     machine.call("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "bot"}})
@@ -157,7 +157,7 @@ def test_a_forged_token_is_refused(machine: InProcessApi, change: Any) -> None:
     assert bearer(machine, change(token(machine))) == "401 Unauthorized"
 
 
-def test_a_review_tells_why(machine: InProcessApi) -> None:
+def test_a_review_includes_the_reason(machine: InProcessApi) -> None:
     grant(machine, rule("get", "configmaps"))
     machine.made(MAPS, config_map("a"))
     asked = {"resourceAttributes": {"namespace": "default", "verb": "get", "resource": "configmaps"}}

@@ -32,7 +32,7 @@ def owned(name: str, owner: dict[str, Any], *, blocks: bool = False) -> dict[str
     return made
 
 
-def test_a_finalizer_holds_an_object_until_it_is_taken_away(machine: InProcessApi) -> None:
+def test_a_finalizer_blocks_deletion_until_removed(machine: InProcessApi) -> None:
     held = config_map("held") | {"metadata": {"name": "held", "finalizers": HOLD}}
     machine.made(MAPS, held)
     assert machine.call("DELETE", f"{MAPS}/held")[1]["metadata"]["deletionTimestamp"]
@@ -59,7 +59,7 @@ def test_dependents_follow_the_policy(machine: InProcessApi, policy: str, expect
     assert not any(o["metadata"].get("ownerReferences") for o in left.values())
 
 
-def test_foreground_waits_for_what_blocks_it(machine: InProcessApi) -> None:
+def test_foreground_deletion_waits_for_blocking_dependents(machine: InProcessApi) -> None:
     owner = machine.made(MAPS, config_map("owner"))
     child = owned("child", owner, blocks=True)
     child["metadata"]["finalizers"] = HOLD
@@ -72,7 +72,7 @@ def test_foreground_waits_for_what_blocks_it(machine: InProcessApi) -> None:
     assert not machine.there(f"{MAPS}/owner")
 
 
-def test_an_owner_of_another_uid_is_no_owner(machine: InProcessApi) -> None:
+def test_an_owner_reference_must_match_the_uid(machine: InProcessApi) -> None:
     owner = machine.made(MAPS, config_map("owner"))
     owner["metadata"]["uid"] = "00000000-0000-4000-8000-000000000000"
     machine.made(MAPS, owned("child", owner))
@@ -83,7 +83,7 @@ def test_an_owner_of_another_uid_is_no_owner(machine: InProcessApi) -> None:
     assert not machine.there(f"{MAPS}/child")
 
 
-def test_a_namespace_goes_after_what_is_in_it(machine: InProcessApi) -> None:
+def test_a_namespace_is_deleted_after_its_contents(machine: InProcessApi) -> None:
     machine.made("/api/v1/namespaces", {"metadata": {"name": "team"}})
     machine.settle()
     assert machine.there("/api/v1/namespaces/team/serviceaccounts/default")
@@ -103,7 +103,7 @@ def test_a_namespace_goes_after_what_is_in_it(machine: InProcessApi) -> None:
     assert not machine.there("/api/v1/namespaces/team")
 
 
-def test_a_definition_is_served_once_it_is_established_and_takes_its_objects_along(
+def test_a_crd_is_served_once_established_and_deleted_with_its_objects(
     machine: InProcessApi,
 ) -> None:
     definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -123,7 +123,7 @@ def test_a_definition_is_served_once_it_is_established_and_takes_its_objects_alo
     assert machine.call("GET", things)[1]["items"] == []
 
 
-def test_two_definitions_cannot_have_one_name(machine: InProcessApi) -> None:
+def test_crd_names_must_not_conflict(machine: InProcessApi) -> None:
     definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     machine.made(definitions, definition("things", "Thing", OBJECT))
     machine.made(definitions, definition("items", "Thing", OBJECT))
@@ -142,7 +142,7 @@ def test_two_definitions_cannot_have_one_name(machine: InProcessApi) -> None:
     }
 
 
-def test_events_are_forgotten_after_an_hour(machine: InProcessApi) -> None:
+def test_events_expire_after_an_hour(machine: InProcessApi) -> None:
     path = "/api/v1/namespaces/default/events"
     machine.made(path, {"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}})
     machine.pass_time(3599)
@@ -178,7 +178,7 @@ def test_watches_of_custom_objects_resume_after_a_restart(machine: InProcessApi)
         pytest.param("/api/v1/namespaces/default/serviceaccounts/default", id="the account of a namespace"),
     ],
 )
-def test_what_a_cluster_is_not_itself_without_comes_back(machine: InProcessApi, path: str) -> None:
+def test_deleted_bootstrap_objects_are_recreated(machine: InProcessApi, path: str) -> None:
     machine.settle()
     before = machine.call("GET", path)[1]["metadata"]["uid"]
     assert machine.call("DELETE", path)[0] == 200

@@ -44,10 +44,10 @@ def said(target: RequestInfo) -> str:
         pytest.param("GET", "/api/v1/pods%2Fa", "get core v1 pods name=a", id="percent encoding is read first"),
     ],
 )  # fmt: skip
-def test_reading(method: str, path: str, expected: str) -> None:
+def test_path_parsing(method: str, path: str, expected: str) -> None:
     assert said(parse(method, path)) == expected
 
 
 @given(st.sampled_from(["GET", "POST", "OPTIONS"]), st.text(max_size=60))
-def test_any_path_is_read(method: str, path: str) -> None:
+def test_arbitrary_paths_parse(method: str, path: str) -> None:
     assert parse(method, path).path is not None

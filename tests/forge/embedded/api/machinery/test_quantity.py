@@ -49,7 +49,7 @@ BAD = [
 
 
 @pytest.mark.parametrize(("text", "told"), BAD)
-def test_what_is_no_quantity(text: str, told: str) -> None:
+def test_invalid_quantities(text: str, told: str) -> None:
     with pytest.raises(BadQuantity) as refused:
         parse(text)
     assert str(refused.value) == told
@@ -60,7 +60,7 @@ SUFFIXES = st.sampled_from([*DECIMAL, *BINARY, "e3", "E-3"])
 
 
 @given(NUMBERS, SUFFIXES)
-def test_the_canonical_form_has_the_same_value_and_is_its_own(number: str, suffix: str) -> None:
+def test_canonicalization_keeps_the_value_and_is_idempotent(number: str, suffix: str) -> None:
     text = f"{number}{suffix}"
     form = canonical(text)
     assert parse(form) == parse(text)

@@ -46,7 +46,7 @@ LABELS = [
 
 
 @pytest.mark.parametrize(("text", "labels", "chosen"), LABELS)
-def test_what_a_label_selector_chooses(text: str, labels: dict[str, str], chosen: bool) -> None:
+def test_label_selector_matching(text: str, labels: dict[str, str], chosen: bool) -> None:
     assert parse_labels(text).matches(labels) is chosen
 
 
@@ -65,7 +65,7 @@ BAD_LABELS = [
 
 
 @pytest.mark.parametrize(("text", "told"), BAD_LABELS)
-def test_what_is_no_label_selector(text: str, told: str) -> None:
+def test_invalid_label_selectors(text: str, told: str) -> None:
     with pytest.raises(BadSelector) as refused:
         parse_labels(text)
     assert str(refused.value) == told
@@ -86,7 +86,7 @@ def test_the_terms_of_a_field_selector(text: str, terms: tuple[FieldTerm, ...]) 
 
 
 @pytest.mark.parametrize("text", ["metadata.name", "a>b", "a in (b)", r"a=b\x", "a=b=c", "a=\\"])
-def test_what_is_no_field_selector(text: str) -> None:
+def test_invalid_field_selectors(text: str) -> None:
     with pytest.raises(BadSelector, match=r"invalid (field )?selector"):
         parse_fields(text)
 
@@ -97,7 +97,7 @@ def test_fields_match_by_equality() -> None:
     assert not match_fields(parse_fields("a!=1"), lambda f: values.get(f, ""))
 
 
-def test_a_selector_object_is_the_same_conditions() -> None:
+def test_a_selector_object_yields_the_same_requirements() -> None:
     spec: dict[str, Any] = {
         "matchLabels": {"app": "x"},
         "matchExpressions": [
@@ -121,7 +121,7 @@ def test_any_text_is_a_selector_or_is_refused(text: str) -> None:
 
 @pytest.mark.shared
 @needs_recordings
-def test_recorded_complaints() -> None:
+def test_errors_match_the_recording() -> None:
     compared = 0
     for pair in pairs("kube-apiserver-1.32-cr-list"):
         query = dict(pair["request"].get("query") or {})

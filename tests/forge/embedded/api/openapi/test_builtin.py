@@ -44,7 +44,7 @@ def test_every_served_kind_is_packaged(group: str, version: str, kind: str) -> N
     assert docs()[full_name(group, version, kind)][""]
 
 
-def test_what_is_not_served_is_not_packaged() -> None:
+def test_unserved_kinds_are_not_packaged() -> None:
     assert builtin("batch", "v1", "Job") is None
     assert builtin("nope", "v1", "Pod") is None
 
@@ -78,7 +78,7 @@ def test_lists(
     assert (found.list_type, found.list_keys, found.merge_key) == (list_type, keys, merge_key)
 
 
-def test_inlined_structs_stand_among_the_fields_of_their_owner() -> None:
+def test_inlined_structs_are_flattened_into_their_parent() -> None:
     volume = at(builtin("", "v1", "Pod"), "spec", "volumes", "[]")
     assert volume.retain is False
     assert at(volume, "emptyDir", "sizeLimit").int_or_string
@@ -92,7 +92,7 @@ def test_atomic_structs_quantities_bytes_and_times() -> None:
     assert object_meta().properties["creationTimestamp"].raw["format"] == "date-time"
 
 
-def test_types_that_contain_themselves_are_made_as_deep_as_they_are_asked_for() -> None:
+def test_recursive_types_expand_lazily() -> None:
     schema = builtin("apiextensions.k8s.io", "v1", "CustomResourceDefinition")
     props = at(schema, "spec", "versions", "[]", "schema", "openAPIV3Schema")
     assert at(props, *["properties", "any"] * 20).type == "object"

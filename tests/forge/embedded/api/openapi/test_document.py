@@ -43,9 +43,7 @@ DOCUMENTS = [
 
 
 @pytest.mark.parametrize(("group", "version", "resources"), DOCUMENTS)
-def test_every_reference_leads_somewhere(
-    group: str, version: str, resources: tuple[ResourceSpec, ...]
-) -> None:
+def test_every_reference_resolves(group: str, version: str, resources: tuple[ResourceSpec, ...]) -> None:
     made = document(group, version, resources)
     assert references(made) <= set(made["components"]["schemas"])
     assert json.loads(json.dumps(made)) == made

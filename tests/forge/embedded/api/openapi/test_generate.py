@@ -81,7 +81,7 @@ def source(tmp_path: Path) -> GoSources:
     return GoSources([tmp_path])
 
 
-def test_a_struct_with_all_it_says(tmp_path: Path) -> None:
+def test_a_struct_is_fully_parsed(tmp_path: Path) -> None:
     found = source(tmp_path)
     thing = found.declaration("k8s.io/api/demo/v1.Thing")
     assert type_entry(found, thing) == {
@@ -113,7 +113,7 @@ def test_comments_become_documentation_and_markers(tmp_path: Path) -> None:
     )
 
 
-def test_what_the_roots_lead_to_is_packaged_with_its_documentation(tmp_path: Path) -> None:
+def test_types_reachable_from_the_roots_are_packaged_with_documentation(tmp_path: Path) -> None:
     shapes, docs = build(source(tmp_path), {"k8s.io/api/demo/v1": "Thing"}, ["k8s.io/api/demo/v1.Part"])
     names = [
         "api.demo.v1.Part",
@@ -127,13 +127,13 @@ def test_what_the_roots_lead_to_is_packaged_with_its_documentation(tmp_path: Pat
     assert docs["io.k8s.api.demo.v1.Part"] == {"": "Part is a part."}
 
 
-def test_the_same_data_are_the_same_bytes(tmp_path: Path) -> None:
+def test_output_is_deterministic(tmp_path: Path) -> None:
     first, second = tmp_path / "a", tmp_path / "b"
     assert write(first, {"x": 1}) == write(second, {"x": 1})
     assert first.read_bytes() == second.read_bytes()
 
 
-def test_a_missing_package_and_no_argument_are_said(
+def test_a_missing_package_or_argument_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit, match=r"no package k8s\.io/api/nope"):
@@ -142,5 +142,5 @@ def test_a_missing_package_and_no_argument_are_said(
     assert "GOCODE" in capsys.readouterr().err
 
 
-def test_names_are_turned_round() -> None:
+def test_openapi_names_reverse_the_domain() -> None:
     assert openapi_name("k8s.io/api/core/v1.Pod") == "io.k8s.api.core.v1.Pod"

@@ -38,7 +38,7 @@ def request(api_version: str, kind: str, *parts: bytes) -> bytes:
 META = part(1, part(1, "a") + part(7, 0))
 
 
-def test_zero_values_and_inlined_structs_are_undone() -> None:
+def test_zero_values_are_dropped_and_inlined_structs_flattened() -> None:
     volume = part(1, "v") + part(2, part(2, part(1, "") + part(2, b"")))
     pod = request("v1", "Pod", META, part(2, part(1, volume) + part(11, 0) + part(5, 0)))
     assert decode(pod) == {
@@ -49,7 +49,7 @@ def test_zero_values_and_inlined_structs_are_undone() -> None:
     }
 
 
-def test_bytes_maps_times_and_either() -> None:
+def test_bytes_maps_times_and_int_or_string() -> None:
     secret = request("v1", "Secret", META, part(2, part(1, "k") + part(2, b"\x00\x01")))
     assert decode(secret)["data"] == {"k": "AAE="}
     port = part(3, 80) + part(4, part(1, 1) + part(2, 0) + part(3, "http"))
@@ -106,7 +106,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("body", "told"), REFUSED)
-def test_what_is_refused(body: bytes, told: str) -> None:
+def test_invalid_requests_are_rejected(body: bytes, told: str) -> None:
     with pytest.raises(ProtobufRejected) as refused:
         decode(body)
     assert str(refused.value) == told

@@ -51,11 +51,11 @@ GROUPS = [("", "v1", (PODS, NODES)), ("coordination.k8s.io", "v1", (LEASES,))]
         ),
     ],
 )
-def test_a_schema_in_the_words_of_version_2(schema: dict[str, Any], expected: dict[str, Any]) -> None:
+def test_schema_conversion_to_v2(schema: dict[str, Any], expected: dict[str, Any]) -> None:
     assert swagger.to_v2(schema) == expected
 
 
-def test_definitions_lead_to_each_other_and_know_their_kinds() -> None:
+def test_definitions_resolve_and_carry_their_kinds() -> None:
     made = swagger.definitions(GROUPS)
     assert references(made) <= set(made)
     options = made["io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"]["x-kubernetes-group-version-kind"]

@@ -47,7 +47,7 @@ DONE = [
 
 
 @pytest.mark.parametrize(("ops", "changed"), DONE)
-def test_what_operations_do(ops: list[dict[str, Any]], changed: dict[str, Any]) -> None:
+def test_patch_operations(ops: list[dict[str, Any]], changed: dict[str, Any]) -> None:
     expected = {k: v for k, v in {**DOC, **changed}.items() if v is not ...}
     assert apply_json(copy.deepcopy(DOC), ops) == expected
 
@@ -95,7 +95,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("ops", "expected"), REFUSED)
-def test_what_is_refused(ops: Any, expected: tuple[int, str, Any]) -> None:
+def test_invalid_patches_are_rejected(ops: Any, expected: tuple[int, str, Any]) -> None:
     before = copy.deepcopy(DOC)
     with pytest.raises(PatchRejected) as refused:
         apply_json(before, ops)
@@ -133,7 +133,7 @@ OPS = st.lists(
 
 
 @given(st.dictionaries(st.sampled_from("abc"), VALUES), OPS | VALUES)
-def test_any_patch_applies_or_is_refused_and_the_document_is_as_it_was(doc: dict[str, Any], ops: Any) -> None:
+def test_any_patch_applies_or_is_refused_without_mutating_the_input(doc: dict[str, Any], ops: Any) -> None:
     before, code = copy.deepcopy(doc), 200
     try:
         assert isinstance(apply_json(doc, ops), dict)
@@ -144,7 +144,7 @@ def test_any_patch_applies_or_is_refused_and_the_document_is_as_it_was(doc: dict
 
 
 @given(st.dictionaries(st.sampled_from("abc"), VALUES), st.sampled_from("abc"), VALUES)
-def test_what_is_added_is_found_and_can_be_taken_away(doc: dict[str, Any], key: str, value: Any) -> None:
+def test_an_added_value_can_be_found_and_removed(doc: dict[str, Any], key: str, value: Any) -> None:
     after = apply_json(doc, [op("add", f"/{key}", value=value), op("test", f"/{key}", value=value)])
     assert after == {**doc, key: value}
     assert apply_json(after, [op("remove", f"/{key}")]) == {k: v for k, v in doc.items() if k != key}

@@ -35,7 +35,7 @@ def test_the_examples_of_the_rfc(doc: Any, patch: Any, expected: Any) -> None:
 @pytest.mark.parametrize(
     ("patch", "kind"), [([1], "array"), ("x", "string"), (1, "number"), (True, "bool"), (None, "null")]
 )
-def test_a_patch_that_is_no_object_is_refused(patch: Any, kind: str) -> None:
+def test_a_non_object_patch_is_rejected(patch: Any, kind: str) -> None:
     with pytest.raises(PatchRejected) as refused:
         apply_merge({}, patch)
     message = (
@@ -65,7 +65,7 @@ PATCHES = st.recursive(
 
 
 @given(ANY, PATCHES)
-def test_applying_twice_is_applying_once_and_changes_no_input(
+def test_patching_is_idempotent_and_does_not_mutate_inputs(
     doc: dict[str, Any], patch: dict[str, Any]
 ) -> None:
     kept = copy.deepcopy((doc, patch))

@@ -70,11 +70,11 @@ DONE = [
 
 
 @pytest.mark.parametrize(("spec", "patch", "expected"), DONE)
-def test_what_a_patch_does(spec: dict[str, Any], patch: dict[str, Any], expected: dict[str, Any]) -> None:
+def test_patch_results(spec: dict[str, Any], patch: dict[str, Any], expected: dict[str, Any]) -> None:
     assert merged(spec, patch) == expected
 
 
-def test_scalars_merge_without_doubles_and_can_be_taken_out() -> None:
+def test_scalar_lists_merge_without_duplicates_and_support_deletion() -> None:
     live = {"metadata": {"finalizers": ["a", "b"]}}
     assert apply_strategic(live, {"metadata": {"finalizers": ["c", "a"]}}, pod()) == {
         "metadata": {"finalizers": ["c", "a", "b"]}
@@ -157,7 +157,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("patch", "expected"), REFUSED)
-def test_what_is_refused(patch: dict[str, Any], expected: tuple[int, str]) -> None:
+def test_invalid_patches_are_rejected(patch: dict[str, Any], expected: tuple[int, str]) -> None:
     with pytest.raises(PatchRejected) as refused:
         merged({"containers": [A], "nodeSelector": {"x": "1"}}, patch)
     assert (refused.value.code, refused.value.message) == expected
@@ -190,7 +190,7 @@ NAMED = st.lists(st.sampled_from("abcd"), unique=True, max_size=4).map(
 
 
 @given(NAMED, NAMED)
-def test_merging_twice_is_merging_once_and_loses_nothing(live: list[Any], patch: list[Any]) -> None:
+def test_merging_is_idempotent_and_lossless(live: list[Any], patch: list[Any]) -> None:
     once = merged({"containers": live}, {"containers": patch})
     assert {c["name"] for c in once.get("containers", [])} == {c["name"] for c in (*live, *patch)}
     assert merged(once, {"containers": patch}) == once

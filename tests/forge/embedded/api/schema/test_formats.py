@@ -41,10 +41,10 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("name", "text", "expected"), TAKEN + REFUSED)
-def test_what_a_format_takes(name: str, text: str, expected: bool) -> None:
+def test_format_validation(name: str, text: str, expected: bool) -> None:
     assert is_valid(text, name) is expected
 
 
 @given(st.text(max_size=20), st.sampled_from(sorted(FORMATS)))
-def test_any_text_fits_or_does_not(text: str, name: str) -> None:
+def test_format_checks_handle_arbitrary_text(text: str, name: str) -> None:
     assert is_valid(text, name) in (True, False)

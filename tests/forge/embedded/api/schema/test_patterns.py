@@ -25,7 +25,7 @@ FOUND = [
 
 
 @pytest.mark.parametrize(("pattern", "text", "expected"), FOUND)
-def test_what_is_found(pattern: str, text: str, expected: bool) -> None:
+def test_pattern_matching(pattern: str, text: str, expected: bool) -> None:
     regex = compiled(pattern)
     assert regex is not None
     assert bool(regex.search(text)) is expected
@@ -46,10 +46,10 @@ WRONG = [
 
 
 @pytest.mark.parametrize(("pattern", "told"), WRONG)
-def test_what_is_refused(pattern: str, told: str) -> None:
+def test_invalid_patterns_are_rejected(pattern: str, told: str) -> None:
     assert syntax_error(pattern) == told
 
 
 @given(st.text(alphabet="ab[](){}*+?|^$.\\1dzQ-,", max_size=12))
-def test_a_pattern_without_a_complaint_compiles(pattern: str) -> None:
+def test_an_accepted_pattern_compiles(pattern: str) -> None:
     assert (compiled(pattern) is None) <= bool(syntax_error(pattern))

@@ -100,11 +100,11 @@ SHAPED = [
 
 
 @pytest.mark.parametrize(("spec", "expected"), SHAPED)
-def test_what_a_spec_becomes(spec: dict[str, Any], expected: dict[str, Any]) -> None:
+def test_pruned_and_defaulted_specs(spec: dict[str, Any], expected: dict[str, Any]) -> None:
     assert shaped(spec) == expected
 
 
-def test_defaults_make_no_parent() -> None:
+def test_defaults_do_not_create_missing_parents() -> None:
     assert default({}, SCHEMA) == {}
 
 
@@ -114,7 +114,7 @@ def test_unknown_fields_are_named_by_path() -> None:
 
 
 @given(OBJECTS)
-def test_shaping_twice_is_shaping_once_and_changes_no_input(obj: dict[str, Any]) -> None:
+def test_pruning_and_defaulting_are_idempotent_and_do_not_mutate_inputs(obj: dict[str, Any]) -> None:
     before = copy.deepcopy(obj)
     once = default(prune(obj, SCHEMA)[0], SCHEMA)
     assert obj == before
@@ -124,7 +124,7 @@ def test_shaping_twice_is_shaping_once_and_changes_no_input(obj: dict[str, Any])
 
 
 @given(OBJECTS, OBJECTS)
-def test_judging_never_fails_and_what_is_unchanged_is_let_through(
+def test_validation_never_raises_and_ratchets_unchanged_values(
     obj: dict[str, Any], old: dict[str, Any]
 ) -> None:
     made = default(prune(obj, SCHEMA)[0], SCHEMA)

@@ -134,7 +134,7 @@ def test_a_rule_that_cannot_be_compiled_refuses_the_definition(rule: str, told: 
     assert cause.message.endswith(f"OptionalOldSelf:(*bool)(nil)}}: {told}")
 
 
-def test_a_transition_rule_on_items_nobody_can_follow_refuses_the_definition() -> None:
+def test_a_transition_rule_on_uncorrelatable_items_rejects_the_crd() -> None:
     rule = {"rule": "self == oldSelf"}
     items = {"type": "integer", "x-kubernetes-validations": [rule]}
     openapi = {"type": "object", "properties": {"a": {"type": "array", "items": items}}}
@@ -148,7 +148,7 @@ def test_a_transition_rule_on_items_nobody_can_follow_refuses_the_definition() -
     )
 
 
-def test_a_transition_rule_runs_where_there_was_a_value() -> None:
+def test_a_transition_rule_needs_an_old_value() -> None:
     rule = {"rule": "self.size >= oldSelf.size", "message": "shrinks"}
     assert judged(rule, {"size": 1}) == []
     assert judged(rule, {"size": 1}, {"size": 2}) == ['Invalid value: "object": shrinks']
@@ -167,7 +167,7 @@ def test_an_optional_old_value_is_an_optional() -> None:
     assert judged(other, {"size": 1}) == []
 
 
-def test_what_an_update_leaves_alone_is_not_judged_again() -> None:
+def test_unchanged_fields_are_not_revalidated() -> None:
     rule = {"rule": "self.size > 5", "message": "small"}
     assert judged(rule, {"size": 1}, {"size": 1}) == []
     assert judged(rule, {"size": 1, "name": "x"}, {"size": 1}) == ['Invalid value: "object": small']
@@ -185,7 +185,7 @@ def test_a_message_may_be_computed_and_falls_back() -> None:
     ]
 
 
-def test_a_stored_rule_that_does_not_compile_lets_nothing_through() -> None:
+def test_a_stored_rule_that_does_not_compile_rejects_all_writes() -> None:
     stored = read_root(schema({"rule": "self.zz > 1", "message": "never"}))
     (cause,) = validate({"spec": {}}, stored)
     assert cause.message.endswith("evaluating rule: never")
@@ -234,7 +234,7 @@ SPECS = st.fixed_dictionaries(
 
 
 @given(EXPRESSIONS | st.text(alphabet="self.a()[]'!=<&|?: 1", max_size=20), SPECS, SPECS, st.booleans())
-def test_any_rule_is_refused_or_judges(
+def test_any_rule_is_rejected_or_evaluates(
     rule: str, spec: dict[str, Any], old: dict[str, Any], optional: bool
 ) -> None:
     try:

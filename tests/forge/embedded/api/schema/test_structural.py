@@ -236,7 +236,7 @@ SHORT = [
 
 
 @pytest.mark.parametrize(("field", "at", "told"), SHORT, ids=[told for _, _, told in SHORT])
-def test_what_a_field_may_not_say(field: dict[str, Any], at: str, told: str) -> None:
+def test_invalid_field_schemas(field: dict[str, Any], at: str, told: str) -> None:
     assert (f".properties[a]{at}", told) in refusals(around(field))
 
 
@@ -256,12 +256,12 @@ ROOTS = [
 
 
 @pytest.mark.parametrize(("openapi", "at", "told"), ROOTS, ids=[told for _, _, told in ROOTS])
-def test_what_the_root_may_not_say(openapi: dict[str, Any], at: str, told: str) -> None:
+def test_invalid_root_schemas(openapi: dict[str, Any], at: str, told: str) -> None:
     assert refusals(openapi) == [(at, told)]
 
 
 @pytest.mark.parametrize(("openapi", "expected"), REFUSED)
-def test_what_is_refused(openapi: dict[str, Any], expected: list[tuple[str, str]]) -> None:
+def test_rejected_schemas(openapi: dict[str, Any], expected: list[tuple[str, str]]) -> None:
     assert refusals(openapi) == expected
 
 
@@ -279,7 +279,7 @@ ACCEPTED = [
 
 
 @pytest.mark.parametrize("openapi", ACCEPTED)
-def test_what_is_accepted(openapi: dict[str, Any]) -> None:
+def test_accepted_schemas(openapi: dict[str, Any]) -> None:
     assert refusals(openapi) == []
 
 
@@ -288,6 +288,6 @@ def test_several_violations_are_all_named() -> None:
     assert [field for field, _ in refusals(openapi)] == [".properties[a].items", ".properties[b].type"]
 
 
-def test_metadata_has_its_own_shape_whatever_is_written() -> None:
+def test_metadata_always_uses_the_builtin_schema() -> None:
     schema = parse({"type": "object", "properties": {"metadata": {"type": "object"}}})
     assert "ownerReferences" in schema.properties["metadata"].properties

@@ -82,7 +82,7 @@ def owned(live: dict[str, Any]) -> dict[str, Any]:
     return {e["manager"]: e["fieldsV1"] for e in live["metadata"].get("managedFields", [])}
 
 
-def test_what_is_applied_is_owned() -> None:
+def test_applied_fields_are_owned() -> None:
     live = applied(None, {"size": 1, "ports": [{"name": "h", "port": 1}], "tags": ["x"], "env": {"k": "v"}})
     assert live["metadata"]["managedFields"] == [
         {
@@ -103,7 +103,7 @@ def test_what_is_applied_is_owned() -> None:
     ]
 
 
-def test_what_is_dropped_goes_unless_another_owns_it() -> None:
+def test_a_dropped_field_is_removed_unless_another_manager_owns_it() -> None:
     live = applied(
         applied(None, {"size": 1, "color": "red", "tags": ["x", "y"]}), {"size": 1, "tags": ["x"]}, "m2"
     )
@@ -221,7 +221,7 @@ def test_updates_own_what_they_change() -> None:
     }
 
 
-def test_the_status_is_nobodys_on_the_main_resource() -> None:
+def test_status_is_not_owned_through_the_main_resource() -> None:
     new = obj({"size": 1}, status={"phase": "Up"})
     entries = track_update(None, new, by("edit", has_status=True))
     assert entries[0]["fieldsV1"] == {"f:spec": {".": {}, "f:size": {}}}
@@ -283,7 +283,7 @@ def test_kubectl_takes_over_its_own_client_side_apply() -> None:
     assert isinstance(apply(live, obj({"size": 2}), by("m1")), ApplyConflicts)
 
 
-def test_what_has_become_atomic_is_owned_as_a_whole() -> None:
+def test_a_field_that_became_atomic_is_owned_as_a_whole() -> None:
     live = obj({"sel": {"a": "1"}})
     fields: Spec = {"f:spec": {"f:sel": {".": {}, "f:a": {}}}}
     live["metadata"]["managedFields"] = [
@@ -346,7 +346,7 @@ def test_applying_twice_is_a_no_op(first: Spec, second: Spec) -> None:
 
 
 @given(SPECS, SPECS)
-def test_an_empty_apply_takes_what_only_this_manager_owned(first: Spec, second: Spec) -> None:
+def test_an_empty_apply_removes_solely_owned_fields(first: Spec, second: Spec) -> None:
     live = applied(applied(None, first, "m0"), second, "m1", force=True)
     after = applied(live, {}, "m1")
     assert "m1" not in owned(after) or owned(after)["m1"] == {"f:spec": {}}
@@ -354,7 +354,7 @@ def test_an_empty_apply_takes_what_only_this_manager_owned(first: Spec, second: 
 
 
 @given(SPECS, SPECS)
-def test_what_was_applied_stands_in_the_object(first: Spec, second: Spec) -> None:
+def test_applied_values_appear_in_the_object(first: Spec, second: Spec) -> None:
     after = applied(applied(None, first, "m0"), second, "m1", force=True)["spec"]
     for key, value in second.items():
         match value:

@@ -53,7 +53,7 @@ ROWS: list[Any] = [
 
 
 @pytest.mark.parametrize(("old", "new", "added", "removed", "modified"), ROWS)
-def test_what_differs(old: Any, new: Any, added: str, removed: str, modified: str) -> None:
+def test_detected_differences(old: Any, new: Any, added: str, removed: str, modified: str) -> None:
     found = compare(old, new, SCHEMA)
     told = [
         " ".join(sorted(format_path(p) for p in part))
@@ -63,6 +63,6 @@ def test_what_differs(old: Any, new: Any, added: str, removed: str, modified: st
     assert bool(found) is bool(added or removed or modified)
 
 
-def test_ignored_fields_take_what_is_below_with_them() -> None:
+def test_ignoring_a_field_ignores_its_children() -> None:
     found = compare({"m": {"k": "1"}, "a": 1}, {"m": {"k": "2"}, "a": 2}, SCHEMA).without(of(("f:m",)))
     assert [format_path(p) for p in found.modified] == [".a"]

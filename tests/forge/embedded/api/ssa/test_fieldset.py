@@ -19,7 +19,7 @@ SETS = st.lists(PATHS, max_size=6).map(lambda paths: of(*paths))
 
 
 @given(SETS)
-def test_a_document_holds_the_set(fields: FieldSet) -> None:
+def test_a_set_round_trips_through_fields_v1(fields: FieldSet) -> None:
     assert parse(json.loads(json.dumps(fields.as_json()))) == fields
 
 
@@ -33,7 +33,7 @@ def test_union_intersection_and_difference_are_those_of_sets(left: FieldSet, rig
 
 
 @given(SETS, SETS)
-def test_without_takes_what_is_below_too(left: FieldSet, right: FieldSet) -> None:
+def test_without_also_removes_children(left: FieldSet, right: FieldSet) -> None:
     covered = {path for path in left if any(path[: n + 1] in set(right) for n in range(len(path)))}
     assert set(left.without(right)) == set(left) - covered
 
@@ -57,7 +57,7 @@ def test_paths_come_in_the_servers_order() -> None:
     assert list(fields) == [("f:a",), ("f:b",), ("f:a", 'k:{"n":1}'), ("f:b", "f:c")]
 
 
-def test_a_member_with_more_below_is_marked_by_a_dot() -> None:
+def test_a_member_with_children_is_marked_by_a_dot() -> None:
     assert of(("f:a",), ("f:a", "f:b")).as_json() == {"f:a": {".": {}, "f:b": {}}}
 
 
@@ -75,6 +75,6 @@ BAD: list[Any] = [
 
 
 @pytest.mark.parametrize("document", BAD, ids=repr)
-def test_what_is_no_fields_document(document: Any) -> None:
+def test_invalid_fields_v1_documents(document: Any) -> None:
     with pytest.raises(FieldsV1Error):
         parse(document)

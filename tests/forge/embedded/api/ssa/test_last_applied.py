@@ -22,7 +22,7 @@ def noted(text: Any) -> dict[str, Any]:
     return {"metadata": {"annotations": {ANNOTATION: text}}}
 
 
-def test_the_fields_it_names() -> None:
+def test_fields_in_the_annotation() -> None:
     assert field_paths(noted('{"spec":{"size":1}}'), SCHEMA) == {("f:spec", "f:size")}
 
 
@@ -38,11 +38,11 @@ UNREADABLE = [
 
 
 @pytest.mark.parametrize("live", UNREADABLE, ids=repr)
-def test_what_cannot_be_read_names_nothing(live: dict[str, Any]) -> None:
+def test_an_invalid_annotation_has_no_fields(live: dict[str, Any]) -> None:
     assert field_paths(live, SCHEMA) == set()
 
 
-def test_it_is_refreshed_without_itself_inside() -> None:
+def test_the_refreshed_annotation_excludes_itself() -> None:
     applied = {"spec": {"size": 2}, "metadata": {"annotations": {"a": "b", ANNOTATION: "old"}}}
     text = refresh(noted("old"), applied)["metadata"]["annotations"][ANNOTATION]
     assert json.loads(text) == {"spec": {"size": 2}, "metadata": {"annotations": {"a": "b"}}}

@@ -31,7 +31,7 @@ def test_every_write_has_the_next_version_in_its_metadata() -> None:
     assert second.object["metadata"]["resourceVersion"] == "3"
 
 
-def test_events_say_what_was_before() -> None:
+def test_events_carry_the_previous_object() -> None:
     store = ObjectStore()
     store.put(A, document("a"))
     store.put(A, document("a", "2"))
@@ -73,7 +73,7 @@ def test_history_is_trimmed_and_says_so() -> None:
 
 
 @pytest.mark.parametrize("retained", [10_000, 4], ids=["all of its history", "a trimmed history"])
-def test_a_store_comes_back_as_it_was(tmp_path: Path, retained: int) -> None:
+def test_a_reopened_store_is_unchanged(tmp_path: Path, retained: int) -> None:
     journal = Journal(tmp_path / "s")
     store = ObjectStore(journal, retained)
     for value in range(12):
@@ -93,7 +93,7 @@ def test_a_store_comes_back_as_it_was(tmp_path: Path, retained: int) -> None:
     again.close()
 
 
-def test_a_version_is_never_given_twice_after_a_trim(tmp_path: Path) -> None:
+def test_a_version_is_never_reused_after_a_trim(tmp_path: Path) -> None:
     journal = Journal(tmp_path / "s")
     store = ObjectStore(journal)
     store.put(A, document("a"))

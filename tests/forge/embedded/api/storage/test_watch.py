@@ -92,7 +92,7 @@ async def _follow(path: Path, steps: list[tuple[str, str, str]]) -> None:
     machine.journal.close()
 
 
-def test_a_followed_list_is_the_list(tmp_path: Path) -> None:
+def test_list_plus_watch_equals_the_current_list(tmp_path: Path) -> None:
     numbers = itertools.count()
 
     @settings(deadline=None, max_examples=50)
@@ -130,7 +130,7 @@ async def test_a_watcher_that_does_not_read_large_objects_is_dropped_sooner(mach
     assert await watcher.take() == b""
 
 
-async def test_a_trimmed_version_is_told_as_an_event(machine: InProcessApi) -> None:
+async def test_an_expired_version_is_reported_as_an_event(machine: InProcessApi) -> None:
     machine.ask("POST", MAPS, {"metadata": {"name": "a"}})
     for number in range(200):
         machine.ask("PATCH", f"{MAPS}/a", {"data": {"k": str(number)}})
@@ -140,7 +140,7 @@ async def test_a_trimmed_version_is_told_as_an_event(machine: InProcessApi) -> N
     assert (event["type"], event["object"]["code"], event["object"]["reason"]) == ("ERROR", 410, "Expired")
 
 
-async def test_a_watch_list_ends_its_beginning_with_a_bookmark(machine: InProcessApi) -> None:
+async def test_a_watch_list_ends_its_initial_events_with_a_bookmark(machine: InProcessApi) -> None:
     machine.ask("POST", MAPS, {"metadata": {"name": "a"}})
     query = {
         "sendInitialEvents": "true",
@@ -154,7 +154,7 @@ async def test_a_watch_list_ends_its_beginning_with_a_bookmark(machine: InProces
     assert events[-1]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"] == "true"
 
 
-async def test_a_connection_is_written_to_until_it_takes_no_more(machine: InProcessApi) -> None:
+async def test_frames_queue_in_order_under_backpressure(machine: InProcessApi) -> None:
     machine.ask("POST", MAPS, {"metadata": {"name": "a"}})
     watcher = Follower(machine)._stream.watcher
     written: list[bytes] = []
@@ -177,7 +177,7 @@ async def test_a_connection_is_written_to_until_it_takes_no_more(machine: InProc
     assert [json.loads(line)["object"]["data"]["k"] for line in queued.splitlines()] == ["1", "2"]
 
 
-async def test_tables_are_made_once_for_all_who_watch_them(machine: InProcessApi) -> None:
+async def test_tables_are_rendered_once_for_all_watchers(machine: InProcessApi) -> None:
     machine.ask("POST", MAPS, {"metadata": {"name": "a"}})
     accept = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1", "User-Agent": "t/1"}
     version = machine.objects()[1]

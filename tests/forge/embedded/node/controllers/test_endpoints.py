@@ -47,7 +47,7 @@ def told(one: Any) -> dict[str, tuple[bool, bool, bool]]:
     }
 
 
-def test_each_pod_is_told_with_its_readiness() -> None:
+def test_each_pod_is_listed_with_its_readiness() -> None:
     pods = [
         pod("a", "127.1.0.2"),
         pod("b", "127.1.0.3", ready=False),
@@ -73,7 +73,7 @@ def test_pods_whose_named_port_differs_have_a_slice_of_their_own() -> None:
     assert len({one["metadata"]["name"] for one in found}) == 2
 
 
-def test_a_service_may_want_pods_that_are_not_ready() -> None:
+def test_a_service_can_publish_not_ready_addresses() -> None:
     [one] = slices(service(publishNotReadyAddresses=True), [pod("a", "127.1.0.2", ready=False)])
     assert told(one) == {"127.1.0.2": (True, False, False)}
 
@@ -83,7 +83,7 @@ def test_a_service_without_pods_has_an_empty_slice() -> None:
     assert (one["endpoints"], one["ports"]) == ([], [])
 
 
-def test_the_older_form_tells_the_same_without_what_is_leaving() -> None:
+def test_legacy_endpoints_omit_terminating_pods() -> None:
     pods = [pod("a", "127.1.0.2"), pod("b", "127.1.0.3", ready=False), pod("c", "127.1.0.4", leaving=True)]
     [subset] = endpoints(service(), slices(service(), pods))["subsets"]
     assert [a["ip"] for a in subset["addresses"]] == ["127.1.0.2"]

@@ -56,7 +56,7 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
     machine.journal.close()
 
 
-def test_a_node_without_a_lease_is_believed(nodes: Nodes) -> None:
+def test_a_node_without_a_lease_keeps_its_status(nodes: Nodes) -> None:
     assert nodes.step(1000) is None
     assert nodes.seen() == (["True", "True"], ["lab.test/kept"])
     nodes.say("False")
@@ -64,7 +64,7 @@ def test_a_node_without_a_lease_is_believed(nodes: Nodes) -> None:
     assert nodes.seen() == (["False", "False"], ["lab.test/kept", NOT_READY])
 
 
-def test_a_lease_is_waited_for_as_long_as_it_says(nodes: Nodes) -> None:
+def test_the_lease_duration_is_respected(nodes: Nodes) -> None:
     nodes.renew(1)
     assert nodes.step(5) == 10
     assert nodes.step(9) == 6
@@ -83,7 +83,7 @@ def test_a_node_that_stopped_is_unknown_and_tainted_once(nodes: Nodes) -> None:
     assert nodes.machine.cluster.store.version == version
 
 
-def test_a_node_that_is_back_says_so_itself_and_loses_the_taint(nodes: Nodes) -> None:
+def test_a_recovered_node_reports_ready_and_loses_the_taint(nodes: Nodes) -> None:
     nodes.renew(1)
     nodes.step(0)
     nodes.step(10)
@@ -95,7 +95,7 @@ def test_a_node_that_is_back_says_so_itself_and_loses_the_taint(nodes: Nodes) ->
     assert nodes.seen() == (["True", "True"], ["lab.test/kept"])
 
 
-def test_a_lease_of_no_node_is_nothing(nodes: Nodes) -> None:
+def test_a_lease_without_a_node_is_ignored(nodes: Nodes) -> None:
     nodes.renew(1)
     nodes.machine.call("DELETE", f"{NODES}/worker")
     assert nodes.step(100) is None

@@ -47,7 +47,7 @@ def names(found: list[dict[str, Any]]) -> list[str]:
     return [one["metadata"]["name"] for one in found]
 
 
-def test_its_own_are_the_living_ones_that_it_owns() -> None:
+def test_only_active_owned_pods_count() -> None:
     found = [
         pod("a"),
         pod("b", owner="x"),
@@ -79,7 +79,7 @@ READY = "2026-06-01T11:00:10Z"
         ),
     ],
 )
-def test_what_goes_first(first: dict[str, Any], second: dict[str, Any]) -> None:
+def test_scale_down_order(first: dict[str, Any], second: dict[str, Any]) -> None:
     assert names(pods_to_delete([second, first], 1)) == ["x"]
     assert names(pods_to_delete([first, second], 1)) == ["x"]
 
@@ -95,7 +95,7 @@ def test_the_status_counts_ready_and_available_pods_apart() -> None:
     }
 
 
-def test_a_new_pod_is_its_own() -> None:
+def test_a_new_pod_is_owned_by_the_replica_set() -> None:
     made = new_pod(SET)
     assert made["metadata"]["generateName"] == "web-"
     assert made["metadata"]["ownerReferences"][0]["uid"] == "r"

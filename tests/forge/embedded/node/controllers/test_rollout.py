@@ -92,7 +92,7 @@ def test_one_step(new: dict[str, Any], old: list[dict[str, Any]], expected: dict
     st.lists(st.integers(0, 6), min_size=0, max_size=3),
     st.integers(0, 2**32),
 )
-def test_every_walk_arrives_within_its_bounds(
+def test_every_rollout_completes_within_its_bounds(
     replicas: int, surge: Any, unavailable: Any, old_sizes: list[int], seed: int
 ) -> None:
     wanted, chance = deployment(replicas, surge, unavailable), random.Random(seed)
@@ -133,7 +133,7 @@ def test_recreate_waits_for_the_last_old_pod() -> None:
         pytest.param([4, 4], {}, id="nothing when there are enough"),
     ],
 )
-def test_a_paused_deployment_is_scaled_as_it_stands(sizes: list[int], expected: dict[str, int]) -> None:
+def test_a_paused_deployment_scales_without_rolling_out(sizes: list[int], expected: dict[str, int]) -> None:
     sets = [replica_set(f"s{i}", size) for i, size in enumerate(sizes)]
     assert rollout.sizes(deployment(8, paused=True), sets[0], sets[1:]) == expected
 
@@ -143,7 +143,7 @@ def condition(status: dict[str, Any], kind: str) -> tuple[str, str]:
     return found["status"], found["reason"]
 
 
-def test_the_status_is_honest_at_each_stage() -> None:
+def test_status_is_accurate_at_each_stage() -> None:
     wanted = deployment(2)
     begun = rollout.status(wanted, replica_set("n", 2, 0, 1), [replica_set("n", 2, 0, 1)], NOW)
     assert (begun["observedGeneration"], begun["updatedReplicas"], begun["unavailableReplicas"]) == (3, 1, 2)
@@ -159,7 +159,7 @@ def test_the_status_is_honest_at_each_stage() -> None:
     assert again == done
 
 
-def test_a_roll_out_without_progress_is_late_and_one_with_progress_is_not() -> None:
+def test_only_a_stalled_rollout_exceeds_the_progress_deadline() -> None:
     wanted = deployment(2, progressDeadlineSeconds=5)
     one = [replica_set("n", 2, 0, 2)]
     begun = rollout.status(wanted, one[0], one, NOW)
@@ -172,7 +172,7 @@ def test_a_roll_out_without_progress_is_late_and_one_with_progress_is_not() -> N
     assert condition(better, "Progressing") == ("True", "ReplicaSetUpdated")
 
 
-def test_the_history_beyond_the_limit_is_superfluous() -> None:
+def test_history_beyond_the_limit_is_pruned() -> None:
     olds = [replica_set(f"o{i}", size) for i, size in enumerate([0, 0, 1, 0])]
     for number, one in enumerate(olds):
         one["metadata"]["annotations"] = {rollout.REVISION: str(number)}
@@ -180,7 +180,7 @@ def test_the_history_beyond_the_limit_is_superfluous() -> None:
     assert [one["metadata"]["name"] for one in found] == ["o0", "o1"]
 
 
-def test_templates_differ_in_more_than_the_added_label() -> None:
+def test_template_comparison_ignores_the_hash_label() -> None:
     wanted = deployment(1)
     same = replica_set("s", 1)
     same["spec"]["template"] = {

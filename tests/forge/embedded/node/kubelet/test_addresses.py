@@ -31,7 +31,7 @@ def test_the_next_address(taken: tuple[str, ...], last: str, expected: str | Non
 
 
 @given(st.integers(1, 40))
-def test_as_many_addresses_as_there_is_room_for(count: int) -> None:
+def test_allocation_fills_the_range(count: int) -> None:
     given_: set[str] = set()
     last = ""
     for _ in range(count):
@@ -55,5 +55,5 @@ def test_as_many_addresses_as_there_is_room_for(count: int) -> None:
         pytest.param("172.18.0.2", "172.18.0.2", id="where others reach it"),
     ],
 )
-def test_a_node_has_the_address_where_it_is_reached(host: str, expected: str) -> None:
+def test_a_node_gets_its_reachable_address(host: str, expected: str) -> None:
     assert node_address("127.9.0.0/24", host) == expected

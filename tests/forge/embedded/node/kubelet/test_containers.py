@@ -90,7 +90,7 @@ def test_the_next_step(
     assert containers.step(found, policy, ContainerState(due_at=due_at), NOW) == expected
 
 
-def test_quick_ends_wait_longer_each_time_and_a_long_run_forgives() -> None:
+def test_backoff_grows_on_quick_exits_and_resets_after_a_long_run() -> None:
     memory, waits = ContainerState(image="app:1"), []
     for run in range(1, 6):
         containers.record_exit(memory, status(ProcessPhase.FAILED, run=run, code=1), NOW)
@@ -100,13 +100,13 @@ def test_quick_ends_wait_longer_each_time_and_a_long_run_forgives() -> None:
     assert memory.due_at - NOW == 0.5
 
 
-def test_an_end_with_the_node_that_began_it_is_forgiven() -> None:
+def test_an_exit_caused_by_node_shutdown_has_no_backoff() -> None:
     memory = ContainerState()
     containers.record_exit(memory, status(ProcessPhase.STOPPED, run=4, code=0), NOW)
     assert (memory.quick, memory.due_at) == (0, 0.0)
 
 
-def test_an_end_is_noticed_once() -> None:
+def test_an_exit_is_recorded_once() -> None:
     memory, ended = ContainerState(ready=True, started=True), status(ProcessPhase.FAILED, code=1)
     assert containers.record_exit(memory, ended, NOW)
     assert not containers.record_exit(memory, ended, NOW)
@@ -160,7 +160,7 @@ def test_the_state_of_a_container(
     assert containers.describe(CONTAINER, found, "Always", memory, NOW)["state"] == state
 
 
-def test_a_waiting_container_tells_how_it_last_ended() -> None:
+def test_a_waiting_container_reports_its_last_termination() -> None:
     told = containers.describe(
         CONTAINER, status(ProcessPhase.FAILED, code=3, run=4), "Always", ContainerState(seen=4, quick=1), NOW
     )

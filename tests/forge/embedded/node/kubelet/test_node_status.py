@@ -7,7 +7,7 @@ from forge.embedded.node.kubelet import node_status
 MACHINE = node_status.read("MemTotal:  2048 kB\nMemFree: 1 kB\n", 10 * 1024 * 1024, 4, "boot", "id")
 
 
-def test_what_the_machine_offers() -> None:
+def test_node_capacity() -> None:
     assert node_status.capacity(MACHINE) == {
         "cpu": "4",
         "memory": "2048Ki",
@@ -16,7 +16,7 @@ def test_what_the_machine_offers() -> None:
     }
 
 
-def test_the_node_is_ready_last_and_honest() -> None:
+def test_ready_is_the_last_condition_and_node_info_names_forge() -> None:
     status = node_status.status("lab", "127.1.0.1", MACHINE, 6443, {}, "2026-06-01T12:00:00Z")
     assert status["conditions"][-1]["type"] == "Ready"
     assert status["conditions"][-1]["status"] == "True"

@@ -42,7 +42,7 @@ def pod(*names: str, initial: tuple[str, ...] = ()) -> dict[str, Any]:
         ),
     ],
 )
-def test_a_request_asks_for(query: dict[str, str], expected: PodLogOptions) -> None:
+def test_log_options_are_parsed(query: dict[str, str], expected: PodLogOptions) -> None:
     assert parse_options(query, pod("a"), NOW) == expected
 
 
@@ -63,18 +63,18 @@ def test_a_request_asks_for(query: dict[str, str], expected: PodLogOptions) -> N
         pytest.param(pod("a"), {"sinceTime": "then"}, "sinceTime:", id="a time that is none"),
     ],
 )
-def test_a_request_is_refused(found: dict[str, Any], query: dict[str, str], why: str) -> None:
+def test_invalid_log_options_are_rejected(found: dict[str, Any], query: dict[str, str], why: str) -> None:
     with pytest.raises(ApiError) as refused:
         parse_options(query, found, NOW)
     assert refused.value.code == 400
     assert why in refused.value.message
 
 
-def test_a_container_may_be_any_of_the_pods() -> None:
+def test_any_container_of_the_pod_can_be_selected() -> None:
     assert parse_options({"container": "i"}, pod("a", initial=("i",)), NOW).container == "i"
 
 
-def test_lines_carry_their_time_where_it_is_wanted() -> None:
+def test_timestamps_are_added_on_request() -> None:
     line = LogLine(NOW + 0.25, 1, "stdout", "said")
     assert line_bytes(line, timestamps=False) == b"said\n"
     assert line_bytes(line, timestamps=True) == b"2026-05-28T20:26:40.250000000Z said\n"

@@ -68,7 +68,7 @@ def test_the_phase(policy: str, containers: list[dict[str, Any]], expected: str)
         pytest.param("Always", SIDECAR, WAITING, "Pending", id="a sidecar that has not"),
     ],
 )
-def test_the_phase_of_what_comes_first(
+def test_the_phase_with_init_containers(
     policy: str, container: dict[str, Any], found: dict[str, Any], expected: str
 ) -> None:
     assert pod_status.phase(pod(policy, container), [found], [RUNNING]) == expected
@@ -104,7 +104,7 @@ def test_unready_containers_are_named() -> None:
     assert ready["message"] == "containers with unready status: [d]"
 
 
-def test_readiness_gates_are_somebody_elses_to_open() -> None:
+def test_readiness_gates_are_set_externally() -> None:
     gated = pod(status={"conditions": [{"type": "lab/open", "status": "False"}]})
     gated["spec"]["readinessGates"] = [{"conditionType": "lab/open"}]
     held = pod_status.status(gated, PLACE, [], [entry("running", ready=True)], NOW)

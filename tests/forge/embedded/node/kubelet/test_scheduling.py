@@ -50,7 +50,7 @@ def affinity(operator: str, *values: str) -> dict[str, Any]:
         ),
     ],
 )
-def test_the_node_takes_or_refuses(spec: dict[str, Any], where: dict[str, Any], why: str) -> None:
+def test_scheduling_predicates(spec: dict[str, Any], where: dict[str, Any], why: str) -> None:
     found = unschedulable_reason({"spec": spec}, where)
     assert bool(found) == bool(why)
     assert why in found

@@ -44,7 +44,7 @@ def test_results_follow_the_thresholds(kind: ProbeKind, answers: str, expected: 
     assert results(kind, answers) == expected
 
 
-def test_successes_may_have_to_come_in_a_row() -> None:
+def test_the_success_threshold_needs_consecutive_successes() -> None:
     assert (
         results(ProbeKind.READINESS, "+-++-+", ProbeSettings(0, 10, 1, successes=2, failures=1)) == "---+--"
     )
@@ -69,7 +69,7 @@ def test_a_startup_fails_only_after_its_periods(gaps: list[float]) -> None:
         now += gap
 
 
-def test_questions_come_quickly_at_first_and_by_the_period_later() -> None:
+def test_probes_run_quickly_at_first_then_once_per_period() -> None:
     standing = initial_state(ProbeKind.READINESS)
     waits = []
     for index in range(12):
@@ -81,5 +81,5 @@ def test_questions_come_quickly_at_first_and_by_the_period_later() -> None:
     assert wait_s(record_result(standing, RULE, 200, ok=True), RULE) == 10
 
 
-def test_what_a_probe_leaves_out_is_kubernetes_default() -> None:
+def test_omitted_probe_fields_use_kubernetes_defaults() -> None:
     assert rule({}) == ProbeSettings(0, 10, 1, 1, 3)

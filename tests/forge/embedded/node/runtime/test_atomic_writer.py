@@ -26,7 +26,7 @@ def read(volume: Path) -> dict[str, str]:
     return found
 
 
-def test_a_change_is_one_swap(tmp_path: Path) -> None:
+def test_an_update_is_one_atomic_swap(tmp_path: Path) -> None:
     assert project(tmp_path, files(a="1", b__c="2"), "one")
     before = (tmp_path / "..data").readlink()
     assert not project(tmp_path, files(a="1", b__c="2"), "two")
@@ -62,7 +62,7 @@ NAMES = st.sampled_from(["a", "b", "c/d", "c/e"])
 
 @settings(deadline=None, max_examples=40)
 @given(st.lists(st.dictionaries(NAMES, st.text("xyz", max_size=3)), max_size=5))
-def test_whatever_came_before_the_last_content_is_what_is_there(contents: list[dict[str, str]]) -> None:
+def test_the_last_write_determines_the_contents(contents: list[dict[str, str]]) -> None:
     with TemporaryDirectory() as folder:
         for index, content in enumerate(contents):
             project(

@@ -62,7 +62,7 @@ def test_references_in_text(text: str, expected: str) -> None:
         ),
     ],
 )
-def test_a_value_from(entry: dict[str, Any], expected: str) -> None:
+def test_value_from_sources(entry: dict[str, Any], expected: str) -> None:
     assert made(entry).values["X"] == expected
 
 
@@ -93,11 +93,11 @@ def test_a_value_from(entry: dict[str, Any], expected: str) -> None:
         ),
     ],
 )
-def test_what_is_missing(container: dict[str, Any], problem: str) -> None:
+def test_missing_sources(container: dict[str, Any], problem: str) -> None:
     assert made(**container).problem == problem
 
 
-def test_later_words_win_and_see_what_was_said_before() -> None:
+def test_later_variables_override_and_can_reference_earlier_ones() -> None:
     env = [{"name": "a", "value": "mine"}, {"name": "C", "value": "$(a)/$(P_b)/$(LATER)"}, {"name": "LATER"}]
     sources = [{"configMapRef": {"name": "conf"}}, {"prefix": "P_", "configMapRef": {"name": "conf"}}]
     assert made(*env, envFrom=sources, services={"a": "service"}).values == {
@@ -120,7 +120,7 @@ def service(name: str, namespace: str, address: str, *ports: dict[str, Any]) -> 
 MASTER = service("kubernetes", "default", "127.96.0.1", {"name": "https", "port": 443})
 
 
-def test_services_are_told_as_kubernetes_tells_them() -> None:
+def test_service_variables_match_kubernetes() -> None:
     web = service("my-web", "ns", "127.96.0.9", {"name": "h-1", "port": 80}, {"port": 53, "protocol": "UDP"})
     headless, other = service("h", "ns", "None", {"port": 1}), service("o", "else", "127.96.0.8", {"port": 1})
     assert of_services([web, headless, other], "ns", links=True) == {
@@ -139,7 +139,7 @@ def test_services_are_told_as_kubernetes_tells_them() -> None:
     }
 
 
-def test_the_api_is_told_to_all_and_the_rest_only_where_wanted() -> None:
+def test_api_variables_are_always_set_and_service_links_are_optional() -> None:
     web = service("web", "ns", "127.96.0.9", {"port": 80})
     without = of_services([MASTER, web], "ns", links=False)
     assert {key.split("_")[0] for key in without} == {"KUBERNETES"}

@@ -19,7 +19,7 @@ from forge.embedded.node.runtime.images import ImageMap, argv, normalize
         pytest.param("app:1@sha256:abc", "app:1", id="a digest beside a tag"),
     ],
 )
-def test_references_are_compared_in_short(reference: str, expected: str) -> None:
+def test_references_are_compared_in_short_form(reference: str, expected: str) -> None:
     assert normalize(reference) == expected
 
 

@@ -57,7 +57,7 @@ def made(volume: dict[str, Any], token: str = "tok") -> tuple[dict[str, tuple[by
         ),
     ],
 )
-def test_the_files_of(volume: dict[str, Any], expected: dict[str, tuple[bytes, int]]) -> None:
+def test_volume_contents(volume: dict[str, Any], expected: dict[str, tuple[bytes, int]]) -> None:
     assert made(volume) == (expected, "")
 
 
@@ -80,7 +80,7 @@ def test_the_files_of(volume: dict[str, Any], expected: dict[str, tuple[bytes, i
         ),
     ],
 )
-def test_what_cannot_be_mounted(volume: dict[str, Any], problem: str) -> None:
+def test_mount_errors(volume: dict[str, Any], problem: str) -> None:
     assert made(volume) == ({}, problem)
 
 

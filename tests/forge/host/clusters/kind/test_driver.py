@@ -58,7 +58,7 @@ class TestKindClusters(ClustersContract):
 
         return make
 
-    def test_one_that_is_cancelled_half_way_leaves_nothing(
+    def test_a_creation_cancelled_midway_leaves_nothing(
         self, create: Any, look: Any, make: Make, docker: Engine, tmp_path: Path
     ) -> None:
         cancel = threading.Event()
@@ -73,7 +73,7 @@ class TestKindClusters(ClustersContract):
         assert docker.get("/containers/json", {"all": True}) == []
         assert not (tmp_path / "state" / "clusters" / "east").exists()
 
-    def test_one_that_fails_half_way_shows_how_and_leaves_nothing(
+    def test_a_failed_creation_is_reported_and_leaves_nothing(
         self,
         create: Any,
         look: Any,
@@ -108,7 +108,7 @@ class TestKindClusters(ClustersContract):
             pytest.param("kill -9 $$", "kind exited with 137", id="it was killed"),
         ],
     )
-    def test_a_kind_that_is_none_is_told(
+    def test_an_invalid_kind_binary_is_reported(
         self, create: Any, look: Any, make: Make, tmp_path: Path, monkeypatch: Any, script: str, why: str
     ) -> None:
         (tmp_path / "kind").write_text(f"#!/bin/sh\n{script}\n")
@@ -119,7 +119,7 @@ class TestKindClusters(ClustersContract):
         assert failed.value.code == "FG0702"
         assert look(make("east")) == {}
 
-    def test_a_command_that_is_killed_half_way_leaves_what_the_next_one_knows(
+    def test_the_next_command_recognizes_a_killed_creation(
         self, create: Any, look: Any, make: Make, docker: Engine, tmp_path: Path, owner: Owner
     ) -> None:
         wanted = make("east")
@@ -149,7 +149,7 @@ class TestKindClusters(ClustersContract):
             "config.lock": "",
         }
 
-    def test_it_comes_back_after_its_engine_was_restarted_at_whatever_address(
+    def test_a_cluster_recovers_from_an_engine_restart_at_any_address(
         self, create: Any, look: Any, make: Make, clusters: Clusters, docker: Engine
     ) -> None:
         wanted = make("east", workers=1)
@@ -181,7 +181,7 @@ class TestKindClusters(ClustersContract):
             with route:
                 assert [probe.is_pending(address, port) for port in (6443, 6444)] == [False, True]
 
-    def test_a_node_that_stands_still_is_named_and_started(
+    def test_a_halted_node_is_reported_and_started(
         self, create: Any, look: Any, make: Make, clusters: Clusters, docker: Engine
     ) -> None:
         wanted = make("east", workers=1)
@@ -194,7 +194,7 @@ class TestKindClusters(ClustersContract):
             clusters.start(found, wanted, silent, threading.Event())
             assert look(wanted)[EAST].phase is Phase.RUNNING
 
-    def test_a_lost_or_outdated_access_file_is_made_again(
+    def test_a_lost_or_stale_kubeconfig_is_regenerated(
         self, create: Any, look: Any, make: Make, clusters: Clusters
     ) -> None:
         wanted = make("east")
@@ -221,7 +221,7 @@ class TestKindClusters(ClustersContract):
                 before.context,
             )
 
-    def test_one_that_has_lost_its_marker_is_known_by_its_identity(
+    def test_a_cluster_without_its_marker_is_recognized_by_identity(
         self, create: Any, look: Any, make: Make, docker: Engine, owner: Owner
     ) -> None:
         identity = create(make("east"))
@@ -233,7 +233,7 @@ class TestKindClusters(ClustersContract):
         assert (found.owner, found.phase, found.id) == (owner, Phase.RUNNING, identity)
 
     @pytest.mark.parametrize("on_a_network_of", ["nobody", "another environment"])
-    def test_what_kind_made_for_somebody_else_is_left_alone(
+    def test_a_foreign_kind_cluster_is_left_alone(
         self,
         create: Any,
         look: Any,

@@ -69,7 +69,7 @@ def test_without_a_network_plugin_no_node_is_waited_for() -> None:
     assert not kind_cli.has_default_cni(bare)
 
 
-def test_nothing_of_the_callers_leads_kind_elsewhere() -> None:
+def test_the_callers_environment_cannot_redirect_kind() -> None:
     outer = {
         "PATH": "/bin",
         "HOME": "/home/me",
@@ -106,13 +106,13 @@ def test_kind_is_found_on_path_or_by_name(tmp_path: Path, named: str) -> None:
         pytest.param({"PATH": "/bin", "FORGE_KIND": "/no/kind"}, "names '/no/kind'", id="wrongly named"),
     ],
 )
-def test_without_kind_it_says_what_to_do(environ: dict[str, str], why: str) -> None:
+def test_a_missing_kind_binary_gives_advice(environ: dict[str, str], why: str) -> None:
     with pytest.raises(ToolMissing, match=why) as missing:
         kind_cli.program(environ)
     assert (missing.value.code, missing.value.exit_code) == ("FG0700", 7)
 
 
-def test_its_steps_are_told_once_each() -> None:
+def test_each_progress_step_is_reported_once() -> None:
     told: list[str] = []
     tell = kind_cli.progress_parser(told.append)
     for line in (
@@ -142,7 +142,9 @@ def test_its_steps_are_told_once_each() -> None:
         ),
     ],
 )
-def test_a_failure_is_pasteable_and_says_why(lines: tuple[str, ...], why: str, may_pass: bool) -> None:
+def test_a_failure_includes_the_command_and_the_reason(
+    lines: tuple[str, ...], why: str, may_pass: bool
+) -> None:
     failed = kind_cli.creation_error("forge-east", CommandResult(("kind", "create", "a b"), 1, lines))
     assert (failed.code, failed.why, failed.may_pass, failed.changed) == ("FG0702", why, may_pass, False)
     assert failed.detail == ("$ kind create 'a b'", *lines)

@@ -29,7 +29,7 @@ def node(name: str, role: str = "worker", *networks: str, port: int | None = Non
         pytest.param([node("a", "worker", "net-1"), node("b", "worker", "net-2")], None, id="of two owners"),
     ],
 )
-def test_whose_they_are(found: list[Node], owner: Owner | None) -> None:
+def test_node_ownership(found: list[Node], owner: Owner | None) -> None:
     assert nodes.owner_of(found, NETWORKS) == owner
 
 
@@ -57,5 +57,5 @@ def test_whose_they_are(found: list[Node], owner: Owner | None) -> None:
         pytest.param([node("c-cp", "control-plane")], None, "https://c-cp:6443", id="stopped"),
     ],
 )
-def test_where_its_api_is(found: list[Node], server: str | None, inside: str) -> None:
+def test_api_server_address(found: list[Node], server: str | None, inside: str) -> None:
     assert (nodes.server(found), nodes.network_server(found)) == (server, inside)

@@ -33,7 +33,7 @@ def pod(since=AFTER, *, ready=True, phase="Running", node="node", **metadata):
         pytest.param(pod(), BEFORE, "the controller manager to take its lease", id="endpoints are stale"),
     ],
 )
-def test_what_is_pending(found, renewed, expected):
+def test_pending_recovery_checks(found, renewed, expected):
     lease = {"spec": {"holderIdentity": "node_1234", "renewTime": renewed}}
     assert recovery.pending(STARTED, [found], lease) == expected
 
