@@ -14,7 +14,7 @@ from tests.kit.exchanges import exchange, request
 
 
 class Recording:
-    """A filter that writes down what was called."""
+    """A filter that records its calls."""
 
     traits = Traits()
 
@@ -88,7 +88,7 @@ def test_a_filter_that_breaks_is_passed_over_when_it_may_fail_open() -> None:
     assert seen == ["b head"]
 
 
-def test_a_filter_that_breaks_keeps_no_other_from_reply_and_end() -> None:
+def test_a_failing_filter_does_not_skip_other_reply_and_end_hooks() -> None:
     seen: list[str] = []
     made = exchange(chain=Chain([Step("a", Recording("a", seen)), Step("b", Failing())]))
     made.on_reply(Reply(200, []))
@@ -138,7 +138,7 @@ def test_a_refusal_is_openai_shaped_and_carries_the_request_id() -> None:
     assert (b"retry-after", b"3") in response.fields
 
 
-def test_what_the_engine_found_keeps_its_status_and_param() -> None:
+def test_an_engine_error_keeps_its_status_and_param() -> None:
     response = exchange().refuse(LocalFault(400, "bad_json", "No.", param="model"))
     assert json.loads(response.body)["error"]["param"] == "model"
 
@@ -182,7 +182,9 @@ def test_another_cluster_is_tried_when_the_routing_has_one_left() -> None:
         pytest.param(True, b"yes", False, id="not the exact word"),
     ],
 )
-def test_unsent_is_believed_of_trusted_hops_only(trusted: bool, value: bytes, expected: bool) -> None:
+def test_the_unsent_header_is_accepted_only_from_trusted_hops(
+    trusted: bool, value: bytes, expected: bool
+) -> None:
     made = exchange()
     made.trusts_unsent = trusted
     assert made.says_unsent(Reply(503, [(b"x-ai-provider-unsent", value)])) is expected
@@ -212,7 +214,7 @@ def test_a_chain_keeps_its_steps() -> None:
         pytest.param(KeyFrom("client_address"), {}, b"s", b"198.51.100.1", id="client"),
     ],
 )
-def test_what_keeps_requests_together(
+def test_balancing_keys(
     key_from: KeyFrom, fields: dict[bytes, bytes], session: bytes | None, expected: bytes
 ) -> None:
     made = exchange(request(target=b"/v1/a?b=c", fields=fields))

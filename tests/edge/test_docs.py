@@ -43,7 +43,7 @@ def test_every_other_key_is_named() -> None:
 
 
 def _keys(model: type[BaseModel]) -> Iterator[str]:
-    """Of *model* and of all that is in it."""
+    """Collect the keys of *model* and its nested models."""
     for name, field in model.model_fields.items():
         yield name
         for inner in _models(field.annotation):

@@ -51,13 +51,13 @@ def serving(file: Path) -> Iterator[tuple[subprocess.Popen[str], int]]:
 
 @contextmanager
 def started(file: Path) -> Iterator[subprocess.Popen[str]]:
-    """A gateway process that has said nothing yet."""
+    """Start a gateway process without waiting for its output."""
     argv = [sys.executable, "-m", "edge", "-c", str(file)]
     environ = {**os.environ, "POD_IP": "127.0.0.1"}
     with subprocess.Popen(
         argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environ
     ) as process:
-        hung = Timer(60, process.kill)  # so that waiting for a line ends, whatever happens
+        hung = Timer(60, process.kill)  # bounds any wait for a log line
         hung.start()
         try:
             yield process
@@ -84,12 +84,12 @@ def test_it_says_its_version_and_whether_it_is_compiled(tmp_path: Path) -> None:
         assert next_line(process, "starting")["build"] == build
 
 
-def test_a_sound_file_is_checked_in_silence(tmp_path: Path) -> None:
+def test_a_valid_file_is_checked_silently(tmp_path: Path) -> None:
     done = run("-c", str(write(tmp_path, TEXT.format(body="one"))), "-t")
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-def test_help_has_a_first_file_that_works(tmp_path: Path) -> None:
+def test_the_example_configuration_in_the_help_works(tmp_path: Path) -> None:
     told = run("--help").stdout
     file = write(tmp_path, told[told.index("listeners:") :])
     assert run("-c", str(file), "-t").returncode == 0
@@ -103,7 +103,7 @@ def test_without_a_file_it_says_how_to_name_one(tmp_path: Path) -> None:
     assert done.stderr.endswith("error: praxis.yaml not found: specify the configuration with -c FILE\n")
 
 
-def test_every_problem_is_said_with_its_place(tmp_path: Path) -> None:
+def test_every_problem_is_reported_with_its_position(tmp_path: Path) -> None:
     file = write(tmp_path, TEXT.format(body="one") + "nonsense: 1\nshutdown_timeout: 5\n")
     done = run("-c", str(file), "-t")
     assert done.returncode == 1
@@ -134,7 +134,7 @@ def test_the_dump_has_filters_in_full_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("what", ["-T", "--version"])
-def test_a_full_disk_is_said_in_one_line(what: str, tmp_path: Path) -> None:
+def test_a_full_disk_is_reported_in_one_line(what: str, tmp_path: Path) -> None:
     argv = [sys.executable, "-m", "edge", "-c", str(write(tmp_path, TEXT.format(body="one"))), what]
     with Path("/dev/full").open("wb") as full:
         done = subprocess.run(argv, stdout=full, stderr=subprocess.PIPE, text=True, timeout=60, check=False)
@@ -149,12 +149,12 @@ def test_it_checks_with_standard_output_closed(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_a_reader_of_the_log_that_hangs_holds_up_neither_requests_nor_the_end(tmp_path: Path) -> None:
+def test_a_stalled_log_reader_blocks_neither_requests_nor_shutdown(tmp_path: Path) -> None:
     with serving(write(tmp_path, TEXT.format(body="one"))) as (process, port):
         assert process.stdout is not None
         fcntl.fcntl(process.stdout, fcntl.F_SETPIPE_SZ, 4096)
         with httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=20) as client:
-            for _ in range(100):  # lines of far more than the pipe holds
+            for _ in range(100):  # overfill the log pipe
                 client.get("/")
             for n in range(3):
                 write(tmp_path, f"nonsense: {n}\n")
@@ -168,7 +168,7 @@ def test_checking_and_dumping_exclude_each_other(tmp_path: Path) -> None:
     assert run("-c", str(tmp_path / "x"), "-t", "-T").returncode == 2
 
 
-def test_an_address_that_is_not_ours_is_said_in_one_line(tmp_path: Path) -> None:
+def test_a_non_local_address_is_reported_in_one_line(tmp_path: Path) -> None:
     text = TEXT.format(body="one").replace("${POD_IP:-127.0.0.1}:0", "203.0.113.1:80")
     done = run("-c", str(write(tmp_path, text)))
     assert done.returncode == 1
@@ -188,13 +188,13 @@ def test_it_serves_reloads_and_drains(tmp_path: Path) -> None:
         output, errors = process.communicate(timeout=60)
         assert process.returncode == 0
         assert errors == ""
-        # Lines that waited for their batch are written at the end.
+        # Buffered log lines are flushed on exit.
         assert '"msg":"drained"' in output
 
 
 @pytest.mark.parametrize("command", ["edge", "edge.simulator"])
-def test_ctrl_c_before_it_serves_ends_it_without_a_word(tmp_path: Path, command: str) -> None:
-    """A file that nobody fills holds it where it reads its configuration."""
+def test_ctrl_c_during_startup_exits_silently(tmp_path: Path, command: str) -> None:
+    """An empty FIFO blocks the process while it reads its configuration."""
     os.mkfifo(file := tmp_path / "fifo")
     flag = "--config" if command == "edge" else "--bearer-file"
     argv = [sys.executable, "-m", command, flag, str(file)]
@@ -205,7 +205,7 @@ def test_ctrl_c_before_it_serves_ends_it_without_a_word(tmp_path: Path, command:
     assert (process.returncode, output, errors) == (-signal.SIGINT, "", "")
 
 
-def test_a_second_signal_waits_for_nobody(tmp_path: Path) -> None:
+def test_a_second_signal_skips_the_drain(tmp_path: Path) -> None:
     file = write(tmp_path, TEXT.format(body="one").replace("timeout_secs: 5", "timeout_secs: 300"))
     with serving(file) as (process, port), socket.create_connection(("127.0.0.1", port), timeout=20) as half:
         half.sendall(b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n")
@@ -229,7 +229,7 @@ shutdown_timeout_secs: 300
 """
 
 
-def test_nor_for_who_is_left_on_a_listener_that_a_reload_replaced(tmp_path: Path) -> None:
+def test_a_second_signal_also_skips_draining_a_replaced_listener(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as backend:
         file = write(tmp_path, proxy(backend))
         with serving(file) as (process, port), socket.create_connection(("127.0.0.1", port)) as client:
@@ -243,7 +243,7 @@ def test_nor_for_who_is_left_on_a_listener_that_a_reload_replaced(tmp_path: Path
                 assert process.wait(20) == 0
 
 
-def test_what_came_while_the_process_stood_still_came_in_time(tmp_path: Path) -> None:
+def test_data_received_while_the_process_was_paused_does_not_time_out(tmp_path: Path) -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as backend,
         serving(write(tmp_path, proxy(backend))) as (process, port),
@@ -256,12 +256,12 @@ def test_what_came_while_the_process_stood_still_came_in_time(tmp_path: Path) ->
             assert client.recv(1000).endswith(b"x")
             process.send_signal(signal.SIGSTOP)
             upstream.sendall(b"y")
-            time.sleep(1)  # longer than the upstream has
+            time.sleep(1)  # longer than the upstream timeout
             process.send_signal(signal.SIGCONT)
             assert client.recv(1000) == b"y"
 
 
-def test_what_ends_takes_no_other_configuration(tmp_path: Path) -> None:
+def test_a_draining_gateway_does_not_reload(tmp_path: Path) -> None:
     text = TEXT.format(body="one").replace("timeout_secs: 5", "timeout_secs: 300")
     file = write(tmp_path, text)
     with serving(file) as (process, port), socket.create_connection(("127.0.0.1", port), timeout=20) as half:
@@ -271,7 +271,7 @@ def test_what_ends_takes_no_other_configuration(tmp_path: Path) -> None:
         next_line(process, "draining")
         write(tmp_path, text.replace("name: main, address", "name: other, address"))
         process.send_signal(signal.SIGHUP)
-        time.sleep(0.5)  # not for anything to happen, but for nothing to
+        time.sleep(0.5)  # verify that nothing happens in this time
         process.terminate()
         output, _ = process.communicate(timeout=60)
         assert "other" not in output

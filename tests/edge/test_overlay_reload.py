@@ -24,7 +24,7 @@ def overlay(site: str, revision: int) -> bytes:
 
 
 class Followed:
-    """An overlay file, its follower's outcomes and what requests would see."""
+    """A watched overlay file, with its reload outcomes and current snapshot."""
 
     def __init__(self, path: Path) -> None:
         self.file = OverlayFile(path, OverlayStore())
@@ -127,7 +127,7 @@ async def test_a_bad_file_changes_nothing_and_the_next_good_one_does(tmp_path: P
         await edge.serves("b")
 
 
-async def test_a_document_that_trips_over_a_bug_ends_nothing(
+async def test_an_internal_error_does_not_stop_the_watcher(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     path = tmp_path / "grid-config.json"
@@ -149,7 +149,7 @@ async def test_a_document_that_trips_over_a_bug_ends_nothing(
         task.cancel()
 
 
-async def test_a_longer_silence_is_waited_for_and_a_writer_that_never_pauses_is_not(tmp_path: Path) -> None:
+async def test_debouncing_waits_for_a_quiet_period_but_not_indefinitely(tmp_path: Path) -> None:
     path = tmp_path / "grid-config.json"
     replace(path, overlay("a", 1))
     file, accepted = OverlayFile(path, OverlayStore()), list[int | None]()

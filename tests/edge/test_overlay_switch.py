@@ -1,5 +1,4 @@
-"""A running gateway follows its overlay: new requests move from A to B without a restart, and no bad file
-moves them."""
+"""An overlay update moves new requests from A to B without a restart; an invalid one does not."""
 
 from __future__ import annotations
 
@@ -80,7 +79,7 @@ async def test_a_gateway_that_starts_unready_says_why(tmp_path: Path) -> None:
 
 
 async def _answers(client: httpx.AsyncClient, site: str) -> None:
-    """Within a generous time; until then only the other one may answer."""
+    """Wait for the expected backend to respond. Until then, only the other backend may."""
     for _ in range(2_000):
         reply = await client.post("/v1/chat/completions", json={"model": "shared-model"})
         assert reply.status_code == 200

@@ -29,7 +29,7 @@ from tests.kit.eventually import eventually
 
 @asynccontextmanager
 async def _serving(tls: ListenerTls) -> AsyncIterator[int]:
-    """A server that says one word to whoever completes the handshake and is let in."""
+    """Run a TLS server that sends one word to each accepted client."""
 
     async def hello(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if tls.verify_session(writer.get_extra_info("ssl_object")):
@@ -42,8 +42,10 @@ async def _serving(tls: ListenerTls) -> AsyncIterator[int]:
 
 
 async def _shown(port: int, context: ssl.SSLContext, name: str) -> bytes:
-    """The DER the server shows to a client that asks for *name*; reads the word, since under TLS 1.3 a
-    refused client certificate only shows on reading."""
+    """Return the DER certificate that the server presents for SNI *name*.
+
+    Also reads from the server, because TLS 1.3 reports a rejected client certificate only on read.
+    """
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname=name)
     try:
         assert await reader.readline() == b"hello\n"
@@ -59,7 +61,7 @@ def _files(leaf: Leaf, *names: str, default: bool = False) -> CertificateFiles:
 
 
 def _session(port: int, context: ssl.SSLContext, resume: ssl.SSLSession | None) -> ssl.SSLSession | None:
-    """Connect, perhaps resuming a session, hear the word, and keep the session; blocking."""
+    """Connect and read synchronously, optionally resuming a TLS session, and keep the session."""
     with (
         socket.create_connection(("127.0.0.1", port), timeout=20) as raw,
         context.wrap_socket(raw, server_hostname="localhost", session=resume) as tls,
@@ -86,7 +88,7 @@ async def test_each_name_gets_its_certificate(tmp_path: Path) -> None:
                 await _shown(port, client_context(ca), unknown)
 
 
-async def test_a_default_serves_whoever_names_nobody_known(tmp_path: Path) -> None:
+async def test_the_default_certificate_serves_unknown_names(tmp_path: Path) -> None:
     ca = Authority(tmp_path)
     one, fallback = ca.leaf("one.test"), ca.leaf("fallback.test", names=("127.0.0.1",))
     tls = ListenerTls(ListenerFiles((_files(one, "one.test"), _files(fallback, default=True))))

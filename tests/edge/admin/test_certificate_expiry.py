@@ -44,7 +44,7 @@ def test_valid(ends: tuple[tuple[float, ...], ...], valid: bool) -> None:
 
 
 @pytest.mark.parametrize("expired", [False, True])
-def test_listeners_and_the_way_to_providers_are_read(tmp_path: Path, expired: bool) -> None:
+def test_listener_and_upstream_certificates_are_read(tmp_path: Path, expired: bool) -> None:
     authority = Authority(tmp_path)
     leaf, shown = authority.leaf("here"), authority.leaf("edge", expired=expired)
     text = TEXT.format(

@@ -55,12 +55,12 @@ async def test_a_drain_withdraws_readiness_while_requests_are_served(made: Edge)
     assert (await ask(made, "/readyz")).status_code == 200
 
 
-async def test_details_say_which_gateway_this_is(made: Edge) -> None:
+async def test_details_identify_the_gateway(made: Edge) -> None:
     details = (await ask(made, "/details")).json()
     assert (details["version"], details["build"]) == (version(), BUILD)
 
 
-async def test_details_count_endpoints_and_tell_of_rejections(made: Edge, tmp_path: Path) -> None:
+async def test_details_count_endpoints_and_report_rejections(made: Edge, tmp_path: Path) -> None:
     before = (await ask(made, "/details")).json()
     assert before["clusters"] == {"east": {"endpoints": 1, "healthy": 1}}
     write(tmp_path, "nonsense: 1")
@@ -97,7 +97,7 @@ async def test_metrics_count_what_was_served(made: Edge) -> None:
     assert 'praxis_http_active_requests{listener="main"} 0.0' in text
 
 
-async def test_readiness_may_have_an_address_of_its_own_with_nothing_else_on_it(tmp_path: Path) -> None:
+async def test_readiness_can_have_a_dedicated_address(tmp_path: Path) -> None:
     port = backends.free_port()
     more = f', readiness_address: "127.0.0.1:{port}"'
     async with edge(tmp_path, TEXT.format(more=more, body="x")), httpx.AsyncClient(timeout=20) as client:

@@ -61,7 +61,9 @@ def aged(state: OverlayAge, coverage: Coverage = OPEN) -> RouteHealth:
         pytest.param([aged(OverlayAge.NOT_READY, SHUT)], {"draining": True}, ("overlay_aged", "no_coverage", "draining"), id="every reason at once"),
     ],
 )  # fmt: skip
-def test_why_not(standings: list[RouteHealth], changes: dict[str, bool], reasons: tuple[str, ...]) -> None:
+def test_unready_reasons(
+    standings: list[RouteHealth], changes: dict[str, bool], reasons: tuple[str, ...]
+) -> None:
     facts = {
         "listening": True,
         "draining": False,
@@ -83,7 +85,7 @@ class Server:
 
 
 class Lab:
-    """A gateway with an overlay, at any moment."""
+    """A gateway with an overlay and a controllable time."""
 
     def __init__(self, folder: Path, options: str, candidates: list[Json] | None) -> None:
         if candidates is not None:
@@ -135,7 +137,7 @@ def test_routes(
     assert Lab(tmp_path, options, candidates).reasons() == reasons
 
 
-def test_certificates_end_by_themselves(tmp_path: Path) -> None:
+def test_certificates_expire_without_a_reload(tmp_path: Path) -> None:
     lab = Lab(tmp_path, "", [candidate("east")])
     lab.readiness.certificates = CertificateExpiry(((time.time() + 100,),))
     assert lab.reasons() == ()

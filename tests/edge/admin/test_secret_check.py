@@ -25,14 +25,14 @@ filter_chains:
 """
 
 
-def test_what_cannot_be_read_is_lost(tmp_path: Path) -> None:
+def test_an_unreadable_secret_is_reported_as_lost(tmp_path: Path) -> None:
     there, empty, gone = tmp_path / "there", tmp_path / "empty", tmp_path / "folder" / "gone"
     there.write_text("x")
     empty.touch()
     assert find_missing_secrets([there, empty, gone]) == (empty, gone)
 
 
-async def test_keys_that_go_and_come_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_key_file_is_removed_and_restored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(main, "READINESS_INTERVAL_S", 0.02)
     keys = tmp_path / "keys" / "keys.json"
     keys.parent.mkdir()

@@ -65,7 +65,7 @@ async def told(made: Edge) -> GatewayStatus:
 
 
 def look(made: Edge) -> None:
-    """The follower's work, at a moment of the test's choosing."""
+    """Load the overlay as the file watcher would, at a time that the test chooses."""
     assert made.readiness is not None
     for route in made.readiness.routes():
         assert route.file is not None
@@ -82,7 +82,7 @@ async def test_before_the_first_overlay(tmp_path: Path) -> None:
     assert found.last_rejection.reason is RejectReason.MISSING_KEY
 
 
-async def test_what_is_accepted_serves(tmp_path: Path) -> None:
+async def test_an_accepted_overlay_is_serving(tmp_path: Path) -> None:
     put(tmp_path / "grid-config.json", current(WORLD, 7))
     async with edge(tmp_path, PLAIN) as made:
         found = await told(made)
@@ -99,7 +99,7 @@ async def test_what_is_accepted_serves(tmp_path: Path) -> None:
     assert (found.coverage.routes, found.coverage.open, found.bindings) == (2, 1, 0)
 
 
-async def test_a_rejection_is_told_and_what_serves_stays(tmp_path: Path) -> None:
+async def test_a_rejection_is_reported_and_the_serving_overlay_stays(tmp_path: Path) -> None:
     put(tmp_path / "grid-config.json", current(WORLD, 7))
     async with edge(tmp_path, PLAIN) as made:
         before = await told(made)
@@ -143,7 +143,7 @@ async def test_a_gateway_outside_any_grid(tmp_path: Path) -> None:
 
 
 class Grid:
-    """The grid's CA, the operator's identity, and the edge's certificates in a folder as Forge lays them."""
+    """The grid's CA, the operator's identity and the edge's certificates, in Forge's directory layout."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder, "grid-ca")
@@ -155,7 +155,7 @@ class Grid:
         self.show(self.leaf)
 
     def made(self, file: str) -> Leaf:
-        """A leaf of the edge, as the lab's certificates are."""
+        """Issue an edge certificate like the lab's."""
         names, organizations = ("edge-us-east.grid.internal",), ("praxis-grid",)
         return self.authority.leaf("edge-us-east", names=names, organizations=organizations, file=file)
 
@@ -166,7 +166,7 @@ class Grid:
         (self.certs / "ca.crt").write_bytes(self.authority.path.read_bytes())
 
     async def asks(self, made: Edge) -> tuple[TlsResult, GatewayStatus | None]:
-        """As an operator would that knows the edge by its GridSite's pin and its gateway's statusEndpoint."""
+        """Fetch the status as an operator does, using the GridSite's pin and the gateway's statusEndpoint."""
         pin = hashlib.sha256(self.leaf.der).hexdigest()
         known = read_site(site("edge-us-east", role="edge", trust={"canonicalFingerprints": [pin]}))
         url = f"https://127.0.0.1:{made.ports.status}/status"
@@ -199,7 +199,7 @@ async def test_a_renewed_leaf_is_shown_without_a_restart(tmp_path: Path, grid: G
         assert (await grid.asks(made))[0] is TlsResult.VERIFIED
 
 
-async def test_strangers_are_told_nothing_and_nothing_else_is_there(tmp_path: Path, grid: Grid) -> None:
+async def test_unknown_clients_and_other_paths_are_refused(tmp_path: Path, grid: Grid) -> None:
     put(tmp_path / "edge" / "grid-config.json", current(WORLD, 7))
     async with edge(tmp_path / "edge", TEXT.format(status=STATUS.format())) as made:
         url = f"https://edge-us-east:{made.ports.status}"

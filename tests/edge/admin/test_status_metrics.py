@@ -10,7 +10,7 @@ from tests.kit.overlays import current, put
 
 
 def scraped(made: Edge) -> dict[str, float]:
-    """series -> value, of routing and readiness."""
+    """Return the routing and readiness metrics by series."""
     text = made.process.metrics.metrics.scrape().decode()
     lines = [line for line in text.splitlines() if not line.startswith("#")]
     wanted = ("praxis_ready", "praxis_not_ready", "praxis_overlay", "praxis_affinity")

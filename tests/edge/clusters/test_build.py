@@ -41,7 +41,7 @@ def live(folder: Path, more: str = "", previous: dict[str, ManagedCluster] | Non
     return found_clusters(loaded(folder, more), previous or {}, 64)["east"]
 
 
-def test_times_and_bounds(tmp_path: Path) -> None:
+def test_timeouts_and_limits(tmp_path: Path) -> None:
     more = (
         ", connection_timeout_ms: 100, total_connection_timeout_ms: 200, first_byte_timeout_ms: 300, "
         "read_timeout_ms: 400, total_timeout_ms: 500, idle_timeout_ms: 600, max_connections: 7, max_attempts: 2"
@@ -53,17 +53,17 @@ def test_times_and_bounds(tmp_path: Path) -> None:
     assert [(e.host, e.port) for e in cluster.endpoints] == [("127.0.0.1", 9), ("::1", 8)]
 
 
-def test_a_stream_is_unbounded_unless_it_is_bounded(tmp_path: Path) -> None:
+def test_streams_have_no_time_limit_by_default(tmp_path: Path) -> None:
     assert live(tmp_path).cluster.timeouts.total_s is None
 
 
-def test_what_did_not_change_is_the_same_with_its_connections(tmp_path: Path) -> None:
+def test_an_unchanged_cluster_is_reused_with_its_connections(tmp_path: Path) -> None:
     first = live(tmp_path)
     assert live(tmp_path, previous={"east": first}).cluster is first.cluster
     assert live(tmp_path, ", max_connections: 3", {"east": first}).cluster is not first.cluster
 
 
-def test_renewed_material_is_used_when_the_configuration_is_and_not_before(tmp_path: Path) -> None:
+def test_renewed_certificates_apply_only_when_the_configuration_is_activated(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     leaf = authority.leaf("edge")
     more = (
@@ -91,7 +91,7 @@ def test_the_name_asked_for_is_the_sni_or_the_host(tmp_path: Path) -> None:
     assert (named.server_name, unnamed.server_name) == ("east.test", "127.0.0.1")
 
 
-def test_what_picks_an_endpoint(tmp_path: Path) -> None:
+def test_strategy_selection(tmp_path: Path) -> None:
     more = (
         ", load_balancer_strategy: {consistent_hash: {header: X-User}}"
         ", health_check: {type: tcp, panic_threshold_percent: 30}"
@@ -108,7 +108,7 @@ def test_what_picks_an_endpoint(tmp_path: Path) -> None:
         pytest.param("{secret_file: s, enabled: false}", True, id="affinity that is off"),
     ],
 )
-def test_sessions_are_hashed_where_a_filter_finds_them_out(
+def test_sessions_are_hashed_when_a_filter_extracts_them(
     tmp_path: Path, affinity: str, refused: bool
 ) -> None:
     text = TEXT.format(more=", load_balancer_strategy: {consistent_hash: {key: session}}")
@@ -123,7 +123,7 @@ def test_sessions_are_hashed_where_a_filter_finds_them_out(
         assert found_clusters(read, {}, 64)["east"].cluster.key_from == KeyFrom("session")
 
 
-def test_another_weight_is_another_cluster(tmp_path: Path) -> None:
+def test_a_weight_change_rebuilds_the_cluster(tmp_path: Path) -> None:
     first = live(tmp_path)
     text = TEXT.format(more="").replace('"[::1]:8"', '"[::1]:8", weight: 2')
     changed = found_clusters(load(write(tmp_path, text), {}), {"east": first}, 64)["east"]

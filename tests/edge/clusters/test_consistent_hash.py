@@ -53,7 +53,7 @@ def configuration(folder: Path, strategy: str, ports: Sequence[int], weights: Se
 
 
 async def ask(gateway: Edge, made: Sequence[Backend], requests: Sequence[Given]) -> dict[int, int]:
-    """Which of *made* each of *requests* went to, by their numbers."""
+    """Return the index in *made* of the backend that served each request."""
     for backend in made:
         backend.received.clear()
     async with httpx.AsyncClient(timeout=30, headers={"authorization": f"Bearer {KEY}"}) as client:
@@ -147,7 +147,7 @@ async def test_one_session_of_two_clients_is_one_key(tmp_path: Path) -> None:
     ],
 )
 async def test_shares_are_the_weights(tmp_path: Path, strategy: str) -> None:
-    """Five standard deviations of a binomial share: one good run in more than a million fails."""
+    """The tolerance is five binomial standard deviations: under one false failure in a million runs."""
     weights, count = (5, 3, 2), 500
     requests = [
         ("/v1/chat/completions", {"x-user": f"u{n}", "x-praxis-session-id": f"talk-{n}"})

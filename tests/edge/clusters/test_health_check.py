@@ -67,7 +67,7 @@ async def _nonsense(_: Received, wire: Wire) -> None:
 
 
 @pytest.mark.parametrize("answer", [_silent, _nonsense], ids=["silence", "another protocol"])
-async def test_what_is_no_answer_is_a_failure(answer: Answer) -> None:
+async def test_an_invalid_response_fails_the_check(answer: Answer) -> None:
     async with backend(answer) as up:
         cluster = Cluster("a", [Endpoint("127.0.0.1", up.port)])
         async with _checking(cluster, _settings(timeout_s=0.2)) as changes:
@@ -99,7 +99,7 @@ async def test_a_tls_endpoint_is_probed_with_tls(tmp_path: Path) -> None:
         assert good.healthy
 
 
-def test_real_outcomes_speak_where_passive_thresholds_are_set() -> None:
+def test_request_outcomes_count_when_passive_thresholds_are_set() -> None:
     endpoint = Endpoint("127.0.0.1", 1)
     cluster = Cluster("a", [endpoint])
     HealthCheck(cluster, HealthCheckSettings(type=None, passive=HealthThresholds(2, 1)))

@@ -160,7 +160,9 @@ async def test_a_key_whose_endpoint_is_down_is_served_by_another(tmp_path: Path)
         assert len(up.received) == 20
 
 
-async def test_panic_asks_all_and_is_seen(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_panic_mode_uses_all_endpoints_and_is_reported(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     well = True
 
     async def answer(request: Received, wire: Wire) -> None:

@@ -49,7 +49,7 @@ def test_replies(condition: dict[str, object], holds: bool) -> None:
     assert test(200, {b"content-type": b"application/json"}.get) is holds
 
 
-def test_no_conditions_are_no_test() -> None:
+def test_empty_conditions_need_no_predicate() -> None:
     assert compile_request([]) is None
     assert compile_reply([]) is None
 
@@ -71,6 +71,6 @@ def test_no_conditions_are_no_test() -> None:
         pytest.param({"when": {"headers": {"X Team": "a"}}}, "is not a header name", id="no header"),
     ],
 )
-def test_what_a_condition_cannot_be(condition: dict[str, object], said: str) -> None:
+def test_invalid_conditions(condition: dict[str, object], said: str) -> None:
     with pytest.raises(ValidationError, match=said):
         Condition.model_validate(condition)

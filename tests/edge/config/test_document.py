@@ -30,7 +30,7 @@ def test_values(text: str, value: object) -> None:
     assert document.read("f.yaml", text).value == value
 
 
-def test_places_are_those_of_keys_and_items() -> None:
+def test_positions_point_at_keys_and_items() -> None:
     read = document.read("f.yaml", "a:\n  - b: 1\n  - c: 2\n")
     assert str(read.problem(("a", 1, "c"), "is wrong")) == "f.yaml:3:5: a[1].c: is wrong"
     assert str(read.problem(("a", 1, "missing"), "is required")) == "f.yaml:3:5: a[1].missing: is required"
@@ -56,7 +56,7 @@ def test_places_are_those_of_keys_and_items() -> None:
         pytest.param("a: !!python/object:os.system {}", "", id="a tag that would run something is data"),
     ],
 )
-def test_what_cannot_be_read(text: str, said: str) -> None:
+def test_unreadable_documents(text: str, said: str) -> None:
     if not said:
         assert document.read("f.yaml", text).value == {"a": {}}
         return

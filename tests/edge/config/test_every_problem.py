@@ -59,7 +59,7 @@ runtime: {threads: 1, log_level: DEBUG}
 
 @dataclass(frozen=True)
 class Fault:
-    """Text that is replaced, by what, and what is said of it, at the line where the new text ends."""
+    """A planted error: the old text, its replacement, and the message expected on its last line."""
 
     old: str
     new: str
@@ -96,7 +96,7 @@ FAULTS = (
 
 
 def found(text: str, folder: Path = Path("/nowhere")) -> list[str]:
-    """What one run says, without the file's name; `line:column: path: why`."""
+    """Return the validation errors as `line:column: path: why`, without the file name."""
     file = folder / "f.yaml"
     try:
         folder.mkdir(exist_ok=True)
@@ -120,7 +120,7 @@ def test_the_file_is_good(tmp_path: Path) -> None:
 
 
 @given(st.lists(st.sampled_from(FAULTS), min_size=1, unique=True))
-def test_every_planted_fault_is_told_with_its_line(
+def test_every_planted_error_is_reported_with_its_line(
     tmp_path_factory: pytest.TempPathFactory, faults: list[Fault]
 ) -> None:
     text = planted(faults)
@@ -130,7 +130,7 @@ def test_every_planted_fault_is_told_with_its_line(
         assert any(told.startswith(f"{line}:") and fault.said in told for told in said), (fault, said)
 
 
-def test_all_of_them_at_once_in_the_order_of_the_file(tmp_path: Path) -> None:
+def test_all_errors_are_reported_in_file_order(tmp_path: Path) -> None:
     said = found(planted(list(FAULTS)), tmp_path)
     assert all(any(fault.said in line for line in said) for fault in FAULTS)
     places = [tuple(map(int, line.split(":")[:2])) for line in said]
@@ -238,7 +238,9 @@ def test_all_of_them_at_once_in_the_order_of_the_file(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_what_one_run_says(tmp_path: Path, changes: list[tuple[str, str]], expected: list[str]) -> None:
+def test_errors_reported_by_one_run(
+    tmp_path: Path, changes: list[tuple[str, str]], expected: list[str]
+) -> None:
     text = GOOD
     for old, new in changes:
         assert text.count(old) == 1, old
@@ -247,7 +249,7 @@ def test_what_one_run_says(tmp_path: Path, changes: list[tuple[str, str]], expec
 
 
 @given(st.lists(st.sampled_from(FAULTS), max_size=3, unique=True))
-def test_what_is_mended_to_look_further_is_never_taken(faults: list[Fault]) -> None:
+def test_a_configuration_patched_for_further_validation_is_never_used(faults: list[Fault]) -> None:
     text = planted(faults)
     value = document.read("f.yaml", text).value
     try:

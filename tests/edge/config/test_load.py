@@ -65,7 +65,7 @@ def test_a_small_file_has_its_defaults() -> None:
     assert gateway.filter_chains[0].filters[0].options == {"status": 200}
 
 
-def test_all_problems_come_at_once_with_places() -> None:
+def test_all_problems_are_reported_with_positions() -> None:
     text = """
 listenrs: []
 listeners:
@@ -186,7 +186,7 @@ shutdown_timeout_secs: soon
         ),
     ],
 )
-def test_what_is_refused(change: tuple[str, str], said: str) -> None:
+def test_invalid_configurations(change: tuple[str, str], said: str) -> None:
     found = problems(GOOD.replace(*change))
     assert len(found) == 1
     assert said in found[0]
@@ -216,7 +216,7 @@ def test_names_and_addresses_are_unique() -> None:
         pytest.param("address: '[::1]:8080', readiness_address: '[::]:1'", None, id="the other family"),
     ],
 )
-def test_nobody_listens_where_another_does(admin: str, said: list[str] | None) -> None:
+def test_overlapping_listen_addresses_are_rejected(admin: str, said: list[str] | None) -> None:
     found = _refusals(f"admin: {{{admin}}}{GOOD}")
     assert (found and [line.partition(": ")[2] for line in found]) == said
 
@@ -254,7 +254,7 @@ def test_an_empty_variable_counts_as_unset() -> None:
 
 
 def _refusals(text: str) -> tuple[str, ...] | None:
-    """Every problem; None when there is none. Any other error is the test's failure."""
+    """Return all validation problems, or None. Any other exception fails the test."""
     try:
         parsed(text)
     except ConfigRejected as rejected:
@@ -268,7 +268,7 @@ def test_any_text_is_a_configuration_or_refused(text: str) -> None:
 
 
 def _mutated(text: str, source: random.Random) -> str:
-    """A good file with some of its lines gone, doubled or cut."""
+    """A valid file with some lines deleted, duplicated or truncated."""
     lines = text.splitlines()
     for _ in range(source.randint(1, 4)):
         at = source.randrange(len(lines))
@@ -325,6 +325,6 @@ def test_of_very_many_problems_the_first_are_shown_and_the_rest_are_counted() ->
     assert found[1].endswith("k0: unknown key")
 
 
-def test_a_file_without_end_is_not_read_to_its_end() -> None:
+def test_reading_an_endless_file_is_bounded() -> None:
     with pytest.raises(ConfigRejected, match="larger than"):
         load.load(Path("/dev/zero"), {})

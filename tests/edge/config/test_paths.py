@@ -29,12 +29,12 @@ from edge.config.paths import normalise
         pytest.param(b"/%", b"/%", id="a percent sign alone"),
     ],
 )
-def test_one_form(sent: bytes, clean: bytes) -> None:
+def test_normalised_form(sent: bytes, clean: bytes) -> None:
     assert normalise(sent) == clean
 
 
 @given(st.binary(max_size=40))
-def test_any_bytes_have_a_form_without_dots(path: bytes) -> None:
+def test_normalised_paths_have_no_dot_segments(path: bytes) -> None:
     clean = normalise(b"/" + path)
     assert b".." not in clean.split(b"/")
 

@@ -33,5 +33,5 @@ from edge.config.redact import REDACTED, redact
         ),
     ],
 )
-def test_covering(value: object, shown: object) -> None:
+def test_redaction(value: object, shown: object) -> None:
     assert redact(value) == shown

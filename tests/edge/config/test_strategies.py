@@ -119,7 +119,7 @@ def test_more_endpoints_than_can_be_hashed(tmp_path: Path) -> None:
     assert len(spread.endpoints) == 1001
 
 
-def test_a_session_nobody_finds_out_is_refused(tmp_path: Path) -> None:
+def test_session_hashing_without_a_session_source_is_rejected(tmp_path: Path) -> None:
     write(
         tmp_path,
         TEXT.format(more="load_balancer_strategy: {consistent_hash: {key: session}}", endpoints="[h:1]"),

@@ -27,7 +27,7 @@ def request(bench: FilterHarness, address: str = "192.0.2.77", **options: object
     )
 
 
-def test_a_line_whole() -> None:
+def test_all_log_fields() -> None:
     bench = FilterHarness()
     exchange = request(bench)
     exchange.request_id, exchange.model, exchange.cluster, exchange.tenant = (
@@ -156,7 +156,7 @@ def test_a_routing_decision_is_part_of_the_line() -> None:
         pytest.param(RemoteFault(Cause.RESET, unsent=False), End.UPSTREAM_BROKE, "replying", id="cut off"),
     ],
 )
-def test_a_failure_says_how_far_the_upstream_had_come(fault: RemoteFault, end: End, phase: str) -> None:
+def test_a_failure_logs_the_upstream_stage(fault: RemoteFault, end: End, phase: str) -> None:
     bench = FilterHarness()
     exchange = request(bench)
     exchange.fault = fault

@@ -101,7 +101,7 @@ def test_keys_come_from_a_file_too(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_what_is_no_key_file(tmp_path: Path, content: str | None, said: str) -> None:
+def test_invalid_key_files(tmp_path: Path, content: str | None, said: str) -> None:
     file = tmp_path / "keys.json"
     if content is not None:
         file.write_text(content)
@@ -110,7 +110,7 @@ def test_what_is_no_key_file(tmp_path: Path, content: str | None, said: str) -> 
     assert "canary" not in str(unusable.value)
 
 
-def test_a_header_that_was_good_is_good_again_and_only_that() -> None:
+def test_the_cache_accepts_only_previously_valid_headers() -> None:
     bench = FilterHarness()
     auth = bench.build(ApiKeyAuth, keys=KEYS)
     assert isinstance(auth, ApiKeyAuth)
@@ -118,7 +118,7 @@ def test_a_header_that_was_good_is_good_again_and_only_that() -> None:
         exchange = bench.exchange(auth, fields={"Authorization": f"Bearer {sent}"})
         exchange.on_head()
         assert exchange.tenant == tenant
-    for n in range(2000):  # blanks make one key many headers; they must not fill the memory
+    for n in range(2000):  # whitespace variants of one key must not exhaust memory
         bench.exchange(
             auth, fields={"Authorization": f"Bearer {' ' * (n % 400)}key-a{' ' * (n // 400)}"}
         ).on_head()

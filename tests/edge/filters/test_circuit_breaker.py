@@ -30,7 +30,7 @@ def begin(bench: FilterHarness, made: CircuitBreaker, cluster: str = "east") -> 
 def ask(
     bench: FilterHarness, made: CircuitBreaker, outcome: int | Cause | End | Attempt, cluster: str = "east"
 ) -> int | None:
-    """Status of the breaker's refusal; otherwise the request ends with *outcome*."""
+    """Return the breaker's rejection status, or else complete the request with *outcome*."""
     exchange, status = begin(bench, made, cluster)
     match outcome:
         case Cause():
@@ -60,7 +60,7 @@ def ask(
         pytest.param([MOVED, MOVED], True, id="gave way to another that answered"),
     ],
 )
-def test_what_opens_it(outcomes: list[int | Cause | End | Attempt], opens: bool) -> None:
+def test_outcomes_that_open_the_circuit(outcomes: list[int | Cause | End | Attempt], opens: bool) -> None:
     bench = FilterHarness()
     made = breaker(bench)
     for outcome in outcomes:
@@ -68,7 +68,7 @@ def test_what_opens_it(outcomes: list[int | Cause | End | Attempt], opens: bool)
     assert begin(bench, made)[1] == (503 if opens else None)
 
 
-def test_an_open_circuit_says_when_to_come_back() -> None:
+def test_an_open_circuit_sets_retry_after() -> None:
     bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)
@@ -98,7 +98,7 @@ def test_one_probe_at_a_time_closes_it_or_opens_it_again() -> None:
     assert [ask(bench, made, 200) for _ in range(3)] == [None, None, None]
 
 
-def test_a_probe_that_hangs_stands_in_the_way_for_a_while_only() -> None:
+def test_a_hanging_probe_blocks_others_only_temporarily() -> None:
     bench = FilterHarness()
     made = breaker(bench)
     ask(bench, made, 500)

@@ -24,7 +24,7 @@ def test_a_success_starts_the_count_again() -> None:
     assert record(breaker, SETTINGS, 0.0, ok=False, probe=False).opened_at is None
 
 
-def test_while_open_it_says_when_to_ask_again() -> None:
+def test_an_open_circuit_returns_a_retry_delay() -> None:
     assert admit(_failed(3, now=100.0), SETTINGS, 104.5).retry_after_s == 6
 
 
@@ -49,7 +49,7 @@ def test_late_outcomes_of_earlier_requests_do_not_decide() -> None:
     assert record(breaker, SETTINGS, 9.0, ok=False, probe=False) == breaker
 
 
-def test_a_lost_probe_gives_way_after_its_time_and_a_forgotten_one_at_once() -> None:
+def test_a_lost_probe_is_released_on_timeout_and_a_cancelled_one_immediately() -> None:
     probing = admit(_failed(3), SETTINGS, 10.0).after
     assert not admit(probing, SETTINGS, 39.9).allowed
     assert admit(probing, SETTINGS, 40.0).probe

@@ -32,20 +32,20 @@ def limit(bench: FilterHarness, **options: int) -> ConcurrencyLimit:
         ),
     ],
 )
-def test_places(options: dict[str, int], tenants: list[str], statuses: list[int | None]) -> None:
+def test_slots_are_limited(options: dict[str, int], tenants: list[str], statuses: list[int | None]) -> None:
     bench = FilterHarness()
     made = limit(bench, **options)
     assert [begin(bench, made, tenant)[1] for tenant in tenants] == statuses
 
 
 @pytest.mark.parametrize("end", list(End))
-def test_any_end_gives_the_place_back(end: End) -> None:
+def test_every_outcome_releases_the_slot(end: End) -> None:
     bench = FilterHarness()
     made = limit(bench, max_requests=1)
     first, _ = begin(bench, made, "a")
     refused, status = begin(bench, made, "a")
     assert status == 429
-    run_end(refused)  # it held nothing and gives nothing back
+    run_end(refused)  # it had no slot to release
     assert begin(bench, made, "a")[1] == 429
     run_end(first, end)
     assert begin(bench, made, "a")[1] is None

@@ -15,7 +15,7 @@ class Count:
     value: int = 0
 
 
-def test_state_is_the_same_for_the_same_place_and_type() -> None:
+def test_state_is_keyed_by_position_and_type() -> None:
     kept = FilterStateStore()
     kept.begin()
     first = kept.get_or_create("main/a", Count, Count)
@@ -26,12 +26,12 @@ def test_state_is_the_same_for_the_same_place_and_type() -> None:
     assert kept.get_or_create("main/a", list, list) == []
 
 
-def test_what_nobody_asked_for_is_forgotten_when_the_new_one_serves() -> None:
+def test_unused_state_is_dropped_after_a_reload() -> None:
     kept = FilterStateStore()
     kept.begin()
     first = kept.get_or_create("main/a", Count, Count)
     kept.end()
-    kept.begin()  # a configuration that is refused in the end
+    kept.begin()  # a reload that is later rejected
     kept.begin()
     assert kept.get_or_create("main/a", Count, Count) is first
     kept.begin()

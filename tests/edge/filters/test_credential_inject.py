@@ -55,7 +55,7 @@ def test_an_api_key_has_its_own_header(token: Path) -> None:
     assert (field_of(exchange, "x-api-key"), field_of(exchange, "authorization")) == ("canary-token", None)
 
 
-def test_it_does_not_show_in_its_own_description(token: Path) -> None:
+def test_the_credential_is_not_in_the_repr(token: Path) -> None:
     assert "canary" not in repr(FilterHarness().build(CredentialInject, **options(token)))
 
 
@@ -69,7 +69,7 @@ def test_it_does_not_show_in_its_own_description(token: Path) -> None:
         pytest.param(b"canary" * 50000, "larger than", id="a file that is none"),
     ],
 )
-def test_what_is_no_credential(tmp_path: Path, content: bytes | None, said: str) -> None:
+def test_invalid_credentials(tmp_path: Path, content: bytes | None, said: str) -> None:
     file = tmp_path / "token"
     if content is not None:
         file.write_bytes(content)

@@ -32,7 +32,7 @@ TRUSTED = ["10.0.0.0/8", "2001:db8::/32"]
         ),
     ],
 )
-def test_whose_address_it_is(peer: str, said: str | None, client: str, sent: str) -> None:
+def test_client_address_resolution(peer: str, said: str | None, client: str, sent: str) -> None:
     bench = FilterHarness()
     fields = {} if said is None else {"X-Forwarded-For": said}
     exchange = bench.exchange(

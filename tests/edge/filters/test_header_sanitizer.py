@@ -49,7 +49,7 @@ def test_requests(for_peers: bool, left: list[str]) -> None:
 
 
 @pytest.mark.parametrize(("for_peers", "count"), [(False, 1), (True, 3)])
-def test_answers(for_peers: bool, count: int) -> None:
+def test_responses(for_peers: bool, count: int) -> None:
     exchange = FilterHarness().exchange(HeaderSanitizer(for_peers))
     assert (
         len(run_reply(exchange, fields={"x-sim-provider": "a", "x-ai-provider-unsent": "1", "x": "y"}).fields)

@@ -22,7 +22,7 @@ def test_requests() -> None:
     assert [field_of(exchange, n) for n in ("x-a", "x-new", "x-b", "x-c")] == ["1, 2", "n", "set", None]
 
 
-def test_answers() -> None:
+def test_responses() -> None:
     bench = FilterHarness()
     made = bench.build(
         Headers,
@@ -45,6 +45,6 @@ def test_answers() -> None:
         pytest.param({"response_remove": ["Transfer-Encoding"]}, id="framing removed"),
     ],
 )
-def test_what_cannot_be_written(options: dict[str, object]) -> None:
+def test_invalid_header_changes(options: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
         FilterHarness().build(Headers, **options)

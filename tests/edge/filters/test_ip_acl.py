@@ -27,13 +27,13 @@ from tests.kit.filter_bench import FilterHarness, status_of
         pytest.param({"deny": ["10.0.0.0/8"]}, "", 403, id="no address with a deny list"),
     ],
 )
-def test_who_gets_in(options: dict[str, list[str]], address: str, status: int | None) -> None:
+def test_allow_and_deny(options: dict[str, list[str]], address: str, status: int | None) -> None:
     bench = FilterHarness()
     exchange = bench.exchange(bench.build(IpAcl, **options), peer=Peer(address))
     assert status_of(exchange.on_head()) == status
 
 
 @pytest.mark.parametrize("options", [{}, {"allow": ["10.0.0.1/8"]}, {"allow": ["everybody"]}])
-def test_what_is_no_list(options: dict[str, list[str]]) -> None:
+def test_invalid_lists(options: dict[str, list[str]]) -> None:
     with pytest.raises(ValidationError):
         FilterHarness().build(IpAcl, **options)

@@ -15,7 +15,7 @@ from tests.kit.filter_bench import FilterHarness, field_of, on_body, status_of
 
 
 def run(body: bytes, method: str = "POST", **options: object) -> tuple[int | None, str | None, str | None]:
-    """(status of a refusal, model, header as sent on) for a client that also claims a model of its own."""
+    """Return (rejection status, model, forwarded header) for a client that spoofs the model header."""
     bench = FilterHarness()
     made = bench.build(JsonBodyField, **(options or {"field": "model", "header": "X-Model"}))
     exchange = bench.exchange(made, body=body, method=method, fields={"X-Model": "spoofed"})
@@ -73,7 +73,7 @@ def test_models(body: bytes, model: str) -> None:
         pytest.param(b'{"model":"a","model":' * 50_000, id="very deep and twice"),
     ],
 )
-def test_what_is_refused(body: bytes) -> None:
+def test_rejected_bodies(body: bytes) -> None:
     assert run(body) == (400, None, None)
 
 
@@ -146,7 +146,7 @@ def test_a_refusal_never_quotes_the_body() -> None:
         assert b"canary" not in response.body
 
 
-def test_a_request_without_a_body_passes_without_the_clients_claim() -> None:
+def test_a_request_without_a_body_passes_without_the_spoofed_header() -> None:
     assert run(b"", method="GET") == (None, None, None)
 
 
@@ -162,7 +162,7 @@ def test_other_fields_are_promoted_but_are_not_the_model() -> None:
 @pytest.mark.parametrize(
     "options", [{}, {"field": "model"}, {"header": "X-Model"}, {"field": "a b", "header": "X"}]
 )
-def test_what_it_cannot_be_told(options: dict[str, object]) -> None:
+def test_invalid_options(options: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
         FilterHarness().build(JsonBodyField, **options)
 
@@ -195,7 +195,7 @@ PIECES = st.sampled_from(['"', "\\", '\\"', "\\\\", "a" * 1100, "b", "{", ",", "
 
 @given(st.lists(PIECES, max_size=12).map("".join), st.integers(0, 70))
 def test_long_strings_end_where_the_standard_parser_says(text: str, backslashes: int) -> None:
-    """Whatever a string holds, what follows it is kept, and it is empty when it was long."""
+    """Long strings are emptied and the text after them is kept, whatever they contain."""
     text += "\\" * backslashes
     whole = {"a": text, "model": "m", "b": text, "filler": "x" * 300_000}  # room for 73 quotes
     body = json.dumps(whole, ensure_ascii=False).encode()
@@ -219,7 +219,7 @@ def _is_long(value: str) -> bool:
         pytest.param(b'{"a":"' + b"x" * 90_000, id="no end"),
     ],
 )
-def test_what_is_left_to_the_parser(body: bytes) -> None:
+def test_input_left_to_the_full_parser(body: bytes) -> None:
     assert without_long_strings(body) is None
 
 

@@ -33,7 +33,7 @@ def test_without_a_cluster_nothing_is_sent(cluster: str | None, refusal: tuple[i
     assert (status_of(exchange.on_body()), exchange.refusal) == refusal
 
 
-def test_a_timeout_is_the_requests_own_on_the_same_connections() -> None:
+def test_a_per_request_timeout_shares_the_connection_pool() -> None:
     bench = FilterHarness()
     balancer = bench.build(LoadBalancer)
 

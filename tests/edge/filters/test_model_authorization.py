@@ -25,7 +25,7 @@ TENANTS = {"acme": ["shared-model", "llama-*"], "all": ["*"], "none": []}
         pytest.param("acme", None, None, id="a request without a model"),
     ],
 )
-def test_who_may_use_what(tenant: str | None, model: str | None, status: int | None) -> None:
+def test_grants_by_tenant_and_model(tenant: str | None, model: str | None, status: int | None) -> None:
     bench = FilterHarness()
     exchange = bench.exchange(bench.build(ModelAuthorization, tenants=TENANTS))
     exchange.tenant, exchange.model = tenant, model

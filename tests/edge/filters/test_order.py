@@ -156,5 +156,7 @@ PROVIDER = Step(
         ),
     ],
 )
-def test_every_reason_is_told(steps: list[Step], mode: ClientCertMode, expected: list[OrderProblem]) -> None:
+def test_every_ordering_error_is_reported(
+    steps: list[Step], mode: ClientCertMode, expected: list[OrderProblem]
+) -> None:
     assert list(check_order(steps, mode)) == expected

@@ -22,7 +22,7 @@ SPIFFE = "spiffe://grid/edge-us-east"
 
 
 def leaf(organization: str = "praxis-grid", uri: str | None = SPIFFE) -> bytes:
-    """DER of a certificate nobody signed but itself; TLS has looked at the chain before a filter runs."""
+    """Return a self-signed certificate as DER. TLS verifies the chain before filters run."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization)])
     start = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
@@ -60,10 +60,10 @@ OTHER = "0" * 64
         pytest.param([{"spiffe_id": f"{SPIFFE}-2"}], None, id="a longer SPIFFE id"),
     ],
 )
-def test_who_is_trusted(peers: list[dict[str, str]], identity: str | None) -> None:
+def test_trusted_peer_matching(peers: list[dict[str, str]], identity: str | None) -> None:
     bench = FilterHarness()
     made = bench.build(PeerIdentityTrust, trusted_peers=peers)
-    for _ in range(2):  # the second answer is remembered
+    for _ in range(2):  # the second result is cached
         exchange = bench.exchange(made, peer=Peer("192.0.2.1", secure=True, certificate=LEAF))
         assert status_of(exchange.on_head()) == (None if identity else 403)
         assert exchange.identity == identity
@@ -96,6 +96,6 @@ def test_other_certificates(certificate: bytes | None) -> None:
         pytest.param([{"cert_digest": "__EDGE_US_EAST_CERT_SHA256__"}], id="a placeholder"),
     ],
 )
-def test_what_is_no_peer(peers: list[dict[str, str]]) -> None:
+def test_invalid_peer_entries(peers: list[dict[str, str]]) -> None:
     with pytest.raises(ValidationError):
         FilterHarness().build(PeerIdentityTrust, trusted_peers=peers)

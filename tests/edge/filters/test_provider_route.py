@@ -75,7 +75,7 @@ def test_exact_candidate_model_path_map(
         pytest.param({}, "m", CHAT + "/", 404, "no_route", id="a longer path"),
     ],
 )  # fmt: skip
-def test_what_is_not_in_the_map(
+def test_unmapped_requests(
     changes: dict[str, str | None], model: str | None, target: str, status: int, code: str
 ) -> None:
     fields = {name: value for name, value in (CONTEXT | changes).items() if value is not None}
@@ -89,7 +89,7 @@ def test_the_query_does_not_count() -> None:
     assert ask(target=CHAT + "?a=1")[1] is None
 
 
-def test_the_backend_gets_the_provider_s_word_and_no_caller_s() -> None:
+def test_the_backend_gets_provider_headers_and_not_the_callers() -> None:
     claims = {
         "authorization": "Bearer customer",
         "x-ai-provider-attribution": "somebody else",
@@ -110,9 +110,9 @@ def test_nothing_of_a_refused_request_s_context_stays() -> None:
 
 
 class TestUnsent:
-    """The header that lets an edge ask another provider; only this gateway's own word."""
+    """Only this gateway may set the header that lets an edge retry at another provider."""
 
-    def test_a_backend_cannot_say_it(self) -> None:
+    def test_a_backend_cannot_set_the_header(self) -> None:
         exchange, _ = ask()
         assert run_reply(exchange, 503, {"x-ai-provider-unsent": "1"}).get(b"x-ai-provider-unsent") is None
 
@@ -157,7 +157,7 @@ def test_attribution_is_for_demonstrations_only(emits: bool) -> None:
         pytest.param([{**EAST, "paths": []}], id="no path"),
     ],
 )
-def test_maps_that_cannot_be_right(routes: list[Any]) -> None:
+def test_invalid_route_maps(routes: list[Any]) -> None:
     with pytest.raises(ValidationError):
         ProviderRoute.config.model_validate({"provider_id": "p", "routes": routes})
 

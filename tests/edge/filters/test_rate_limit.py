@@ -57,13 +57,13 @@ def limit(bench: FilterHarness, mode: str, **more: object) -> RateLimit:
         ),
     ],
 )
-def test_who_shares_a_bucket(mode: str, who: list[tuple[str, str]], statuses: list[int | None]) -> None:
+def test_bucket_keys(mode: str, who: list[tuple[str, str]], statuses: list[int | None]) -> None:
     bench = FilterHarness()
     made = limit(bench, mode)
     assert [ask(bench, made, address, tenant) for address, tenant in who] == statuses
 
 
-def test_tokens_come_back_with_time() -> None:
+def test_tokens_refill_over_time() -> None:
     bench = FilterHarness()
     made = limit(bench, "global")
     assert [ask(bench, made) for _ in range(3)] == [None, None, 429]
@@ -73,7 +73,7 @@ def test_tokens_come_back_with_time() -> None:
     assert [ask(bench, made) for _ in range(3)] == [None, None, 429]
 
 
-def test_a_refusal_says_when_to_come_back() -> None:
+def test_a_rejection_sets_retry_after() -> None:
     bench = FilterHarness()
     made = limit(bench, "global", rate=0.25, burst=1)
     ask(bench, made)
@@ -86,7 +86,7 @@ def test_a_refusal_says_when_to_come_back() -> None:
     assert reply.get(b"x-ratelimit-remaining") == b"0"
 
 
-def test_an_answer_says_what_is_left() -> None:
+def test_a_response_reports_the_remaining_quota() -> None:
     bench = FilterHarness()
     exchange = bench.exchange(limit(bench, "global"))
     exchange.on_head()
@@ -99,7 +99,7 @@ def test_an_answer_says_what_is_left() -> None:
 
 
 @pytest.mark.parametrize("order", [1, -1], ids=["the small one last", "the small one first"])
-def test_of_several_limits_the_one_that_is_nearest_speaks(order: int) -> None:
+def test_the_limit_closest_to_exhaustion_sets_the_headers(order: int) -> None:
     bench = FilterHarness()
     both = (limit(bench, "global", burst=100), limit(bench, "per_ip", burst=1))[::order]
     for status in (200, 429):
@@ -110,7 +110,7 @@ def test_of_several_limits_the_one_that_is_nearest_speaks(order: int) -> None:
         assert len(reply.fields) == 3
 
 
-def test_a_limit_that_was_not_asked_says_nothing() -> None:
+def test_a_skipped_limit_sets_no_headers() -> None:
     bench = FilterHarness()
     assert run_reply(bench.exchange(limit(bench, "per_tenant")), 401).fields == []
 

@@ -39,7 +39,7 @@ def problems(folder: Path, text: str) -> list[str]:
     return [str(problem).partition("praxis.yaml:")[2] for problem in rejected.value.problems]
 
 
-def test_a_production_chain_is_sound(tmp_path: Path) -> None:
+def test_a_production_chain_is_valid(tmp_path: Path) -> None:
     text = chain(
         "request_id",
         "access_log",
@@ -150,16 +150,16 @@ def test_a_production_chain_is_sound(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_what_is_refused(tmp_path: Path, filters: list[str], said: str) -> None:
+def test_invalid_chains(tmp_path: Path, filters: list[str], said: str) -> None:
     assert any(said in line for line in problems(tmp_path, chain(*filters)))
 
 
-def test_problems_of_all_filters_come_at_once_with_their_places(tmp_path: Path) -> None:
+def test_problems_of_all_filters_are_reported_with_positions(tmp_path: Path) -> None:
     text = chain("nothing", "timeout, timeout_ms: 0", "credential_inject, credentials: []")
     assert [line.split(":")[0] for line in problems(tmp_path, text)] == ["9", "10", "11"]
 
 
-def test_the_order_of_a_sound_chain_is_told_beside_what_is_wrong_with_another(tmp_path: Path) -> None:
+def test_ordering_errors_are_reported_alongside_errors_in_another_chain(tmp_path: Path) -> None:
     text = chain("load_balancer", "router, routes: [{path_prefix: /, cluster: west}]") + (
         "  - name: other\n    filters:\n      - {filter: rate_limit, mode: global, rate: 0, burst: 1}\n"
     )
@@ -201,7 +201,7 @@ def test_clusters_and_key_material(tmp_path: Path, text: str, said: str) -> None
     assert said in found[0]
 
 
-def test_a_cluster_in_two_places_is_one_with_both_halves(tmp_path: Path) -> None:
+def test_a_cluster_defined_in_two_places_is_merged(tmp_path: Path) -> None:
     text = chain(
         ROUTER, 'load_balancer, clusters: [{name: east, endpoints: ["127.0.0.1:9"], max_connections: 7}]'
     )
@@ -211,7 +211,7 @@ def test_a_cluster_in_two_places_is_one_with_both_halves(tmp_path: Path) -> None
     assert live.cluster.caps.connections == 7
 
 
-# What keeps a file of the reference from loading here; files that are not named load.
+# Expected errors for the reference implementation's files. Unlisted files must load.
 UNSUPPORTED = {
     "ai/anthropic_unified-gateway.yaml": "anthropic_messages_format",
     "ai/cpex-policy.yaml": "plugins",
@@ -237,7 +237,7 @@ def samples() -> list[str]:
 
 
 def filled(text: str) -> str:
-    """*text* with its template's places filled, each with a name of its own wherever it stands."""
+    """Replace each template placeholder in *text* with its own consistent name."""
     numbers: dict[str, int] = {}
 
     def number(place: re.Match[str]) -> int:
@@ -259,7 +259,7 @@ def test_the_references_files(tmp_path: Path, name: str) -> None:
         made = built(write(tmp_path, filled((SAMPLES / name).read_text())))
     except ConfigRejected as rejected:
         text = str(rejected)
-        # Their files name key material and overlays that are not on this machine; that is said, and nothing else is.
+        # These files reference keys and overlays that are absent here. No other error is allowed.
         left = [
             line
             for line in text.splitlines()

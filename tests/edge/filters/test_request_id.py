@@ -28,7 +28,7 @@ def test_the_id(given: str | None, kept: str) -> None:
     ]
 
 
-def test_a_client_need_not_be_believed() -> None:
+def test_a_client_request_id_can_be_ignored() -> None:
     bench = FilterHarness()
     exchange = bench.exchange(bench.build(RequestId, trust_client=False), fields={"X-Request-ID": "abc"})
     exchange.on_head()

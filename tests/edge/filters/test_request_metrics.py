@@ -15,7 +15,7 @@ def observed(bench: FilterHarness) -> Exchange:
     bench.metrics.listener.admit(["main"])
     bench.metrics.cluster.admit(["east"])
     exchange = bench.exchange(RequestMetrics("main", bench.metrics))
-    bench.metrics.active["main",].value += 1  # where it is opened
+    bench.metrics.active["main",].value += 1  # normally incremented when the request starts
     return exchange
 
 
@@ -69,7 +69,7 @@ def test_a_client_that_left_before_its_answer() -> None:
     assert bench.metrics.requests.value("POST", "none", "main", "none") == 1
 
 
-def test_a_cluster_that_gave_way_is_not_the_answering_ones_failure() -> None:
+def test_a_failover_is_not_counted_against_the_serving_cluster() -> None:
     bench = FilterHarness()
     exchange = observed(bench)
     bench.metrics.cluster.admit(["west"])

@@ -63,6 +63,6 @@ def test_nothing_matches() -> None:
         pytest.param({"path": "/a", "cluster": "a", "headers": {"Host": "b"}}, id="a field that never comes"),
     ],
 )
-def test_what_is_no_route(route: dict[str, object]) -> None:
+def test_invalid_routes(route: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
         FilterHarness().build(Router, routes=[route])

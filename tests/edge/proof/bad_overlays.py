@@ -13,7 +13,7 @@ Kind = tuple[str, bytes | None]
 
 
 def bad_overlays(revision: int) -> Iterator[Kind]:
-    """(what is wrong, the document); None: no file. Each would be the next after *revision*."""
+    """Build (defect, document) pairs for the revision after *revision*. None means a missing file."""
     sound = current([GOOD], revision + 1)
     yield "no file", None
     yield from _bytes(sound)

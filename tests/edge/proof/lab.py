@@ -1,11 +1,11 @@
-"""Two provider gateways and an edge as real processes, by the grid-edge environment's own configurations.
+"""Run an edge and two provider gateways as processes, with the grid-edge environment's configurations.
 
     client ─TLS─► edge ─mTLS─► provider-east ─► sim-a, sim-b
                        └─mTLS─► provider-west ─► sim
 
-Each program has an address of loopback to itself, so that ports are those of the configuration. The overlay is
-the test's to write. Simulators are in the test's process, where it can stop them. What the edge decided is read
-from its log, by request id.
+Each process has its own loopback address, so it can use the configured ports. The test writes the overlay,
+and simulators run in-process so that it can stop them. Routing decisions are read from the edge's log by
+request id.
 """
 
 from __future__ import annotations
@@ -52,13 +52,13 @@ def body(**more: object) -> dict[str, object]:
 
 
 def own_address() -> str:
-    """An address of loopback that nobody else is likely to have."""
+    """Pick a loopback address that is unlikely to be in use."""
     return f"127.{random.randint(64, 126)}.{random.randint(1, 254)}.{random.randint(1, 254)}"
 
 
 @dataclass
 class Program:
-    """One process, started and killed by hand. log: what it wrote."""
+    """A process that the test starts and kills. log: its output."""
 
     name: str
     argv: Sequence[str]
@@ -77,7 +77,7 @@ class Program:
         return self.process.pid
 
     async def start(self) -> None:
-        """Until its listeners are open."""
+        """Start the process and wait for its listeners."""
         self._spawn()
         async with httpx.AsyncClient(timeout=5, verify=False) as client:  # no TLS: skip loading the CAs
             await soon(lambda: self._answers(client), f"{self.name} answers")
@@ -96,21 +96,21 @@ class Program:
             return False
 
     async def restart(self) -> None:
-        """As a rollout does it: asked to end, waited for, started again."""
+        """Restart gracefully, as a rollout does."""
         assert self.process is not None
         self.process.terminate()
         assert await asyncio.to_thread(self.process.wait, WITHIN_S) == 0
         await self.start()
 
     def kill(self) -> None:
-        """At once, as a lost machine."""
+        """Kill the process to simulate a machine failure."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
 
 
 async def soon(holds: Any, what: str) -> None:
-    """Until the coroutine that *holds* makes says so."""
+    """Poll the async predicate *holds* until it is true."""
     deadline = time.monotonic() + WITHIN_S
     while not await holds():
         assert time.monotonic() < deadline, f"not in {WITHIN_S} s: {what}"
@@ -126,8 +126,11 @@ class Answer:
 
 @dataclass
 class Lab:
-    """revision: of the last overlay written. sims: by name. client: the customer's; plain: for admin
-    pages."""
+    """A running lab.
+
+    revision: of the last overlay written. sims: simulators by name. client: the customer's HTTP client.
+    plain: the client for admin endpoints.
+    """
 
     folder: Path
     grid: Authority
@@ -146,13 +149,13 @@ class Lab:
         return self.folder / "grid" / "grid-config.json"
 
     def publish(self, *candidates: Json, revision: int | None = None, **more: Any) -> int:
-        """An overlay for the edge; its revision."""
+        """Write the edge's overlay and return its revision."""
         self.revision = self.revision + 1 if revision is None else revision
         put(self.overlay, current(candidates, self.revision, **more))
         return self.revision
 
     async def published(self, *candidates: Json, **more: Any) -> None:
-        """The same, and the edge serves by it."""
+        """Publish an overlay and wait until the edge serves it."""
         wanted = self.publish(*candidates, **more)
 
         async def serves() -> bool:
@@ -173,7 +176,7 @@ class Lab:
         assert (await self.plain.put(url, json={})).status_code == 200
 
     def reconfigure(self, before: str, after: str) -> None:
-        """Replaces a text of the edge's configuration and tells the edge."""
+        """Replace text in the edge's configuration and trigger a reload."""
         file = Path(self.edge.argv[-1])
         text = file.read_text()
         assert before in text
@@ -183,7 +186,7 @@ class Lab:
     async def ask(
         self, session: str | None = None, fields: Mapping[str, str] | None = None, **more: Any
     ) -> Answer:
-        """One request of the customer's, with an id of its own."""
+        """Send a customer request with a unique id."""
         sent = {"Authorization": f"Bearer {KEY}", "X-Request-ID": f"r-{next(self._count)}", **(fields or {})}
         if session is not None:
             sent["X-Praxis-Session-ID"] = session
@@ -191,7 +194,7 @@ class Lab:
         return Answer(reply.status_code, reply.headers.get("x-request-id", ""), reply.text)
 
     async def lines(self, *answers: Answer) -> list[dict[str, Any]]:
-        """The edge's log line of each, in their order."""
+        """Return the edge's log line for each request, in order."""
         wanted = {answer.request_id for answer in answers}
         found: dict[str, dict[str, Any]] = {}
 
@@ -205,12 +208,12 @@ class Lab:
         return [found[answer.request_id] for answer in answers]
 
     async def clusters(self, *answers: Answer) -> list[str]:
-        """Where each went."""
+        """Return the cluster that each request was routed to."""
         return [line["cluster"] for line in await self.lines(*answers)]
 
 
 def logged(path: Path) -> list[dict[str, Any]]:
-    """Whole lines of a log; the last may be in the making."""
+    """Read a log's complete lines; the last one may be partly written."""
     return [json.loads(line) for line in path.read_text().splitlines(keepends=True) if line.endswith("\n")]
 
 
@@ -229,7 +232,7 @@ def rendered(folder: Path, east: str, west: str) -> Path:
 
 
 def laid(folder: Path, authority: Authority, leaf: Leaf) -> Path:
-    """A leaf as Forge lays it."""
+    """Write a leaf certificate in Forge's directory layout."""
     folder.mkdir(parents=True, exist_ok=True)
     shutil.copy(authority.path, folder / "ca.crt")
     shutil.copy(leaf.certificate, folder / "tls.crt")
@@ -255,7 +258,7 @@ def _provider(folder: Path, grid: Authority, site: str, sims: Mapping[str, Simul
 def edge_environ(
     folder: Path, grid: Authority, site: str, address: str
 ) -> tuple[dict[str, str], ssl.SSLContext]:
-    """Its variables with everything they lead to; and what a client trusts."""
+    """Create the edge's files; return its environment variables and a client TLS context."""
     public = Authority(folder / "public-ca", "public-ca")
     shown = public.leaf("api.grid.test", names=(address,))
     (folder / "affinity").mkdir(exist_ok=True)
@@ -274,7 +277,7 @@ def edge_environ(
 
 @asynccontextmanager
 async def lab(folder: Path, *candidates: Json, **sim: Any) -> AsyncIterator[Lab]:
-    """Runs while the block does. candidates: of the first overlay. sim: settings of the simulators."""
+    """Run the lab. candidates: for the first overlay. sim: simulator settings."""
     (folder / "public-ca").mkdir()
     (folder / "credentials").mkdir()
     (folder / "credentials" / "token").write_text(TOKEN)

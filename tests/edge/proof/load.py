@@ -16,8 +16,10 @@ from tests.edge.proof.lab import Answer, Lab
 
 @dataclass(frozen=True)
 class Request:
-    """began_at, ended_at: monotonic seconds. answer: None when the connection to the edge broke, or, if
-    refused, was never there."""
+    """One request's outcome.
+
+    began_at, ended_at: monotonic seconds. answer: None if the connection to the edge broke or was refused.
+    """
 
     began_at: float
     ended_at: float
@@ -31,12 +33,12 @@ class Request:
 
 @dataclass
 class Load:
-    """requests: those that have ended, in that order."""
+    """Running traffic. requests: finished requests, in completion order."""
 
     requests: list[Request] = field(default_factory=list)
 
     def failed(self, since: float = 0.0) -> list[Request]:
-        """Those that began at or after *since* and did not end well."""
+        """Return the failed requests that started at or after *since*."""
         return [request for request in self.requests if request.began_at >= since and not request.ok]
 
     def outcomes(self) -> Counter[object]:
@@ -46,7 +48,7 @@ class Load:
         )
 
     async def more(self, count: int) -> None:
-        """Until *count* more requests that began from now on have ended."""
+        """Wait for *count* new requests to start and finish."""
         began_at = time.monotonic()
         deadline = began_at + 60
         while sum(request.began_at >= began_at for request in self.requests) < count:
@@ -56,7 +58,7 @@ class Load:
 
 @asynccontextmanager
 async def loaded(lab: Lab, clients: int = 8, *, sessions: bool = True) -> AsyncIterator[Load]:
-    """Under load inside the block. sessions: every second client has one of its own."""
+    """Generate load for the duration of the block. sessions: give every second client a session."""
     load, stop = Load(), asyncio.Event()
 
     async def client(number: int) -> None:

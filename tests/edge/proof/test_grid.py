@@ -101,7 +101,7 @@ async def test_reloads_under_load_fail_no_request(tmp_path: Path, reloads: int, 
 
 
 async def test_each_edge_of_the_lab_takes_its_own_overlay_alone(tmp_path: Path) -> None:
-    """One configuration serves both; a document for the other one changes nothing, however new it is."""
+    """Both edges share a configuration. Each ignores the other's overlay, even a newer one."""
     east, west = ({"gateway": name, "site": name} for name in ("edge-us-east", "edge-eu-west"))
     async with lab(tmp_path) as made:
         await made.published(EAST_A, consumer=east)
@@ -177,7 +177,7 @@ async def test_provider_killed_under_load_only_in_flight_requests_fail(tmp_path:
     "times", [pytest.param(2, id="a sample"), pytest.param(30, id="many", marks=pytest.mark.long)]
 )
 @pytest.mark.slow
-async def test_a_provider_gateway_restarted_in_order_under_load_fails_no_request(
+async def test_a_graceful_provider_gateway_restart_under_load_fails_no_request(
     tmp_path: Path, times: int
 ) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
@@ -191,7 +191,7 @@ async def test_a_provider_gateway_restarted_in_order_under_load_fails_no_request
 
 
 @pytest.mark.slow
-async def test_an_edge_restarted_in_order_breaks_no_connection_it_has_taken(tmp_path: Path) -> None:
+async def test_a_graceful_edge_restart_breaks_no_accepted_connection(tmp_path: Path) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         async with loaded(made, 16) as load:
             for _ in range(2):
@@ -216,7 +216,7 @@ async def test_all_candidate_providers_unavailable_fails_closed_and_recovers(tmp
         await soon(served, "requests are served again")
 
 
-async def test_sessions_stick_reach_every_equal_and_never_cross_tiers(tmp_path: Path) -> None:
+async def test_sessions_stick_spread_over_equal_candidates_and_never_cross_tiers(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         first = await placed(made)
         assert set(first.values()) == {A, B}
@@ -242,7 +242,7 @@ async def test_failed_provider_remaps_exactly_its_sessions_and_recovery_pulls_no
         assert set((await placed(made, tuple(f"new-{n}" for n in range(32)))).values()) == {A, B}
 
 
-async def test_a_backend_that_died_behind_a_live_gateway_is_failed_over_by_its_word(tmp_path: Path) -> None:
+async def test_a_dead_backend_behind_a_live_gateway_fails_over_on_the_unsent_header(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         first = await placed(made, CORPUS[:16])
         await made.down("sim-a")
@@ -305,7 +305,7 @@ async def test_a_configuration_reload_keeps_the_bindings(tmp_path: Path) -> None
         assert await placed(made) == moved
 
 
-async def test_readiness_is_of_the_overlay_s_age_and_of_a_drain(tmp_path: Path) -> None:
+async def test_readiness_reflects_overlay_age_and_draining(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         await made.published(*ALL, valid_s=2)
 
@@ -326,7 +326,7 @@ async def test_readiness_is_of_the_overlay_s_age_and_of_a_drain(tmp_path: Path) 
     [pytest.param(1_500, id="a sample"), pytest.param(25_000, id="20,000 and more", marks=pytest.mark.long)],
 )
 @pytest.mark.slow
-async def test_sessions_without_end_are_bounded(tmp_path: Path, sessions: int) -> None:
+async def test_session_state_is_bounded(tmp_path: Path, sessions: int) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         await placed(made, CORPUS[:8])
         before = resident(made.edge.pid)
@@ -345,6 +345,6 @@ async def test_sessions_without_end_are_bounded(tmp_path: Path, sessions: int) -
 
 
 def resident(pid: int) -> int:
-    """Bytes."""
+    """Return resident memory in bytes."""
     fields = Path(f"/proc/{pid}/status").read_text().split("VmRSS:")[1].split()
     return int(fields[0]) * 1024

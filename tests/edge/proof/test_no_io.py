@@ -51,10 +51,12 @@ def _no_thread(*_: object) -> int:
 
 @contextmanager
 def guarded() -> Iterator[None]:
-    """Inside, opening a file or a socket raises: Python's own audit events, which nothing in Python can
-    avoid. Starting a thread makes no event on 3.11, so its one way in is closed."""
+    """Raise on any file or socket access in the block, using audit hooks that Python code cannot bypass.
+
+    Starting a thread raises no audit event on 3.11, so its entry point is patched.
+    """
     if not _state["installed"]:
-        sys.addaudithook(_audit)  # for good; it does nothing outside this block
+        sys.addaudithook(_audit)  # cannot be removed; inactive outside this block
         _state["installed"] = True
     start = threading._start_new_thread  # type: ignore[attr-defined]  # what Thread.start calls
     threading._start_new_thread = _no_thread  # type: ignore[attr-defined]
@@ -188,7 +190,7 @@ def test_every_filter_is_in_the_chain(chain: tuple[Chain, Peer]) -> None:
         pytest.param("/provider", "key", 200, id="routed by the provider's map"),
     ],
 )
-def test_no_filter_touches_the_outside(chain: tuple[Chain, Peer], target: str, key: str, status: int) -> None:
+def test_no_filter_does_io(chain: tuple[Chain, Peer], target: str, key: str, status: int) -> None:
     steps, peer = chain
     exchange = Exchange(steps, request(target, key), peer, lambda: 1.0)
     with guarded():
@@ -205,8 +207,8 @@ def test_no_filter_touches_the_outside(chain: tuple[Chain, Peer], target: str, k
     assert exchange.tenant == (None if key == "wrong" else "acme")
 
 
-def test_the_next_request_after_a_failure_touches_nothing_either(chain: tuple[Chain, Peer]) -> None:
-    """The way that leaves aside who could not be reached."""
+def test_the_request_after_a_failure_does_no_io(chain: tuple[Chain, Peer]) -> None:
+    """Covers the code path that skips ejected clusters."""
     steps, peer = chain
     first, second = (Exchange(steps, request("/grid", "key"), peer, lambda: 1.0) for _ in range(2))
     with guarded():
@@ -220,7 +222,7 @@ def test_the_next_request_after_a_failure_touches_nothing_either(chain: tuple[Ch
     assert isinstance(outcome, Cluster)
 
 
-def test_failing_over_touches_nothing_either(chain: tuple[Chain, Peer]) -> None:
+def test_failover_does_no_io(chain: tuple[Chain, Peer]) -> None:
     steps, peer = chain
     exchange = Exchange(steps, request("/grid", "key"), peer, lambda: 1.0)
     with guarded():

@@ -154,7 +154,7 @@ async def test_a_client_that_leaves_ends_the_generation(
     assert json.loads(gateway.lines[0])["outcome"] == "client_gone"
 
 
-async def test_a_client_that_loses_patience(made: tuple[Edge, SimulatorProcess]) -> None:
+async def test_a_client_timeout(made: tuple[Edge, SimulatorProcess]) -> None:
     gateway, sim = made
     sim.simulator.faults.switch_on("hang", b"{}", sim.simulator.now())
     async with client(gateway, timeout=0.2) as api:
@@ -184,7 +184,7 @@ async def test_a_stream_that_breaks_ends_with_an_error_and_not_as_if_it_were_who
 
 
 async def _what_arrives(answer: httpx.Response) -> str:
-    """The body until its end or its break."""
+    """Read the body until it ends or the connection breaks."""
     text = ""
     with contextlib.suppress(httpx.TransportError):
         async for piece in answer.aiter_text():

@@ -35,7 +35,7 @@ async def made(tmp_path: Path) -> AsyncIterator[Edge]:
 
 
 async def run(*argv: str) -> str:
-    """Its output; its program must be there and succeed."""
+    """Run a program, which must exist and succeed, and return its output."""
     if shutil.which(argv[0]) is None:
         pytest.skip(f"{argv[0]} is not on this machine")
     pipe = asyncio.subprocess.PIPE

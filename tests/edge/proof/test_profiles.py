@@ -30,7 +30,7 @@ from tests.edge.proof.lab import (
 from tests.kit.certs import Authority, client_context
 from tests.kit.overlays import current, put
 
-# Seed 000, "Filter ordering for production"; authorization for a model directly after the model.
+# The production filter order. Model authorization directly follows model extraction.
 EDGE_ORDER = [
     "request_id",
     "access_log",
@@ -75,7 +75,7 @@ def test_only_captures_are_templates() -> None:
     }
 
 
-def test_the_edge_s_is_sound_once_it_is_rendered(tmp_path: Path) -> None:
+def test_the_rendered_edge_configuration_is_valid(tmp_path: Path) -> None:
     (tmp_path / "public-ca").mkdir()
     env, _ = edge_environ(tmp_path, Authority(tmp_path, "grid-ca"), "edge-us-east", "127.0.0.1")
     put(tmp_path / "grid" / "grid-config.json", current(ALL))
@@ -83,7 +83,7 @@ def test_the_edge_s_is_sound_once_it_is_rendered(tmp_path: Path) -> None:
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-def test_the_provider_s_is_sound_as_it_is(tmp_path: Path) -> None:
+def test_the_provider_configuration_is_valid(tmp_path: Path) -> None:
     grid = Authority(tmp_path, "grid-ca")
     (tmp_path / "token").write_text("token")
     certs = laid(tmp_path / "certs", grid, site_leaf(grid, "provider-east"))
@@ -115,7 +115,7 @@ def test_limits_and_addresses_are_explicit(name: str) -> None:
     assert "insecure_options" not in file
 
 
-async def test_a_customer_is_served_through_both(tmp_path: Path) -> None:
+async def test_a_customer_is_served_through_both_gateways(tmp_path: Path) -> None:
     async with lab(tmp_path) as made:
         answers = [await made.ask() for _ in range(4)]
         assert {answer.status for answer in answers} == {200}, answers
@@ -133,7 +133,7 @@ async def test_a_customer_is_served_through_both(tmp_path: Path) -> None:
 
 
 async def _is_closed_to_others(made: Lab) -> None:
-    """No key, no edge certificate, another site's certificate."""
+    """Check the rejection of a missing key, a missing edge certificate and another site's certificate."""
     bare = await made.client.post("/v1/chat/completions", json={"model": MODEL})
     assert bare.status_code == 401
     url = f"https://{made.east.address}:8443/v1/chat/completions"
@@ -160,7 +160,7 @@ async def _lists_models(made: Lab) -> None:
 
 
 async def _answers_the_grid(made: Lab) -> None:
-    """The traffic manager's address has readiness alone, the operator's the status alone, over mutual TLS."""
+    """The traffic manager's address serves only readiness; the operator's only the status, over mTLS."""
     address = made.edge.address
     found = [
         (await made.plain.get(f"http://{address}:9903{path}")).status_code for path in ("/readyz", "/status")

@@ -1,4 +1,4 @@
-"""Recorded answers of real providers pass through unchanged, in whatever pieces they come."""
+"""Recorded responses of real providers pass through unchanged, however they are fragmented."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ clusters:
 
 @dataclass(frozen=True)
 class Recorded:
-    """One answer: its head's facts and its body as it was sent."""
+    """A recorded response: header metadata and the raw body."""
 
     request: bytes
     path: str
@@ -101,7 +101,7 @@ async def test_bytes_are_the_same(tmp_path: Path, recorded: Recorded | None, cut
 
 
 def _anywhere(whole: bytes) -> tuple[bytes, ...]:
-    """Cut at places that have nothing to do with events, the same ones every time."""
+    """Split at reproducible offsets that ignore event boundaries."""
     source, pieces = random.Random(len(whole)), []
     while whole:
         size = source.randint(1, 97)

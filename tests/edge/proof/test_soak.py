@@ -1,7 +1,7 @@
-"""Under disconnects, resets, reloads and renewed certificates at once: no wrong byte, nothing leaked, all
-accounted for.
+"""Soak test with concurrent disconnects, resets, reloads and certificate renewals.
 
-A few seconds by default; two minutes with the long ones.
+Checks for corruption, leaks and uncounted requests. Runs a few seconds by default, or two minutes with the
+`long` tests.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ clusters:
 
 @dataclass
 class Seen:
-    """What clients saw. wrong: descriptions of what must not be."""
+    """Client observations. wrong: descriptions of violations."""
 
     outcomes: Counter[str] = field(default_factory=Counter)
     versions: set[str] = field(default_factory=set)
@@ -63,7 +63,7 @@ class Seen:
 
 
 async def misbehave(request: Received, wire: Wire) -> None:
-    """Echoes the body in pieces, its digest in the head; or breaks where the request asks for it."""
+    """Echo the body in chunks with its digest in a header, or fail where the request specifies."""
     fault = json.loads(request.body)["fault"]
     if fault == "no answer":
         wire.reset()
@@ -114,8 +114,7 @@ async def client(made: Edge, context: ssl.SSLContext, number: int, seen: Seen, s
 async def disturb(
     folder: Path, authority: Authority, text: str, backend: Backend, stop: asyncio.Event
 ) -> int:
-    """Another configuration and another certificate, again and again; how often. The backend forgets what it
-    got."""
+    """Keep replacing the configuration and certificate, and clearing the backend's log; return the count."""
     count = 0
     while not stop.is_set():
         count += 1
@@ -153,7 +152,7 @@ async def test_soak(tmp_path: Path, seconds: int) -> None:
                 for number in range(CLIENTS):
                     group.create_task(client(made, context, number, seen, stop))
                 disturbing = group.create_task(disturb(tmp_path, authority, text, backend, stop))
-                await asyncio.sleep(seconds / 3)  # the load itself, not a wait for something
+                await asyncio.sleep(seconds / 3)  # the load's duration, not a wait for a condition
                 gc.collect()
                 warm = resident()
                 await asyncio.sleep(seconds * 2 / 3)
@@ -163,12 +162,12 @@ async def test_soak(tmp_path: Path, seconds: int) -> None:
             metrics = made.process.metrics
             await eventually(lambda: metrics.active["main",].value == 0, "nothing is in progress")
             await eventually(lambda: not made.server.connections()["main"], "clients are gone")
-            most = tasks + 1  # the watch, which began after they were counted
+            most = tasks + 1  # the file watcher started after the count
             await eventually(lambda: len(asyncio.all_tasks()) <= most + backend.open, "tasks are gone")
             requests = sum(cell.value for cell in metrics.requests._cells.values())
             applied = metrics.reloads.value("applied")
         await eventually(lambda: backend.open == 0, "upstream connections are gone")
-    spare = 2  # the loop's own, made on first use
+    spare = 2  # the event loop opens these lazily
     await eventually(lambda: descriptors() <= fds + spare, "descriptors are gone")
     assert seen.wrong == []
     assert len(made.lines) == requests == sum(seen.outcomes.values())

@@ -109,7 +109,7 @@ async def stack() -> AsyncIterator[AsyncExitStack]:
         yield made
 
 
-async def test_a_customer_is_served_through_both(
+async def test_a_customer_is_served_through_both_gateways(
     tmp_path: Path, stack: AsyncExitStack, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO", "edge.simulator")
@@ -119,7 +119,7 @@ async def test_a_customer_is_served_through_both(
         stream = await api.chat.completions.create(model="shared-model", messages=QUESTION, stream=True)
         text = "".join([chunk.choices[0].delta.content or "" async for chunk in stream])
     assert raw.parse().choices[0].message.content == text == "count to three"
-    # Nothing of the inside shows outside, and one id follows the request to its end.
+    # No internal header reaches the client, and the request keeps one id end to end.
     assert not [name for name in raw.headers if name.startswith(("x-sim-", "x-ai-"))]
     assert caplog.records[-2].request_id == raw.headers["x-request-id"]  # type: ignore[attr-defined]  # a fact
     assert b'"peer":"edge-us-east"' in lab.provider.lines[0]
@@ -143,7 +143,9 @@ async def test_a_certificate_of_the_grid_is_not_enough(
     assert lab.sim.simulator.metrics.finished.value("shared-model", "stop") == 0
 
 
-async def test_a_provider_that_is_another_is_not_spoken_to(tmp_path: Path, stack: AsyncExitStack) -> None:
+async def test_a_provider_with_the_wrong_identity_gets_no_request(
+    tmp_path: Path, stack: AsyncExitStack
+) -> None:
     lab = await bring_up(stack, tmp_path, "praxis-grid", "spiffe://grid/edge-us-east")
     text = lab.public.file.read_text().replace("sni: provider-east", "sni: provider-west")
     lab.public.file.write_text(text)

@@ -61,7 +61,7 @@ def test_scoring_is_the_library_s_hmac(key: bytes, stable_id: str) -> None:
 
 
 @given(st.tuples(PART, ID, PART, PART), st.tuples(PART, ID, PART, PART))
-def test_two_keys_are_one_only_when_every_part_is(
+def test_keys_are_equal_only_when_all_parts_are(
     one: tuple[str, bytes, str, str], other: tuple[str, bytes, str, str]
 ) -> None:
     assert (session_key(SECRET, *one) == session_key(SECRET, *other)) == (one == other)
@@ -134,7 +134,7 @@ def test_a_secret_does_not_change_with_the_buffer_it_came_from() -> None:
     assert secret.sign(b"x") == hmac.digest(b"material", b"x", "sha256")
 
 
-def test_a_secret_s_bytes_are_nowhere_in_it() -> None:
+def test_a_secret_object_does_not_hold_the_raw_bytes() -> None:
     secret = AffinitySecret(b"very-secret-material")
     held = gc.get_referents(secret)  # its class has no __slots__ when it is compiled
     assert len(held) >= 2

@@ -20,11 +20,11 @@ from edge.routing.attempts import AttemptBudget
         pytest.param(AttemptBudget(until=10), 10, False, id="past its time"),
     ],
 )
-def test_whether_another_candidate_may_be_asked(attempts: AttemptBudget, now: float, expected: bool) -> None:
+def test_whether_another_candidate_may_be_tried(attempts: AttemptBudget, now: float, expected: bool) -> None:
     assert attempts.may_try(now) is expected
 
 
-def test_who_failed_is_kept_in_order_and_the_rest_stays() -> None:
+def test_failures_are_recorded_in_order_and_other_fields_are_kept() -> None:
     first = AttemptBudget(max_attempts=5, until=9)
     assert first.failed("a").failed("b") == AttemptBudget(("a", "b"), 5, 9)
     assert first.tried == ()

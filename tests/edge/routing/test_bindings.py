@@ -18,7 +18,7 @@ LIMITS = BindingLimits(ttl_s=10, max_entries=3, rate=BindingRate(per_s=1, burst=
 
 
 def bound_to(store: SessionBindings, keys: list[bytes], limits: BindingLimits, now: float) -> str | None:
-    """keys: the session's under each secret, the current one's first."""
+    """Look up a binding. keys: the session's key under each secret, current secret first."""
     found = find(store, keys, limits, now)
     return None if found is None else found.stable_id
 
@@ -56,7 +56,7 @@ def test_a_binding_ends_when_it_has_not_been_used_for_its_ttl() -> None:
     assert hold(store, [A], "west", TAG, LIMITS, 19) is BindingOutcome.CREATED
 
 
-def test_looking_changes_nothing() -> None:
+def test_a_lookup_has_no_side_effects() -> None:
     store = SessionBindings()
     hold(store, [A], "east", TAG, LIMITS, 0)
     for now in range(10):
@@ -64,7 +64,7 @@ def test_looking_changes_nothing() -> None:
     assert bound_to(store, [A], LIMITS, 10) is None
 
 
-def test_a_full_table_ends_nobody_s_binding() -> None:
+def test_a_full_table_evicts_no_binding() -> None:
     store = SessionBindings()
     held = [bytes([n]) * 32 for n in range(3)]
     for key in held:
@@ -85,7 +85,7 @@ def test_expired_bindings_make_room_and_used_ones_stay() -> None:
     assert bound_to(store, [bytes(32)], LIMITS, 12) == "east"
 
 
-def test_a_tenant_begins_so_many_a_second_and_takes_none_from_another() -> None:
+def test_binding_creation_is_rate_limited_per_tenant() -> None:
     store = SessionBindings()
     limits = dataclasses.replace(LIMITS, max_entries=100, rate=BindingRate(per_s=1, burst=2, max_tenants=2))
     outcomes = [hold(store, [bytes([n]) * 32], "east", TAG, limits, 0) for n in range(3)]
@@ -95,7 +95,7 @@ def test_a_tenant_begins_so_many_a_second_and_takes_none_from_another() -> None:
     assert hold(store, [bytes(32)], "west", TAG, limits, 1) is BindingOutcome.REBOUND
 
 
-def test_a_reload_with_other_limits_keeps_what_is_held() -> None:
+def test_a_reload_with_new_limits_keeps_bindings() -> None:
     store = SessionBindings()
     hold(store, [A], "east", TAG, LIMITS, 0)
     shorter = dataclasses.replace(LIMITS, ttl_s=5, max_entries=1)
@@ -162,7 +162,7 @@ def test_20_000_sessions_stay_within_a_few_megabytes() -> None:
     assert after - before < 8_000_000
 
 
-def test_what_is_kept_is_keys_and_candidates_only() -> None:
+def test_only_keys_and_candidates_are_stored() -> None:
     store = SessionBindings()
     hold(store, [A], "sha256:candidate", TAG, LIMITS, 0)
     assert "tenant" not in repr(store)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from edge.routing.ejection import EJECTION_S, ClusterEjections
 
 
-def test_who_could_not_be_reached_is_left_aside_for_a_while() -> None:
+def test_an_unreachable_cluster_is_ejected_temporarily() -> None:
     ejections = ClusterEjections()
     ejections.eject("a", 10.0)
     assert ejections.ejected(10.0) == {"a"}
     assert ejections.ejected(10.0 + EJECTION_S) == frozenset()
 
 
-def test_one_request_tries_and_those_behind_it_wait() -> None:
+def test_only_one_request_probes_an_ejected_cluster() -> None:
     ejections = ClusterEjections()
     ejections.eject("a", 0.0)
     ejections.start_probe("a", EJECTION_S)
@@ -20,7 +20,7 @@ def test_one_request_tries_and_those_behind_it_wait() -> None:
     assert ejections.ejected(2 * EJECTION_S) == frozenset()
 
 
-def test_who_answers_is_as_before() -> None:
+def test_a_responding_cluster_is_restored() -> None:
     ejections = ClusterEjections()
     ejections.eject("a", 0.0)
     ejections.eject("b", 0.0)
@@ -29,7 +29,7 @@ def test_who_answers_is_as_before() -> None:
     assert ejections.ejected(0.0) == {"b"}
 
 
-def test_all_is_well_costs_nothing() -> None:
+def test_healthy_clusters_cost_nothing() -> None:
     ejections = ClusterEjections()
     ejections.start_probe("a", 0.0)
     assert not ejections.until

@@ -46,7 +46,7 @@ def test_before_the_first_overlay_nothing_is_ready_or_served() -> None:
 
 
 @given(st.floats(0, 200), st.floats(0, 200), st.sampled_from([LAB, STRICT, OLDER]))
-def test_with_time_it_only_gets_worse(one: float, other: float, policy: AgePolicy) -> None:
+def test_freshness_never_improves_with_time(one: float, other: float, policy: AgePolicy) -> None:
     order = list(OverlayAge)
     loaded = snapshot(accepted_at=0, valid_until=100)
     sooner, later = (check_freshness(loaded, policy, now) for now in sorted((one, other)))

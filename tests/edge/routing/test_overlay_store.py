@@ -24,7 +24,7 @@ FUTURE = encoded(document([candidate("provider-f")], revision=9, generated_at="2
 
 
 def envelope(namespace: str) -> dict[str, object]:
-    """A sound 1.0.0 envelope of one candidate."""
+    """A valid 1.0.0 envelope with one candidate."""
     inner = {"network": "n", "local_site": "s", "candidates": [candidate("provider-a")]}
     value = hashlib.sha256(canonical(inner)).hexdigest()
     return {
@@ -107,7 +107,7 @@ def test_the_same_bytes_are_not_looked_at_again() -> None:
 
 
 @pytest.mark.parametrize("between", [None, b"{"], ids=["missing", "bad"])
-def test_the_accepted_bytes_put_back_make_nothing_younger(between: bytes | None) -> None:
+def test_restoring_the_accepted_bytes_does_not_reset_the_age(between: bytes | None) -> None:
     accepted = OverlayStore(SCOPE)
     accepted.offer(A, NOW)
     accepted.offer(between, NOW + 1)
@@ -160,7 +160,7 @@ def test_a_file_that_is_absent_and_then_there_is_accepted() -> None:
     assert sites(accepted) == ["provider-a"]
 
 
-def test_a_view_nobody_holds_is_forgotten() -> None:
+def test_an_unreferenced_view_is_dropped() -> None:
     accepted = OverlayStore(SCOPE)
     view = accepted.view(Everywhere())
     del view

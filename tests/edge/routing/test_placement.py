@@ -24,7 +24,7 @@ OTHER_SECRET = AffinitySecret(b"another secret of the fleet")
 
 
 def without(*sites: str, admission: Admission | None = None) -> list[Candidate]:
-    """The world with some sites gone, or in another state."""
+    """Return the candidates with some sites removed or in a different state."""
     if admission is None:
         return [found for found in NEAR + FAR if found.site not in sites]
     return [
@@ -69,7 +69,7 @@ def test_provider_failure_deterministically_remaps_exactly_its_sessions(
     assert after == placed(Edge(), failed)
 
 
-def test_recovery_pulls_none_back() -> None:
+def test_recovery_moves_no_session_back() -> None:
     edge = Edge()
     placed(edge, NEAR + FAR)
     moved = placed(edge, without("near-b"))
@@ -77,7 +77,7 @@ def test_recovery_pulls_none_back() -> None:
     assert edge.site(WORLD, b"conversation-4711") == Edge().site(WORLD, b"conversation-4711")
 
 
-def test_a_better_tier_that_recovers_pulls_none_back() -> None:
+def test_recovery_of_a_better_tier_moves_no_session_back() -> None:
     edge = Edge()
     only_far = placed(edge, FAR)
     assert placed(edge, NEAR + FAR) == only_far
@@ -121,7 +121,7 @@ def test_permutation_of_candidates_changes_nothing(shuffled: list[Candidate]) ->
         assert edge.ask(found, session) == other.ask(WORLD, session)
 
 
-def test_a_binding_is_a_tenant_s_and_a_model_s() -> None:
+def test_bindings_are_per_tenant_and_model() -> None:
     both = snapshot(*NEAR, *[candidate(found.site, found.rank, name="other") for found in NEAR])
     edge = Edge()
     edge.ask(both)
@@ -189,7 +189,7 @@ def test_failing_over_ends_when_nobody_is_left() -> None:
     assert edge.ask(WORLD, tried=tried).decision.reason is Reason.EXHAUSTED
 
 
-def test_a_session_beyond_the_bounds_is_routed_the_same_and_not_held() -> None:
+def test_a_session_over_the_limits_is_routed_but_not_bound() -> None:
     tight = BindingLimits(max_entries=1, rate=BindingRate(burst=1))
     edge = Edge(PlacementRules(secrets=(SECRET,), limits=tight))
     assert edge.ask(WORLD, CORPUS[0]).outcome is BindingOutcome.CREATED
@@ -224,11 +224,11 @@ class TestRotation:
         self.rotated(edge)
         assert placed(edge, NEAR + FAR) == placed(Edge(PlacementRules(secrets=(OTHER_SECRET,))), NEAR + FAR)
 
-    def test_another_secret_places_otherwise(self) -> None:
+    def test_a_different_secret_changes_placement(self) -> None:
         assert placed(Edge(), NEAR) != placed(Edge(PlacementRules(secrets=(OTHER_SECRET,))), NEAR)
 
 
-def test_raw_tenant_and_session_identifiers_are_in_nothing_that_is_kept_or_said() -> None:
+def test_raw_tenant_and_session_ids_are_never_stored_or_reported() -> None:
     edge = Edge()
     found = edge.ask(WORLD, b"conversation-secret", tenant="tenant-secret")
     text = repr(found) + repr(edge.bindings) + repr(edge.rules)

@@ -36,7 +36,7 @@ def decide(
     usable: bool = True,
     **asked: Any,
 ) -> Decision:
-    """A selection over *world*; *asked* is of Asked, for the usual model if it does not say."""
+    """Select from *world*. *asked* overrides the request's fields, including the default model."""
     wanted = RouteQuery(**{"kind": KIND, "name": MODEL, **asked})
     return select(snapshot(*world), wanted, policy, key=key, bound=bound, usable=usable)
 
@@ -229,7 +229,7 @@ def test_an_overlay_that_may_not_serve_serves_nobody(asked: dict[str, Any], reas
     assert decide([EAST], SelectionPolicy(), usable=False, **asked) == Decision(None, reason, 0)
 
 
-# Small worlds: some sites of three tiers, each in any state, ranked as Grid ranks by default.
+# Small grids: a few sites in three tiers, in any state, with Grid's default ranking.
 STATES = st.tuples(st.sampled_from(list(Tier)[2:]), st.sampled_from(list(Admission)), st.booleans())
 
 
@@ -299,13 +299,13 @@ def test_a_binding_outlives_everything_but_its_own_candidate(world: list[Candida
 
 
 @given(worlds(), st.sets(st.sampled_from([f"s{n}" for n in range(8)])))
-def test_a_gateway_s_own_sites_only_narrow(world: list[Candidate], sites: set[str]) -> None:
+def test_a_gateway_site_filter_only_narrows_the_candidates(world: list[Candidate], sites: set[str]) -> None:
     within = select(snapshot(*world), ASKED, SelectionPolicy(sites=frozenset(sites)))
     assert within.candidate is None or within.candidate.site in sites
     assert within.candidate == select(snapshot(*[c for c in world if c.site in sites]), ASKED).candidate
 
 
-def test_the_two_ways_of_spreading_reach_every_equal_and_nobody_else() -> None:
+def test_both_spreading_modes_reach_exactly_the_equal_candidates() -> None:
     found = snapshot(*NEAR, *FAR)
     turns = [site(select(found, dataclasses.replace(ASKED, turn=n), SelectionPolicy(spread=Spread.ROUND_ROBIN))) for n in range(6)]  # fmt: skip
     assert turns == ["a", "b", "c", "a", "b", "c"]

@@ -18,7 +18,7 @@ FIVE = [candidate(site, rank) for rank, site in enumerate(["a", "b", "c", "d", "
 
 
 @given(st.permutations(FIVE))
-def test_the_order_is_grid_s_rank_whatever_the_document_s(shuffled: list[Candidate]) -> None:
+def test_candidates_are_ordered_by_rank_not_document_position(shuffled: list[Candidate]) -> None:
     assert snapshot(*shuffled).routes[KIND, MODEL].candidates == tuple(FIVE)
 
 
@@ -38,7 +38,7 @@ def test_capabilities_are_kind_and_name_together() -> None:
     }
 
 
-def test_an_unknown_cluster_puts_its_candidate_aside_and_blocks_nothing() -> None:
+def test_a_candidate_with_an_unknown_cluster_is_skipped() -> None:
     known, unknown = candidate("a"), candidate("b", 1)
     lost = candidate("c", name="other")
     found = index(overlay([known, unknown, lost]), {"gateway-a"}, 5.0)
@@ -64,13 +64,13 @@ def test_a_route_is_tiered_when_each_of_its_candidates_says_so(
     assert snapshot(*found).routes[KIND, MODEL].tiered is tiered
 
 
-def test_one_model_without_tiers_takes_none_from_another() -> None:
+def test_an_untiered_model_does_not_affect_other_models() -> None:
     found = snapshot(candidate(), candidate(name="other", tier=None)).routes
     assert found[KIND, MODEL].tiered
     assert not found[KIND, "other"].tiered
 
 
-def test_what_affinity_hashes_of_each_candidate_is_made_once() -> None:
+def test_affinity_hash_inputs_are_precomputed() -> None:
     route = snapshot(*FIVE).routes[KIND, MODEL]
     assert route.choices.equals == tuple(FIVE)
     assert route.choices.frames == tuple(lp(found.stable_id.encode()) for found in FIVE)

@@ -88,17 +88,17 @@ async def test_a_secret_that_was_renewed(tmp_path: Path) -> None:
     assert backend.received[0].fields[b"authorization"] == b"Bearer new"
 
 
-async def test_asked_for_by_signal_with_nothing_new(tmp_path: Path) -> None:
+async def test_a_reload_signal_with_no_changes(tmp_path: Path) -> None:
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         made.reloader.request_reload()
         await eventually(lambda: made.process.metrics.reloads.value("unchanged") > 0, "unchanged")
         assert made.process.metrics.reloads.value("applied") == 0
 
 
-async def test_a_change_without_an_event_is_found_by_looking(
+async def test_polling_detects_a_change_without_an_event(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A watch on a folder that was moved away says nothing any more."""
+    """A watch stops delivering events once its folder is moved."""
     monkeypatch.setattr(config_reload, "_POLL_MS", 50)
     async with edge(tmp_path / "a", PLAIN.format(body="one"), follow=True) as made:
         (tmp_path / "a").rename(tmp_path / "gone")
@@ -126,7 +126,7 @@ async def test_a_file_replaced_while_it_is_built_is_built_again(tmp_path: Path) 
             assert (await client.get(made.url())).text == "three"
 
 
-async def test_a_bug_of_ours_on_the_way_does_not_end_what_serves(tmp_path: Path) -> None:
+async def test_an_internal_error_during_reload_does_not_stop_serving(tmp_path: Path) -> None:
     async with edge(tmp_path, PLAIN.format(body="one")) as made:
 
         def trip(_: RuntimeConfig) -> RuntimeConfig:
@@ -140,7 +140,7 @@ async def test_a_bug_of_ours_on_the_way_does_not_end_what_serves(tmp_path: Path)
             assert (await client.get(made.url())).text == "one"
 
 
-async def test_a_system_without_watches_to_give_is_polled(
+async def test_polling_is_used_when_watches_are_exhausted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     refused = []
@@ -159,7 +159,7 @@ async def test_a_system_without_watches_to_give_is_polled(
     assert len(refused) == 1
 
 
-async def test_what_was_refused_is_said_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_rejected_reload_is_logged_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(config_reload, "_POLL_MS", 20)
     async with edge(tmp_path, PLAIN.format(body="one"), follow=True) as made:
         write(tmp_path, "nonsense: 1")
@@ -169,8 +169,8 @@ async def test_what_was_refused_is_said_once(tmp_path: Path, monkeypatch: pytest
     assert made.reloader.rejections == 1
 
 
-async def test_a_refusal_is_said_once_for_each_content_and_whenever_asked(tmp_path: Path) -> None:
-    """Whatever else happens in its folder."""
+async def test_a_rejection_is_logged_once_per_content_and_on_each_explicit_reload(tmp_path: Path) -> None:
+    """Unrelated changes in the folder do not repeat the message."""
     async with edge(tmp_path, PLAIN.format(body="one")) as made:
         seen = []
         for content in (SECRET.format(port=9), None, None, "nonsense: 2", None, None):
@@ -191,10 +191,10 @@ async def test_a_refusal_is_said_once_for_each_content_and_whenever_asked(tmp_pa
         pytest.param(OVERLAY, "grid/grid-config.json", current([candidate()]), id="an overlay"),
     ],
 )
-async def test_what_a_refused_configuration_lacks_is_waited_for(
+async def test_a_rejected_configuration_is_retried_when_its_missing_file_appears(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, missing: str, content: bytes
 ) -> None:
-    """In whatever folder: nobody has to touch the configuration again."""
+    """The missing file may appear in any folder; the configuration need not be touched again."""
     monkeypatch.setattr(config_reload, "_POLL_MS", 50)
     file = tmp_path / missing
     file.parent.mkdir()

@@ -122,7 +122,7 @@ async def test_a_bad_file_changes_nothing(tmp_path: Path) -> None:
         assert made.process.metrics.reloads.value("rejected") == 3
 
 
-async def test_a_file_that_says_the_same_is_not_built(tmp_path: Path) -> None:
+async def test_an_unchanged_configuration_is_not_rebuilt(tmp_path: Path) -> None:
     async with edge(tmp_path, static("one")) as made:
         before = made.server.config
         write(tmp_path, static("one"))
@@ -159,7 +159,7 @@ async def test_an_address_that_is_taken_leaves_everything_as_it_was(tmp_path: Pa
             assert list(made.server.open) == ["main"]
 
 
-async def test_nobody_is_turned_away_while_a_listener_changes_its_tls(tmp_path: Path) -> None:
+async def test_no_connection_is_refused_while_a_listener_changes_its_tls(tmp_path: Path) -> None:
     leaf = Authority(tmp_path).leaf("api.grid.test", names=("127.0.0.1",))
     address = ("127.0.0.1", backends.free_port())
     text = static("one").replace("127.0.0.1:0", "{}:{}".format(*address))
@@ -191,7 +191,7 @@ async def test_a_listener_may_change_its_name_and_keep_its_address(tmp_path: Pat
         assert (await get(made, listener="other")).text == "one"
 
 
-async def test_a_listener_that_could_not_change_is_as_it_was(tmp_path: Path) -> None:
+async def test_a_failed_listener_change_is_rolled_back(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     leaf = authority.leaf("api.grid.test", names=("127.0.0.1",))
     port = backends.free_port()
@@ -244,8 +244,8 @@ async def test_health_checks_take_an_endpoint_out_and_back(tmp_path: Path) -> No
         assert (await get(made)).status_code == 200
 
 
-async def test_overload_refuses_new_requests_and_says_when_to_come_back(tmp_path: Path) -> None:
-    ballast = bytearray(b"x") * (64 << 20)  # with it this process is over its ceiling, whatever else it holds
+async def test_overload_rejects_new_requests_with_retry_after(tmp_path: Path) -> None:
+    ballast = bytearray(b"x") * (64 << 20)  # guarantees that the process exceeds its memory limit
     ceiling = "\n    runtime: {max_memory_bytes: 67108864}\n"
     async with edge(tmp_path, static("one") + ceiling) as made:
         deadline = time.monotonic() + 20
@@ -279,7 +279,7 @@ async def test_too_many_connections_over_all_listeners(tmp_path: Path) -> None:
         assert (await first.get(made.url())).status_code == 200
 
 
-async def test_who_waits_for_nothing_makes_room_when_descriptors_are_short(tmp_path: Path) -> None:
+async def test_idle_connections_are_closed_when_descriptors_run_low(tmp_path: Path) -> None:
     most = measure(0).descriptors + 100
     text = static("one").rstrip() + f"\n    runtime: {{max_open_files: {most}}}\n"
     async with edge(tmp_path, text) as made, AsyncExitStack() as stack:
@@ -388,6 +388,6 @@ def _accepts(listener: Listener) -> bool:
 
 
 def _endpoint(made: Edge) -> Endpoint:
-    """Looked up anew each time: a reload may exchange it."""
+    """Look up the endpoint on each call, because a reload may replace it."""
     assert made.server.config is not None
     return made.server.config.clusters["east"].cluster.endpoints[0]

@@ -27,7 +27,7 @@ def test_verdicts(load: ResourceUsage, reason: str | None) -> None:
     assert exceeded_limit(load, MOST) == reason
 
 
-def test_without_ceilings_nothing_closes() -> None:
+def test_nothing_is_shed_without_limits() -> None:
     assert exceeded_limit(ResourceUsage(1 << 60, 1 << 30, 1 << 30), ResourceLimits(None, None, None)) is None
 
 

@@ -32,7 +32,7 @@ def request() -> Request:
     return made
 
 
-def test_a_closed_gate() -> None:
+def test_load_shedding() -> None:
     bench = FilterHarness()
     made = service(bench, OverloadState("memory"))
     handler = made.open(request(), Peer("192.0.2.1"))
@@ -48,7 +48,7 @@ def test_a_closed_gate() -> None:
     assert json.loads(bench.lines[0])["reason"] == "overloaded"
 
 
-def test_an_open_gate_takes_nothing_from_the_limits_of_those_refused() -> None:
+def test_shed_requests_do_not_consume_rate_limits() -> None:
     bench = FilterHarness()
     gate = OverloadState("memory")
     made = service(bench, gate)
@@ -58,7 +58,7 @@ def test_an_open_gate_takes_nothing_from_the_limits_of_those_refused() -> None:
     assert made.open(request(), Peer("192.0.2.1")).on_head() is None
 
 
-def test_what_never_became_a_request_is_counted_and_logged() -> None:
+def test_a_rejection_before_the_chain_is_counted_and_logged() -> None:
     bench = FilterHarness()
     made = service(bench, OverloadState())
     response = made.refuse(LocalFault(400, "bad_request", "No."), Peer("192.0.2.1"))

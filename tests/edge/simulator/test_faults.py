@@ -7,14 +7,14 @@ import pytest
 from edge.simulator.faults import FaultInjector, InvalidFault
 
 
-def test_a_fault_counts_itself_off() -> None:
+def test_a_fault_ends_after_its_request_count() -> None:
     faults = FaultInjector()
     faults.switch_on("error", b'{"requests": 2}', now=0)
     assert [faults.trigger("error", f"r{n}", 0) is not None for n in range(3)] == [True, True, False]
     assert faults.describe(0) == {}
 
 
-def test_a_fault_ends_with_its_time() -> None:
+def test_a_fault_ends_after_its_duration() -> None:
     faults = FaultInjector()
     faults.switch_on("down", b'{"seconds": 5}', now=100)
     assert faults.next_end() == 105
@@ -56,7 +56,7 @@ def test_switching_off_one_leaves_the_others() -> None:
         pytest.param("slow", b'{"factor": 0}', "factor must be above 0", id="time that stands still"),
     ],
 )
-def test_what_does_not_read_switches_nothing(kind: str, parameters: bytes, said: str) -> None:
+def test_an_invalid_fault_spec_changes_nothing(kind: str, parameters: bytes, said: str) -> None:
     faults = FaultInjector()
     with pytest.raises(InvalidFault, match=said):
         faults.switch_on(kind, parameters, now=0)

@@ -78,7 +78,7 @@ def test_times_stretch_with_the_load(fullness: float, factor: float) -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from(["offer", "done"]), st.integers(0, 9))))
-def test_no_more_run_than_the_capacity_and_nobody_waits_beside_a_free_place(
+def test_capacity_is_never_exceeded_or_left_idle_while_requests_wait(
     steps: list[tuple[str, int]],
 ) -> None:
     made, known = load(capacity=2, room=3), set[int]()

@@ -104,7 +104,7 @@ async def test_models_are_listed(sim: SimulatorProcess) -> None:
         assert [model.id async for model in api.models.list()] == ["shared-model", "other-model"]
 
 
-async def test_the_answer_says_who_gave_it(sim: SimulatorProcess) -> None:
+async def test_the_response_identifies_the_simulator(sim: SimulatorProcess) -> None:
     async with client(sim) as api:
         raw = await api.chat.completions.with_raw_response.create(
             model="shared-model", messages=QUESTION, extra_headers={"x-request-id": "abc"}
@@ -161,7 +161,7 @@ async def test_a_replaced_bearer_file_is_read_again(tmp_path: Path) -> None:
         ),
     ],
 )
-async def test_what_cannot_be_answered_has_openais_shape(
+async def test_invalid_requests_get_openai_style_errors(
     sim: SimulatorProcess, path: str, body: bytes, status: int, code: str
 ) -> None:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}/v1/") as plain:
@@ -197,7 +197,7 @@ async def test_the_queue_is_bounded_and_shows_in_the_metrics() -> None:
             task.cancel()
 
 
-async def test_prefixes_are_found_again(sim: SimulatorProcess) -> None:
+async def test_repeated_prefixes_hit_the_cache(sim: SimulatorProcess) -> None:
     long = [{"role": "user", "content": "tell me about the grid " * 20}]
     first, second = await ask(sim, messages=long), await ask(sim, messages=long)
     cached = [answer.json()["usage"]["prompt_tokens_details"]["cached_tokens"] for answer in (first, second)]
@@ -387,7 +387,7 @@ async def test_a_token_file_emptied_while_it_runs_lets_nobody_in(tmp_path: Path)
         ),
     ],
 )
-async def test_null_is_as_good_as_nothing(sim: SimulatorProcess, path: str, body: dict[str, object]) -> None:
+async def test_null_is_treated_as_absent(sim: SimulatorProcess, path: str, body: dict[str, object]) -> None:
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}/v1") as plain:
         answer = await plain.post(
             f"/{path}", json={"model": "shared-model", **body}, headers={"Authorization": "Bearer right"}
@@ -416,6 +416,8 @@ async def test_every_refusal_has_the_shape_of_the_api(
 
 
 @pytest.mark.parametrize("pins", [{"queue": -1}, {"kv": 1.5}, {"kv": -0.1}])
-async def test_a_load_that_cannot_be_is_not_shown(sim: SimulatorProcess, pins: dict[str, float]) -> None:
+async def test_an_invalid_load_override_is_not_reported(
+    sim: SimulatorProcess, pins: dict[str, float]
+) -> None:
     assert (await switch(sim, "PUT", "/load", **pins)).status_code == 400
     assert (await samples(sim))["praxis_sim_kv_ratio"] == 0

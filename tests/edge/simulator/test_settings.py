@@ -13,7 +13,7 @@ def test_addresses_are_the_pods_own() -> None:
     assert (made.host, made.admin_host) == ("127.40.0.9", "127.40.0.9")
 
 
-def test_without_a_pod_the_switches_stay_on_loopback() -> None:
+def test_without_a_pod_the_fault_controls_bind_to_loopback() -> None:
     made = parse([], {})
     assert (made.host, made.admin_host) == ("0.0.0.0", "127.0.0.1")
 
@@ -64,7 +64,7 @@ def test_numbers_have_bounds(flag: str, value: str, capsys: pytest.CaptureFixtur
 
 
 @pytest.mark.parametrize("argv", [["--models", " "], ["--mode", "sing"], ["--unknown"], ["--port", "many"]])
-def test_what_does_not_read_ends_with_usage(argv: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_arguments_exit_with_usage(argv: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         parse(argv, {})
     assert "usage: praxis-sim" in capsys.readouterr().err

@@ -19,7 +19,7 @@ from tests.kit.eventually import eventually
 
 @dataclass
 class Said:
-    """A line that was made before; None for one that cannot be."""
+    """A preformatted log line; None simulates a formatting failure."""
 
     text: str | None
 
@@ -43,11 +43,11 @@ async def test_lines_are_written_in_order() -> None:
     assert output.getvalue().split() == [b"%d" % n for n in range(100)] + [b"last"]
 
 
-def test_what_there_is_no_room_for_is_counted() -> None:
+def test_dropped_lines_are_counted() -> None:
     dropped = Counter("dropped_total", "")
     made = LogWriter(io.BytesIO(), dropped)
     large = Said("x" * (1 << 20))
-    for _ in range(64):  # as many as are made into lines at once
+    for _ in range(64):  # one formatting batch
         made.take(large)
     assert dropped.value() == 64 - 8
     made.finish()
@@ -56,7 +56,7 @@ def test_what_there_is_no_room_for_is_counted() -> None:
     assert dropped.value() == 64 - 8
 
 
-def test_a_line_that_cannot_be_made_costs_no_other_one(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_formatting_failure_loses_only_its_line(caplog: pytest.LogCaptureFixture) -> None:
     output = io.BytesIO()
     made = LogWriter(output, Counter("dropped_total", ""))
     for each in (Said("first\n"), Said(None), Said("last\n")):
@@ -66,7 +66,7 @@ def test_a_line_that_cannot_be_made_costs_no_other_one(caplog: pytest.LogCapture
     assert "could not be made" in caplog.text
 
 
-def test_an_output_that_is_gone_ends_nothing() -> None:
+def test_a_closed_output_does_not_stop_the_process() -> None:
     closed = io.BytesIO()
     made = LogWriter(closed, Counter("dropped_total", ""))
     made.take(Said("x\n"))
@@ -74,7 +74,7 @@ def test_an_output_that_is_gone_ends_nothing() -> None:
     made.finish()
 
 
-def test_what_a_full_disk_did_not_take_is_counted() -> None:
+def test_lines_lost_to_a_full_disk_are_counted() -> None:
     dropped = Counter("dropped_total", "")
     with Path("/dev/full").open("wb", buffering=0) as full:
         made = LogWriter(full, dropped)
@@ -84,7 +84,7 @@ def test_what_a_full_disk_did_not_take_is_counted() -> None:
     assert dropped.value() == 2
 
 
-async def test_lines_of_the_processs_own_log_wait_for_no_reader() -> None:
+async def test_process_logs_do_not_block_on_the_reader() -> None:
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
     with suppress(BlockingIOError):

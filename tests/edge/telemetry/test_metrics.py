@@ -20,7 +20,7 @@ def test_every_code_of_a_refusal_has_its_own_series() -> None:
     assert said <= set(REFUSALS)
 
 
-def test_a_scrape_of_nothing_is_an_exposition() -> None:
+def test_an_empty_scrape_is_valid_exposition_text() -> None:
     text = EdgeMetrics().metrics.scrape().decode()
     assert "# TYPE praxis_http_requests_total counter" in text
     assert "praxis_access_log_dropped_total 0.0" in text

@@ -53,7 +53,7 @@ insecure_options: {{allow_root: true}}
         pytest.param(b"", None, id="nothing"),
     ],
 )
-def test_ends_of_answers(tail: bytes, expected: Tokens | None) -> None:
+def test_usage_at_the_end_of_responses(tail: bytes, expected: Tokens | None) -> None:
     assert parse_usage(tail) == expected
 
 
@@ -63,24 +63,26 @@ def test_ends_of_answers(tail: bytes, expected: Tokens | None) -> None:
     st.integers(0, 10**10),
     st.sampled_from([b"", b" ", b"\n  "]),
 )
-def test_however_it_is_spaced(prompt: int, total: int | None, completion: int, blank: bytes) -> None:
-    """The usual way to write it is read without patterns, any other with them: both read the same."""
+def test_usage_is_read_with_any_whitespace(
+    prompt: int, total: int | None, completion: int, blank: bytes
+) -> None:
+    """The fast path for common spacing agrees with the regular expressions."""
     members = [b'"prompt_tokens":%b%d' % (blank, prompt)]
     if total is not None:
         members.append(b'"total_tokens":%b%d' % (blank, total))
     members.append(b'"completion_tokens":%b%d' % (blank, completion))
     said = parse_usage(b'{"usage":{%b}}' % b",".join(members))
-    assert said == (int(str(prompt)[:9]), int(str(completion)[:9]))  # more digits are no count
+    assert said == (int(str(prompt)[:9]), int(str(completion)[:9]))  # counts are limited to nine digits
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_say_something_or_nothing(tail: bytes) -> None:
+def test_arbitrary_bytes_never_raise(tail: bytes) -> None:
     parse_usage(tail)
     parse_usage(b'"usage"' + tail)
 
 
 async def _stream(_: Received, wire: Wire) -> None:
-    """Each event in a chunk and a write of its own, the first after the head."""
+    """Send the headers, then each event in a separate chunk and write."""
     await wire.send(
         b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
     )

@@ -1,8 +1,8 @@
-"""The corpus of requests that try to be read differently by two parsers, each with the only answer allowed.
+"""A request smuggling corpus, with the expected response to each request.
 
-A row is (name, bytes, status, served): the status of the first final answer, and how many requests may reach
-the backend. A refused one (4xx or 5xx) closes the connection, unless it was a whole request; a served one is
-answered and whatever followed it is judged on its own.
+A row is (name, bytes, status, served): the first final status, and how many requests may reach the backend. A
+rejection (4xx or 5xx) closes the connection unless the request was complete. Bytes after a served request are
+evaluated separately.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A gateway that may poll does so while there is traffic, and sleeps otherwise."""
+"""With busy polling enabled, the gateway polls during traffic and sleeps otherwise."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.kit.gateways import cluster, gateway
 from tests.kit.raw_http import RawClient, client, post
 
 
-async def test_it_polls_while_there_is_traffic_and_when_told_to() -> None:
+async def test_polling_runs_during_traffic_when_enabled() -> None:
     async with backend(echo) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         engine = edge.engine
         ticks = engine.wheel.now
@@ -30,7 +30,7 @@ async def test_it_polls_while_there_is_traffic_and_when_told_to() -> None:
 
 @asynccontextmanager
 async def _traffic(raw: RawClient) -> AsyncIterator[None]:
-    """One request after the other; the last one has its answer when this ends."""
+    """Send sequential requests and wait for the last response."""
     is_over = False
 
     async def ask() -> None:

@@ -36,7 +36,7 @@ Outcome = tuple[bytes, bool, bool, bool]
         pytest.param(b"", 0, [], id="nothing"),
     ],
 )
-def test_what_is_taken_without_the_parser(read: bytes, taken: int, data: list[bytes]) -> None:
+def test_chunks_handled_by_the_fast_path(read: bytes, taken: int, data: list[bytes]) -> None:
     assert scan_chunks(read, 0) == (taken, sum(map(len, data)))
     assert scan_chunks(b"any" + read, 3) == (taken + 3, sum(map(len, data)))
     assert chunk_payloads(read[:taken]) == chunk_payloads(read[:taken] + LAST_CHUNK) == data
@@ -57,10 +57,8 @@ PIECES = st.sampled_from(
     is_known=st.booleans(),
 )
 @settings(max_examples=600)
-def test_every_cut_gives_what_the_parser_alone_gives(
-    pieces: list[bytes], cuts: list[int], is_known: bool
-) -> None:
-    """is_known: the head came before, so that the parser is needed only for what is not written plainly."""
+def test_every_split_matches_the_parser(pieces: list[bytes], cuts: list[int], is_known: bool) -> None:
+    """is_known: the response head is cached, so only irregular chunks need the parser."""
     data = HEAD + b"".join(pieces)
     bounds = sorted({0, len(data), *(cut % (len(data) + 1) for cut in cuts)})
     reads = [data[a:b] for a, b in pairwise(bounds)]
@@ -88,22 +86,23 @@ def test_a_read_of_whole_chunks_is_handed_on_as_it_is() -> None:
 
 
 def _outcome(reads: list[bytes], *, is_known: bool = False) -> Outcome:
-    """The body, and whether it is complete, must not be trusted, or is followed by what nobody asked for.
+    """Return the body and whether it is complete, malformed or followed by excess bytes.
 
-    Read byte by byte no read is a whole chunk: then all of it is the parser's."""
+    Byte-by-byte reads never contain a whole chunk, so they bypass the fast path.
+    """
     reader = ResponseParser(_known() if is_known else None)
     reader.expect(b"POST")
     body = b""
     for at, read in enumerate(reads):
         if reader.complete and not b"".join(reads[at:]).strip(b"\r\n"):
-            break  # blank lines after a reply are let pass in the read that ends it, and excess in another
+            break  # trailing blank lines are allowed in the final read, but are excess in a later one
         _feed(reader, read)
         body += _taken(reader)
     return (body if not reader.faulty else b"", reader.complete, reader.faulty, reader.excess)
 
 
 def _known() -> ResponseHeadCache:
-    """Of an endpoint whose last reply began with HEAD."""
+    """Build the head cache of an endpoint whose last response began with HEAD."""
     memory = ResponseHeadCache()
     reader = ResponseParser(memory)
     reader.expect(b"POST")
@@ -123,7 +122,7 @@ def _feed(reader: ResponseParser, read: bytes) -> None:
     reader.feed(read)
 
 
-def test_a_known_head_leaves_the_parser_out_until_it_is_needed() -> None:
+def test_a_cached_head_bypasses_the_parser_until_needed() -> None:
     """Two streams on one connection: a plain one, and one whose end only the parser understands."""
     memory = _known()
     reader = ResponseParser(memory)
@@ -136,7 +135,7 @@ def test_a_known_head_leaves_the_parser_out_until_it_is_needed() -> None:
         assert (_taken(reader), reader.complete, reader.reusable, reader.excess) == (b"d", True, True, False)
 
 
-def test_a_head_alone_is_known_too() -> None:
+def test_a_head_without_a_body_also_hits_the_cache() -> None:
     reader = ResponseParser(_known())
     reader.expect(b"POST")
     _feed(reader, HEAD)

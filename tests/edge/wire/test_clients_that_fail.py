@@ -118,7 +118,7 @@ async def test_half_close_during_a_stream_closes_after_it() -> None:
         assert await raw.rest() == b"0\r\n\r\n"
 
 
-async def test_the_body_is_let_go_once_the_reply_has_begun() -> None:
+async def test_the_request_body_is_released_once_the_response_starts() -> None:
     async with (
         backend(_streaming) as upstream,
         gateway(cluster(upstream.port)) as edge,
@@ -206,7 +206,7 @@ SLOW = Limits(head_s=0.2, body_idle_s=0.2, body_s=0.4, keepalive_s=0.6, linger_s
         ),
     ],
 )
-async def test_what_does_not_come_in_time_is_answered_408_and_closed(sent: bytes, status: int) -> None:
+async def test_a_slow_request_gets_408_and_is_closed(sent: bytes, status: int) -> None:
     async with gateway(cluster(free_port()), limits=SLOW) as edge, client(edge.port) as raw:
         await raw.send(sent)
         assert (await raw.reply()).status == status
@@ -270,7 +270,7 @@ async def test_a_body_at_the_bound_passes() -> None:
         assert len((await raw.exchange(post(b"x" * 1000))).body) == 1000
 
 
-async def test_more_connections_than_allowed_are_told_to_come_back() -> None:
+async def test_connections_over_the_limit_are_asked_to_retry() -> None:
     async with (
         backend(OK) as upstream,
         gateway(cluster(upstream.port), max_connections=1) as edge,

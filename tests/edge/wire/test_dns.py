@@ -12,7 +12,7 @@ from edge.wire.dns import DnsResolver, system_lookup
 
 @dataclass
 class Resolver:
-    """Answers when it is told to. asked: the names, in order."""
+    """A resolver that blocks until released. asked: the names looked up, in order."""
 
     answer: tuple[str, ...] | Exception
     asked: list[str] = field(default_factory=list)
@@ -26,12 +26,12 @@ class Resolver:
         return self.answer
 
 
-async def test_all_who_ask_meanwhile_share_one_question() -> None:
+async def test_concurrent_callers_share_one_lookup() -> None:
     resolver = Resolver(("10.0.0.1", "10.0.0.2"))
     names = DnsResolver(resolver.look_up)
     asking = [asyncio.ensure_future(names.addresses("a.example")) for _ in range(50)]
     await asyncio.sleep(0)
-    for one in asking[:25]:  # the first, who began it, among them
+    for one in asking[:25]:  # includes the caller that started the lookup
         one.cancel()
     await asyncio.sleep(0)
     resolver.may_answer.set()
@@ -42,7 +42,7 @@ async def test_all_who_ask_meanwhile_share_one_question() -> None:
 
 
 @pytest.mark.parametrize("error", [OSError("no such name"), UnicodeError("label empty")], ids=repr)
-async def test_what_cannot_be_looked_up_is_an_oserror_for_everybody(error: Exception) -> None:
+async def test_a_failed_lookup_raises_oserror_for_all_callers(error: Exception) -> None:
     resolver = Resolver(error)
     names = DnsResolver(resolver.look_up)
     asking = [asyncio.ensure_future(names.addresses("a..b")) for _ in range(2)]
@@ -52,9 +52,9 @@ async def test_what_cannot_be_looked_up_is_an_oserror_for_everybody(error: Excep
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
-async def test_an_address_needs_no_question(address: str) -> None:
+async def test_an_ip_address_needs_no_lookup(address: str) -> None:
     assert await DnsResolver(Resolver(()).look_up).addresses(address) == (address,)
 
 
-async def test_the_system_knows_this_machine() -> None:
+async def test_the_system_resolver_resolves_localhost() -> None:
     assert "127.0.0.1" in await DnsResolver(system_lookup).addresses("localhost")

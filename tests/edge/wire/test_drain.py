@@ -24,7 +24,7 @@ BRIEF = Limits(keepalive_least_s=0.1)
 STREAM = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
 
 
-async def test_an_idle_connection_ends_and_nobody_new_is_let_in() -> None:
+async def test_drain_closes_idle_connections_and_refuses_new_ones() -> None:
     async with (
         backend(OK) as upstream,
         gateway(cluster(upstream.port), limits=BRIEF) as edge,
@@ -40,7 +40,7 @@ async def test_an_idle_connection_ends_and_nobody_new_is_let_in() -> None:
 
 @pytest.mark.parametrize("carried", [pytest.param(0, id="new"), pytest.param(2, id="used")])
 async def test_a_request_that_crosses_the_drain_is_answered(carried: int) -> None:
-    """Its client could not know, and nobody may send a POST twice."""
+    """The client could not know about the drain, and cannot safely retry a POST."""
     async with backend(echo) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         for _ in range(carried):
             await raw.exchange(post(b"before"))
@@ -53,8 +53,8 @@ async def test_a_request_that_crosses_the_drain_is_answered(carried: int) -> Non
         assert await draining == 0
 
 
-async def test_who_stood_in_the_door_is_answered() -> None:
-    """The kernel has connected them, and the loop has not looked yet."""
+async def test_connections_in_the_backlog_are_served() -> None:
+    """The connections are in the listen backlog, not yet accepted by the event loop."""
     async with backend(echo) as upstream, gateway(cluster(upstream.port)) as edge:
         early = [socket.create_connection(("127.0.0.1", edge.port), timeout=20) for _ in range(3)]
         for plain in early:
@@ -66,7 +66,7 @@ async def test_who_stood_in_the_door_is_answered() -> None:
 
 
 async def test_a_client_in_its_handshake_is_answered(tmp_path: Path) -> None:
-    """For the client it is over a way earlier than for us, and its request comes along (RFC 8446, 2)."""
+    """The client finishes the handshake half a round trip earlier and sends its request (RFC 8446, 2)."""
     authority = Authority(tmp_path)
     theirs, ours = ssl.MemoryBIO(), ssl.MemoryBIO()
     shown = client_context(authority).wrap_bio(theirs, ours, server_hostname="localhost")
@@ -93,7 +93,7 @@ async def test_a_client_in_its_handshake_is_answered(tmp_path: Path) -> None:
         assert await draining == 0
 
 
-async def test_a_client_that_was_told_it_may_stay_is_answered_once_more() -> None:
+async def test_a_keep_alive_client_gets_one_more_response() -> None:
     go_on = asyncio.Event()
 
     async def answer(request: Received, wire: Wire) -> None:
@@ -130,7 +130,7 @@ async def test_an_answer_that_is_read_slowly_is_not_cut() -> None:
         await raw.send(get())
         await eventually(lambda: upstream.received != [], "the request")
         draining = asyncio.ensure_future(edge.listener.drain(20))
-        await asyncio.sleep(0.5)  # not for anything to happen, but for nothing to
+        await asyncio.sleep(0.5)  # verify that nothing happens in this time
         raw.read_again()
         assert (await raw.reply()).whole
         assert await draining == 0
@@ -150,7 +150,7 @@ async def test_an_idle_client_that_does_not_end_its_side_of_tls_holds_nothing_up
     tls = server_context(authority.leaf("localhost"))
     async with backend(OK) as upstream, gateway(cluster(upstream.port), tls=tls, limits=BRIEF) as edge:
         silent = await asyncio.to_thread(connected, edge.port)
-        async with asyncio.timeout(20):  # the transport's own patience is 30 s
+        async with asyncio.timeout(20):  # the transport's own timeout is 30 s
             assert await edge.listener.drain(60) == 0
         silent.close()
 
@@ -197,7 +197,7 @@ async def test_a_request_in_progress_is_answered_with_a_close() -> None:
     assert len(upstream.received) == 1
 
 
-async def test_what_outlasts_the_hard_end_is_cut_and_counted() -> None:
+async def test_requests_past_the_drain_deadline_are_aborted_and_counted() -> None:
     async def answer(_: Received, wire: Wire) -> None:
         await wire.send(STREAM + b"9\r\ndata: 1\n\n\r\n")
         await wire.until_closed()

@@ -16,7 +16,7 @@ CHANGES = st.lists(st.tuples(NAMES, st.none() | st.sampled_from([b"1", b"*/*", b
 
 @given(st.lists(st.tuples(CHANGES, st.sampled_from(PREFIXES), st.binary(max_size=3)), max_size=6))
 def test_requests(turns: list[tuple[list[tuple[bytes, bytes | None]], bytes, bytes]]) -> None:
-    """turns: what filters write over or take out, where the request goes, and its body."""
+    """Each turn has the headers that filters set or remove, the destination and the body."""
     remembered = RequestHeaderCache()
     for changes, prefix, body in turns:
         request = Request(b"/v1")
@@ -25,7 +25,7 @@ def test_requests(turns: list[tuple[list[tuple[bytes, bytes | None]], bytes, byt
             if value is None:
                 request.remove(name)
             else:
-                request.fields[name] = bytes(bytearray(value))  # equal, but not the same
+                request.fields[name] = bytes(bytearray(value))  # equal, but a different object
         plain = b"".join(request_head(request, prefix))
         request.sent = remembered
         assert b"".join(request_head(request, prefix)) == plain
@@ -33,7 +33,7 @@ def test_requests(turns: list[tuple[list[tuple[bytes, bytes | None]], bytes, byt
 
 @given(st.lists(st.tuples(st.integers(0, 4), CHANGES), max_size=6))
 def test_replies(turns: list[tuple[int, list[tuple[bytes, bytes | None]]]]) -> None:
-    """turns: how many of its fields a filter takes from a reply's beginning, and what is written after them."""
+    """Each turn has the number of leading headers that a filter removes, and those appended."""
     came = list(CAME.items())
     passed = ResponseHeaderCache(came)
     for taken, changes in turns:
@@ -42,7 +42,7 @@ def test_replies(turns: list[tuple[int, list[tuple[bytes, bytes | None]]]]) -> N
         assert b"".join(reply_head(Reply(200, fields, passed=passed), b"")) == plain
 
 
-def test_what_stays_the_same_is_kept_and_no_more() -> None:
+def test_only_unchanged_headers_are_cached() -> None:
     remembered = RequestHeaderCache()
     for n in range(3):
         request = Request(b"/")

@@ -12,7 +12,7 @@ HEAD = b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nExpect: 100-continue
 
 
 class Refusing:
-    """Lets nobody in."""
+    """A filter that rejects every request."""
 
     traits = Traits()
 
@@ -53,7 +53,7 @@ async def test_a_body_over_the_bound_is_refused_before_it_is_asked_for() -> None
         assert (await raw.reply(interim=True)).status == 413
 
 
-async def test_a_body_that_comes_along_needs_no_asking() -> None:
+async def test_no_100_continue_when_the_body_has_already_arrived() -> None:
     async with backend(echo) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.send(HEAD + b"hello")
         assert (await raw.reply(interim=True)).status == 200

@@ -49,7 +49,7 @@ async def test_a_name_that_cannot_even_be_looked_up_harms_its_own_request_only()
                 assert (await raw.exchange(post(b"x"))).status == 200
 
 
-async def test_why_nobody_can_be_reached_is_said_but_not_for_each_request(
+async def test_connect_failures_are_logged_but_not_per_request(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     made = cluster(free_port())
@@ -60,7 +60,7 @@ async def test_why_nobody_can_be_reached_is_said_but_not_for_each_request(
     assert [vars(record)["reason"] for record in said] == ["Connection refused"]
 
 
-async def test_descriptors_that_we_lack_are_no_failure_of_the_upstream() -> None:
+async def test_local_descriptor_exhaustion_is_not_an_upstream_failure() -> None:
     told: list[bool] = []
     async with backend(OK) as upstream:
         made = cluster(upstream.port)
@@ -90,7 +90,7 @@ async def test_unhealthy_endpoints_are_not_tried() -> None:
             assert json.loads(reply.body)["error"]["code"] == "upstream_no_endpoint"
 
 
-async def test_a_whole_cluster_that_cannot_be_reached_gives_way_to_the_next_one() -> None:
+async def test_an_unreachable_cluster_fails_over_to_the_next() -> None:
     async with (
         backend(OK) as upstream,
         gateway(cluster(free_port()), cluster(free_port()), cluster(upstream.port)) as edge,
@@ -127,7 +127,7 @@ async def test_when_all_clusters_fail_the_answer_says_so_and_that_nothing_was_se
     assert edge.service.exchanges[0].unsent
 
 
-async def test_after_a_byte_may_have_left_nothing_else_is_tried() -> None:
+async def test_no_retry_once_a_byte_may_have_been_sent() -> None:
     async def answer(_: Received, wire: Wire) -> None:
         wire.reset()
 
@@ -143,7 +143,7 @@ async def test_after_a_byte_may_have_left_nothing_else_is_tried() -> None:
 
 
 class TrustsUnsent:
-    """Believes the hop, as the routing filter does for provider hops."""
+    """Trusts the upstream's unsent header, as the routing filter does for provider hops."""
 
     traits = Traits()
 
@@ -155,7 +155,7 @@ class TrustsUnsent:
 UNSENT = b"HTTP/1.1 503 Busy\r\nx-ai-provider-unsent: 1\r\ncontent-length: 4\r\n\r\nbusy"
 
 
-async def test_a_trusted_hop_that_sent_nothing_on_gives_way_to_the_next_cluster() -> None:
+async def test_an_unsent_response_from_a_trusted_hop_fails_over() -> None:
     async with (
         backend(UNSENT) as hop,
         backend(OK) as other,
@@ -166,7 +166,7 @@ async def test_a_trusted_hop_that_sent_nothing_on_gives_way_to_the_next_cluster(
     assert [request.body for request in (*hop.received, *other.received)] == [b"body", b"body"]
 
 
-async def test_anybody_elses_word_is_passed_on() -> None:
+async def test_an_unsent_response_from_an_untrusted_hop_is_forwarded() -> None:
     async with (
         backend(UNSENT) as hop,
         backend(OK) as other,
@@ -326,8 +326,7 @@ async def test_a_filter_with_a_bug_after_a_dial_harms_its_own_request_only() -> 
 
 
 class Faltering:
-    """A clock that fails the second time it is asked: when an answer is about to be written, where nothing
-    guards the handler."""
+    """A clock that raises on its second call, in the unguarded code just before a response is written."""
 
     def __init__(self) -> None:
         self._asked = 0

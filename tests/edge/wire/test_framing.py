@@ -53,7 +53,7 @@ def _seen(request: Request) -> tuple[object, ...]:
 
 @given(heads)
 @settings(max_examples=400)
-def test_what_is_plain_breaks_no_rule_and_is_settled_alike(
+def test_the_fast_path_agrees_with_the_framing_rules(
     head: tuple[bytes, bytes, dict[bytes, bytes]],
 ) -> None:
     by_rules, plain = _request(head), _request(head)
@@ -79,7 +79,7 @@ def test_every_rule_names_its_source() -> None:
     assert all(400 <= rule.fault.status < 600 for rule in RULES)
 
 
-def test_fields_connection_lists_are_taken_out_with_the_hop_by_hop_ones() -> None:
+def test_headers_listed_in_connection_are_stripped_as_hop_by_hop() -> None:
     head = (
         b"GET",
         b"/",

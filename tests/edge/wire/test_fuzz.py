@@ -1,7 +1,7 @@
-"""Any bytes from either side: valid answers or a close, no traceback, nothing left behind, memory bounded.
+"""Fuzz both sides: expect valid responses or a close, no traceback, no leaks and bounded memory.
 
-Runs a quarter of a minute for each side; EDGE_FUZZ_S=600 makes it ten minutes for both. The seed is printed,
-EDGE_FUZZ_SEED repeats it; in CI it is the same in every run.
+Runs 15 s per side; EDGE_FUZZ_S=600 runs ten minutes in total. The seed is printed and can be set with
+EDGE_FUZZ_SEED. CI uses a fixed seed.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ def _mutated(rng: random.Random, pool: list[bytes]) -> bytes:
 async def _until(
     rng: random.Random, edge: Gateway, visit: Callable[[int], Coroutine[None, None, None]]
 ) -> int:
-    """Rounds side by side until the time is up."""
+    """Run rounds concurrently until the deadline."""
     deadline, rounds = time.monotonic() + FUZZ_S, 0
     while time.monotonic() < deadline:
         await asyncio.gather(*(visit(rng.getrandbits(32)) for _ in range(16)))
@@ -85,8 +85,7 @@ async def _send_in_pieces(rng: random.Random, raw: RawClient, data: bytes) -> No
 
 
 async def _read_valid_replies(raw: RawClient) -> None:
-    """Only whole, well-formed replies, the last one perhaps cut, and then the end. RawClient asserts the
-    form."""
+    """Read responses until EOF. RawClient checks their syntax; only the last may be truncated."""
     try:
         while True:
             reply = await raw.reply(interim=True)
@@ -97,7 +96,7 @@ async def _read_valid_replies(raw: RawClient) -> None:
 
 @pytest.fixture
 def no_traceback(caplog: pytest.LogCaptureFixture) -> Callable[[], None]:
-    """Called at the end: nothing was logged as an error, which is where loops and chains put exceptions."""
+    """Check at the end that no error was logged; event loops and chains log exceptions as errors."""
     caplog.set_level(logging.ERROR)
 
     def check() -> None:
@@ -118,7 +117,7 @@ async def test_any_bytes_from_clients(no_traceback: Callable[[], None]) -> None:
                 await _send_in_pieces(own, raw, data)
                 if own.random() < 0.9:
                     raw.half_close()
-                    # Only who knows which reply is a HEAD's can tell where the next one begins.
+                    # A response to HEAD cannot be delimited without knowing the request method.
                     await (raw.rest() if b"HEAD" in data else _read_valid_replies(raw))
 
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss

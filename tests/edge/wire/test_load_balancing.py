@@ -28,13 +28,13 @@ def seeded() -> random.Random:
 
 
 def chosen(name: Name, endpoints: Sequence[Endpoint], times: int) -> Counter[str]:
-    """host -> how often, of so many requests that end at once, each with a key of its own."""
+    """Count selections by host, for requests with distinct keys that finish immediately."""
     strategy = build_strategy(name, endpoints, seeded().random)
     return Counter(strategy(endpoints, b"%d" % n).host for n in range(times))
 
 
 @given(weights_of, st.integers(1, 4))
-def test_turns_keep_the_weights_within_one_over_a_cycle(weights: list[int], cycles: int) -> None:
+def test_round_robin_keeps_weights_within_one_per_cycle(weights: list[int], cycles: int) -> None:
     endpoints = some(*weights)
     strategy = build_strategy("round_robin", endpoints)
     for _ in range(cycles):
@@ -43,16 +43,14 @@ def test_turns_keep_the_weights_within_one_over_a_cycle(weights: list[int], cycl
 
 
 @given(weights_of.filter(lambda weights: len(weights) > 1), st.data())
-def test_those_that_stay_keep_their_weights_while_others_come_and_go(
-    weights: list[int], data: st.DataObject
-) -> None:
+def test_remaining_endpoints_keep_their_weights_during_churn(weights: list[int], data: st.DataObject) -> None:
     endpoints = some(*weights)
     strategy = build_strategy("round_robin", endpoints)
     for _ in range(data.draw(st.integers(0, 30))):
         strategy(data.draw(st.lists(st.sampled_from(endpoints), min_size=1, unique=True)))
     left = data.draw(st.lists(st.sampled_from(endpoints), min_size=1, unique=True))
     if len({endpoint.weight for endpoint in endpoints}) > 1:
-        strategy(left)  # whoever was away is a newcomer from here on
+        strategy(left)  # endpoints that left now count as new
     total = sum(endpoint.weight for endpoint in left)
     counts = Counter(strategy(left) for _ in range(total * 3))
     for endpoint in left:
@@ -160,7 +158,7 @@ def test_two_choices_never_take_the_busiest_alone(loads: list[int], source: rand
     ],
 )
 @pytest.mark.parametrize("name", ["least_connections", "p2c"])
-def test_busy_is_per_unit_of_weight(
+def test_load_is_relative_to_weight(
     name: Name, weights: tuple[int, ...], loads: tuple[int, ...], expected: int
 ) -> None:
     endpoints = some(*weights)

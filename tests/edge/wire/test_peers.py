@@ -1,6 +1,6 @@
-"""The corpus against nginx and haproxy before the same backend: we are never more lenient than both of them.
+"""On the smuggling corpus, the gateway never accepts a request that nginx and HAProxy both reject.
 
-Where we refuse what both serve, the row stands under its reason.
+Requests that only the gateway rejects are listed by reason.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ def _running(name: str, folder: Path, port: int, backend_port: int) -> Iterator[
 
 
 async def _serves(port: int, row: Row) -> bool:
-    """Whether the first answer is below 400; silence and a close are refusals."""
+    """Whether the first status is below 400. A timeout or close counts as a rejection."""
     with suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
         async with client(port) as raw:
             await raw.send(row.raw)

@@ -49,7 +49,7 @@ async def test_a_local_answer_keeps_its_place() -> None:
     assert [request.line.split()[1] for request in upstream.received] == [b"/1"]
 
 
-async def test_more_than_the_bound_are_answered_up_to_it_and_the_connection_ends() -> None:
+async def test_excess_pipelined_requests_close_the_connection_after_the_limit() -> None:
     limits = Limits(pipelined=4)
     async with (
         backend(echo) as upstream,

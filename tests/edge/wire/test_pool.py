@@ -133,7 +133,7 @@ def test_least_connections_takes_the_least_and_turns_among_equals() -> None:
 
 
 @given(st.lists(st.sampled_from(["take", "keep", "drop", "gone", "stale", "purge"]), max_size=80))
-def test_counts_always_agree_with_what_is_out(moves: list[str]) -> None:
+def test_pool_counts_match_the_connections_in_use(moves: list[str]) -> None:
     cluster = _cluster("a", "b", caps=Caps(connections=6, idle=2))
     out: list[Fake] = []
     for move in moves:

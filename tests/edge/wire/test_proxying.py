@@ -23,7 +23,7 @@ async def test_one_connection_serves_many_requests_over_one_upstream_connection(
     assert upstream.opened == 1
 
 
-async def test_fields_for_one_hop_are_left_behind_in_both_directions() -> None:
+async def test_hop_by_hop_headers_are_stripped_in_both_directions() -> None:
     answer = (
         b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: x-secret, keep-alive\r\nx-secret: 1\r\n"
         b"keep-alive: timeout=5\r\nproxy-authenticate: Basic\r\nx-kept: 1\r\n\r\nok"
@@ -145,7 +145,7 @@ async def test_a_client_that_asks_to_close_is_told_and_closed() -> None:
         assert await raw.rest() == b""
 
 
-async def test_cookies_are_joined_up_and_kept_apart_down() -> None:
+async def test_cookies_are_joined_upstream_and_kept_separate_downstream() -> None:
     answer = b"HTTP/1.1 200 OK\r\nset-cookie: a=1\r\nset-cookie: b=2\r\ncontent-length: 0\r\n\r\n"
     async with backend(answer) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.send(get(b"/", b"Cookie: a=1", b"Cookie: b=2", b"Accept: x", b"Accept: y"))

@@ -31,7 +31,7 @@ ORDINARY = [
 
 
 def _requests(reads: Sequence[bytes], *, learns: bool) -> list[tuple[object, ...]]:
-    """What comes out of *reads*, each request answered before the next read, as an ordinary client's are."""
+    """Parse *reads*, completing each request before the next read, as without pipelining."""
     intake = RequestParser(Limits())
     seen = []
     for data in reads:
@@ -56,11 +56,10 @@ def _seen(request: IncomingRequest) -> tuple[object, ...]:
     st.data(),
 )
 @settings(max_examples=600, deadline=None)
-def test_with_and_without_recognition_the_same_requests_come(
+def test_requests_parse_the_same_with_and_without_the_head_cache(
     messages: list[bytes], data: st.DataObject
 ) -> None:
-    """Messages one a read, some cut in two, some without their end, joined with the one before or with a byte
-    changed."""
+    """One message per read; some are split, truncated, joined to the previous one or corrupted."""
     reads: list[bytes] = []
     for message in messages:
         match data.draw(st.sampled_from(("whole", "whole", "whole", "cut", "torn", "joined", "changed"))):
@@ -112,7 +111,7 @@ def test_a_repeated_head_is_recognised_with_another_length() -> None:
         pytest.param(b"", 0, id="nothing"),
     ],
 )
-def test_what_is_recognised(read: bytes, body_at: int) -> None:
+def test_heads_that_hit_the_cache(read: bytes, body_at: int) -> None:
     pattern = fixed_length_pattern(HEAD + b"hello", 5)
     assert pattern is not None
     assert pattern.body_at(read) == body_at
@@ -128,7 +127,7 @@ def test_what_is_recognised(read: bytes, body_at: int) -> None:
         pytest.param(b"GET / HTTP/1.1\r\nX: " + b"x" * MOST_BYTES + b"\r\n\r\n", 0, id="a long head"),
     ],
 )
-def test_what_is_not_remembered(read: bytes, body_bytes: int) -> None:
+def test_heads_that_are_not_cached(read: bytes, body_bytes: int) -> None:
     assert fixed_length_pattern(read, body_bytes) is None
 
 
@@ -161,9 +160,8 @@ REPLIES = [
     )
 )
 @settings(max_examples=400, deadline=None)
-def test_replies_mean_the_same_with_and_without_recognition(replies: list[tuple[bytes, bytes]]) -> None:
-    """One memory for all, as an endpoint has, against a fresh one each time; a new connection where the last
-    one could not be used again."""
+def test_responses_parse_the_same_with_and_without_the_head_cache(replies: list[tuple[bytes, bytes]]) -> None:
+    """Compare a shared head cache with a new one per response, reconnecting when reuse is impossible."""
     memory = ResponseHeadCache()
     assert [_reply(memory, *each) for each in replies] == [
         _reply(ResponseHeadCache(), *each) for each in replies
@@ -183,7 +181,7 @@ def _reply(memory: ResponseHeadCache, data: bytes, method: bytes) -> tuple[objec
     return (*facts, reply.status, reply.fields, reply.received, reader.until, reader.length, reader.reusable)
 
 
-def test_an_endpoint_whose_heads_never_repeat_is_soon_left_alone() -> None:
+def test_caching_stops_for_an_endpoint_whose_heads_never_repeat() -> None:
     memory = ResponseHeadCache()
     for n in range(200):
         _reply(memory, REPLY.replace(b"now", b"%d" % n) + b"hello", b"POST")

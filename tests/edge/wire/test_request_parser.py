@@ -16,7 +16,7 @@ SHORT = [row.raw for row in CORPUS if len(row.raw) < 1_000]
 
 
 def _feed(intake: RequestParser, data: bytes) -> None:
-    """As the connection does: in place when a long body is being read, through the shared buffer else."""
+    """Feed bytes as a connection does: in place for a long body, otherwise through the shared buffer."""
     while data:
         room = intake.room()
         count = min(len(room), len(data))
@@ -46,13 +46,13 @@ def _seen(request: IncomingRequest) -> tuple[object, ...]:
 
 @given(st.sampled_from(SHORT), st.lists(st.integers(0, 2_000), max_size=8))
 @settings(max_examples=400)
-def test_any_cut_gives_the_same_requests(data: bytes, cuts: list[int]) -> None:
+def test_any_split_gives_the_same_requests(data: bytes, cuts: list[int]) -> None:
     assert _read(data, cuts) == _read(data, [])
 
 
 @given(st.lists(st.sampled_from([get(b"/a"), post(b"x" * 100), post(b"y" * 70_000)]), max_size=5), st.data())
 @settings(max_examples=60)
-def test_any_cut_of_several_requests_gives_the_same_requests(
+def test_any_split_of_several_requests_gives_the_same_requests(
     messages: list[bytes], data: st.DataObject
 ) -> None:
     stream = b"".join(messages)
@@ -96,7 +96,7 @@ def test_more_requests_than_the_bound_are_not_kept() -> None:
     assert intake.closed
 
 
-def test_many_small_requests_before_half_a_head_are_no_large_head() -> None:
+def test_pipelined_requests_do_not_count_towards_the_head_size_limit() -> None:
     intake = RequestParser(Limits(pipelined=10_000, head_bytes=4096))
     _feed(intake, get() * 400 + b"GET / HT")
     assert len(intake.requests) == 400

@@ -76,7 +76,7 @@ def _read(data: bytes, cuts: list[int], method: bytes = b"POST", *, then_close: 
         pytest.param(b"nonsense\r\n\r\n", b"GET", (None, (), b"", False, True, False, False), id="nonsense"),
     ],
 )
-def test_what_is_read(data: bytes, method: bytes, expected: Seen) -> None:
+def test_response_parsing(data: bytes, method: bytes, expected: Seen) -> None:
     assert _read(data, [], method) == expected
 
 
@@ -85,7 +85,7 @@ REPLIES = [LENGTH, CHUNKED, CLOSE, INTERIM, LENGTH + LENGTH, CHUNKED + b"0", b"H
 
 @given(st.sampled_from(REPLIES), st.lists(st.integers(0, 300), max_size=8), st.booleans())
 @settings(max_examples=300)
-def test_any_cut_reads_the_same(data: bytes, cuts: list[int], then_close: bool) -> None:
+def test_any_split_parses_the_same(data: bytes, cuts: list[int], then_close: bool) -> None:
     assert _read(data, cuts, then_close=then_close) == _read(data, [], then_close=then_close)
 
 
@@ -96,7 +96,7 @@ def test_a_connection_is_reused_only_when_every_byte_is_accounted_for(at: int, j
     damaged = LENGTH[:at] + junk + LENGTH[at:]
     status, _, body, complete, _, _, usable = _read(damaged, [])
     if usable and complete and status not in (204, 304):
-        whole = damaged.lstrip(b"\r\n")  # blank lines before a reply are let pass
+        whole = damaged.lstrip(b"\r\n")  # leading blank lines are ignored
         assert whole.partition(b"\r\n\r\n")[2] == body
 
 

@@ -1,4 +1,4 @@
-"""Timers fire after their deadline and soon after it, move for free, and leave nothing behind."""
+"""Timers fire shortly after their deadline, are cheap to reschedule and leak no references."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ ROUNDING = 1e-9
 
 
 class Noting(asyncio.Transport):
-    """Notes how often its timer fired, and does *then* each time.
+    """Count timer expiries and call *then* on each.
 
-    The timer is a real one, of a TLS layer that ends this transport when it fires, since nothing may derive from
-    a class that was compiled."""
+    Compiled classes cannot be subclassed, so this uses a real TLS layer's timer, which closes this transport
+    when it fires.
+    """
 
     def __init__(self, then: Callable[[], None] = lambda: None) -> None:
         super().__init__()
@@ -35,7 +36,7 @@ class Noting(asyncio.Transport):
         self._then()
 
     def write(self, data: object) -> None:
-        """Of its handshake, which nobody answers."""
+        """Discard handshake bytes."""
 
 
 def _timer_of(noting: Noting) -> Timer:
@@ -53,7 +54,7 @@ def _tls() -> ssl.SSLContext:
 
 
 class _Nobody(asyncio.Protocol):
-    """Whose connection never is."""
+    """A protocol whose connection is never established."""
 
     def get_buffer(self, sizehint: int) -> memoryview:
         raise AssertionError(sizehint)
@@ -63,7 +64,7 @@ class _Nobody(asyncio.Protocol):
 
 
 def _turn(wheel: TimerWheel, start: float, seconds: float, noting: Noting) -> float | None:
-    """Turn tick by tick; the instant its timer fired, or None."""
+    """Advance tick by tick; return the time at which the timer fired, or None."""
     ticks = int(seconds / TICK_S)
     for tick in range(ticks + 1):
         now = start + tick * TICK_S
@@ -93,7 +94,7 @@ def test_a_later_deadline_puts_it_off_and_an_earlier_one_brings_it_forward() -> 
     assert _turn(wheel, 2.5, 0.4, noting) is not None
 
 
-def test_what_is_due_may_be_put_off_after_time_has_leapt() -> None:
+def test_due_timers_can_be_postponed_after_a_clock_jump() -> None:
     wheel, late, lost = TimerWheel(0.0), Noting(), Noting()
     wheel.arm(late.timer, 1.0)
     wheel.arm(lost.timer, 1.0)
@@ -104,7 +105,7 @@ def test_what_is_due_may_be_put_off_after_time_has_leapt() -> None:
     assert _turn(wheel, 100.0, 2.0, late) is not None
 
 
-def test_switched_off_it_does_not_fire_and_is_forgotten_when_its_bucket_comes() -> None:
+def test_a_disarmed_timer_does_not_fire_and_is_dropped_with_its_bucket() -> None:
     wheel, noting = TimerWheel(0.0), Noting()
     wheel.arm(noting.timer, 1.0)
     noting.timer.deadline = NEVER
@@ -112,14 +113,14 @@ def test_switched_off_it_does_not_fire_and_is_forgotten_when_its_bucket_comes() 
     assert len(wheel) == 0
 
 
-def test_forgotten_it_leaves_no_reference() -> None:
+def test_a_removed_timer_leaves_no_reference() -> None:
     wheel, noting = TimerWheel(0.0), Noting()
     wheel.arm(noting.timer, 100.0)
     wheel.cancel(noting.timer)
     assert len(wheel) == 0
 
 
-def test_it_may_arm_itself_and_forget_others_while_it_expires() -> None:
+def test_a_callback_can_rearm_its_timer_and_remove_others() -> None:
     wheel = TimerWheel(0.0)
     other = Noting()
 
@@ -151,7 +152,7 @@ def test_each_timer_lies_in_one_bucket_whatever_happens(moves: list[tuple[int, f
     assert len(wheel) == 0
 
 
-def test_one_that_fails_to_expire_keeps_nobody_else_from_it(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_failing_callback_does_not_block_other_timers(caplog: pytest.LogCaptureFixture) -> None:
     def fail() -> None:
         raise RuntimeError("a bug")
 

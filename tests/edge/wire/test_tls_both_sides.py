@@ -80,7 +80,7 @@ async def test_an_upstream_that_cannot_be_verified_gets_nothing(
         "authority": foreign.leaf("localhost", file="f"),
         "expired": material.ca.leaf("localhost", file="e", expired=True),
     }.get(fault, material.server)
-    # A server that speaks no TLS waits for more of what it takes for a request, and so do we.
+    # A plain HTTP server takes the ClientHello for a partial request, so both sides wait.
     cause, expires_s = (Cause.CONNECT_TIMEOUT, 0.3) if fault == "plaintext" else (Cause.TLS, 20.0)
     tls = _upstream(material, "elsewhere.test" if fault == "name" else "localhost")
     context = None if fault == "plaintext" else server_context(leaf)
@@ -131,7 +131,7 @@ async def test_without_a_certificate_nothing_is_let_in(material: Material) -> No
     assert edge.service.exchanges == []
 
 
-async def test_plain_http_on_a_tls_port_is_told_so_and_gets_nowhere(material: Material) -> None:
+async def test_plain_http_on_a_tls_port_is_rejected_with_an_explanation(material: Material) -> None:
     async with (
         backend(echo) as upstream,
         gateway(cluster(upstream.port), tls=_listener(material).context) as edge,

@@ -59,9 +59,11 @@ class Raw(asyncio.Transport):
 
 @dataclass
 class Inner:
-    """Takes plaintext in rooms of *room* bytes. heard: what it was told, in order. pauses: it pauses reading
-    at each piece. behind: whether more had been read, at each piece. holds: it says that it still owes an answer when the other side has ended. closes: it
-    closes at the first piece."""
+    """The application protocol, which receives plaintext in buffers of *room* bytes.
+
+    heard: callbacks, in order. pauses: pause reading after each piece. behind: whether more data was
+    buffered, per piece. holds: stay open after EOF to send a response. closes: close on the first piece.
+    """
 
     room: int = 64 * 1024
     pauses: bool = False
@@ -106,7 +108,7 @@ class Inner:
 
 
 class Pair:
-    """A client of the standard library, and the layer as its server. shaken: how the handshake ended."""
+    """A standard library TLS client connected to the layer under test. shaken: the handshake result."""
 
     def __init__(self, client: ssl.SSLContext, server: ssl.SSLContext, inner: Inner) -> None:
         self.inner, self.raw, self.wheel = inner, Raw(), TimerWheel(0.0)
@@ -117,7 +119,7 @@ class Pair:
         self.secure.connection_made(self.raw)
 
     def shake_hands(self, split: int = 0) -> None:
-        """Both sides, until neither has anything to say; *split* bytes of the client's at a time."""
+        """Run the handshake until both sides are idle, delivering *split* client bytes at a time."""
         for _ in range(4):
             with suppress(ssl.SSLWantReadError):
                 self.client.do_handshake()
@@ -125,13 +127,13 @@ class Pair:
             self.hear()
 
     def wire(self, data: bytes = b"") -> bytes:
-        """The client's ciphertext for *data*, after what else it has to say."""
+        """Return the client's pending output followed by the ciphertext for *data*."""
         if data:
             self.client.write(data)
         return self._out.read()
 
     def deliver(self, data: bytes, split: int = 0) -> None:
-        """As the loop would."""
+        """Deliver bytes as the event loop would."""
         while data:
             room = self.secure.get_buffer(-1)
             count = min(len(data), len(room), split or len(data))
@@ -140,7 +142,7 @@ class Pair:
             data = data[count:]
 
     def hear(self) -> bytes:
-        """What the client now reads, to the end if there is one; raises what its OpenSSL raises."""
+        """Read all plaintext available to the client, propagating OpenSSL errors."""
         self._in.write(bytes(self.raw.sent))
         self.raw.sent.clear()
         data = b""
@@ -158,7 +160,7 @@ class Pair:
 
 @dataclass(frozen=True)
 class Contexts:
-    """By the client's highest version."""
+    """TLS contexts by the client's maximum version."""
 
     clients: dict[ssl.TLSVersion, ssl.SSLContext]
     server: ssl.SSLContext
@@ -233,13 +235,13 @@ async def test_each_write_leaves_in_one_piece(contexts: Contexts, size: int) -> 
     assert pair.hear() == b"x" * size
 
 
-async def test_records_that_came_in_one_read_are_told_of_once(contexts: Contexts) -> None:
+async def test_records_from_one_read_are_delivered_in_one_callback(contexts: Contexts) -> None:
     pair = contexts.shaken(Inner(pauses=True))
     pair.deliver(b"".join(pair.wire(b"x") for _ in range(50)))
     assert bytes(pair.inner.plain) == b"x" * 50
 
 
-async def test_while_reading_is_paused_nothing_is_told_and_then_all_of_it(contexts: Contexts) -> None:
+async def test_data_is_buffered_while_paused_and_delivered_on_resume(contexts: Contexts) -> None:
     pair = contexts.shaken(Inner(room=10, pauses=True))
     pair.deliver(pair.wire(b"x" * 25))
     assert (bytes(pair.inner.plain), pair.raw.reading) == (b"x" * 10, False)
@@ -250,7 +252,7 @@ async def test_while_reading_is_paused_nothing_is_told_and_then_all_of_it(contex
     assert not pair.raw.reading
 
 
-async def test_backpressure_is_passed_on_once_there_is_somebody_to_hear_it(contexts: Contexts) -> None:
+async def test_backpressure_is_forwarded_once_a_protocol_is_attached(contexts: Contexts) -> None:
     pair = contexts.pair()
     pair.secure.pause_writing()
     pair.secure.resume_writing()
@@ -260,7 +262,7 @@ async def test_backpressure_is_passed_on_once_there_is_somebody_to_hear_it(conte
     assert pair.inner.heard == ["made", "pause", "resume"]
 
 
-async def test_our_close_is_said_and_waits_for_theirs(contexts: Contexts) -> None:
+async def test_close_sends_close_notify_and_waits_for_the_peer(contexts: Contexts) -> None:
     pair = contexts.shaken()
     pair.secure.write(b"answer")
     pair.secure.close()
@@ -268,7 +270,7 @@ async def test_our_close_is_said_and_waits_for_theirs(contexts: Contexts) -> Non
     assert (pair.secure.is_closing(), pair.raw.ended) == (True, "")
     pair.deliver(pair.wire(b"x" * 50_000))
     assert (bytes(pair.inner.plain), pair.raw.ended) == (b"", "")
-    assert pair.hear() == b"answer"  # and then the end, or it would want more
+    assert pair.hear() == b"answer"  # followed by close_notify, or the read would want more
     pair.client.unwrap()
     pair.deliver(pair.wire())
     assert pair.raw.ended == "closed"
@@ -277,7 +279,7 @@ async def test_our_close_is_said_and_waits_for_theirs(contexts: Contexts) -> Non
     assert len(pair.wheel) == 0
 
 
-async def test_who_goes_on_sending_after_our_close_is_cut(contexts: Contexts) -> None:
+async def test_a_peer_that_keeps_sending_after_close_is_aborted(contexts: Contexts) -> None:
     pair = contexts.shaken()
     pair.secure.close()
     pair.deliver(pair.wire(b"x" * 1_000_000))
@@ -286,7 +288,7 @@ async def test_who_goes_on_sending_after_our_close_is_cut(contexts: Contexts) ->
     assert pair.raw.ended == "aborted"
 
 
-async def test_who_never_answers_our_close_is_cut(contexts: Contexts) -> None:
+async def test_a_peer_that_never_answers_close_notify_is_aborted(contexts: Contexts) -> None:
     pair = contexts.shaken()
     pair.secure.close()
     pair.wheel.advance(29.0)
@@ -295,7 +297,7 @@ async def test_who_never_answers_our_close_is_cut(contexts: Contexts) -> None:
     assert pair.raw.ended == "aborted"
 
 
-async def test_a_close_while_reading_is_paused_reads_on_for_their_goodbye(contexts: Contexts) -> None:
+async def test_close_while_paused_resumes_reading_for_close_notify(contexts: Contexts) -> None:
     pair = contexts.shaken(Inner(room=10, pauses=True))
     pair.deliver(pair.wire(b"x" * 25))
     pair.secure.close()
@@ -304,14 +306,14 @@ async def test_a_close_while_reading_is_paused_reads_on_for_their_goodbye(contex
     assert pair.raw.ended == "closed"
 
 
-async def test_a_close_from_within_a_read_drops_the_rest_and_sees_their_goodbye(contexts: Contexts) -> None:
+async def test_close_during_a_read_drops_remaining_data_and_sees_close_notify(contexts: Contexts) -> None:
     pair = contexts.shaken(Inner(room=10, closes=True))
     pair.deliver(pair.wire(b"x" * 25) + pair.say_goodbye())
     assert (bytes(pair.inner.plain), pair.raw.ended) == (b"x" * 10, "closed")
     assert pair.inner.heard == ["made"]
 
 
-async def test_their_close_is_answered_and_ends_it(contexts: Contexts) -> None:
+async def test_a_peer_close_notify_is_answered_and_closes_the_connection(contexts: Contexts) -> None:
     pair = contexts.shaken()
     pair.deliver(pair.wire(b"bye") + pair.say_goodbye())
     assert bytes(pair.inner.plain) == b"bye"
@@ -320,7 +322,7 @@ async def test_their_close_is_answered_and_ends_it(contexts: Contexts) -> None:
     pair.client.unwrap()
 
 
-async def test_after_their_close_an_answer_that_is_owed_still_leaves(contexts: Contexts) -> None:
+async def test_a_pending_response_is_sent_after_the_peer_closes(contexts: Contexts) -> None:
     pair = contexts.shaken(Inner(holds=True))
     pair.deliver(pair.say_goodbye())
     pair.deliver(b"whatever comes now is dropped" * 10_000)
@@ -331,7 +333,7 @@ async def test_after_their_close_an_answer_that_is_owed_still_leaves(contexts: C
     assert (pair.hear(), pair.raw.ended) == (b"answer", "closed")
 
 
-async def test_an_end_without_close_notify_is_no_end_in_order(contexts: Contexts) -> None:
+async def test_eof_without_close_notify_is_an_unclean_close(contexts: Contexts) -> None:
     pair = contexts.shaken()
     pair.deliver(pair.wire(b"half of it"))
     pair.secure.eof_received()
@@ -341,7 +343,7 @@ async def test_an_end_without_close_notify_is_no_end_in_order(contexts: Contexts
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_a_forged_record_is_told_both_sides_and_its_bytes_nobody(
+async def test_a_forged_record_fails_both_sides_and_is_not_delivered(
     contexts: Contexts, version: ssl.TLSVersion
 ) -> None:
     pair = contexts.shaken(None, version)
@@ -356,7 +358,7 @@ async def test_a_forged_record_is_told_both_sides_and_its_bytes_nobody(
     assert isinstance(pair.inner.heard[1], ssl.SSLError)
 
 
-async def test_what_the_kernel_does_not_take_at_the_end_is_given_up(contexts: Contexts) -> None:
+async def test_unflushed_data_is_abandoned_at_close(contexts: Contexts) -> None:
     pair = contexts.shaken()
     pair.deliver(pair.say_goodbye())
     assert pair.raw.ended == "closed"
@@ -364,7 +366,7 @@ async def test_what_the_kernel_does_not_take_at_the_end_is_given_up(contexts: Co
     assert pair.raw.ended == "aborted"
 
 
-async def test_an_abort_says_nothing(contexts: Contexts) -> None:
+async def test_abort_sends_nothing(contexts: Contexts) -> None:
     pair = contexts.shaken()
     pair.raw.sent.clear()
     pair.secure.abort()
@@ -383,7 +385,9 @@ async def test_an_abort_says_nothing(contexts: Contexts) -> None:
     ],
 )
 @pytest.mark.parametrize("split", [0, 1])
-async def test_bytes_that_are_no_handshake_end_it(contexts: Contexts, data: bytes, split: int) -> None:
+async def test_an_invalid_handshake_closes_the_connection(
+    contexts: Contexts, data: bytes, split: int
+) -> None:
     pair = contexts.pair()
     pair.deliver(data, split)
     assert pair.raw.ended == "closed"
@@ -393,7 +397,7 @@ async def test_bytes_that_are_no_handshake_end_it(contexts: Contexts, data: byte
     assert pair.inner.heard == []
 
 
-async def test_a_handshake_that_stands_still_is_cut(contexts: Contexts) -> None:
+async def test_a_stalled_handshake_is_aborted(contexts: Contexts) -> None:
     pair = contexts.pair()
     pair.deliver(b"\x16\x03\x01")
     pair.wheel.advance(HANDSHAKE_S - 1)
@@ -405,7 +409,7 @@ async def test_a_handshake_that_stands_still_is_cut(contexts: Contexts) -> None:
     assert (pair.inner.heard, len(pair.wheel)) == ([], 0)
 
 
-async def test_a_client_that_leaves_in_the_handshake_is_told_of_once(contexts: Contexts) -> None:
+async def test_a_disconnect_during_the_handshake_is_reported_once(contexts: Contexts) -> None:
     pair = contexts.pair()
     pair.secure.eof_received()
     assert pair.raw.ended == "closed"
@@ -413,14 +417,14 @@ async def test_a_client_that_leaves_in_the_handshake_is_told_of_once(contexts: C
     assert [type(error) for error in pair.shaken] == [ConnectionResetError]
 
 
-async def test_a_loop_that_hands_over_bytes_is_served_too(contexts: Contexts) -> None:
+async def test_the_data_received_interface_is_supported(contexts: Contexts) -> None:
     pair = contexts.shaken()
     said = b"x" * 200_000
     pair.secure.data_received(pair.wire(said))
     assert bytes(pair.inner.plain) == said
 
 
-async def test_what_can_be_asked_of_it(contexts: Contexts) -> None:
+async def test_transport_introspection(contexts: Contexts) -> None:
     pair = contexts.shaken()
     assert isinstance(pair.secure.get_extra_info("ssl_object"), ssl.SSLObject)
     assert pair.secure.get_extra_info("peername") == ("192.0.2.1", 4711)
@@ -433,8 +437,8 @@ async def test_what_can_be_asked_of_it(contexts: Contexts) -> None:
 
 
 @pytest.mark.parametrize("sizes", [[25], [16_000, 16_000, 5]], ids=["one record", "a read of several"])
-async def test_it_says_whether_more_was_read_than_it_has_given(contexts: Contexts, sizes: list[int]) -> None:
-    """Who takes a reply for whole must know of bytes behind it: the kernel does not have them any more."""
+async def test_undelivered_buffered_data_is_reported(contexts: Contexts, sizes: list[int]) -> None:
+    """Excess bytes after a response must be reported, because they have left the kernel's buffer."""
     pair = contexts.shaken(Inner(room=10 if len(sizes) == 1 else 64 * 1024))
     pair.deliver(b"".join(pair.wire(b"x" * size) for size in sizes), 64 * 1024)
     assert len(pair.inner.plain) == sum(sizes)

@@ -1,5 +1,4 @@
-"""Load with everything going wrong at once: not one wrong byte, every request accounted for, nothing left
-behind.
+"""Load with concurrent faults: no corruption, no uncounted request and no leaks.
 
 Some seconds by default; EDGE_LOAD_S=120 for longer. The seed is printed, EDGE_LOAD_SEED repeats it.
 """
@@ -37,7 +36,7 @@ def _event(body: bytes, n: int) -> bytes:
 
 
 async def _answer(request: Received, wire: Wire) -> None:
-    """What the body asks for: an echo, a stream, a stream that breaks, or a reset."""
+    """Respond as the request body specifies: echo, stream, broken stream or reset."""
     kind = request.body[:1]
     if kind == b"r":
         wire.reset()
@@ -58,7 +57,7 @@ async def _answer(request: Received, wire: Wire) -> None:
 
 
 class Visitor:
-    """One client: asks, checks every byte, and sometimes leaves in the middle."""
+    """A client that verifies every response byte and sometimes disconnects midway."""
 
     def __init__(self, edge: Gateway, context: ssl.SSLContext, seed: int, deadline: float) -> None:
         self._edge, self._context, self._deadline = edge, context, deadline
@@ -73,7 +72,7 @@ class Visitor:
                         break
 
     async def _ask(self, raw: RawClient) -> bool:
-        """Whether the connection goes on."""
+        """Send one request; return whether the connection is reusable."""
         kind = self._rng.choice("eeeessssbr")
         size = self._rng.choice((40, 900, 70_000 if kind == "e" else 900))
         body = kind.encode() + b"%019d" % self._rng.getrandbits(60) + b"x" * size
@@ -131,7 +130,7 @@ async def _forget(edge: Gateway, *backends: Backend) -> None:
 
 
 async def _reload(edge: Gateway, tls: ListenerTls, authority: Authority, counting: Step) -> None:
-    """Another chain, another cluster and another certificate, again and again."""
+    """Keep replacing the chain, cluster and certificate."""
     ports = [endpoint.port for endpoint in edge.clusters[0].endpoints]
     before = edge.clusters[0]
     while True:
@@ -144,7 +143,7 @@ async def _reload(edge: Gateway, tls: ListenerTls, authority: Authority, countin
         tls.reload()
 
 
-async def test_not_one_wrong_byte(tmp_path: Path) -> None:
+async def test_no_corruption_under_load(tmp_path: Path) -> None:
     print(f"EDGE_LOAD_SEED={SEED}")  # noqa: T201 - a run that fails must tell its seed
     ca = Authority(tmp_path)
     leaf = ca.leaf("localhost")
@@ -182,6 +181,6 @@ async def test_not_one_wrong_byte(tmp_path: Path) -> None:
 
 
 def _held() -> tuple[int, int, int]:
-    """Tasks, open files, and the most memory ever, in KiB."""
+    """Return the task count, open file count and peak memory in KiB."""
     files = len(list(Path("/proc/self/fd").iterdir()))
     return len(asyncio.all_tasks()), files, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss

@@ -73,7 +73,7 @@ async def test_no_answer_at_all_is_a_502(reset: bool) -> None:
     "partial", [LONG, CHUNKS, CHUNKS + b"zz\r\n"], ids=["length", "chunked", "a bad chunk"]
 )
 @pytest.mark.parametrize("version", [b"1.1", b"1.0"])
-async def test_a_cut_answer_never_looks_whole(partial: bytes, version: bytes) -> None:
+async def test_a_truncated_response_never_looks_complete(partial: bytes, version: bytes) -> None:
     async def answer(_: Received, wire: Wire) -> None:
         await wire.send(partial)
         wire.finish()
@@ -144,7 +144,7 @@ async def test_an_early_answer_while_the_body_is_sent_is_passed_on_and_the_conne
 
 
 async def _stale(_: Received, wire: Wire) -> None:
-    """Answer once per connection, and close on the second request without a word."""
+    """Respond once per connection, then close on the second request without a response."""
     if wire.number == 0 and getattr(wire, "answered", False):
         wire.reset()
         return
@@ -152,21 +152,21 @@ async def _stale(_: Received, wire: Wire) -> None:
     await wire.send(OK)
 
 
-async def test_a_stale_connection_is_tried_anew_for_a_safe_request() -> None:
+async def test_a_safe_request_is_retried_after_a_stale_connection() -> None:
     async with backend(_stale) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.exchange(get())
         assert (await raw.exchange(get(b"/again"))).status == 200
     assert [request.connection for request in upstream.received] == [0, 0, 1]
 
 
-async def test_a_stale_connection_is_never_tried_anew_for_a_post() -> None:
+async def test_a_post_is_never_retried_after_a_stale_connection() -> None:
     async with backend(_stale) as upstream, gateway(cluster(upstream.port)) as edge, client(edge.port) as raw:
         await raw.exchange(get())
         assert (await raw.exchange(post(b"once"))).status == 502
     assert [request.body for request in upstream.received] == [b"", b"once"]
 
 
-async def test_an_answer_that_has_begun_is_never_tried_anew() -> None:
+async def test_a_started_response_is_never_retried() -> None:
     async def answer(_: Received, wire: Wire) -> None:
         if len(upstream.received) == 2:
             await wire.send(b"HTTP/1.1 20")
@@ -209,7 +209,7 @@ async def test_a_connection_closed_since_the_loop_last_looked_is_noticed_too() -
             first = asyncio.get_running_loop().run_in_executor(None, accepted, 1)
             assert (await raw.exchange(post(b"1"))).status == 200
             upstream = await first
-            raw.writer.write(post(b"2"))  # it leaves at once, and the loop is told of it first
+            raw.writer.write(post(b"2"))  # sent immediately, so the event loop sees it first
             upstream.close()
             second = asyncio.get_running_loop().run_in_executor(None, accepted, 1)
             assert (await raw.reply()).status == 200
@@ -282,7 +282,7 @@ async def test_a_silent_stream_ends_with_an_error_event_after_its_idle_time() ->
     assert b"upstream_idle_timeout" in reply.body
 
 
-async def test_what_follows_a_reply_in_a_long_read_answers_nobody() -> None:
+async def test_excess_bytes_in_a_long_read_never_answer_the_next_request() -> None:
     """The reply ends where the first piece of the read does; the request behind it must not get the rest."""
     head = b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n"
     size = SCRATCH_BYTES - len(head % SCRATCH_BYTES)

@@ -31,7 +31,7 @@ def members(text: str) -> dict[str, object]:
     return found
 
 
-def test_a_decision_whole() -> None:
+def test_all_decision_fields() -> None:
     records = DecisionFormatter("", "us-east")
     attempts = (Attempt("gateway-west-a", WEST.stable_id, Cause.REFUSED),)
     assert members(records.record(WORLD, to(EAST), BindingOutcome.REBOUND, attempts, 1.26)) == {
@@ -51,7 +51,7 @@ def test_a_decision_whole() -> None:
     }
 
 
-def test_what_is_not_known_is_left_out() -> None:
+def test_unknown_fields_are_omitted() -> None:
     found = members(DecisionFormatter("here", "").record(WORLD, None, BindingOutcome.NO_SESSION, (), None))
     assert set(found) == {"site", "revision", "digest"}
 

@@ -49,7 +49,7 @@ def test_the_next_request_does_not_try_the_dead_one_first(lab: Lab) -> None:
     assert lab.ask(route)[0].cluster == "gateway-near-a"
 
 
-def test_a_cluster_that_broke_after_the_request_left_is_not_left_aside(lab: Lab) -> None:
+def test_a_failure_after_sending_does_not_eject_the_cluster(lab: Lab) -> None:
     route = lab.filter(affinity=None)
     exchange, _ = lab.ask(route)
     assert exchange.next_upstream is not None
@@ -57,7 +57,7 @@ def test_a_cluster_that_broke_after_the_request_left_is_not_left_aside(lab: Lab)
     assert lab.ask(route)[0].cluster == "gateway-near-a"
 
 
-def test_where_nobody_else_is_left_the_dead_one_is_tried(lab: Lab) -> None:
+def test_an_ejected_cluster_is_tried_as_a_last_resort(lab: Lab) -> None:
     lab.write([candidate("near-a")])
     route = lab.filter()
     exchange, _ = lab.ask(route, "conversation-7")

@@ -30,7 +30,7 @@ WORLD = [
 
 
 class Lab:
-    """An edge with an overlay file, over reloads of both."""
+    """An edge and its overlay file, both reloadable."""
 
     def __init__(self, folder: Path) -> None:
         self.bench = FilterHarness()
@@ -70,7 +70,7 @@ def code(response: Response | None) -> object:
     return None if response is None else json.loads(response.body)["error"]["code"]
 
 
-def test_a_request_goes_to_grid_s_first_and_says_so_to_the_hop(lab: Lab) -> None:
+def test_a_request_goes_to_the_top_candidate_with_hop_headers(lab: Lab) -> None:
     exchange, refusal = lab.ask(lab.filter())
     near_a = stable_id("inference_model", "shared-model", "near-a", "gateway-near-a")
     assert refusal is None
@@ -80,7 +80,7 @@ def test_a_request_goes_to_grid_s_first_and_says_so_to_the_hop(lab: Lab) -> None
     assert field_of(exchange, "x-ai-routing-revision") == "42"
 
 
-def test_what_a_client_claims_changes_nothing_and_goes_no_further(lab: Lab) -> None:
+def test_spoofed_routing_headers_are_ignored_and_stripped(lab: Lab) -> None:
     claims = {
         "x-ai-routing-candidate": "sha256:mine",
         "x-ai-routing-extra": "1",
@@ -98,7 +98,7 @@ def test_what_a_client_claims_changes_nothing_and_goes_no_further(lab: Lab) -> N
     assert field_of(forged, "x-ai-routing-candidate") == plain.candidate
 
 
-def test_a_cluster_that_is_no_hop_is_told_nothing(lab: Lab) -> None:
+def test_a_non_hop_cluster_gets_no_routing_headers(lab: Lab) -> None:
     lab.write([candidate("far")])
     exchange, _ = lab.ask(lab.filter(), fields={"x-ai-routing-candidate": "mine"})
     assert exchange.cluster == "gateway-far"
@@ -106,7 +106,7 @@ def test_a_cluster_that_is_no_hop_is_told_nothing(lab: Lab) -> None:
     assert not exchange.trusts_unsent
 
 
-def test_a_session_sticks_and_its_id_goes_no_further(lab: Lab) -> None:
+def test_a_session_sticks_and_its_id_is_not_forwarded(lab: Lab) -> None:
     route = lab.filter()
     first, _ = lab.ask(route, "conversation-7")
     again, _ = lab.ask(route, "conversation-7")
@@ -188,7 +188,7 @@ def test_an_update_from_a_to_b_moves_new_requests_and_a_bad_one_moves_none(lab: 
     assert route.file.accepted.rejections.total() == 4
 
 
-def test_each_model_takes_its_own_turns(lab: Lab) -> None:
+def test_round_robin_is_per_model(lab: Lab) -> None:
     sites = ("near-a", "near-b")
     both = [candidate(site, name=name, rank=rank) for name in ("m", "n") for rank, site in enumerate(sites)]
     lab.write(both)
@@ -327,7 +327,7 @@ STATIC = {"name": "m", "site": "s", "cluster": "east"}
         pytest.param({"overlay_file": "/o", "reload": {"keep_last_good": False}}, id="not keeping the last good one"),
     ],
 )  # fmt: skip
-def test_configuration_that_cannot_be_right(options: dict[str, Any]) -> None:
+def test_invalid_configuration(options: dict[str, Any]) -> None:
     with pytest.raises(ValidationError):
         GridRoute.config.model_validate(options)
 

@@ -30,7 +30,7 @@ waits = st.tuples(st.just("wait"), st.sampled_from([0.05, 0.9, 2.0, 40.0]))
 
 
 class Side:
-    """One of two gateways that live through the same."""
+    """One of two gateways that receive the same events."""
 
     def __init__(self, folder: Path, spread: str, *, forgets: bool) -> None:
         self.lab, self.forgets, self.revision = Lab(folder), forgets, 42
@@ -93,9 +93,7 @@ class Side:
 )
 @example("deterministic", [AGAIN, FAILS, AGAIN, AGAIN])
 @example("deterministic", [FAILS, AGAIN, ("answer", "near-a"), AGAIN])
-def test_a_gateway_that_remembers_decides_as_one_that_forgets(
-    spread: str, events: list[tuple[object, ...]]
-) -> None:
+def test_cached_and_uncached_decisions_agree(spread: str, events: list[tuple[object, ...]]) -> None:
     with TemporaryDirectory() as one, TemporaryDirectory() as other:
         remembers, forgets = (
             Side(Path(one), spread, forgets=False),
@@ -106,7 +104,7 @@ def test_a_gateway_that_remembers_decides_as_one_that_forgets(
         assert remembers.counted() == forgets.counted()
 
 
-def test_what_was_remembered_goes_with_its_snapshot(tmp_path: Path) -> None:
+def test_the_cache_is_dropped_with_its_snapshot(tmp_path: Path) -> None:
     side = Side(tmp_path, "deterministic", forgets=False)
     side.live(("overlay", ["new_and_existing"] * 6, [0, 1, 2]))
     side.live(("ask", None, "m1", 0))
