@@ -55,9 +55,9 @@ class OverlayFile:
 
     def reload(self, now: float) -> ReloadOutcome:
         """Read the file and accept it if valid. *now* is Unix seconds. Blocks."""
-        content = read(self.path)
+        content, modified_at = read(self.path), _modified_at(self.path)
         with self._lock:
-            return self.accepted.offer(content, now)
+            return self.accepted.offer(content, now, modified_at)
 
     def view(self, clusters: Container[str]) -> OverlayView:
         """Return a live view of the overlay for a configuration with *clusters*."""
@@ -68,6 +68,13 @@ class OverlayFile:
         """The number of overlay candidates whose cluster is not configured."""
         with self._lock:  # a build in another thread may add a view
             return self.accepted.unconfigured
+
+
+def _modified_at(path: Path) -> float | None:
+    try:
+        return path.stat().st_mtime
+    except OSError:
+        return None
 
 
 def read(path: Path) -> bytes | None:

@@ -32,12 +32,14 @@ class HeaderSanitizer(_FilterMetadata):
     """The built-in filter that strips internal headers.
 
     for_peers: the clients are trusted gateways.
+    extra: further request headers to strip.
     session: the one internal header that clients may send.
     safe_names: cache of request header names that need no stripping.
     internal: finds the response headers to strip.
     """
 
     for_peers: bool
+    extra: frozenset[bytes] = frozenset()
     session: bytes = _SESSION
     safe_names: set[bytes] = field(default_factory=set, repr=False)
     internal: HeaderPrefixCache = field(
@@ -61,4 +63,8 @@ class HeaderSanitizer(_FilterMetadata):
 
     def _is_internal(self, name: bytes) -> bool:
         prefixes = (b"x-sim-", b"x-model") if self.for_peers else _INTERNAL_PREFIXES
-        return name in _INTERNAL_HEADERS or (name.startswith(prefixes) and name != self.session)
+        return (
+            name in self.extra
+            or name in _INTERNAL_HEADERS
+            or (name.startswith(prefixes) and name != self.session)
+        )

@@ -29,6 +29,7 @@ from edge.filters.load_balancer.filter import LoadBalancer
 from edge.filters.model_authorization.filter import ModelAuthorization
 from edge.filters.order import PlaceholderFilter, check_order
 from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
+from edge.filters.provider_boundary import CLIENT_HEADERS, ProviderResponseSanitizer
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.filters.rate_limit.filter import RateLimit
 from edge.filters.request_id.filter import RequestId
@@ -61,6 +62,7 @@ FILTERS: Mapping[str, FilterType] = {
     "timeout": Timeout,
 }
 
+_PROVIDER_FILTERS = (GridRoute, ProviderRoute, CredentialInject)
 _COMMON = ("filter", "name", "conditions", "response_conditions", "failure_mode")
 
 
@@ -179,11 +181,18 @@ class ConditionalReplyFilter:
 
 
 def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Chain:
-    """Prepend the built-in filters. Metrics come first, so their `on_end` runs last."""
+    """Add the built-in filters. Metrics come first, so their `on_end` runs last."""
     for_peers = bool(steps) and steps[0].name == "peer_identity_trust"
+    stripped = frozenset[bytes]()
+    if any(FILTERS[step.name] in _PROVIDER_FILTERS for step in steps):
+        stripped = CLIENT_HEADERS
+        for step in steps:
+            if isinstance(step.filter, ApiKeyAuth):  # it reads and then strips its own header
+                stripped -= {b"x-api-key" if step.filter.is_bearer else step.filter.header}
+        steps = [*steps, Step("provider_boundary", ProviderResponseSanitizer())]
     own = [
         Step("request_metrics", RequestMetrics(listener.name, context.metrics)),
-        Step("header_sanitizer", HeaderSanitizer(for_peers)),
+        Step("header_sanitizer", HeaderSanitizer(for_peers, stripped)),
     ]
     return Chain([*own, *steps])
 

@@ -62,7 +62,9 @@ def check_freshness(snapshot: Snapshot | None, policy: AgePolicy, now: float) ->
     if snapshot is None:
         return Freshness(OverlayAge.ABSENT, None, serves=False)
     age_s = max(0.0, now - snapshot.accepted_at)
-    if _is_past(now, snapshot.overlay.valid_until) or _is_past(age_s, policy.expires_after_s):
+    if _is_past(now, snapshot.overlay.valid_until) or _is_past(
+        age_s + snapshot.prior_age_s, policy.expires_after_s
+    ):
         return Freshness(OverlayAge.EXPIRED, age_s, serves=policy.hard_expiry is HardExpiry.SERVE)
     if _is_past(age_s, policy.not_ready_after_s):
         return Freshness(OverlayAge.NOT_READY, age_s, serves=True)

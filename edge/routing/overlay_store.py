@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from hashlib import sha256
 from typing import Final
@@ -56,6 +56,7 @@ class OverlayStore:
     rejections: Counter[RejectReason] = field(default_factory=Counter)
     last_rejection: Rejection | None = None
     detail: str = ""
+    _prior_age_s: float = 0.0
     _seen: bytes = b""
     _good: bytes = b""
     _views: WeakSet[OverlayView] = field(default_factory=WeakSet)
@@ -71,8 +72,8 @@ class OverlayStore:
         """The number of overlay candidates whose cluster is not configured."""
         return max((view.snapshot.unconfigured for view in self._views if view.snapshot), default=0)
 
-    def offer(self, content: bytes | None, now: float) -> ReloadOutcome:
-        """Accept *content* if it is valid. None means a missing file; *now* is Unix seconds.
+    def offer(self, content: bytes | None, now: float, modified_at: float | None = None) -> ReloadOutcome:
+        """Accept *content* if it is valid. None means a missing file; times are Unix seconds.
 
         Repeated content is neither parsed nor counted again. Restoring the accepted content does not reset
         its age.
@@ -92,6 +93,9 @@ class OverlayStore:
             self._seen = b"" if rejected.reason is RejectReason.CLOCK_SKEW else seen
             return self._reject(rejected, now)
         self._seen = self._good = seen
+        # The first overlay may have expired before a restart, so it keeps the age of the document or file.
+        written_at = min(at for at in (now, overlay.generated_at, modified_at) if at is not None)
+        self._prior_age_s = now - written_at if self.overlay is None else 0.0
         return self._accept(overlay, now)
 
     def _accept(self, overlay: Overlay, now: float) -> ReloadOutcome:
@@ -109,4 +113,6 @@ class OverlayStore:
         return ReloadOutcome.REJECTED
 
     def _index(self, clusters: Container[str]) -> Snapshot | None:
-        return None if self.overlay is None else index(self.overlay, clusters, self.accepted_at)
+        if self.overlay is None:
+            return None
+        return replace(index(self.overlay, clusters, self.accepted_at), prior_age_s=self._prior_age_s)

@@ -40,12 +40,16 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """An indexed overlay. `accepted_at` is Unix seconds; `unconfigured` is summed over all routes."""
+    """An indexed overlay. `accepted_at` is Unix seconds; `unconfigured` is summed over all routes.
+
+    prior_age_s: how old the process's first overlay already was when accepted; counts towards expiry.
+    """
 
     overlay: Overlay
     accepted_at: float
     routes: Mapping[Capability, Route]
     unconfigured: int
+    prior_age_s: float = 0.0
 
 
 def index(overlay: Overlay, clusters: Container[str], accepted_at: float) -> Snapshot:

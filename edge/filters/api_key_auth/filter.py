@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import json
+import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
@@ -17,13 +18,18 @@ from typing import ClassVar, Final
 from pydantic import ValidationError
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.api_key_auth.options import ApiKey, KeyFile, Options
+from edge.filters.api_key_auth.options import ApiKey, FailureLimit, KeyFile, Options
 from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.token_bucket import TokenBuckets, address_key
 
 _AUTHORIZATION: Final = b"authorization"
 _BEARER: Final = b"Bearer "  # the usual spelling
 _sha256: Final = hashlib.sha256
 _MAX_KEY: Final = 512  # bytes; longer values are not hashed at all
+_X_API_KEY: Final = b"x-api-key"
+_MIN_SEARCHED_KEY: Final = 8  # bytes; a shorter key occurs in unrelated headers by chance
+_MAX_ADDRESSES: Final = 100_000
+_IPV6_HOST_BITS: Final = 64
 _CHALLENGE: Final = ((b"www-authenticate", b"Bearer"),)
 _CACHE_SIZE: Final = 1024
 
@@ -45,7 +51,7 @@ class ApiKeyAuth(_FilterMetadata):
     is_bearer: the key is sent as `Authorization: Bearer`.
     filter_id: identifies the filter across reloads.
     file_digests: the keys that came from the key file.
-    known: bounded cache of tenant by valid header value, dropped on reload.
+    known: bounded cache of (tenant, key) by valid header value, dropped on reload.
     """
 
     tenants: dict[bytes, str]
@@ -54,7 +60,10 @@ class ApiKeyAuth(_FilterMetadata):
     demo_tenant: str | None
     filter_id: str
     file_digests: frozenset[bytes]
-    known: dict[bytes, str] = field(default_factory=dict)
+    failure_limit: FailureLimit
+    blocks_addresses: bool
+    failures: TokenBuckets
+    known: dict[bytes, tuple[str, bytes]] = field(default_factory=dict)
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ApiKeyAuth:
@@ -62,7 +71,15 @@ class ApiKeyAuth(_FilterMetadata):
         tenants, header = _by_digest([*options.keys, *in_file]), options.header.lower().encode()
         file_digests = frozenset(_by_digest(in_file))
         return cls(
-            tenants, header, header == _AUTHORIZATION, options.demo_tenant, context.filter_id, file_digests
+            tenants,
+            header,
+            header == _AUTHORIZATION,
+            options.demo_tenant,
+            context.filter_id,
+            file_digests,
+            options.failure_limit,
+            options.failure_limit.block_address,
+            context.state.get_or_create(context.filter_id, TokenBuckets, TokenBuckets),
         )
 
     def revoke(self, digests: Iterable[bytes]) -> None:
@@ -74,19 +91,36 @@ class ApiKeyAuth(_FilterMetadata):
     def on_head(self, exchange: Exchange) -> Response | None:
         fields = exchange.request.fields
         sent = fields.pop(self.header, None)
-        if not self.is_bearer:
-            fields.pop(_AUTHORIZATION, None)  # never forward a client's credential
-        tenant = None
-        if sent is not None:
-            tenant = self.known.get(sent) or self._tenant(sent)
-        elif self.demo_tenant is not None and _is_loopback(exchange.peer.address):
-            tenant = self.demo_tenant
-        if tenant is None:
-            return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
-        exchange.tenant = tenant
+        # Whichever header holds the key, the other one is a client credential too.
+        other = fields.pop(_X_API_KEY if self.is_bearer else _AUTHORIZATION, None)
+        if sent is None and other is not None and self.is_bearer:
+            sent = _BEARER + other
+        if sent is None:
+            if self.demo_tenant is None or not _is_loopback(exchange.peer.address):
+                return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
+            exchange.tenant = self.demo_tenant
+            return None
+        match = self.known.get(sent) or self._look_up(sent)
+        if match is None or (self.blocks_addresses and self._is_blocked(exchange)):
+            return self._reject(exchange)
+        exchange.tenant = match[0]
+        _strip_key(fields, match[1])
         return None
 
-    def _tenant(self, sent: bytes) -> str | None:
+    def _is_blocked(self, exchange: Exchange) -> bool:
+        client = address_key(exchange.address, _IPV6_HOST_BITS)
+        return self.failures.is_empty(client, self.failure_limit.rate, exchange.started_at)
+
+    def _reject(self, exchange: Exchange) -> Response:
+        """Count a failure. Respond with 401, or 429 once the address is over its limit."""
+        limit, client = self.failure_limit, address_key(exchange.address, _IPV6_HOST_BITS)
+        if self.failures.take(client, limit.rate, limit.burst, _MAX_ADDRESSES, exchange.started_at) >= 0:
+            return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
+        message = "Too many incorrect API keys from this address."
+        return refuse(exchange, 429, "rate_limit_exceeded", message, retry_after_s=math.ceil(1 / limit.rate))
+
+    def _look_up(self, sent: bytes) -> tuple[str, bytes] | None:
+        """Return (tenant, key) for a header value, or None if the key is unknown."""
         key = sent
         if self.is_bearer:
             if not sent.startswith(_BEARER) and sent[:7].lower() != b"bearer ":
@@ -96,11 +130,24 @@ class ApiKeyAuth(_FilterMetadata):
         if not key or len(key) > _MAX_KEY:
             return None
         tenant = self.tenants.get(_sha256(key).digest())
-        if tenant is not None:
-            if len(self.known) >= _CACHE_SIZE:
-                self.known.clear()
-            self.known[sent] = tenant
-        return tenant
+        if tenant is None:
+            return None
+        if len(self.known) >= _CACHE_SIZE:
+            self.known.clear()
+        self.known[sent] = tenant, key
+        return tenant, key
+
+
+def _strip_key(fields: dict[bytes, bytes], key: bytes) -> None:
+    """Remove every header that repeats the client's key."""
+    size = len(key)
+    repeats: tuple[bytes, ...] = ()
+    for name, value in fields.items():
+        # `find`, because `in` first tries its operand as an integer and pays for the exception.
+        if len(value) >= size and (value.find(key) >= 0 if size >= _MIN_SEARCHED_KEY else value == key):
+            repeats += (name,)
+    for name in repeats:
+        del fields[name]
 
 
 def _by_digest(keys: Iterable[ApiKey]) -> dict[bytes, str]:

@@ -36,16 +36,29 @@ class KeyFile(BaseModel):
     keys: list[ApiKey]
 
 
+class FailureLimit(StrictModel):
+    """A token bucket of wrong keys per client address.
+
+    block_address: over the limit, reject valid keys too, so that a guess reveals nothing. Off by default,
+        because one client could then lock out all others behind the same NAT or load balancer.
+    """
+
+    rate: Annotated[float, Field(gt=0, le=1e6)] = 10.0
+    burst: Annotated[int, Field(ge=1, le=1_000_000)] = 100
+    block_address: bool = False
+
+
 class Options(StrictModel):
     """API key settings.
 
-    header: `Authorization` carries `Bearer <key>`; any other header carries the bare key.
+    header: `Authorization` carries `Bearer <key>`, with `x-api-key` as a fallback. Others carry the bare key.
     demo_tenant: the tenant of loopback clients without a key. Never use it in production.
     """
 
     file: FilePath | None = None
     keys: list[ApiKey] = Field(default_factory=list)
     header: HeaderName = "Authorization"
+    failure_limit: FailureLimit = FailureLimit()
     demo_tenant: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")] | None = None
 
     @model_validator(mode="after")

@@ -8,16 +8,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Reply, Response, Traits, refuse
-from edge.config.networks import parse
 from edge.filters.context import FilterContext
 from edge.filters.rate_limit.options import Options
+from edge.filters.token_bucket import TokenBuckets, address_key
 from edge.wire.messages import HeaderPrefixCache
 
-_SWEEP_S: Final = 1.0
 _REFUSED: Final = "rate_limit_exceeded"
 _TRAITS: Final = {
     "global": Traits(),
@@ -26,40 +25,6 @@ _TRAITS: Final = {
 }
 _LIMIT, _REMAINING, _RESET = b"x-ratelimit-limit", b"x-ratelimit-remaining", b"x-ratelimit-reset"
 _UPSTREAM_HEADERS: Final = HeaderPrefixCache(b"x-ratelimit-")
-
-
-@dataclass(slots=True)
-class TokenBuckets:
-    """A table of [tokens, last update time] by key."""
-
-    rows: dict[str, list[float]] = field(default_factory=dict)
-    swept_at: float = 0.0
-
-    def take(self, key: str, rate: float, burst: float, max_entries: int, now: float) -> float:
-        """Take a token and return the number left: negative if there was none, -inf if the table is full."""
-        row = self.rows.get(key)
-        if row is None:
-            if len(self.rows) >= max_entries and not self._make_room(rate, burst, max_entries, now):
-                return -math.inf
-            row = self.rows[key] = [burst, now]
-        left = row[0] + (now - row[1]) * rate
-        if left > burst:  # noqa: PLR1730 - min() costs three times as much
-            left = burst
-        row[1] = now
-        if left < 1:
-            row[0] = left
-            return left - 1
-        row[0] = left - 1
-        return row[0]
-
-    def _make_room(self, rate: float, burst: float, max_entries: int, now: float) -> bool:
-        """Evict full buckets, at most once a second, and return whether there is room."""
-        if now - self.swept_at >= _SWEEP_S:
-            self.swept_at = now
-            full = [key for key, row in self.rows.items() if row[0] + (now - row[1]) * rate >= burst]
-            for key in full:
-                del self.rows[key]
-        return len(self.rows) < max_entries
 
 
 class _FilterMetadata:
@@ -142,14 +107,4 @@ class RateLimit(_FilterMetadata):
 
     def _key(self, exchange: Exchange) -> str:
         """Return the bucket key in per_ip or global mode."""
-        return _client(exchange.address, self.host_bits) if self.per_ip else ""
-
-
-def _client(text: str, bits: int) -> str:
-    """Return an IPv4 address, or an IPv6 prefix without its last *bits*. Invalid addresses share a key."""
-    if ":" not in text:
-        return text
-    address = parse(text)
-    if address is None or address.version == 4:
-        return str(address or "")
-    return f"{int(address) >> bits:x}"
+        return address_key(exchange.address, self.host_bits) if self.per_ip else ""

@@ -124,3 +124,20 @@ def test_the_cache_accepts_only_previously_valid_headers() -> None:
         ).on_head()
     assert 0 < len(auth.known) <= 1024
     assert "key-a" not in repr(auth)
+
+
+@pytest.mark.parametrize(("block_address", "valid_key_status"), [(False, None), (True, 429)])
+def test_wrong_keys_are_limited_per_address(block_address, valid_key_status):
+    harness = FilterHarness()
+    keys = [{"sha256": hashlib.sha256(b"right").hexdigest(), "tenant": "acme"}]
+
+    def status(key, address="192.0.2.7"):
+        limit = {"rate": 1, "burst": 2, "block_address": block_address}
+        reloaded = harness.build(ApiKeyAuth, keys=keys, failure_limit=limit)
+        return status_of(harness.exchange(reloaded, fields={"x-api-key": key}, peer=Peer(address)).on_head())
+
+    assert [status("wrong") for _ in range(3)] == [401, 401, 429]
+    assert status("right") == valid_key_status
+    assert status("wrong", "192.0.2.8") == 401
+    harness.clock.at += 1
+    assert [status("right"), status("wrong"), status("wrong")] == [None, 401, 429]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from pathlib import Path
 from typing import Any
 
@@ -362,3 +363,17 @@ def test_static_candidates_are_tried_in_the_order_they_are_written() -> None:
     second = exchange.next_upstream(REFUSED)
     assert second is not None
     assert second.name == "west"
+
+
+@pytest.mark.parametrize(
+    ("document_age_s", "file_age_s", "expected"),
+    [(90, 0, "overlay_expired"), (0, 90, "overlay_expired"), (30, 30, None)],
+)
+def test_a_restart_does_not_reset_expiry(lab, document_age_s, file_age_s, expected):
+    lab.bench.clock.at += document_age_s
+    os.utime(lab.overlay, (0, lab.bench.clock.wall() - file_age_s))
+    route = lab.filter(overlay_age={"expires_after_seconds": 60, "hard_expiry": "reject"})
+    assert code(lab.ask(route)[1]) == expected
+    lab.write(WORLD[:1], revision=43)
+    route.file.reload(lab.bench.clock.wall())
+    assert code(lab.ask(route)[1]) is None
