@@ -291,9 +291,10 @@ class Admin(StrictModel):
 
 
 class BodyLimits(StrictModel):
-    """The global request body limit. Responses are streamed without a limit."""
+    """Global body limits. Responses are streamed, and unlimited by default."""
 
     max_request_bytes: Annotated[int, Field(ge=0, le=1 << 30)] = 10 * 1024 * 1024
+    max_response_bytes: Annotated[int, Field(ge=1, le=1 << 40)] | None = None
 
 
 class Runtime(StrictModel):

@@ -8,6 +8,7 @@ from typing import Final
 
 # Covers two failing providers; a third failure points to the gateway's own network.
 MAX_ATTEMPTS: Final = 3
+_MAX_SAVED_RETRIES: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,3 +31,29 @@ class AttemptBudget:
     def may_try(self, now: float) -> bool:
         """Return whether another attempt is allowed."""
         return len(self.tried) < self.max_attempts and now < self.until
+
+
+class RetryBudget:
+    """Limit failovers across requests to a share of the traffic plus a minimum per second."""
+
+    def __init__(self, percent: float, min_per_second: int) -> None:
+        self._percent = percent
+        self._min_per_second = min_per_second
+        self._credit = 0.0  # in percent of one retry
+        self._second = -1
+        self._free = 0
+
+    def count_request(self) -> None:
+        self._credit = min(self._credit + self._percent, 100.0 * _MAX_SAVED_RETRIES)
+
+    def take(self, now: float) -> bool:
+        """Spend one retry, or return False if none is left."""
+        if int(now) != self._second:
+            self._second, self._free = int(now), self._min_per_second
+        if self._free:
+            self._free -= 1
+        elif self._credit >= 100:
+            self._credit -= 100
+        else:
+            return False
+        return True

@@ -1,37 +1,44 @@
-"""Briefly eject unreachable clusters, so that the next request does not try them first.
+"""Briefly eject failing clusters and candidates, so that later requests try others first.
 
-After EJECTION_S one request probes the cluster, which is then restored or ejected again. This covers the time
-until health checks or Grid notice the failure. The caller ignores ejections when no other candidate is left.
+When an ejection ends, one request probes the target, which is then restored or ejected again. This covers the
+time until health checks or Grid notice. The caller ignores ejections when no other candidate is left.
 """
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field
 from typing import Final
 
 # Grid notices a failure within 3 s; a recovered provider should get traffic almost at once.
 EJECTION_S: Final = 1.0
+_MAX_PROBE_S: Final = 10.0
+_FORGET_S: Final = 60.0  # a target that no request probes has probably left the overlay
 
 
 @dataclass(slots=True)
-class ClusterEjections:
-    """The monotonic time at which each ejected cluster may be probed. At most one entry per cluster."""
+class Ejections:
+    """The monotonic time at which each target, a cluster name or a stable ID, may be probed."""
 
     until: dict[str, float] = field(default_factory=dict)
+    _periods: dict[str, tuple[float, float]] = field(default_factory=dict)  # start, duration
 
-    def eject(self, cluster: str, now: float) -> None:
-        """Eject a cluster after a connection failure."""
-        self.until[cluster] = now + EJECTION_S
+    def eject(self, target: str, now: float, seconds: float = EJECTION_S) -> None:
+        self.until[target] = max(self.until.get(target, now), now + seconds)
+        self._periods[target] = now, seconds
 
-    def restore(self, cluster: str) -> None:
-        """End a cluster's ejection after a response."""
-        self.until.pop(cluster, None)
+    def restore(self, target: str, started_at: float = math.inf) -> None:
+        """End an ejection after a successful request, unless that request started before the failure."""
+        if target in self.until and started_at >= self._periods[target][0]:
+            del self.until[target], self._periods[target]
 
-    def start_probe(self, cluster: str, now: float) -> None:
-        """If the chosen cluster is ejected, hold other requests back while this one probes it."""
-        if cluster in self.until:
-            self.until[cluster] = now + EJECTION_S
+    def start_probe(self, target: str, now: float) -> None:
+        """If the chosen target is ejected, hold other requests back while this one probes it."""
+        if target in self.until:
+            self.until[target] = max(self.until[target], now + min(self._periods[target][1], _MAX_PROBE_S))
 
     def ejected(self, now: float) -> frozenset[str]:
-        """Return the clusters to avoid at *now*."""
-        return frozenset(cluster for cluster, until in self.until.items() if now < until)
+        """Return the targets to avoid at *now*."""
+        for stale in [target for target, until in self.until.items() if now > until + _FORGET_S]:
+            self.restore(stale)
+        return frozenset(target for target, until in self.until.items() if now < until)

@@ -15,12 +15,15 @@ from typing import Final
 from weakref import WeakSet
 
 from edge.routing.snapshot import Snapshot, index
+from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Overlay, Scope
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected, RejectReason
 from grid.contract.status import Rejection
 
 _MISSING: Final = b"no file"
+_REMEMBER_MODELS_S: Final = 3600.0  # after this long without a provider, a model counts as removed
+_MAX_MODELS: Final = 4096
 
 
 class ReloadOutcome(StrEnum):
@@ -57,6 +60,7 @@ class OverlayStore:
     last_rejection: Rejection | None = None
     detail: str = ""
     _prior_age_s: float = 0.0
+    _offered_at: dict[str, float] = field(default_factory=dict)
     _seen: bytes = b""
     _good: bytes = b""
     _views: WeakSet[OverlayView] = field(default_factory=WeakSet)
@@ -71,6 +75,11 @@ class OverlayStore:
     def unconfigured(self) -> int:
         """The number of overlay candidates whose cluster is not configured."""
         return max((view.snapshot.unconfigured for view in self._views if view.snapshot), default=0)
+
+    def was_offered(self, model: str, now: float) -> bool:
+        """Return whether an overlay replaced within the last hour listed *model*."""
+        offered_at = self._offered_at.get(model)
+        return offered_at is not None and now - offered_at < _REMEMBER_MODELS_S
 
     def offer(self, content: bytes | None, now: float, modified_at: float | None = None) -> ReloadOutcome:
         """Accept *content* if it is valid. None means a missing file; times are Unix seconds.
@@ -100,6 +109,9 @@ class OverlayStore:
 
     def _accept(self, overlay: Overlay, now: float) -> ReloadOutcome:
         before = self.overlay
+        if before is not None:
+            offered = self._offered_at | {c.name: now for c in before.candidates if c.kind == INFERENCE_MODEL}
+            self._offered_at = dict(sorted(offered.items(), key=lambda item: item[1])[-_MAX_MODELS:])
         self.overlay, self.accepted_at = overlay, now
         for view in self._views:
             view.snapshot = self._index(view.clusters)

@@ -262,7 +262,8 @@ def _same_socket(before: ListenerModel, after: ListenerModel) -> bool:
 
 
 def _limits(model: ListenerModel, config: RuntimeConfig) -> Limits:
-    limits = replace(Limits(), body_bytes=config.loaded.gateway.body_limits.max_request_bytes)
+    sizes = config.loaded.gateway.body_limits
+    limits = Limits(body_bytes=sizes.max_request_bytes, response_bytes=sizes.max_response_bytes or 0)
     if model.downstream_read_timeout_ms is not None:
         limits = replace(limits, body_idle_s=model.downstream_read_timeout_ms / 1000)
     if model.downstream_keepalive_timeout_ms is not None:

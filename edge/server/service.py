@@ -64,4 +64,7 @@ class ChainService:
             self.metrics.overload.add("listener_connections")
         self.metrics.refusals.add(fault.code)
         self.metrics.errors.add("downstream")
-        return error_response(fault.status, fault.code, fault.why, retry_after_s=fault.retry_after_s)
+        response = error_response(fault.status, fault.code, fault.why, retry_after_s=fault.retry_after_s)
+        if fault.status == 503 and any(step.name == "provider_route" for step in self.chain.steps):
+            return replace(response, fields=(*response.fields, (b"x-ai-provider-unsent", b"1")))
+        return response

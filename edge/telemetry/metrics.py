@@ -159,6 +159,15 @@ class EdgeMetrics:
             self.site,
             cause,
         )
+        self.retries_denied = registry.counter(
+            "praxis_retry_budget_exhausted_total", "Failovers denied by the retry budget."
+        )
+        self.circuit_changes = registry.counter(
+            "praxis_circuit_breaker_transitions_total",
+            "Circuit breaker state changes, by new state.",
+            self.cluster,
+            Label("state", {"closed", "open", "open_for_tenant", "half_open"}),
+        )
         self.affinity = registry.counter(
             "praxis_affinity_outcomes_total",
             "Session binding lookups by outcome.",

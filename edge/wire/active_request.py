@@ -63,5 +63,7 @@ class ActiveRequest(ResponseWriter):
         downstream = self._downstream
         downstream.deadline = NEVER  # upstream timeouts apply from here
         listener = downstream.listener
-        forwarder = self._forwarder = Forwarder(self, listener.dispatcher.wheel, listener.connector, outcome)
+        forwarder = self._forwarder = Forwarder(
+            self, listener.dispatcher.wheel, listener.connector, outcome, listener.limits.response_bytes
+        )
         forwarder.attempt()

@@ -28,6 +28,8 @@ MESSAGES: Final = {
     "upstream_idle_timeout": "The upstream stopped sending.",
     "upstream_no_endpoint": "No upstream is available. Try again later.",
     "upstream_protocol": "The upstream sent an invalid response.",
+    "upstream_rejected": "No upstream is available. Try again later.",
+    "upstream_response_too_large": "The upstream response is larger than allowed.",
     "upstream_reset": "The upstream closed the connection before completing its response.",
     "upstream_tls_failed": "The upstream could not be reached securely.",
     "upstream_total_timeout": "The request took longer than allowed.",

@@ -41,12 +41,17 @@ class Cause(StrEnum):
     RESET = "reset"  # closed or reset before the response was complete
     PROTOCOL = "protocol"  # an invalid response
     UNSENT = "unsent"  # a trusted provider gateway reports that it forwarded nothing
+    REJECTED = "rejected"  # the same, because it is full or does not accept this edge or candidate
+    TENANT_CIRCUIT_OPEN = "tenant_circuit_open"  # the breaker is open for this tenant only
+    TOO_LARGE = "response_too_large"
 
 
 TIMEOUTS = frozenset(
     (Cause.CONNECT_TIMEOUT, Cause.FIRST_BYTE_TIMEOUT, Cause.IDLE_TIMEOUT, Cause.TOTAL_TIMEOUT)
 )
-UNAVAILABLE = frozenset((Cause.NO_ENDPOINT, Cause.FULL, Cause.UNSENT))
+UNAVAILABLE = frozenset(
+    (Cause.NO_ENDPOINT, Cause.FULL, Cause.UNSENT, Cause.REJECTED, Cause.TENANT_CIRCUIT_OPEN)
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 `may_have_sent` is set just before the first write. Until then other endpoints and clusters may be tried,
 within `caps.attempts` and `timeouts.attempts_s`. Afterwards there is one retry case: a safe method (RFC 9110,
 9.2.1 and 9.2.2) on a stale pooled connection that closed without any response byte. A POST is never replayed.
+The flag is cleared again if the upstream proves that it processed nothing.
 """
 
 from __future__ import annotations
@@ -13,8 +14,10 @@ from typing import Final
 from edge.wire.connector import Connector
 from edge.wire.encoder import request_head
 from edge.wire.faults import Cause, RemoteFault
+from edge.wire.framing import BodyFraming
 from edge.wire.messages import Response
 from edge.wire.pool import Cluster, Endpoint
+from edge.wire.response_parser import ResponseParser
 from edge.wire.response_writer import ResponseWriter
 from edge.wire.timer_wheel import TimerWheel
 from edge.wire.upstream import UpstreamConnection, UpstreamRequest
@@ -35,7 +38,9 @@ class Forwarder(UpstreamRequest):
         "_dial",
         "_endpoint",
         "_max_attempts",
+        "_max_response_bytes",
         "_replying",
+        "_response_bytes",
         "_started_at",
         "_tried",
         "_upstream",
@@ -45,7 +50,12 @@ class Forwarder(UpstreamRequest):
     )
 
     def __init__(
-        self, writer: ResponseWriter, wheel: TimerWheel, connector: Connector, cluster: Cluster
+        self,
+        writer: ResponseWriter,
+        wheel: TimerWheel,
+        connector: Connector,
+        cluster: Cluster,
+        max_response_bytes: int,
     ) -> None:
         self._writer = writer
         self._wheel = wheel
@@ -56,7 +66,8 @@ class Forwarder(UpstreamRequest):
         self._upstream: UpstreamConnection | None = None
         self._dial: asyncio.Task[None] | None = None
         self._tried: tuple[Endpoint, ...] = ()
-        self._attempts = 0
+        self._attempts = self._response_bytes = 0
+        self._max_response_bytes = max_response_bytes
         self._max_attempts = cluster.caps.attempts
         self._replying = self.may_have_sent = False
 
@@ -120,14 +131,17 @@ class Forwarder(UpstreamRequest):
         if upstream is None:
             return
         reader = upstream.reader
+        if self._max_response_bytes and self._exceeds_size_limit(reader):
+            self._fail(Cause.TOO_LARGE)
+            return
         if not self._replying:
             reply = reader.reply
             if reply is None:
                 if reader.faulty:
                     self._fail(Cause.PROTOCOL)
                 return
-            if reply.status == 503 and writer.handler.says_unsent(reply):
-                self._fail_over_unsent()
+            if reply.status > 400 and writer.handler.says_unsent(reply):
+                self._fail_over_unsent(Cause.UNSENT if reply.status == 503 else Cause.REJECTED)
                 return
             self._replying = True
             writer.request.body = b""  # no retry is possible now, and a stream may last for hours
@@ -171,6 +185,12 @@ class Forwarder(UpstreamRequest):
         else:
             self._fail(cause)
 
+    def on_certificate_rejected(self) -> None:
+        """Try elsewhere: the server failed its side of the handshake, so it never read the request."""
+        self._end_upstream(ok=False)
+        self.may_have_sent = False
+        self._next(Cause.TLS)
+
     def on_timeout(self) -> None:
         """Fail with the total, idle or first-byte timeout."""
         total_s = self._cluster.timeouts.total_s
@@ -178,6 +198,15 @@ class Forwarder(UpstreamRequest):
             self._fail(Cause.TOTAL_TIMEOUT)
         else:
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
+
+    def _exceeds_size_limit(self, reader: ResponseParser) -> bool:
+        """Count the new body bytes, or the declared length if there is one."""
+        if reader.reply is None:
+            return False
+        if reader.until is BodyFraming.LENGTH:
+            return float(reader.length or b"0") > self._max_response_bytes  # int() limits leading zeros
+        self._response_bytes += sum(map(len, reader.pieces)) if reader.raw is None else reader.raw_bytes
+        return self._response_bytes > self._max_response_bytes
 
     def _send(self, upstream: UpstreamConnection) -> None:
         cluster, request = self._cluster, self._writer.request
@@ -214,16 +243,17 @@ class Forwarder(UpstreamRequest):
         self._max_attempts = self._attempts + outcome.caps.attempts
         self.attempt()
 
-    def _fail_over_unsent(self) -> None:
+    def _fail_over_unsent(self, cause: Cause) -> None:
         """Fail over after a trusted provider gateway reported that it forwarded nothing."""
         self._end_upstream(ok=None)
         self.may_have_sent = False
-        self._give_up(Cause.UNSENT)
+        self._response_bytes = 0
+        self._give_up(cause)
 
     def _fail(self, cause: Cause) -> None:
         """Fail without retrying: send an error, or truncate a response that has started."""
         fault = RemoteFault(cause, unsent=False, endpoint=self._name())
-        self._end_upstream(ok=False)
+        self._end_upstream(ok=None if cause is Cause.TOO_LARGE else False)
         if self._replying:
             self._writer.break_reply(fault)
         else:

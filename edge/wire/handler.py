@@ -63,7 +63,7 @@ class Handler:
         raise NotImplementedError
 
     def says_unsent(self, reply: Reply) -> bool:
-        """Return whether this 503 is a trusted report that nothing was forwarded."""
+        """Return whether this error is a trusted report that nothing was forwarded."""
         raise NotImplementedError
 
     def on_reply(self, reply: Reply) -> None:

@@ -24,6 +24,7 @@ class Limits:
     linger_s: how long a rejected client's input is discarded, so that it can read the response.
     half_close: finish the response after a client's EOF. By default the request is cancelled, since
         completions cost money.
+    response_bytes: the largest upstream response body; 0 is unlimited.
     """
 
     head_bytes: int = 16 * 1024
@@ -40,3 +41,4 @@ class Limits:
     pipelined: int = 32
     linger_s: float = 1.0
     half_close: bool = False
+    response_bytes: int = 0

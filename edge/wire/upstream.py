@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable
-from typing import cast
+from typing import Final, cast
 
 from edge.wire.dispatcher import Dispatcher
 from edge.wire.faults import Cause
@@ -14,6 +14,15 @@ from edge.wire.request_parser import SCRATCH, SCRATCH_BYTES
 from edge.wire.response_parser import ResponseParser
 from edge.wire.timer_wheel import NEVER, Timer
 from edge.wire.transports import readable_poll
+
+_CERTIFICATE_ALERTS: Final = (
+    "ALERT_UNKNOWN_CA",
+    "ALERT_BAD_CERTIFICATE",
+    "ALERT_UNSUPPORTED_CERTIFICATE",
+    "ALERT_CERTIFICATE_",
+    "ALERT_DECRYPT_ERROR",
+)
+"""Handshake-only alerts (RFC 8446, 6.2). With TLS 1.3 they arrive after the client has sent its request."""
 
 
 class UpstreamRequest:
@@ -39,6 +48,10 @@ class UpstreamRequest:
 
     def on_lost(self, cause: Cause) -> None:
         """Handle a connection that closed before the response was complete, and release its pool slot."""
+        raise NotImplementedError
+
+    def on_certificate_rejected(self) -> None:
+        """Handle the server's rejection of the client certificate, and release the pool slot."""
         raise NotImplementedError
 
     def on_timeout(self) -> None:
@@ -213,6 +226,8 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         active_request = self.active_request
         if active_request is None:
             self._evict()
+        elif not self.used and not self.reader.has_begun and _is_certificate_alert(exc):
+            active_request.on_certificate_rejected()
         else:
             active_request.on_lost(Cause.TLS if isinstance(exc, ssl.SSLError) else Cause.RESET)
         self.transport = None
@@ -227,3 +242,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         """Remove the connection from its pool and close it."""
         self.cluster.gone(self.endpoint, self)
         self.close()
+
+
+def _is_certificate_alert(error: Exception | None) -> bool:
+    return isinstance(error, ssl.SSLError) and any(alert in str(error) for alert in _CERTIFICATE_ALERTS)

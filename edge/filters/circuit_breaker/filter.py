@@ -1,29 +1,45 @@
 """Stop sending requests to a failing cluster, then probe it with one request at a time.
 
-A failure is a 5xx response or no response. A client disconnect or a full local pool does not count. Breaker
-state survives reloads.
+`edge.filters.failure_policy` says which failures count. While all of them could have been caused by one
+tenant's requests, the circuit opens only for that tenant. Breaker state survives reloads.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
-from edge.chain import Exchange, Response, Traits, refuse
+from edge.chain import Exchange, Reply, Response, Traits, refuse
 from edge.filters.circuit_breaker.options import Options
 from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
 from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.failure_policy import BY_CAUSE, policy_for_status
 from edge.wire.faults import Cause
+from grid.telemetry.metrics import Counter
+
+log = logging.getLogger("edge.circuit_breaker")
 
 _STATE: Final = ((b"x-circuit-state", b"open"),)
 
 
 @dataclass(slots=True)
 class Circuit:
-    """Mutable holder of one cluster's breaker state."""
+    """One cluster's breaker. `tenant` is set while the current failures all belong to that tenant."""
 
     breaker: BreakerState = field(default_factory=BreakerState)
+    tenant: str | None = None
+
+    def exempts(self, tenant: str | None) -> bool:
+        return self.tenant is not None and tenant != self.tenant
+
+    def state(self) -> str:
+        if self.breaker.opened_at is None:
+            return "closed"
+        if self.breaker.probe_at is not None:
+            return "half_open"
+        return "open" if self.tenant is None else "open_for_tenant"
 
 
 class _FilterMetadata:
@@ -55,6 +71,7 @@ class CircuitBreaker(_FilterMetadata):
 
     rules: Mapping[str, CircuitRule]
     now: Callable[[], float]
+    changes: Counter
     in_flight: dict[Exchange, tuple[CircuitRule, int]] = field(default_factory=dict)
     probes: set[Exchange] = field(default_factory=set)
 
@@ -71,7 +88,7 @@ class CircuitBreaker(_FilterMetadata):
             )
             for cluster in options.clusters
         }
-        return cls(rules, context.now)
+        return cls(rules, context.now, context.metrics.circuit_changes)
 
     def on_body(self, exchange: Exchange) -> Response | None:
         """Admit one attempt. An open circuit fails over, or responds with 503 if no candidate is left."""
@@ -84,43 +101,73 @@ class CircuitBreaker(_FilterMetadata):
         if wait_s is None:
             self.in_flight[exchange] = rule, len(exchange.attempts)
             return None
-        exchange.skip_candidate(Cause.NO_ENDPOINT)
+        exchange.skip_candidate(
+            Cause.NO_ENDPOINT if rule.circuit.tenant is None else Cause.TENANT_CIRCUIT_OPEN
+        )
         return refuse(exchange, 503, "circuit_open", retry_after_s=wait_s, fields=_STATE)
 
     def _admit_probe(self, exchange: Exchange, rule: CircuitRule) -> int | None:
         """Admit a request to an open circuit and return None, or return the seconds to wait."""
+        if rule.circuit.exempts(exchange.tenant):
+            return None
         admission = admit(rule.circuit.breaker, rule.settings, self.now())
-        rule.circuit.breaker = admission.after
+        self._update(rule, admission.after, rule.circuit.tenant)
         if not admission.allowed:
             return admission.retry_after_s
         if admission.probe:
             self.probes.add(exchange)
         return None
 
+    def on_reply(self, exchange: Exchange, reply: Reply) -> None:
+        """Count a probe at its response head, since its body may stream for minutes."""
+        if self.probes and not reply.local and exchange in self.probes:
+            self.on_end(exchange)
+
     def on_end(self, exchange: Exchange) -> None:
         admitted = self.in_flight.pop(exchange, None)
         if admitted is None:
             return
         rule, attempt = admitted
-        circuit, ok = rule.circuit, _attempt_succeeded(exchange, attempt)
+        circuit, outcome = rule.circuit, _outcome(exchange, attempt)
         breaker = circuit.breaker
         probe = bool(self.probes) and exchange in self.probes
         if probe:
             self.probes.remove(exchange)
-        if ok and not breaker.failures and breaker.opened_at is None:
+        if outcome is None:
+            if probe:
+                self._update(rule, forget_probe(breaker), circuit.tenant)
             return
-        if ok is not None:
-            circuit.breaker = record(breaker, rule.settings, self.now(), ok=ok, probe=probe)
-        elif probe:
-            circuit.breaker = forget_probe(breaker)
+        ok = outcome == "ok"
+        if ok and not breaker.failures:
+            return
+        decides = probe or circuit.exempts(exchange.tenant)
+        if breaker.opened_at is None or decides:
+            is_one_tenant = outcome == "tenant" and (
+                not breaker.failures or circuit.tenant == exchange.tenant
+            )
+            after = record(breaker, rule.settings, self.now(), ok=ok, probe=decides)
+            self._update(rule, after, exchange.tenant if is_one_tenant else None)
+
+    def _update(self, rule: CircuitRule, breaker: BreakerState, tenant: str | None) -> None:
+        """Store the new state, logging and counting any transition."""
+        circuit = rule.circuit
+        before = circuit.state()
+        circuit.breaker, circuit.tenant = breaker, tenant
+        after = circuit.state()
+        if after != before:
+            self.changes.add(rule.name, after)
+            log.warning(
+                "circuit breaker", extra={"cluster": rule.name, "state": after, "previous_state": before}
+            )
 
 
-def _attempt_succeeded(exchange: Exchange, attempt: int) -> bool | None:
-    """Whether the attempt with this index succeeded; None if it says nothing about its cluster."""
+def _outcome(exchange: Exchange, attempt: int) -> str | None:
+    """Classify an attempt as "ok", a "tenant" or "cluster" failure, or None if it does not count."""
     if attempt < len(exchange.attempts):
-        return None if exchange.attempts[attempt].cause is Cause.FULL else False
+        return BY_CAUSE[exchange.attempts[attempt].cause].breaker
     if exchange.fault is not None:
-        return None if exchange.fault.cause is Cause.FULL else False
+        return BY_CAUSE[exchange.fault.cause].breaker
     if exchange.refusal is not None or exchange.status is None:
         return None
-    return exchange.status < 500
+    policy = policy_for_status(exchange.status) if exchange.status >= 500 else None
+    return "ok" if policy is None else policy.breaker

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from edge.chain import Exchange
+from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.targets import CANDIDATE, REQUEST_ID, REVISION, ModelTargets, RouteTarget
 from edge.routing.attempts import AttemptBudget
@@ -13,11 +14,10 @@ from edge.routing.decision import Reason
 from edge.routing.placement import Session
 from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
-from edge.wire.faults import Cause, RemoteFault
+from edge.wire.faults import RemoteFault
 from edge.wire.pool import Cluster
 from grid.contract.names import INFERENCE_MODEL
 
-_UNREACHABLE: Final = frozenset((Cause.REFUSED, Cause.CONNECT_TIMEOUT, Cause.TLS, Cause.NO_ENDPOINT))
 _NO_SESSION: Final = BindingOutcome.NO_SESSION
 _RANK: Final = Reason.RANK
 _BOUND: Final = Reason.BOUND
@@ -61,6 +61,8 @@ class RequestFailover:
     def begin(self) -> Reason | None:
         """Route to the first candidate, or return the reason why there is none."""
         routing, session = self._routing, self._session
+        if routing.retry_budget is not None:
+            routing.retry_budget.count_request()
         cached = routing.cached_targets(self._snapshot, self._model)
         if cached is None:
             return self._place(self._began_at)
@@ -94,13 +96,18 @@ class RequestFailover:
         if self._target is None:
             return None
         failed, now = self._target.candidate, routing.now()
-        if fault.cause in _UNREACHABLE:
-            routing.ejections.eject(failed.cluster, now)
+        policy, budget = BY_CAUSE[fault.cause], routing.retry_budget
+        routing.eject(self._exchange, policy)
         before = self._attempts or AttemptBudget(
             max_attempts=routing.max_attempts, until=self._began_at + routing.within_s
         )
         self._attempts = before.failed(failed.stable_id)
-        if not self._attempts.may_try(now) or self._place(now) is not None:
+        if not self._attempts.may_try(now):
+            return None
+        if budget is not None and not policy.is_local and not budget.take(now):
+            routing.metrics.retries_denied.add()
+            return None
+        if self._place(now) is not None:
             return None
         routing.metrics.failovers.add(failed.name, failed.site, fault.cause)
         return routing.clusters.get(self._target.cluster)
@@ -152,6 +159,7 @@ class RequestFailover:
             target.selected.value += 1
         if routing.ejections.until:
             routing.ejections.start_probe(target.cluster, now)
+            routing.ejections.start_probe(target.stable_id, now)
         self._target = target
         exchange.cluster = target.cluster
         exchange.candidate = target.stable_id

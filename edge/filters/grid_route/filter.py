@@ -21,10 +21,11 @@ from edge.filters.grid_route.sources import overlay_file, read_secrets, static_s
 from edge.filters.grid_route.state import RoutingState
 from edge.overlay_reload import OverlayFile
 from edge.routing.affinity import InvalidSessionId, read_session
+from edge.routing.attempts import RetryBudget
 from edge.routing.bindings import BindingLimits, SessionBindings
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason
-from edge.routing.ejection import ClusterEjections
+from edge.routing.ejection import Ejections
 from edge.routing.overlay_store import OverlayView
 from edge.routing.placement import PlacementRules, Session
 from edge.routing.select import SelectionPolicy, Spread
@@ -105,13 +106,12 @@ class GridRoute(_FilterMetadata):
         failover = RequestFailover(self.routing, exchange, exchange.model, snapshot, session)
         exchange.next_upstream, exchange.record = failover.next, failover.record
         reason = failover.begin()
-        return None if reason is None else _refusal(exchange, reason)
+        return None if reason is None else _refusal(exchange, self._classify(reason, exchange.model))
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """End a cluster's ejection when it responds. If no provider was reached, ask the client to retry."""
-        ejections = self.routing.ejections
-        if ejections.until and not reply.local and exchange.cluster is not None:
-            ejections.restore(exchange.cluster)
+        """Update the ejections. If no provider was reached, ask the client to retry."""
+        if reply.status > 400 or self.routing.ejections.until:
+            self.routing.record_reply(exchange, reply)
         if exchange.unsent and reply.local:
             reply.status = exchange.status = 503
             reply.set(b"retry-after", b"1")
@@ -125,6 +125,13 @@ class GridRoute(_FilterMetadata):
     @property
     def debounce_ms(self) -> int:
         return self.options.debounce_ms
+
+    def _classify(self, reason: Reason, model: str) -> Reason:
+        """Report a required or recently offered model as unavailable, since clients do not retry a 404."""
+        if reason is not Reason.UNKNOWN:
+            return reason
+        was_offered = self.file is not None and self.file.accepted.was_offered(model, self.routing.wall())
+        return Reason.CLOSED if was_offered or model in self.options.required_models else reason
 
     def _strip(self, fields: dict[bytes, bytes]) -> None:
         """Remove routing headers supplied by the client."""
@@ -166,11 +173,12 @@ def _build_state(options: Options, affinity: AffinityOptions | None, context: Fi
     sites = None if options.sites is None else frozenset(options.sites)
     policy = SelectionPolicy(sites, Spread(options.spread))
     limits = affinity.limits if affinity else BindingLimits()
+    budget = options.retry_budget
     state, filter_id = context.state, context.filter_id
     return RoutingState(
         PlacementRules(policy, read_secrets(affinity, context), limits),
         state.get_or_create(filter_id, SessionBindings, SessionBindings),
-        state.get_or_create(filter_id, ClusterEjections, ClusterEjections),
+        state.get_or_create(filter_id, Ejections, Ejections),
         frozenset(options.provider_hop_clusters),
         context.clusters,
         options.overlay_age.policy if options.overlay_file is not None else None,
@@ -182,6 +190,7 @@ def _build_state(options: Options, affinity: AffinityOptions | None, context: Fi
         context.wall,
         context.new_id,
         options.overlay_file is not None and options.overlay_age.hard_expiry == "reject",
+        RetryBudget(budget.percent, budget.min_retries_per_second) if budget else None,
     )
 
 

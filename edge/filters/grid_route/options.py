@@ -87,6 +87,13 @@ class AgeOptions(StrictModel):
         )
 
 
+class RetryBudgetOptions(StrictModel):
+    """Failovers allowed across all requests: a percentage of the traffic, plus a minimum rate."""
+
+    percent: Annotated[float, Field(ge=0, le=100)] = 20.0
+    min_retries_per_second: Annotated[int, Field(ge=0, le=1_000_000)] = 10
+
+
 class Options(StrictModel):
     """Routing settings.
 
@@ -116,6 +123,7 @@ class Options(StrictModel):
     spread: Literal["deterministic", "round_robin", "rendezvous"] = "deterministic"
     max_attempts: Annotated[int, Field(ge=1, le=16)] = MAX_ATTEMPTS
     attempts_secs: Seconds = 10
+    retry_budget: RetryBudgetOptions | None = None
 
     @property
     def debounce_ms(self) -> int:

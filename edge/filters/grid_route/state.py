@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
+from edge.chain import Exchange, Reply
+from edge.filters.failure_policy import BY_CAUSE, FailurePolicy, parse_retry_after, policy_for_status
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.targets import ModelTargets, RouteTarget, TargetCache, build_target
+from edge.routing.attempts import RetryBudget
 from edge.routing.bindings import BindingOutcome, SessionBindings
 from edge.routing.decision import Reason
-from edge.routing.ejection import ClusterEjections
+from edge.routing.ejection import Ejections
 from edge.routing.freshness import AgePolicy, may_serve
 from edge.routing.placement import Placement, PlacementRules, Session, place
 from edge.routing.select import RouteQuery, Spread
@@ -34,7 +37,7 @@ class RoutingState:
 
     rules: PlacementRules
     bindings: SessionBindings
-    ejections: ClusterEjections
+    ejections: Ejections
     hops: frozenset[str]
     clusters: Mapping[str, Cluster]
     age: AgePolicy | None
@@ -46,6 +49,7 @@ class RoutingState:
     wall: Callable[[], float]
     new_id: Callable[[], str]
     rejects: bool = False
+    retry_budget: RetryBudget | None = None
     turns: dict[str, int] = field(default_factory=dict)
     is_round_robin: bool = field(init=False)
     spreads_by_key: bool = field(init=False)
@@ -82,6 +86,25 @@ class RoutingState:
                     return placed
         return place(snapshot, query, session, self.rules, self.bindings, now, usable=usable)
 
+    def eject(self, exchange: Exchange, policy: FailurePolicy, seconds: float | None = None) -> None:
+        """Apply *policy* to the cluster or candidate of the current attempt."""
+        target = exchange.cluster if policy.eject == "cluster" else exchange.candidate
+        if policy.eject is not None and target is not None:
+            self.ejections.eject(target, self.now(), seconds or policy.eject_s)
+
+    def record_reply(self, exchange: Exchange, reply: Reply) -> None:
+        """Eject or restore the last attempt's target according to the response."""
+        if reply.local:
+            if exchange.fault is not None:
+                self.eject(exchange, BY_CAUSE[exchange.fault.cause])
+            return
+        self.ejections.restore(exchange.cluster or "")
+        policy = policy_for_status(reply.status)
+        if policy is None:
+            self.ejections.restore(exchange.candidate or "", exchange.started_at)
+        else:
+            self.eject(exchange, policy, parse_retry_after(reply.get(b"retry-after") or b"", self.wall()))
+
     def cached_targets(self, snapshot: Snapshot, model: str) -> ModelTargets | None:
         """Return the model's cached decisions, or None if ejections or expiry could change them."""
         cache = self._cache
@@ -110,8 +133,12 @@ class RoutingState:
             cached_targets.first = chosen
 
     def _ejected_candidates(self, snapshot: Snapshot, query: RouteQuery, now: float) -> tuple[str, ...]:
-        """Return the stable IDs of the candidates whose cluster is ejected."""
-        clusters, route = self.ejections.ejected(now), snapshot.routes.get((query.kind, query.name))
-        if not clusters or route is None:
+        """Return the stable IDs of the candidates that are ejected, alone or with their cluster."""
+        ejected, route = self.ejections.ejected(now), snapshot.routes.get((query.kind, query.name))
+        if not ejected or route is None:
             return ()
-        return tuple(each.stable_id for each in route.candidates if each.cluster in clusters)
+        return tuple(
+            each.stable_id
+            for each in route.candidates
+            if each.cluster in ejected or each.stable_id in ejected
+        )

@@ -95,15 +95,17 @@ class ProviderRoute(_FilterMetadata):
         return None
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Respond with 503 and `x-ai-provider-unsent` if no byte reached the backend, so the edge fails over.
+        """Set `x-ai-provider-unsent` if no byte reached the backend, so the edge fails over.
 
-        A backend's own copy of that header is removed.
+        A backend's own copy of that header is removed. Errors in the request itself are not marked.
         """
         reply.remove(_UNSENT)
         if exchange.unsent or (reply.local and reply.status == 503 and exchange.fault is None):
             reply.status = exchange.status = 503
             reply.set(_UNSENT, b"1")
             reply.set(b"retry-after", b"1")
+        elif reply.local and exchange.fault is None and reply.status in (403, 429, 500):
+            reply.set(_UNSENT, b"1")
         if self.emits_attribution:
             reply.set(b"x-ai-demo-provider-gateway", self.provider_id)
 

@@ -157,3 +157,13 @@ def test_an_open_circuit_gives_way_to_the_route_s_next_cluster() -> None:
     assert on_body(exchange) is None
     assert [(a.cluster, a.cause) for a in exchange.attempts] == [("east", Cause.NO_ENDPOINT)]
     assert exchange.cluster == "west"
+
+
+def test_a_streaming_probe_closes_the_circuit_at_its_head() -> None:
+    bench = FilterHarness()
+    made = breaker(bench)
+    ask(bench, made, 500)
+    ask(bench, made, 500)
+    bench.clock.at += 10
+    run_reply(begin(bench, made)[0], 200)
+    assert ask(bench, made, 200) is None
