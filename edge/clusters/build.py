@@ -162,7 +162,9 @@ def _build_cluster(model: Model, before: ManagedCluster | None, idle: int) -> Ma
         endpoints,
         authority=model.host,
         timeouts=_timeouts(model),
-        caps=Caps(model.max_connections, idle, _idle_s(model), model.max_attempts),
+        caps=Caps(
+            model.max_connections, idle, _idle_s(model), model.max_attempts, model.dns_refresh_ms / 1000
+        ),
         balancing=_balancing(model, endpoints),
         tls=None if context is None else UpstreamTls(context, server_name),
     )

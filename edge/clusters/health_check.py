@@ -69,6 +69,7 @@ class HealthCheck:
             endpoint,
             settings.timeout_s,
             self._resolver,
+            host=self._cluster.authority,
             path=settings.path,
             expected_status=settings.expected_status,
             tls=tls,

@@ -226,6 +226,7 @@ class Cluster(StrictModel):
     read_timeout_ms: Millis | None = None
     write_timeout_ms: Millis | None = None
     total_timeout_ms: Millis | None = None
+    dns_refresh_ms: Millis = 30_000
     idle_timeout_ms: Millis | None = None
     max_connections: Annotated[int, Field(ge=1)] | None = None
     max_attempts: Annotated[int, Field(ge=1, le=10)] = 3

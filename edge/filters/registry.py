@@ -18,6 +18,7 @@ from edge.filters.body_limit.filter import BodyLimit
 from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.filters.concurrency_limit.filter import ConcurrencyLimit
 from edge.filters.context import FilterConfigError, FilterContext, FilterType
+from edge.filters.cors.filter import Cors
 from edge.filters.credential_inject.filter import CredentialInject
 from edge.filters.forwarded_headers.filter import ForwardedHeaders
 from edge.filters.grid_route.filter import GridRoute
@@ -37,6 +38,7 @@ from edge.filters.request_metrics import RequestMetrics
 from edge.filters.router.filter import Router
 from edge.filters.static_response.filter import StaticResponse
 from edge.filters.timeout.filter import Timeout
+from edge.filters.upstream_rewrite.filter import UpstreamRewrite
 
 FILTERS: Mapping[str, FilterType] = {
     "access_log": AccessLog,
@@ -44,6 +46,7 @@ FILTERS: Mapping[str, FilterType] = {
     "body_limit": BodyLimit,
     "circuit_breaker": CircuitBreaker,
     "concurrency_limit": ConcurrencyLimit,
+    "cors": Cors,
     "credential_inject": CredentialInject,
     "forwarded_headers": ForwardedHeaders,
     "grid_route": GridRoute,
@@ -60,6 +63,7 @@ FILTERS: Mapping[str, FilterType] = {
     "router": Router,
     "static_response": StaticResponse,
     "timeout": Timeout,
+    "upstream_rewrite": UpstreamRewrite,
 }
 
 _PROVIDER_FILTERS = (GridRoute, ProviderRoute, CredentialInject)
@@ -185,7 +189,8 @@ def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Cha
     for_peers = bool(steps) and steps[0].name == "peer_identity_trust"
     stripped = frozenset[bytes]()
     if any(FILTERS[step.name] in _PROVIDER_FILTERS for step in steps):
-        stripped = CLIENT_HEADERS
+        # Token counts and stream error events need an uncompressed response.
+        stripped = CLIENT_HEADERS | {b"accept-encoding"}
         for step in steps:
             if isinstance(step.filter, ApiKeyAuth):  # it reads and then strips its own header
                 stripped -= {b"x-api-key" if step.filter.is_bearer else step.filter.header}

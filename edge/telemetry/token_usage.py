@@ -1,7 +1,7 @@
-"""Read token counts from the `usage` object at the end of an OpenAI-style response.
+"""Read token counts from the `usage` objects of OpenAI and Anthropic responses.
 
-In an event stream it precedes `[DONE]` if the client requested it; otherwise it is usually the last member.
-Only the tail of the response is searched, and missing counts are not estimated.
+Usage normally comes last. llama.cpp's embeddings put it first, and a Messages stream reports its input tokens
+in the first event. So only the start and end of a response are searched. Missing counts are not estimated.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import re
 from typing import Final
 
 _NAME: Final = b'"usage"'
-_IN: Final = re.compile(rb'"prompt_tokens"\s*:\s*([0-9]{1,9})')
-_OUT: Final = re.compile(rb'"completion_tokens"\s*:\s*([0-9]{1,9})')
+_IN: Final = re.compile(rb'"(?:prompt|input)_tokens"\s*:\s*([0-9]{1,9})')
+_OUT: Final = re.compile(rb'"(?:completion|output)_tokens"\s*:\s*([0-9]{1,9})')
 
 # Common layouts, parsed without a regex. vLLM puts the total between the two counts.
 _PROMPT: Final = b'"usage":{"prompt_tokens":'
@@ -39,7 +39,7 @@ def parse_usage(tail: bytes) -> Tokens | None:
             completion, end = _number(usage, begin)
             if prompt >= 0 and completion >= 0:
                 return prompt, completion
-    found = _IN.search(usage)
+    found = _IN.search(usage) or _IN.search(tail, tail.find(_NAME))
     if found is None:
         return None
     out = _OUT.search(usage)

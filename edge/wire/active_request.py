@@ -31,7 +31,7 @@ class ActiveRequest(ResponseWriter):
         if response is not None:
             self.respond(response)
             return
-        self._limit = limit = min(handler.body_limit, limits.body_bytes)
+        self._limit = handler.body_limit = limit = min(handler.body_limit, limits.body_bytes)
         if request.complete and request.received <= limit:
             self._proceed()
             return

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import socket
 import ssl
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import Final, Protocol
 
 from edge.wire.dispatcher import Dispatcher
-from edge.wire.dns import DnsResolver
+from edge.wire.dns import DnsResolver, connect_first
 from edge.wire.faults import Cause
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 from edge.wire.tls_transport import TlsTransport, as_protocol
@@ -99,7 +99,7 @@ class Connector:
         try:
             async with asyncio.timeout(cluster.timeouts.connect_s):
                 if tls is None:
-                    await self._connect_tcp(endpoint, lambda: upstream)
+                    await self._connect_tcp(upstream, lambda: upstream)
                 else:
                     await self._connect_secure(upstream, tls)
         except BaseException:
@@ -109,14 +109,20 @@ class Connector:
             cluster.connected(time.monotonic() - began_at)
         return upstream
 
-    async def _connect_tcp(self, endpoint: Endpoint, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
+    async def _connect_tcp(
+        self, upstream: UpstreamConnection, protocol: Callable[[], asyncio.BaseProtocol]
+    ) -> None:
         """Connect to the first address that accepts. Raises OSError."""
-        *others, last = await self._resolver.addresses(endpoint.host)
-        for address in others:
-            with suppress(OSError):
-                await self._dispatcher.loop.create_connection(protocol, address, endpoint.port)
-                return
-        await self._dispatcher.loop.create_connection(protocol, last, endpoint.port)
+        endpoint, loop = upstream.endpoint, self._dispatcher.loop
+        addresses = await self._resolver.addresses(endpoint.host)
+        if len(addresses) == 1:
+            await loop.create_connection(protocol, addresses[0], endpoint.port)
+            return
+        # Bare sockets, so that an abandoned attempt never reaches the protocol.
+        sock = await connect_first(
+            addresses, partial(_open_socket, endpoint.port), upstream.cluster.timeouts.connect_s
+        )
+        await loop.create_connection(protocol, sock=sock)
 
     async def _connect_secure(self, upstream: UpstreamConnection, tls: UpstreamTls) -> None:
         handshake: asyncio.Future[None] = self._dispatcher.loop.create_future()
@@ -128,7 +134,7 @@ class Connector:
             tls.server_name,
         )
         try:
-            await self._connect_tcp(upstream.endpoint, lambda: as_protocol(secure))
+            await self._connect_tcp(upstream, lambda: as_protocol(secure))
             await handshake
         except BaseException:
             if handshake.cancel() or handshake.cancelled():  # otherwise it closes itself with an alert
@@ -155,3 +161,15 @@ def _resolve_handshake(handshake: asyncio.Future[None], _: TlsTransport, error: 
         handshake.set_result(None)
     else:
         handshake.set_exception(error)
+
+
+async def _open_socket(port: int, address: str) -> socket.socket:
+    sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+    try:
+        sock.settimeout(0)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await asyncio.get_running_loop().sock_connect(sock, (address, port))
+    except BaseException:
+        sock.close()
+        raise
+    return sock

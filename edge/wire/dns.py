@@ -9,9 +9,12 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
+from typing import TypeVar
 
+T = TypeVar("T")
 LookUp = Callable[[str], Awaitable[tuple[str, ...]]]
 """Resolves a name to addresses, preferred first. Raises OSError, or ValueError for an invalid name."""
 
@@ -28,7 +31,7 @@ class DnsResolver:
 
     async def addresses(self, host: str) -> tuple[str, ...]:
         """Return at least one address or raise OSError. Cancelling a caller leaves the lookup running."""
-        if _is_address(host):
+        if is_address(host):
             return (host,)
         pending = self._pending.get(host)
         if pending is None:
@@ -50,9 +53,24 @@ class DnsResolver:
         del self._pending[host]
 
 
-def _is_address(host: str) -> bool:
+def is_address(host: str) -> bool:
     try:
         ipaddress.ip_address(host)
     except ValueError:
         return False
     return True
+
+
+async def connect_first(
+    addresses: Sequence[str], connect: Callable[[str], Awaitable[T]], timeout_s: float
+) -> T:
+    """Try each address in turn, giving it half of the time left, so a silent one cannot hide the rest.
+
+    The caller enforces *timeout_s* as a whole. Raises OSError.
+    """
+    for address in addresses[:-1]:
+        timeout_s /= 2
+        with suppress(OSError):
+            async with asyncio.timeout(timeout_s):
+                return await connect(address)
+    return await connect(addresses[-1])

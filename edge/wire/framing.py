@@ -22,6 +22,7 @@ from edge.wire.messages import Request
 METHODS: Final = frozenset((b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS"))
 
 _HOST: Final = re.compile(rb"(?:\[[0-9A-Fa-f:.]{2,45}\]|[A-Za-z0-9._~%!$&'()*+;=-]{1,255})(?::[0-9]{1,5})?")
+_ABSOLUTE_FORM: Final = re.compile(rb"https?://([^/?#]+)/?(.*)", re.IGNORECASE)
 _MAX_LENGTH_DIGITS: Final = 18
 
 
@@ -150,9 +151,9 @@ RULES: tuple[Rule, ...] = (
         field=b"expect",
     ),
     Rule(
-        "RFC 9110, 7.8: refused rather than ignored, so that nobody waits for a handshake",
+        "RFC 9110, 7.8: an h2c offer is ignored, but a WebSocket client would wait for a handshake",
         LocalFault(501, "upgrade_not_supported", "Protocol upgrades are not supported."),
-        lambda _, __: True,
+        lambda request, _: request.fields[b"upgrade"].lower() != b"h2c",
         field=b"upgrade",
     ),
 )
@@ -160,6 +161,13 @@ RULES: tuple[Rule, ...] = (
 _ALWAYS: Final = tuple((rule.breaks, rule.fault) for rule in RULES if rule.field is None)
 _BY_FIELD: Final = tuple((rule.field, rule.breaks, rule.fault) for rule in RULES if rule.field is not None)
 _FIELDS: Final = frozenset(rule.field for rule in RULES if rule.field is not None)
+
+
+def use_origin_form(request: Request) -> None:
+    """Reduce an absolute-form target to its path and query if it agrees with Host (RFC 9112, 3.2.2)."""
+    match = _ABSOLUTE_FORM.fullmatch(request.target)
+    if match is not None and match[1].lower() == request.fields.get(b"host", b"").lower():
+        request.set_target(b"/" + match[2])
 
 
 def validate_head(request: Request, limits: Limits) -> LocalFault | None:

@@ -35,7 +35,7 @@ class Peer:
 class Handler:
     """Callbacks that decide one request. A base class, not a Protocol, so that mypyc calls them directly.
 
-    body_limit: read by the engine after `on_head`; a larger body gets 413.
+    body_limit: after `on_head` the engine lowers it to the listener's limit; a larger body gets 413.
     """
 
     __slots__ = ("body_limit",)
@@ -82,7 +82,8 @@ class Handler:
         """Finish the request.
 
         sent_bytes: body bytes written to the client, excluding chunk framing.
-        tail: up to the last 2 KiB of the upstream body, without framing.
+        tail: up to the last 2 KiB of the upstream body, without framing. If the body is longer, up to 1 KiB
+            of its start and a NUL come first.
         """
         raise NotImplementedError
 

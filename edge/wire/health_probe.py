@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
-from edge.wire.dns import DnsResolver
+from edge.wire.dns import DnsResolver, connect_first
 from edge.wire.pool import Endpoint, UpstreamTls
 from edge.wire.transports import describe_error
 
@@ -33,12 +33,13 @@ async def probe_http(
     timeout_s: float,
     resolver: DnsResolver,
     *,
+    host: str,
     path: str = "/",
     expected_status: int = 200,
     tls: UpstreamTls | None = None,
 ) -> bool:
     """Return whether GET *path* gives *expected_status* in time. Only the status line is read."""
-    request = f"GET {path} HTTP/1.1\r\nHost: health-check\r\nConnection: close\r\n\r\n".encode("ascii")
+    request = f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode("ascii")
     line = await _probe(endpoint, timeout_s, resolver, tls, request)
     parts = (line or b"").split(b" ", 2)
     is_good = len(parts) > 1 and parts[0].startswith(b"HTTP/1.") and parts[1] == b"%d" % expected_status
@@ -58,7 +59,8 @@ async def _probe(
     writer: asyncio.StreamWriter | None = None
     try:
         async with asyncio.timeout(timeout_s):
-            reader, writer = await _open(await resolver.addresses(endpoint.host), endpoint.port, tls)
+            addresses = await resolver.addresses(endpoint.host)
+            reader, writer = await connect_first(addresses, partial(_open, endpoint.port, tls), timeout_s)
             if request is not None:
                 writer.write(request)
             line = b"" if request is None else await reader.readuntil(b"\r\n")
@@ -75,19 +77,12 @@ async def _probe(
 
 
 async def _open(
-    addresses: Sequence[str], port: int, tls: UpstreamTls | None
+    port: int, tls: UpstreamTls | None, address: str
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Connect to the first address that accepts. Raises OSError."""
-    address, *others = addresses
-    try:
-        return await asyncio.open_connection(
-            address,
-            port,
-            limit=_MAX_LINE_BYTES,
-            ssl=tls.context() if tls else None,
-            server_hostname=tls.server_name if tls else None,
-        )
-    except OSError:
-        if not others:
-            raise
-    return await _open(others, port, tls)
+    return await asyncio.open_connection(
+        address,
+        port,
+        limit=_MAX_LINE_BYTES,
+        ssl=tls.context() if tls else None,
+        server_hostname=tls.server_name if tls else None,
+    )

@@ -47,12 +47,14 @@ class Caps:
     idle: pooled connections per endpoint.
     idle_s: below the 5 s after which common model servers close idle connections.
     attempts: endpoints tried per request, including the first.
+    dns_refresh_s: a connection to a DNS name is not pooled again after this long, so traffic follows DNS.
     """
 
     connections: int | None = None
     idle: int = 64
     idle_s: float = 4.0
     attempts: int = 3
+    dns_refresh_s: float = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +149,8 @@ class Cluster:
         self.tls = tls
         self.watchers: list[Callable[[Endpoint, bool], None]] = []
         self.connected: Callable[[float], None] | None = None
-        self.host_line = host_line(authority or (tls.server_name if tls else str(self.endpoints[0])))
+        self.authority = authority or (tls.server_name if tls else str(self.endpoints[0]))
+        self.host_line = host_line(self.authority)
         balancing = balancing or Balancing()
         self.key_from = balancing.key_from
         self.panic_percent = balancing.panic_percent
@@ -156,7 +159,14 @@ class Cluster:
 
     def __copy__(self) -> Cluster:
         """Make a shallow copy that shares endpoints, connections, watchers and balancing state."""
-        copy = Cluster(self.name, self.endpoints, timeouts=self.timeouts, caps=self.caps, tls=self.tls)
+        copy = Cluster(
+            self.name,
+            self.endpoints,
+            authority=self.authority,
+            timeouts=self.timeouts,
+            caps=self.caps,
+            tls=self.tls,
+        )
         copy.watchers, copy.connected, copy.host_line = self.watchers, self.connected, self.host_line
         copy.key_from, copy.panic_percent = self.key_from, self.panic_percent
         copy._strategy, copy._closed = self._strategy, self._closed

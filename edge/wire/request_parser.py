@@ -17,7 +17,7 @@ from typing import Final
 import httptools
 
 from edge.wire.faults import LocalFault
-from edge.wire.framing import accept_common_head, strip_framing, validate_head
+from edge.wire.framing import accept_common_head, strip_framing, use_origin_form, validate_head
 from edge.wire.header_names import field_name
 from edge.wire.limits import Limits
 from edge.wire.messages import NOTHING, Request, RequestHeaderCache
@@ -98,6 +98,7 @@ class RequestParser:
         "_between_messages",
         "_cache_attempts",
         "_cached_request",
+        "_declining",
         "_head_completed",
         "_in_head",
         "_large_bytes",
@@ -132,6 +133,7 @@ class RequestParser:
         self._head_completed = False  # during the current read
         self.head_bytes = 0
         """Bytes received so far of an incomplete head."""
+        self._declining = False  # an h2c offer interrupted llhttp; see _decline_upgrade
         self._large_bytes = 0
         self.large: bytearray | None = None
         """The buffer of a large body. While it is set, read into `room` and then call `filled`."""
@@ -195,8 +197,8 @@ class RequestParser:
         self._head_completed = False
         try:
             parser.feed_data(data)
-        except httptools.HttpParserUpgrade:
-            self._fail(UNKNOWN_METHOD)  # the parser stops at CONNECT and Upgrade, already rejected
+        except httptools.HttpParserUpgrade as upgrade:
+            self._decline_upgrade(data[upgrade.args[0] :])
         except httptools.HttpParserInvalidMethodError:
             self._fail(UNKNOWN_METHOD)
         except httptools.HttpParserError:
@@ -204,6 +206,21 @@ class RequestParser:
         else:
             if not self._request.complete:
                 self._enforce_limits()
+
+    def _decline_upgrade(self, rest: bytes) -> None:
+        """Continue as HTTP/1.1 after an h2c offer. Other upgrades have already been rejected.
+
+        llhttp stops after such a head and skips its body. A new parser is given a dummy head with the same
+        framing, so that the body cannot be mistaken for another request.
+        """
+        if not self._declining:
+            self._fail(UNKNOWN_METHOD)
+            return
+        length = self._request.declared_length
+        framing = b"transfer-encoding: chunked" if length < 0 else b"content-length: %d" % length
+        parser = self._parser = httptools.HttpRequestParser(self)
+        parser.feed_data(b"POST / HTTP/1.1\r\n%b\r\n\r\n" % framing)
+        self._parse(rest)
 
     def room(self) -> memoryview:
         """Return a non-empty buffer for the next read: part of a large body, or the shared one."""
@@ -236,7 +253,7 @@ class RequestParser:
     def on_url(self, url: bytes) -> None:
         if self._in_head:
             self._request.target += url
-        else:
+        elif not self._declining:
             self._in_head = True
             self._request = IncomingRequest(url)
 
@@ -255,7 +272,8 @@ class RequestParser:
     def on_headers_complete(self) -> None:
         parser, request = self._parser, self._request
         self._in_head = False
-        if parser is None or self.closed:
+        if parser is None or self.closed or self._declining:
+            self._declining = False
             return
         head_bytes, self.head_bytes = self.head_bytes + self._read_bytes, 0
         self._head_completed = True
@@ -284,6 +302,8 @@ class RequestParser:
         request.received += len(piece)
 
     def on_message_complete(self) -> None:
+        if self._declining:
+            return
         request = self._request
         if request.parts is not None:
             request.body = b"".join(request.parts)
@@ -306,11 +326,13 @@ class RequestParser:
         if head_bytes > self._limits.head_bytes and _head_size(request) > self._limits.head_bytes:
             request.fault = HEAD_TOO_LARGE
         else:
+            use_origin_form(request)
             request.fault = validate_head(request, self._limits)
         if request.fault is not None:
             self.closed = True
         else:
             request.expects_continue = strip_framing(request)
+            self._declining = parser.should_upgrade()
 
     def _join_repeated(self, name: bytes, value: bytes) -> None:
         """Join a repeated header with commas (RFC 9110, 5.3), or semicolons for Cookie (RFC 6265, 5.4)."""

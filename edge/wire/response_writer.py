@@ -24,7 +24,7 @@ _LENGTH: Final = BodyFraming.LENGTH
 _HEAD: Final = BodyFraming.HEAD
 
 _TAIL_BYTES: Final = 1024
-"""Kept from each of the last two response pieces; a usage event takes about 300 bytes."""
+"""Kept from the first and the last two response pieces; a usage event takes about 300 bytes."""
 
 
 class ResponseWriter:
@@ -35,7 +35,9 @@ class ResponseWriter:
         "_downstream",
         "_ended",
         "_ends_by_close",
+        "_first",
         "_forwarder",
+        "_is_encoded",
         "_keep_alive",
         "_last",
         "_last_framed",
@@ -57,8 +59,8 @@ class ResponseWriter:
         self._out: list[bytes] = []
         self._forwarder: UpstreamRequest | None = None
         self.wants_body = self._chunked = self._ends_by_close = False
-        self._keep_alive = self._streams_events = self._ended = False
-        self._previous = self._last = b""
+        self._keep_alive = self._streams_events = self._is_encoded = self._ended = False
+        self._first = self._previous = self._last = b""
         self._previous_framed = self._last_framed = False
         self._sent = self._limit = 0
 
@@ -177,8 +179,10 @@ class ResponseWriter:
 
     def _track(self, piece: bytes) -> None:
         """Count a piece of the body and keep its tail."""
-        if not self._sent and self._streams_events:
-            self.handler.on_first_event()
+        if not self._sent:
+            self._first = piece if len(piece) <= _TAIL_BYTES else piece[:_TAIL_BYTES]
+            if self._streams_events:
+                self.handler.on_first_event()
         self._sent += len(piece)
         self._previous, self._previous_framed = self._last, self._last_framed
         self._last, self._last_framed = piece if len(piece) <= _TAIL_BYTES else piece[-_TAIL_BYTES:], False
@@ -188,8 +192,10 @@ class ResponseWriter:
         if len(chunks) > _TAIL_BYTES:
             self._track(b"".join(chunk_payloads(chunks)))
             return
-        if not self._sent and self._streams_events:
-            self.handler.on_first_event()
+        if not self._sent:
+            self._first = chunks
+            if self._streams_events:
+                self.handler.on_first_event()
         self._sent += data_bytes
         self._previous, self._previous_framed = self._last, self._last_framed
         self._last, self._last_framed = chunks, True
@@ -198,8 +204,11 @@ class ResponseWriter:
         """End a response whose upstream failed midway, so that the client sees it as incomplete."""
         response = self.handler.on_failed(fault)
         event = (
-            error_event(response.body, _payload(self._last, self._last_framed))
-            if self._streams_events
+            error_event(
+                response.body,
+                _payload(self._previous, self._previous_framed) + _payload(self._last, self._last_framed),
+            )
+            if self._streams_events and not self._is_encoded
             else b""
         )
         if event and self.request.method != b"HEAD":
@@ -220,6 +229,7 @@ class ResponseWriter:
         self._ends_by_close = not self._chunked
         self._keep_alive = self._keep_alive and self._chunked
         self._streams_events = is_event_stream(reply.get(b"content-type"))
+        self._is_encoded = b"content-encoding" in reply.received
         return b"transfer-encoding: chunked\r\n" if self._chunked else b""
 
     def _connection_line(self) -> bytes:
@@ -235,6 +245,8 @@ class ResponseWriter:
         tail = _payload(self._last, self._last_framed)
         if self._previous:
             tail = _payload(self._previous, self._previous_framed) + tail
+        if self._sent > len(tail):
+            tail = b"%b\0%b" % (self._first, tail)
         self.handler.on_end(end, self._sent, tail)
         self._downstream.on_request_done(keep=self._keep_alive, reset=reset)
 

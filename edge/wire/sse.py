@@ -18,9 +18,8 @@ def is_event_stream(content_type: bytes | None) -> bool:
 def error_event(data: bytes, last_piece: bytes) -> bytes:
     """Encode an error event with the single line *data*; empty if *last_piece* contained [DONE].
 
-    A partial event is terminated first, so that the error is a separate event.
+    It is also empty after a partial event: terminating that would hand the client invalid JSON.
     """
-    if _DONE in last_piece:
+    if _DONE in last_piece or (last_piece and not last_piece.endswith((b"\n\n", b"\r\n\r\n", b"\r\r"))):
         return b""
-    ended = not last_piece or last_piece.endswith((b"\n\n", b"\r\n\r\n", b"\r\r"))
-    return (b"" if ended else b"\n\n") + b"event: error\ndata: " + data + b"\n\n"
+    return b"event: error\ndata: " + data + b"\n\n"

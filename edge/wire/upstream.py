@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final, cast
 
 from edge.wire.dispatcher import Dispatcher
+from edge.wire.dns import is_address
 from edge.wire.faults import Cause
 from edge.wire.pool import Cluster, Endpoint
 from edge.wire.request_parser import SCRATCH, SCRATCH_BYTES
@@ -70,6 +71,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         "_has_more",
         "_is_large",
         "_registry",
+        "_retire_at",
         "_unread",
         "active_request",
         "cluster",
@@ -93,6 +95,8 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         self.reader = ResponseParser(endpoint.head_cache)
         self.transport: asyncio.Transport | None = None
         self.used = False
+        lifetime_s = NEVER if is_address(endpoint.host) else cluster.caps.dns_refresh_s
+        self._retire_at = dispatcher.wheel.now + lifetime_s
 
     def send(
         self, active_request: UpstreamRequest, method: bytes, head: list[bytes], body: bytes | bytearray
@@ -115,11 +119,13 @@ class UpstreamConnection(asyncio.Protocol, Timer):
     def release(self) -> bool:
         """Pool the connection after a complete response, and return whether it was kept.
 
-        It is closed instead if the next response boundary is uncertain or the request is not fully sent.
+        It is closed instead if the next response boundary is uncertain, the request is not fully sent, or
+        its DNS name is due to be resolved again.
         """
         reader, cluster = self.reader, self.cluster
         is_sure = reader.reusable and not reader.excess and not self._holds_more
-        if not is_sure or (self._is_large and not self._is_drained):
+        is_old = self._dispatcher.wheel.now >= self._retire_at
+        if not is_sure or is_old or (self._is_large and not self._is_drained):
             self.close()
             cluster.drop(self.endpoint)
             return False

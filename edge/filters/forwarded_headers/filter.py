@@ -56,7 +56,7 @@ class ForwardedHeaders(_FilterMetadata):
         return None
 
     def _client(self, chain: str, nearest: str) -> str:
-        hops = [hop.strip() for hop in chain.split(",")[-_MAX_CHAIN:]]
+        hops = [_without_port(hop.strip()) for hop in chain.split(",")[-_MAX_CHAIN:]]
         client = nearest
         for hop in reversed(hops):
             if parse(hop) is None:
@@ -71,3 +71,10 @@ class ForwardedHeaders(_FilterMetadata):
         own = b'for=%b;proto=%b;host="%b"' % (node.encode(), fields[_PROTO], fields[_HOST].replace(b'"', b""))
         before = fields.get(_STANDARD)
         fields[_STANDARD] = own if before is None else before + b", " + own
+
+
+def _without_port(hop: str) -> str:
+    """Accept `ip:port` and `[v6]:port`, which some cloud load balancers write."""
+    if hop.startswith("["):
+        return hop[1:].partition("]")[0]
+    return hop.partition(":")[0] if hop.count(":") == 1 else hop

@@ -67,7 +67,7 @@ class GridRoute(_FilterMetadata):
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> GridRoute:
         """Build the filter. Raises FilterConfigError for a bad overlay, secret or cluster name."""
-        affinity = options.affinity if options.affinity and options.affinity.enabled else None
+        affinity = options.enabled_affinity
         for at, name in enumerate(options.provider_hop_clusters):
             if name not in context.clusters:
                 raise FilterConfigError(f"no cluster {name!r}", "provider_hop_clusters", at)
@@ -78,7 +78,7 @@ class GridRoute(_FilterMetadata):
             else OverlayView(context.clusters, static_snapshot(options, context))
         )
         traits = Traits(
-            reads=frozenset({"model", "tenant"} if affinity else {"model"}),
+            reads=frozenset({"model", "tenant"} if affinity and affinity.secret_file else {"model"}),
             writes=frozenset({"cluster", "candidate", "session", "decision", "credential"}),
         )
         header = affinity.session_header.lower().encode() if affinity else b""
@@ -149,7 +149,7 @@ class GridRoute(_FilterMetadata):
             return None
         max_bytes, tenant = affinity.max_session_id_bytes, exchange.tenant
         read_session(value, repeated=self.header in request.repeated, max_bytes=max_bytes)
-        return None if tenant is None else Session(tenant, value)
+        return None if tenant is None and affinity.secret_file else Session(tenant or "", value)
 
     def _without_model(self, exchange: Exchange, snapshot: Snapshot) -> Response:
         """Serve the models endpoint, and reject any other request that names no model."""

@@ -69,6 +69,14 @@ class AffinityOptions(StrictModel):
         )
 
 
+class LocalAffinityOptions(StrictModel):
+    """The reference implementation's `session_affinity`: per process, without a secret file or tenants."""
+
+    enabled: bool = False
+    header: HeaderName = "X-Praxis-Session-ID"
+    ttl_secs: Annotated[int, Field(ge=1, le=86_400)] = 3_600
+
+
 class AgeOptions(StrictModel):
     """Overlay age thresholds, in seconds since it was last accepted or refreshed. None disables one."""
 
@@ -117,6 +125,7 @@ class Options(StrictModel):
     expected_overlay_scope: OverlayScope | None = None
     provider_hop_clusters: list[Text] = Field(default_factory=list, max_length=10_000)
     affinity: AffinityOptions | None = None
+    session_affinity: LocalAffinityOptions | None = None
     overlay_age: AgeOptions = Field(default_factory=AgeOptions)
     required_models: list[Text] = Field(default_factory=list, max_length=1024)
     sites: list[Text] | None = None
@@ -126,6 +135,16 @@ class Options(StrictModel):
     retry_budget: RetryBudgetOptions | None = None
 
     @property
+    def enabled_affinity(self) -> AffinityOptions | None:
+        """Either form of affinity. An empty `secret_file` stands for a random secret."""
+        local = self.session_affinity
+        if local is not None and local.enabled:
+            return AffinityOptions.model_construct(
+                session_header=local.header, secret_file="", ttl_secs=local.ttl_secs
+            )
+        return self.affinity if self.affinity and self.affinity.enabled else None
+
+    @property
     def debounce_ms(self) -> int:
         return (self.reload or Reload()).debounce_ms
 
@@ -133,6 +152,8 @@ class Options(StrictModel):
     def _one_source(self) -> Options:
         if bool(self.candidates) == (self.overlay_file is not None):
             raise ValueError("needs exactly one of candidates, overlay_file")
+        if self.session_affinity and (self.affinity or self.overlay_file is None):
+            raise ValueError("session_affinity needs overlay_file and cannot be combined with affinity")
         if self.candidates and not self.local_site:
             raise ValueError("candidates need local_site")
         if self.overlay_file is None and (self.affinity or self.expected_overlay_scope or self.reload):

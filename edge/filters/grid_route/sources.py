@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +23,9 @@ def read_secrets(affinity: AffinityOptions | None, context: FilterContext) -> tu
     """Read the affinity secrets, the current one first. Raises FilterConfigError."""
     if affinity is None:
         return ()
+    if not affinity.secret_file:
+        fresh = AffinitySecret(secrets.token_bytes(32))
+        return (context.state.get_or_create(context.filter_id, AffinitySecret, lambda: fresh),)
     paths = {"secret_file": affinity.secret_file, "previous_secret_file": affinity.previous_secret_file}
     found = []
     for name, path in paths.items():

@@ -1,4 +1,4 @@
-"""Copy a top-level JSON body field, usually the model, to a header for routing.
+"""Copy a top-level JSON or form field, usually the model, to a header for routing.
 
 The gateway and the backend must read the same value. So the client's own header is removed, and the field
 must be one string of bounded size. Duplicate keys are rejected, escaped or not, because JSON does not say
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import re
+import zlib
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final
 
@@ -17,6 +18,7 @@ import msgspec
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.filters.context import FilterContext
 from edge.filters.json_body_field.options import Options
+from edge.filters.multipart import find_field, is_multipart
 
 _MAX_VALUE: Final = 256  # bytes; model names are an index key and a header here
 _CACHE_SIZE: Final = 1024
@@ -30,6 +32,9 @@ _BACKSLASH, _QUOTE = ord("\\"), ord('"')
 _MEMBERS: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _STRING: Final = msgspec.json.Decoder(str).decode
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+_JSON: Final = b"application/json"
+_BOM: Final = b"\xef\xbb\xbf"
+_SURROGATE: Final = re.compile(rb"\\u[dD][89a-fA-F]")
 _BODILESS: Final = frozenset((b"GET", b"HEAD", b"DELETE", b"OPTIONS"))
 
 
@@ -50,7 +55,10 @@ class JsonFieldReader:
 
     def find(self, body: bytes | bytearray) -> str | None:
         """Return the field's value, or None if absent. Raises ValueError for a bad field or bad JSON."""
-        body, members = _top_level(body)
+        try:
+            body, members = _top_level(body)
+        except msgspec.DecodeError:
+            body, members = self._parse_with_lone_surrogates(body)
         if not self._safe_keys.issuperset(members):
             self._refuse_aliases(members)
         raw = members.get(self.name)
@@ -62,6 +70,28 @@ class JsonFieldReader:
         if value not in self.validated:
             self._check(value)
         return value
+
+    def find_in_form(self, content_type: bytes, body: bytes | bytearray) -> str | None:
+        """Like `find`, for a multipart form."""
+        position = find_field(content_type, body, self.name)
+        if position is None:
+            return None
+        value = body[position].decode()
+        self._check(value)
+        return value
+
+    def _parse_with_lone_surrogates(
+        self, body: bytes | bytearray
+    ) -> tuple[bytes | bytearray, dict[str, msgspec.Raw]]:
+        """Parse a copy with its surrogate escapes masked as U+FFxx.
+
+        JavaScript writes a lone surrogate when it cuts a prompt inside an emoji. That is valid JSON (RFC
+        8259, 8.2), but msgspec rejects it. Parsers disagree on them, so keys and the field may have none.
+        """
+        masked, members = _top_level(b"\\uff".join(_SURROGATE.split(body)))
+        if not "".join(members).isascii() or b"\\uff" in bytes(members.get(self.name, b"")):
+            raise ValueError(f"'{self.name}' and top-level keys must not contain surrogate escapes")
+        return masked, members
 
     def _refuse_aliases(self, members: dict[str, msgspec.Raw]) -> None:
         """Raise ValueError if a backend could read another top-level key as this field."""
@@ -129,9 +159,18 @@ class JsonBodyField(_FilterMetadata):
             return None
         if len(body) > self.max_body_bytes:
             return refuse(exchange, 413, "request_too_large")
+        if b"content-encoding" in request.fields:
+            refusal = _decompress(exchange, min(self.max_body_bytes, exchange.body_limit))
+            if refusal is not None:
+                return refusal
+            body = request.body
+        if body and body[0] == 0xEF:
+            body = request.body = body.removeprefix(_BOM)
+        content_type = request.fields.get(b"content-type", _JSON)
+        is_form = content_type != _JSON and is_multipart(content_type)
         for reader in self.readers:
             try:
-                value = reader.find(body)
+                value = reader.find_in_form(content_type, body) if is_form else reader.find(body)
             except (ValueError, RecursionError) as error:
                 return _error_response(exchange, reader.name, error)
             if value is not None:
@@ -143,6 +182,25 @@ class JsonBodyField(_FilterMetadata):
                     exchange, 400, "model_required", f"'{reader.name}' is required.", param=reader.name
                 )
         return None
+
+
+def _decompress(exchange: Exchange, limit: int) -> Response | None:
+    """Replace a gzip body with its content, so that the backend reads exactly what was checked."""
+    request = exchange.request
+    coding = request.fields.pop(b"content-encoding").lower()
+    if coding not in (b"gzip", b"x-gzip"):
+        return None  # valid only if it is not really encoded, as with `identity`
+    decoder = zlib.decompressobj(zlib.MAX_WBITS | 16)
+    try:
+        body = decoder.decompress(request.body, limit + 1)
+    except zlib.error:
+        body = b""
+    if len(body) > limit:
+        return refuse(exchange, 413, "request_too_large")
+    if not decoder.eof or decoder.unused_data:
+        return refuse(exchange, 400, "invalid_body", "The body is not a single valid gzip stream.")
+    request.body = body
+    return None
 
 
 def _alias_pattern(name: str) -> re.Pattern[str]:
@@ -179,7 +237,7 @@ def _count_key(body: bytes | bytearray, name: str) -> int:
     def keys(pairs: list[tuple[str, Any]]) -> list[str]:
         return [key for key, _ in pairs]
 
-    outermost = json.loads(body, object_pairs_hook=keys)
+    outermost = json.loads(body.decode(errors="replace"), object_pairs_hook=keys)
     return outermost.count(name) if isinstance(outermost, list) else 0
 
 

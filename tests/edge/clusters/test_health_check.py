@@ -55,7 +55,10 @@ async def test_an_endpoint_that_stops_answering_is_taken_out_and_comes_back() ->
             answers[0] = OK
             await eventually(lambda: changes == [False, True], "healthy again")
             assert endpoint.last_error == ""
-    assert up.received[0].head == b"GET /health HTTP/1.1\r\nHost: health-check\r\nConnection: close\r\n\r\n"
+    assert (
+        up.received[0].head
+        == b"GET /health HTTP/1.1\r\nHost: 127.0.0.1:%d\r\nConnection: close\r\n\r\n" % up.port
+    )
 
 
 async def _silent(_: Received, wire: Wire) -> None:

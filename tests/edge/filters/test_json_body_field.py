@@ -67,7 +67,7 @@ def test_models(body: bytes, model: str) -> None:
         pytest.param(b'"model"', id="a text as a whole"),
         pytest.param(b'{"model":"a"', id="cut off"),
         pytest.param(b'{"model":"a"} x', id="something after it"),
-        pytest.param(b"\xef\xbb\xbf" + b'{"model":"a"}', id="a byte order mark"),
+        pytest.param(b"\xef\xbb\xbf" * 2 + b'{"model":"a"}', id="two byte order marks"),
         pytest.param(b"", id="no body at all"),
         pytest.param(b'{"a":' * 100_000, id="very deep"),
         pytest.param(b'{"model":"a","model":' * 50_000, id="very deep and twice"),

@@ -223,9 +223,6 @@ UNSUPPORTED = {
     "ai/time-to-first-token.yaml": "time_to_first_token",
     "ai/token-counting.yaml": "token_count",
     "ai/v010-grid-provider-route.yaml": "grid_provider_route",
-    "demos/combined-site-consumer-praxis.yaml": "session_affinity",
-    "demos/glb-edge.praxis.yaml": "session_affinity",
-    "demos/llmd-pool-metrics-consumer-praxis.yaml": "session_affinity",
 }
 
 

@@ -248,9 +248,9 @@ LINES = [
     Row("an encoded CRLF", _get(b"GET /%0d%0aX:%20y HTTP/1.1"), 200, 1),
     Row("OPTIONS *", _get(b"OPTIONS * HTTP/1.1"), 200, 1),
     Row("GET *", _get(b"GET * HTTP/1.1"), 400, 0),
-    Row("an absolute target", _get(b"GET http://a/ HTTP/1.1"), 400, 0),
+    Row("an absolute target", _get(b"GET http://a/ HTTP/1.1"), 200, 1),
     Row("an absolute target of another host", _get(b"GET http://evil/ HTTP/1.1"), 400, 0),
-    Row("an absolute target in https", _get(b"GET https://a/ HTTP/1.1"), 400, 0),
+    Row("an absolute target in https", _get(b"GET https://a/ HTTP/1.1"), 200, 1),
     Row("a target without a slash", _get(b"GET a HTTP/1.1"), 400, 0),
     Row("a target that is only a query", _get(b"GET ?a HTTP/1.1"), 400, 0),
     Row("a fragment", _get(b"GET /a#b HTTP/1.1"), 400, 0),
@@ -353,16 +353,23 @@ FIELDS = [
         _get(
             b"GET / HTTP/1.1", b"Connection: Upgrade, HTTP2-Settings", b"Upgrade: h2c", b"HTTP2-Settings: x"
         ),
-        501,
-        0,
+        200,
+        1,
     ),
     Row(
         "h2c, a request behind",
         _get(b"GET / HTTP/1.1", b"Connection: Upgrade", b"Upgrade: h2c") + NEXT,
-        501,
-        0,
+        200,
+        2,
     ),
-    Row("an upgrade Connection does not name", _get(b"GET / HTTP/1.1", b"Upgrade: h2c"), 501, 0),
+    Row("an upgrade Connection does not name", _get(b"GET / HTTP/1.1", b"Upgrade: h2c"), 200, 1),
+    Row(
+        "h2c, a request as its body",
+        _get(b"POST / HTTP/1.1", b"Connection: Upgrade", b"Upgrade: h2c", b"Content-Length: %d" % len(NEXT))
+        + NEXT,
+        200,
+        1,
+    ),
 ]
 
 CORPUS = [*LENGTHS, *CODINGS, *CHUNKING, *LINES, *HOSTS, *FIELDS]

@@ -84,7 +84,7 @@ def test_a_body_is_declared_even_when_empty_where_one_is_usual() -> None:
         (b"", b"event: error\ndata: {}\n\n"),
         (b"data: 1\n\n", b"event: error\ndata: {}\n\n"),
         (b"data: 1\r\n\r\n", b"event: error\ndata: {}\n\n"),
-        (b"data: 1\n", b"\n\nevent: error\ndata: {}\n\n"),
+        (b"data: 1\n", b""),
         (b"data: [DONE]\n\n", b""),
     ],
 )

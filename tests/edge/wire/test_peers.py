@@ -69,7 +69,6 @@ STRICTER = {
         *("a DEL in the target", "a fragment"),
     ),
     "bounds": ("an extension of 200,000 bytes", "a host of 300 bytes", "150 fields"),
-    "we are no forward proxy": ("an absolute target", "an absolute target in https"),
     "a host is a name and a port (RFC 9110, 7.2)": (
         *("a host with a user", "a host with a query", "a host with a fragment", "a host with a backslash"),
         *("a port that is no number", "a port of eight digits", "a bracket that does not close"),
@@ -80,9 +79,7 @@ STRICTER = {
         "expects what nobody knows",
         "expects twice",
     ),
-    "upgrades are refused, not ignored": (
-        *("a websocket", "h2c", "h2c, a request behind", "an upgrade Connection does not name"),
-    ),
+    "WebSockets are refused, not ignored": ("a websocket",),
 }
 """Why -> rows that both peers (one version or another of them) serve and we refuse."""
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from itertools import pairwise
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from edge.wire.chunks import chunk_payloads
 from edge.wire.framing import BodyFraming
 from edge.wire.response_parser import ResponseParser
 
@@ -30,8 +31,8 @@ def _read(data: bytes, cuts: list[int], method: bytes = b"POST", *, then_close: 
         if start == end:
             continue
         reader.feed(data[start:end])
-        body += b"".join(reader.pieces)
-        reader.pieces = []
+        body += b"".join(reader.pieces if reader.raw is None else chunk_payloads(reader.raw))
+        reader.pieces, reader.raw = [], None
     if then_close:
         reader.end()
     reply = reader.reply
@@ -85,6 +86,7 @@ REPLIES = [LENGTH, CHUNKED, CLOSE, INTERIM, LENGTH + LENGTH, CHUNKED + b"0", b"H
 
 @given(st.sampled_from(REPLIES), st.lists(st.integers(0, 300), max_size=8), st.booleans())
 @settings(max_examples=300)
+@example(data=CHUNKED, cuts=[59, 66], then_close=False)
 def test_any_split_parses_the_same(data: bytes, cuts: list[int], then_close: bool) -> None:
     assert _read(data, cuts, then_close=then_close) == _read(data, [], then_close=then_close)
 

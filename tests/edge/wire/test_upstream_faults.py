@@ -233,7 +233,7 @@ SSE = HEAD + b"content-type: text/event-stream\r\ntransfer-encoding: chunked\r\n
     ("event", "expected"),
     [
         pytest.param(b"data: 1\n\n", b"data: 1\n\nevent: error\ndata: ", id="between events"),
-        pytest.param(b'data: {"a', b'data: {"a\n\nevent: error\ndata: ', id="within an event"),
+        pytest.param(b"data: 1\r\n\r\n", b"data: 1\r\n\r\nevent: error\ndata: ", id="CRLF events"),
     ],
 )
 async def test_a_broken_event_stream_ends_with_an_error_event_and_no_clean_end(

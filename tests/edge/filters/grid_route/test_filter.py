@@ -293,7 +293,7 @@ def test_without_a_valid_overlay_it_refuses_to_start_or_starts_unready(lab: Lab)
     with pytest.raises(FilterConfigError, match="malformed_json"):
         lab.filter()
     lab.write()
-    with pytest.raises(FilterConfigError, match="scope_mismatch, another gateway's"):
+    with pytest.raises(FilterConfigError, match="scope_mismatch, the overlay is for a different gateway"):
         lab.filter(expected_overlay_scope={"gateway": "edge-eu-west"})
     lab.overlay.write_bytes(b"{")
     route = lab.filter(start_unready=True)
@@ -377,3 +377,14 @@ def test_a_restart_does_not_reset_expiry(lab, document_age_s, file_age_s, expect
     lab.write(WORLD[:1], revision=43)
     route.file.reload(lab.bench.clock.wall())
     assert code(lab.ask(route)[1]) is None
+
+
+def test_session_affinity_needs_no_secret_or_tenant_and_survives_reloads(lab):
+    decisions = []
+    for _ in range(2):
+        route = lab.filter(affinity=None, session_affinity={"enabled": True, "header": "X-Session-Id"})
+        exchange = lab.bench.exchange(route, fields={"X-Session-Id": "s"})
+        exchange.model = "shared-model"
+        route.on_body(exchange)
+        decisions.append(exchange.decision)
+    assert decisions == ["affinity", "bound"]

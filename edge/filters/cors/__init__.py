@@ -1,0 +1,1 @@
+"""The `cors` filter: allow browsers to call the gateway from other origins."""
