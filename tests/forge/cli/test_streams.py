@@ -106,7 +106,9 @@ def test_following_an_idle_log_ends_when_the_reader_exits(lab: Forge) -> None:
     assert (done.returncode, done.stdout) == (0, "one | ready\n")
 
 
-def test_a_terminal_that_is_closed_stops_a_run_cleanly(lab: Forge) -> None:
+def test_a_terminal_that_is_closed_stops_a_run_cleanly(lab: Forge, request) -> None:
+    inherited = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
+    request.addfinalizer(lambda: signal.signal(signal.SIGHUP, inherited))
     (lab.folder / "forge.yaml").write_text(
         FILE + "    - {name: slow, image: 'app:1', args: [sleep, '600'], healthCheck: {type: exec, command: ['false'], interval: 1s, retries: 90}}\n"
     )  # fmt: skip
