@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gzip
 import json
+import socket
 
 import httpx
 import openai
@@ -185,7 +186,7 @@ async def test_a_busy_endpoint_follows_dns(hops, monkeypatch):
     addresses, reached = ["127.0.0.2", "127.0.0.1"], False
 
     async def look_up(*_, **__):
-        return [((address, 0),) for address in addresses]
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, 0)) for address in addresses]
 
     async with hops:
         server = await hops.add_backend(dns_refresh_ms=1)

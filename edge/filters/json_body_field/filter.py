@@ -89,7 +89,8 @@ class JsonFieldReader:
         8259, 8.2), but msgspec rejects it. Parsers disagree on them, so keys and the field may have none.
         """
         masked, members = _top_level(b"\\uff".join(_SURROGATE.split(body)))
-        if not "".join(members).isascii() or b"\\uff" in bytes(members.get(self.name, b"")):
+        raw = members.get(self.name)
+        if not "".join(members).isascii() or (raw is not None and b"\\uff" in memoryview(raw).tobytes()):
             raise ValueError(f"'{self.name}' and top-level keys must not contain surrogate escapes")
         return masked, members
 

@@ -97,6 +97,7 @@ filter_chains:
       - filter: access_log
       - {{filter: forwarded_headers, trusted_proxies: ["192.0.2.0/24"], use_standard_header: true}}
       - {{filter: ip_acl, allow: ["10.0.0.0/8"]}}
+      - {{filter: cors, allow_origins: ["*"]}}
       - filter: api_key_auth
         keys: [{{sha256: {digest}, tenant: acme}}]
       - {{filter: rate_limit, mode: per_tenant, rate: 10, burst: 10}}
@@ -129,6 +130,7 @@ filter_chains:
       - filter: credential_inject
         credentials: [{{name: sim, file: {token}}}]
         default: default/sim/token
+      - {{filter: upstream_rewrite, clusters: [{{name: east, add_prefix: /api}}]}}
       - filter: load_balancer
 clusters:
   - {{name: east, endpoints: ["127.0.0.1:9"]}}
