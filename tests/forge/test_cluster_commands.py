@@ -18,6 +18,8 @@ import yaml
 from tests.kit.host_contract import eventually
 from tests.kit.praxis_forge import Forge, processes_with
 
+pytestmark = pytest.mark.slow
+
 FILE = """\
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment

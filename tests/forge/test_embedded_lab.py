@@ -18,6 +18,8 @@ import pytest
 
 from tests.kit.praxis_forge import Forge, processes_with
 
+pytestmark = pytest.mark.slow
+
 SERVE = """
 import http.server, os, sys
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -155,7 +157,6 @@ def test_published_on_loopback_only(lab: Forge) -> None:
 
 @pytest.mark.parametrize("points", [pytest.param(range(1, 40), marks=pytest.mark.long, id="every point"), pytest.param((1, 3, 4, 6, 8), id="a sample")])  # fmt: skip
 @pytest.mark.parametrize("command", ["up", "down"])
-@pytest.mark.slow
 def test_killed_after_an_entry_of_the_journal(tmp_path: Path, command: str, points: range) -> None:
     """After a real SIGKILL, `up` converges and `down` leaves nothing."""
     for point in points:

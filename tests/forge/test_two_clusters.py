@@ -17,6 +17,8 @@ import pytest
 from tests.kit.praxis_forge import Forge, processes_with
 from tests.kit.two_clusters import CLUSTERS, copied, replaced, said
 
+pytestmark = pytest.mark.slow
+
 WHOLE = "door > west > east"
 needs_kubectl = pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed")
 
@@ -127,7 +129,6 @@ def test_unrelated_external_changes_are_kept(lab: tuple[Forge, int]) -> None:
 
 
 @needs_kubectl
-@pytest.mark.slow
 def test_removing_a_step_prunes_its_objects(empty: tuple[Forge, int]) -> None:
     forge, _ = empty
     forge("up")
@@ -185,7 +186,6 @@ def test_the_graph_names_the_edge_between_the_clusters(empty: tuple[Forge, int])
         pytest.param("service/door", signal.SIGTERM, id="a service starts, SIGTERM"),
     ],
 )
-@pytest.mark.slow
 def test_up_resumes_after_a_signal(empty: tuple[Forge, int], told: str, number: signal.Signals) -> None:
     forge, port = empty
     with forge.running("up") as process:
@@ -207,7 +207,6 @@ def write_points() -> list[Any]:
 
 
 @pytest.mark.parametrize("point", write_points())
-@pytest.mark.slow
 def test_killed_at_any_write_of_its_journal_up_converges(empty: tuple[Forge, int], point: int) -> None:
     forge, port = empty
     was_killed = forge.killed_at(point, "up")
@@ -218,13 +217,11 @@ def test_killed_at_any_write_of_its_journal_up_converges(empty: tuple[Forge, int
 
 
 @pytest.mark.parametrize("point", write_points())
-@pytest.mark.slow
 def test_killed_at_any_write_of_its_journal_down_leaves_nothing(empty: tuple[Forge, int], point: int) -> None:
     """The fixture's teardown runs `down` and checks for leftovers."""
     empty[0].killed_at(point, "up")
 
 
-@pytest.mark.slow
 def test_concurrent_ups_are_serialized(empty: tuple[Forge, int]) -> None:
     forge, port = empty
     with forge.running("up") as first:
