@@ -205,7 +205,7 @@ class TestKindClusters(ClustersContract):
         for spoil, detail in (
             (file.unlink, "its kubeconfig is missing"),
             (
-                lambda: file.write_bytes(good.at("https://127.0.0.1:1").text()),
+                lambda: file.write_bytes(good.with_server("https://127.0.0.1:1").text()),
                 f"its API is at {good.server} now",
             ),
         ):
