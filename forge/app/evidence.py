@@ -15,6 +15,8 @@ from forge.errors import OperationFailed, UsageError
 from forge.plan.values import Observed
 
 DEFAULT_NAME = "mark"
+_START_TOLERANCE_S = 1e-5
+"""Marks saved by 0.1.0 hold start times in nanoseconds; python-on-whales reports microseconds."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
@@ -80,6 +82,8 @@ def compare(
             found.append(ServiceChange(service, "present", *there))
             continue
         old, new = asdict(before[service]), asdict(after[service])
+        if abs((old["started_at"] or 0) - (new["started_at"] or 0)) < _START_TOLERANCE_S:
+            del old["started_at"]
         found += [
             ServiceChange(service, field, old[field], new[field]) for field in old if old[field] != new[field]
         ]
