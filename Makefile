@@ -11,7 +11,7 @@ LAB_RUNTIME ?= embedded
 PIP    := PRAXIS_COMPILE=0 $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long lint format bench bench-edge oracle clean
+.PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -90,6 +90,9 @@ test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm and 
 
 test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
 	$(PYTEST) $(PARALLEL) -m 'not ($(REAL))'
+
+test-real-long: real-tools ## run the KIND tests that CI has no time for: upgrade, Podman, tcp:// (as root)
+	$(ISOLATED) -m 'long and ($(REAL))'
 
 lint: $(TOOLS) ## formatting, lint, types, import contracts
 	$(BIN)/ruff format --check .

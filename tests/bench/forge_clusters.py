@@ -30,6 +30,7 @@ from forge.plan.values import Key, Owner
 from tests.kind import fetch, image
 from tests.kit import docker_engine
 from tests.kit import images as kit
+from tests.kit.docker_api import DockerApi
 
 OWNER = Owner("bench", "bench" * 6)
 NODE = image.TAG
@@ -64,7 +65,7 @@ def embedded(folder: Path) -> None:
     rounds(clusters, [make(i) for i in range(3)], ROUNDS["embedded"], "embedded", "<= 1.3x + 1 s")
 
 
-def kind(folder: Path, docker: Engine, name: str) -> None:
+def kind(folder: Path, docker: DockerApi, name: str) -> None:
     def make(index: int) -> ClusterResource:
         return ClusterResource(f"c{index}", f"bench-c{index}", Driver.KIND, node_image=NODE, network=name)
 
@@ -89,7 +90,7 @@ def rounds(clusters: Clusters, three: Sequence[ClusterResource], count: int, nam
     print(f"{name}: a look at two {shown(looks_s)}")
 
 
-def loads(folder: Path, docker: Engine, name: str) -> None:
+def loads(folder: Path, docker: DockerApi, name: str) -> None:
     """Time image loads, using a new image each time so that no node has it cached."""
     clusters = open_clusters("docker", folder, socket=docker.socket_path)
     images = open_images("docker", folder, docker.socket_path)
@@ -113,7 +114,7 @@ def loads(folder: Path, docker: Engine, name: str) -> None:
     print(f"images: three / one {ratios(three_s, one_s)}; goal <= 1.5x")
 
 
-def bulk(docker: Engine, tag: str, folder: Path) -> None:
+def bulk(docker: DockerApi, tag: str, folder: Path) -> None:
     file = folder / "bulk"
     file.write_bytes(os.urandom(1_000_000) * IMAGE_MB)
     kit.import_tree(docker, tag, kit.tar({"/bulk": file}))
@@ -153,7 +154,7 @@ def engine() -> Iterator[Engine]:
 
 
 @contextlib.contextmanager
-def network(docker: Engine) -> Iterator[str]:
+def network(docker: DockerApi) -> Iterator[str]:
     wanted = NetworkResource("bench-net", f"{SUBNET}.0/22", f"{SUBNET}.0/24")
     networks.create(docker, Key("network", "lab"), wanted, OWNER, "f")
     yield wanted.name  # removed with the engine

@@ -65,7 +65,10 @@ class Checkout:
 
 @pytest.mark.parametrize(
     "runtime",
-    [pytest.param("embedded", marks=pytest.mark.slow), pytest.param("docker", marks=pytest.mark.kind)],
+    [
+        pytest.param("embedded", marks=pytest.mark.slow),
+        pytest.param("docker", marks=[pytest.mark.kind, pytest.mark.long]),
+    ],
 )
 def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, request, tmp_path) -> None:
     checkout = Checkout(tmp_path, {"FORGE_RUNTIME": runtime, "ECHO_BASE": BASE})

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from forge.host.engine import Engine
+from tests.kit.docker_api import DockerApi
 from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge, processes_with
 
@@ -31,7 +31,7 @@ def free_port() -> int:
 
 
 @pytest.fixture
-def lab(tmp_path: Path, docker: Engine) -> Iterator[Forge]:
+def lab(tmp_path: Path, docker: DockerApi) -> Iterator[Forge]:
     """The minimal lab with a unique name and ports, and a locally built image."""
     python_image(docker, IMAGE)
     before = inventory(docker)
@@ -41,7 +41,7 @@ def lab(tmp_path: Path, docker: Engine) -> Iterator[Forge]:
     assert inventory(docker) == before
 
 
-def copy_of_minimal(folder: Path, docker: Engine, xdg: Path) -> Forge:
+def copy_of_minimal(folder: Path, docker: DockerApi, xdg: Path) -> Forge:
     (folder / "app").mkdir(parents=True)
     for file in (MINIMAL / "app").glob("*.py"):
         (folder / "app" / file.name).write_bytes(file.read_bytes())
@@ -61,7 +61,7 @@ def copy_of_minimal(folder: Path, docker: Engine, xdg: Path) -> Forge:
     )
 
 
-def inventory(docker: Engine) -> set[str]:
+def inventory(docker: DockerApi) -> set[str]:
     """Every container, network and volume of the engine."""
     containers = docker.get("/containers/json", {"all": "1"})
     networks = docker.get("/networks")
@@ -136,7 +136,7 @@ def _address_of_a_bridge() -> str:
 )
 @pytest.mark.parametrize("command", ["up", "down"])
 def test_killed_after_an_entry_of_the_journal(
-    lab: Forge, docker: Engine, command: str, points: range
+    lab: Forge, docker: DockerApi, command: str, points: range
 ) -> None:
     before = inventory(docker)
     for point in points:
@@ -152,7 +152,7 @@ def test_killed_after_an_entry_of_the_journal(
             return
 
 
-def test_a_foreign_container_is_refused(lab: Forge, docker: Engine) -> None:
+def test_a_foreign_container_is_refused(lab: Forge, docker: DockerApi) -> None:
     name = f"{lab.data('plan')['environment']}-web"
     made = docker.post("/containers/create", {"name": name}, {"Image": IMAGE, "Cmd": ["sleep", "600"]})
     try:
@@ -196,7 +196,7 @@ def test_a_service_that_exits_at_once_shows_why(lab: Forge) -> None:
     assert "no such table" in done.stderr
 
 
-def test_a_subnet_that_is_taken_is_refused(lab: Forge, docker: Engine) -> None:
+def test_a_subnet_that_is_taken_is_refused(lab: Forge, docker: DockerApi) -> None:
     made = docker.post(
         "/networks/create",
         None,
@@ -210,7 +210,7 @@ def test_a_subnet_that_is_taken_is_refused(lab: Forge, docker: Engine) -> None:
         docker.delete(f"/networks/{made['Id']}")
 
 
-def test_two_labs_run_side_by_side(lab: Forge, docker: Engine, tmp_path: Path) -> None:
+def test_two_labs_run_side_by_side(lab: Forge, docker: DockerApi, tmp_path: Path) -> None:
     other = copy_of_minimal(tmp_path / "other", docker, tmp_path / "xdg")
     lab("up")
     other("up")

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from forge.host.engine import Engine
 from tests.kind.fixtures import left_over, use_test_node
 from tests.kit import docker_engine, two_clusters
+from tests.kit.docker_api import DockerApi
 from tests.kit.host_contract import eventually
 from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge
@@ -27,11 +27,11 @@ BASE = "praxis.test/echo-base:dev"
 class Two:
     forge: Forge
     port: int
-    engine: Engine
+    engine: DockerApi
 
 
 @pytest.fixture(scope="module")
-def lab(docker: Engine, kind, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Two]:
+def lab(docker: DockerApi, kind, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Two]:
     python_image(docker, BASE)
     folder = tmp_path_factory.mktemp("two")
     mark = secrets.token_hex(3)

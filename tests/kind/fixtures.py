@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from forge.host.engine import Engine
 from tests.kind import fetch, image, metallb
+from tests.kit.docker_api import DockerApi
 from tests.kit.docker_engine import unavailable
 
 
@@ -24,7 +24,7 @@ class Kind:
 
 
 @pytest.fixture(scope="session")
-def kind(docker: Engine) -> Kind:
+def kind(docker: DockerApi) -> Kind:
     """The node image, imported into the test engine. Mark tests that use it `kind`."""
     if reason := image.unsupported():
         pytest.skip(reason)
@@ -34,7 +34,7 @@ def kind(docker: Engine) -> Kind:
         unavailable(f"{error}; `make test-real` installs it")
 
 
-def prepare(engine: Engine) -> Kind:
+def prepare(engine: DockerApi) -> Kind:
     image.build(engine)
     env = {
         "DOCKER_HOST": f"unix://{engine.socket_path}",
@@ -55,7 +55,7 @@ def use_test_node(config: Path, **metallb_options: int) -> None:
     config.write_text(yaml.safe_dump(document, sort_keys=False))
 
 
-def left_over(engine: Engine) -> dict[str, list[str]]:
+def left_over(engine: DockerApi) -> dict[str, list[str]]:
     """The engine's containers, networks and volumes, to show that a lab left none behind."""
     networks = [n["Name"] for n in engine.get("/networks") if n["Name"] not in ("bridge", "host", "none")]
     volumes = [v["Name"] for v in engine.get("/volumes")["Volumes"] or ()]

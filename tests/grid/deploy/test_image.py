@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.host.engine import Engine
+from tests.kit.docker_api import DockerApi
 from tests.kit.docker_engine import new_name
 from tests.kit.images import PREFIX
 from tests.kit.praxis_image import prepared
@@ -18,7 +18,7 @@ CONTAINERFILE = Path(__file__).parents[3] / "grid" / "deploy" / "Containerfile"
 COMMANDS = ("grid-operator", "grid-overlay-sync", "praxis-edge", "praxis-sim", "praxis-forge")
 
 
-def docker(engine: Engine, *words: str) -> str:
+def docker(engine: DockerApi, *words: str) -> str:
     done = subprocess.run(
         ["docker", "--host", f"unix://{engine.socket_path}", *words],
         stdout=subprocess.PIPE,
@@ -33,7 +33,7 @@ def docker(engine: Engine, *words: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def image(docker_engine: Engine, tmp_path_factory: pytest.TempPathFactory) -> str:
+def image(docker_engine: DockerApi, tmp_path_factory: pytest.TempPathFactory) -> str:
     context = tmp_path_factory.mktemp("image")
     name = new_name()
     base = prepared(docker_engine, context)
@@ -46,19 +46,19 @@ def image(docker_engine: Engine, tmp_path_factory: pytest.TempPathFactory) -> st
 
 
 @pytest.fixture(scope="module")
-def docker_engine(docker: Engine) -> Engine:
+def docker_engine(docker: DockerApi) -> DockerApi:
     return docker
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_entry_point_is_there_and_runs_as_nobody(
-    docker_engine: Engine, image: str, command: str
+    docker_engine: DockerApi, image: str, command: str
 ) -> None:
     said = docker(docker_engine, "run", "--rm", "--network", "none", "--read-only", image, command, "--help")
     assert command in said
 
 
-def test_nothing_runs_as_root(docker_engine: Engine, image: str) -> None:
+def test_nothing_runs_as_root(docker_engine: DockerApi, image: str) -> None:
     shown = docker_engine.get(f"/images/{image}/json")["Config"]
     assert (shown["User"], shown["Cmd"], shown.get("Entrypoint")) == (
         "65532:65532",
@@ -67,7 +67,7 @@ def test_nothing_runs_as_root(docker_engine: Engine, image: str) -> None:
     )
 
 
-def test_no_wheel_is_left_in_it(docker_engine: Engine, image: str) -> None:
+def test_no_wheel_is_left_in_it(docker_engine: DockerApi, image: str) -> None:
     said = docker(docker_engine, "run", "--rm", image, "python3", "-c", "import os; print(os.listdir('/'))")
     assert "inputs" not in said
     assert "source" not in said

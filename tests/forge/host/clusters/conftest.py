@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from forge.host.engine import Engine, networks
+from forge.host.engine import networks
 from forge.plan.resources import NetworkResource
 from forge.plan.values import Key, Observed, Owner, Phase
+from tests.kit.docker_api import DockerApi
 from tests.kit.docker_engine import new_name
 
 _WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
@@ -34,7 +35,7 @@ def lab_owner() -> Owner:
 
 
 @pytest.fixture
-def network(docker: Engine, lab_owner: Owner) -> Iterator[str]:
+def network(docker: DockerApi, lab_owner: Owner) -> Iterator[str]:
     """Yield the name of the owner's labelled network. Teardown also removes the engine's containers."""
     with lab_network(docker, lab_owner) as name:
         yield name
@@ -46,7 +47,7 @@ def an_owner() -> Owner:
 
 
 @contextlib.contextmanager
-def lab_network(docker: Engine, owner: Owner) -> Iterator[str]:
+def lab_network(docker: DockerApi, owner: Owner) -> Iterator[str]:
     wanted = NetworkResource(f"{owner.environment}-net", f"{SUBNET}.0/22", f"{SUBNET}.0/24")
     key = Key("network", "lab")
     identity = networks.create(docker, key, wanted, owner, "f")

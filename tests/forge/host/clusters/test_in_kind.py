@@ -14,7 +14,6 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed
 from forge.host.clusters.drivers import open_clusters
-from forge.host.engine import Engine
 from forge.host.images.loader import open_images
 from forge.host.images.pull import qualify
 from forge.host.kube.client import open_kube
@@ -34,6 +33,7 @@ from tests.forge.host.clusters.conftest import SUBNET, an_owner, lab_network
 from tests.kind import fetch, metallb
 from tests.kit import images as kit
 from tests.kit.clusters_contract import FINGERPRINT, silent
+from tests.kit.docker_api import DockerApi
 from tests.kit.docker_engine import new_name
 from tests.kit.host_contract import eventually
 
@@ -48,7 +48,7 @@ class Made:
 
 
 @pytest.fixture(scope="module")
-def cluster(docker: Engine, node_image: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Made]:
+def cluster(docker: DockerApi, node_image: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Made]:
     owner, folder = an_owner(), tmp_path_factory.mktemp("in-kind")
     with pytest.MonkeyPatch.context() as patch, lab_network(docker, owner) as network:
         patch.setenv("FORGE_KIND", str(fetch.kind("sid")))  # the other modules use the older kind
@@ -69,12 +69,12 @@ def cluster(docker: Engine, node_image: str, tmp_path_factory: pytest.TempPathFa
 
 
 @pytest.fixture
-def images(cluster: Made, docker: Engine) -> Images:
+def images(cluster: Made, docker: DockerApi) -> Images:
     return open_images("docker", cluster.state_dir, docker.socket_path)
 
 
 @pytest.fixture
-def tag(docker: Engine, tmp_path: Path) -> Callable[..., str]:
+def tag(docker: DockerApi, tmp_path: Path) -> Callable[..., str]:
     """Create a tiny image and return its reference."""
 
     def tag(content: str, reference: str = "") -> str:
@@ -86,7 +86,7 @@ def tag(docker: Engine, tmp_path: Path) -> Callable[..., str]:
     return tag
 
 
-def identity(docker: Engine, reference: str) -> str:
+def identity(docker: DockerApi, reference: str) -> str:
     return str(docker.get(f"/images/{reference}/json")["Id"])
 
 
@@ -102,7 +102,7 @@ def load(images: Images, cluster: Made, reference: str, told: list[str] | None =
 @pytest.mark.kind
 class TestLoad:
     def test_an_image_is_loaded_onto_every_node_and_stays(
-        self, images: Images, cluster: Made, docker: Engine, tag: Any
+        self, images: Images, cluster: Made, docker: DockerApi, tag: Any
     ) -> None:
         reference = tag("one")
         assert images.on_nodes(cluster.resource, (reference,)) == {}
@@ -122,7 +122,7 @@ class TestLoad:
         assert told == []
 
     def test_only_nodes_without_the_image_load_it(
-        self, images: Images, cluster: Made, docker: Engine, tag: Any
+        self, images: Images, cluster: Made, docker: DockerApi, tag: Any
     ) -> None:
         reference = tag("one")
         load(images, cluster, reference)
@@ -133,7 +133,7 @@ class TestLoad:
         assert told[-1].endswith("into 1 node")
 
     def test_another_image_under_the_same_name_is_loaded_again(
-        self, images: Images, cluster: Made, docker: Engine, tag: Any
+        self, images: Images, cluster: Made, docker: DockerApi, tag: Any
     ) -> None:
         reference = tag("one")
         load(images, cluster, reference)
@@ -158,7 +158,7 @@ class TestLoad:
         assert (failed.value.code, failed.value.changed) == ("FG0712", False)
 
     def test_a_failed_import_reports_the_node_and_its_output(
-        self, images: Images, cluster: Made, docker: Engine, tag: Any
+        self, images: Images, cluster: Made, docker: DockerApi, tag: Any
     ) -> None:
         reference, worker = tag("one"), node(cluster, "worker")
         with broken(docker, worker, "/bin/ctr"), pytest.raises(OperationFailed, match=worker) as failed:
@@ -166,7 +166,7 @@ class TestLoad:
         assert (failed.value.code, failed.value.why) == ("FG0713", "no space left on device")
 
     def test_an_import_fails_if_the_node_does_not_list_the_image(
-        self, images: Images, cluster: Made, docker: Engine, tag: Any
+        self, images: Images, cluster: Made, docker: DockerApi, tag: Any
     ) -> None:
         reference, worker = tag("one"), node(cluster, "worker")
         not_shown = pytest.raises(OperationFailed, match=f"{worker}: the node does not list it")
@@ -187,7 +187,7 @@ class TestLoad:
 @pytest.mark.kind
 class TestMetalLB:
     def test_a_service_gets_an_address_of_the_pool(
-        self, cluster: Made, docker: Engine, request: pytest.FixtureRequest, tmp_path: Path
+        self, cluster: Made, docker: DockerApi, request: pytest.FixtureRequest, tmp_path: Path
     ) -> None:
         pool = f"{SUBNET.rpartition('.')[0]}.{int(SUBNET.rpartition('.')[2]) + 2}.10"
         manifest = tmp_path / "metallb.yaml"
@@ -223,7 +223,7 @@ class TestMetalLB:
 @pytest.mark.docker
 class TestBuild:
     @pytest.fixture
-    def recipe(self, docker: Engine, tmp_path: Path) -> BuildRecipe:
+    def recipe(self, docker: DockerApi, tmp_path: Path) -> BuildRecipe:
         kit.python_image(docker, "praxis.test/base:dev")
         (tmp_path / "Dockerfile").write_text(
             "ARG BASE\nFROM $BASE\nARG TOKEN\nCOPY word /word\nRUN test $TOKEN = secret-token-1\n"
@@ -233,7 +233,7 @@ class TestBuild:
         return BuildRecipe(str(tmp_path), args=args)
 
     @pytest.fixture
-    def build(self, docker: Engine, tmp_path: Path) -> Callable[..., str]:
+    def build(self, docker: DockerApi, tmp_path: Path) -> Callable[..., str]:
         images = open_images("docker", tmp_path / "state", docker.socket_path)
 
         def build(recipe: BuildRecipe, reference: str, progress: Any = silent, cancel: Any = None) -> str:
@@ -242,7 +242,7 @@ class TestBuild:
 
         return build
 
-    def test_a_build_reports_progress(self, build: Any, recipe: BuildRecipe, docker: Engine) -> None:
+    def test_a_build_reports_progress(self, build: Any, recipe: BuildRecipe, docker: DockerApi) -> None:
         told: list[str] = []
         reference = f"praxis.test/{new_name()}:1"
         assert build(recipe, reference, told.append) == identity(docker, reference)
@@ -283,14 +283,14 @@ class TestBuild:
             build(replace(recipe, args={}), "praxis.test/slow:1", tell, cancel)
 
 
-def forget(docker: Engine, name: str, reference: str) -> None:
+def forget(docker: DockerApi, name: str, reference: str) -> None:
     """Remove an image from a node, as image garbage collection does."""
     ran = docker.exec(name, ["ctr", "-n", "k8s.io", "images", "rm", qualify(reference)])
     assert ran.code == 0, ran.text
 
 
 @contextlib.contextmanager
-def broken(docker: Engine, name: str, program: str, code: int = 1) -> Iterator[None]:
+def broken(docker: DockerApi, name: str, program: str, code: int = 1) -> Iterator[None]:
     """Make the node's image imports report a full disk and exit with *code*."""
 
     def run(*argv: str) -> None:

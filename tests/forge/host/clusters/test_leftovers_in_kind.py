@@ -10,16 +10,16 @@ import pytest
 from forge.host import leftovers
 from forge.host.clusters.drivers import open_clusters
 from forge.host.clusters.kind import nodes
-from forge.host.engine import Engine
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner
 from tests.kit.clusters_contract import FINGERPRINT, silent
+from tests.kit.docker_api import DockerApi
 
 pytestmark = pytest.mark.kind
 
 
 def test_an_orphaned_cluster_is_removed_with_its_network(
-    docker: Engine,
+    docker: DockerApi,
     kind_binary: Path,
     node_image: str,
     lab_owner: Owner,

@@ -19,7 +19,7 @@ import httpx
 import pytest
 
 from forge.errors import Interrupted, NotOurs, OperationFailed
-from forge.host.engine import Engine, containers
+from forge.host.engine import containers
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.host import ContainerHost
 from forge.host.engine.labels import RESTART_POLICY, resource_labels
@@ -36,6 +36,7 @@ from forge.plan.resources import (
     ServiceResource,
 )
 from forge.plan.values import Key, Owner, Phase
+from tests.kit.docker_api import DockerApi
 from tests.kit.docker_lab import BASE_NEXT, IMAGE, attached, host, image, make_service, network, owner
 from tests.kit.host_contract import (
     FINGERPRINT,
@@ -68,7 +69,7 @@ def lab_network(lab: Lab, network: NetworkResource) -> NetworkResource:
 
 
 @contextlib.contextmanager
-def by_hand(docker: Engine, name: str, **body: Any) -> Iterator[str]:
+def by_hand(docker: DockerApi, name: str, **body: Any) -> Iterator[str]:
     """Create a container outside Forge and return its ID."""
     plain = {"Image": IMAGE, "Cmd": ["sleep", "600"]}
     made = str(docker.post("/containers/create", {"name": name}, plain | body)["Id"])
@@ -79,7 +80,7 @@ def by_hand(docker: Engine, name: str, **body: Any) -> Iterator[str]:
 
 
 def test_everything_is_labelled(
-    lab: Lab, docker: Engine, lab_network: NetworkResource, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, lab_network: NetworkResource, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
     lab.create(web)
@@ -104,14 +105,16 @@ def test_a_service_has_its_fixed_address_and_knows_it(
 
 
 def test_a_network_limits_engine_allocation_to_part_of_its_subnet(
-    docker: Engine, lab_network: NetworkResource
+    docker: DockerApi, lab_network: NetworkResource
 ) -> None:
     (config,) = docker.get(f"/networks/{lab_network.name}")["IPAM"]["Config"]
     gateway = lab_network.subnet.replace(".0/23", ".1")
     assert config == {"Subnet": lab_network.subnet, "IPRange": lab_network.dynamic, "Gateway": gateway}
 
 
-def test_duplicate_networks_are_removed_together(lab: Lab, docker: Engine, network: NetworkResource) -> None:
+def test_duplicate_networks_are_removed_together(
+    lab: Lab, docker: DockerApi, network: NetworkResource
+) -> None:
     body = {"Name": network.name, "CheckDuplicate": False, "Labels": resource_labels(NETWORK, lab.owner, "f")}
     docker.post("/networks/create", body=body)
     try:
@@ -123,7 +126,7 @@ def test_duplicate_networks_are_removed_together(lab: Lab, docker: Engine, netwo
 
 
 def test_an_unowned_network_is_refused_and_untouched(
-    lab: Lab, docker: Engine, network: NetworkResource
+    lab: Lab, docker: DockerApi, network: NetworkResource
 ) -> None:
     made = docker.post("/networks/create", body={"Name": network.name})["Id"]
     try:
@@ -182,7 +185,7 @@ def make_network(lab: Lab, whose: Owner, wanted: NetworkResource, made: list[Own
 
 
 def test_a_network_with_a_foreign_endpoint_is_kept_and_the_endpoint_named(
-    lab: Lab, docker: Engine, lab_network: NetworkResource, monkeypatch: pytest.MonkeyPatch
+    lab: Lab, docker: DockerApi, lab_network: NetworkResource, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("forge.host.engine.networks._REMOVE_S", 0.3)
     seen = lab.host.observe(lab.owner, {})[NETWORK]
@@ -198,7 +201,7 @@ def test_a_network_with_a_foreign_endpoint_is_kept_and_the_endpoint_named(
 
 
 def test_a_container_made_by_hand_under_our_name_is_refused_and_not_touched(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
     with by_hand(docker, web.container) as made:
@@ -210,7 +213,7 @@ def test_a_container_made_by_hand_under_our_name_is_refused_and_not_touched(
 
 
 def test_an_id_prefix_does_not_match_as_a_name(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     with by_hand(docker, f"{lab.owner.environment}-other") as made:
         assert lab.host.inspect_service(WEB, made[:12]) is None
@@ -232,7 +235,7 @@ def test_another_checkout_of_the_same_lab_is_a_different_owner(
 
 
 def test_a_leftover_that_never_started_is_detected_and_recreated(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
     body = {"Image": IMAGE, "Cmd": ["cat"], "Labels": resource_labels(WEB, lab.owner, FINGERPRINT)}
@@ -244,7 +247,7 @@ def test_a_leftover_that_never_started_is_detected_and_recreated(
 
 
 def test_a_container_killed_from_outside_is_seen_as_failed_and_can_be_started(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
     first = lab.create(web)
@@ -255,7 +258,7 @@ def test_a_container_killed_from_outside_is_seen_as_failed_and_can_be_started(
 
 
 def test_a_container_removed_from_outside_is_gone(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
     seen = lab.create(web)
@@ -269,7 +272,7 @@ def test_a_container_removed_from_outside_is_gone(
 
 
 def test_a_paused_service_counts_as_stopped_and_resumes(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
     first = lab.create(web)
@@ -283,7 +286,7 @@ def test_a_paused_service_counts_as_stopped_and_resumes(
 
 
 def test_starting_a_stopped_service_restores_its_restart_policy(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     web = make_service("web", program.stay())
     seen = lab.create(web)
@@ -334,7 +337,7 @@ WRITE = ("sh", "-c", "echo hello > /data/word && cat /data/word; sleep 600")
 
 @pytest.mark.parametrize(("inherits", "user"), [(True, 1234), (False, 0)])
 def test_state_files_are_written_with_the_host_group_or_as_the_calling_user(
-    inherits: bool, user: int, lab: Lab, docker: Engine, make_service: MakeService, tmp_path: Path
+    inherits: bool, user: int, lab: Lab, docker: DockerApi, make_service: MakeService, tmp_path: Path
 ) -> None:
     """The image sets USER 1234, and the tests run as root."""
     if docker.find(f"/images/{USER_IMAGE}/json") is None:
@@ -354,7 +357,7 @@ def test_state_files_are_written_with_the_host_group_or_as_the_calling_user(
 
 
 def test_a_non_root_caller_passes_its_own_user(
-    lab: Lab, docker: Engine, make_service: MakeService, tmp_path: Path
+    lab: Lab, docker: DockerApi, make_service: MakeService, tmp_path: Path
 ) -> None:
     who = "import os; print(os.getuid(), os.getgid(), os.getgroups(), flush=True)"
     web = make_service("web", ("python3", "-c", who), inherit_host_group=True)
@@ -364,7 +367,7 @@ def test_a_non_root_caller_passes_its_own_user(
 
 
 def test_anonymous_volumes_are_removed_with_their_container(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     tag = "praxis.test/volume:dev"
     if docker.find(f"/images/{tag}/json") is None:
@@ -399,7 +402,7 @@ def watching_argv() -> Iterator[set[bytes]]:
 
 
 def test_a_secret_is_in_no_argv_no_label_no_file_and_no_error(
-    lab: Lab, docker: Engine, make_service: MakeService, program: Programs, tmp_path: Path
+    lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs, tmp_path: Path
 ) -> None:
     web = make_service("web", program.say("one"), env={"TOKEN": Secret(CANARY)})
     with watching_argv() as lines:
@@ -471,14 +474,14 @@ sys.exit(host.exec(seen, command, tty=sys.argv[4] == "tty"))
 
 
 def exec_script(
-    host: ContainerHost, docker: Engine, web: ServiceResource, tmp_path: Path, tty: str
+    host: ContainerHost, docker: DockerApi, web: ServiceResource, tmp_path: Path, tty: str
 ) -> list[str]:
     return [sys.executable, "-c", TERMINAL, str(tmp_path), docker.socket_path, web.container, tty]
 
 
 def test_exec_gives_the_command_its_input_and_passes_its_exit_code_on(
     lab: Lab,
-    docker: Engine,
+    docker: DockerApi,
     host: ContainerHost,
     make_service: MakeService,
     program: Programs,
@@ -493,7 +496,7 @@ def test_exec_gives_the_command_its_input_and_passes_its_exit_code_on(
 
 def test_exec_opens_a_terminal(
     lab: Lab,
-    docker: Engine,
+    docker: DockerApi,
     host: ContainerHost,
     make_service: MakeService,
     program: Programs,

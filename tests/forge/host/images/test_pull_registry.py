@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from forge.errors import Interrupted, OperationFailed
-from forge.host.engine import Engine
 from forge.host.engine.host import ContainerHost
 from forge.plan.resources import ImageResource
 from forge.plan.values import Key
+from tests.kit.docker_api import DockerApi
 from tests.kit.host_contract import eventually
 from tests.kit.registry import Registry, registry
 
@@ -24,7 +24,7 @@ IMAGE = Key("image", "app")
 
 
 @pytest.fixture
-def host(docker: Engine, tmp_path: Path) -> ContainerHost:
+def host(docker: DockerApi, tmp_path: Path) -> ContainerHost:
     return ContainerHost(tmp_path / "state", docker)
 
 
@@ -51,13 +51,13 @@ def pull(host: ContainerHost, reference: str, cancel: threading.Event | None = N
     return said
 
 
-def test_a_missing_image_is_pulled_once(host: ContainerHost, docker: Engine, shop: Registry) -> None:
+def test_a_missing_image_is_pulled_once(host: ContainerHost, docker: DockerApi, shop: Registry) -> None:
     assert pull(host, shop.reference)[0] == "pulling"
     assert pull(host, shop.reference) == []
     docker.delete(f"/images/{shop.reference}")
 
 
-def test_a_pull_reports_progress(host: ContainerHost, docker: Engine, shop: Registry) -> None:
+def test_a_pull_reports_progress(host: ContainerHost, docker: DockerApi, shop: Registry) -> None:
     said = threading.Event()
     shop.hold.set()
 
@@ -72,7 +72,7 @@ def test_a_pull_reports_progress(host: ContainerHost, docker: Engine, shop: Regi
 
 
 def test_a_cancelled_pull_is_aborted_in_the_engine(
-    host: ContainerHost, docker: Engine, shop: Registry
+    host: ContainerHost, docker: DockerApi, shop: Registry
 ) -> None:
     cancel = threading.Event()
     shop.hold.set()
@@ -110,7 +110,9 @@ def test_a_private_registry_rejects_anonymous_pulls(host: ContainerHost) -> None
         pull(host, shop.reference)
 
 
-def test_the_docker_commands_login_is_used(host: ContainerHost, docker: Engine, docker_config: Path) -> None:
+def test_the_docker_commands_login_is_used(
+    host: ContainerHost, docker: DockerApi, docker_config: Path
+) -> None:
     with registry("me:secret") as shop:
         auth = {"auth": base64.b64encode(b"me:secret").decode()}
         text = json.dumps({"auths": {f"127.0.0.1:{shop.port}": auth}})

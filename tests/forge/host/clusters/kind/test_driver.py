@@ -18,7 +18,6 @@ from forge.host.clusters.drivers import open_clusters
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.boot import NodeBoot
-from forge.host.engine import Engine
 from forge.host.engine.labels import resource_labels
 from forge.host.kube import kubeconfig
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
@@ -27,6 +26,7 @@ from forge.plan.values import Key, Owner, Phase
 from tests.kit import docker_engine
 from tests.kit.clusters_contract import EAST, FINGERPRINT, ClustersContract, Make, silent
 from tests.kit.desktop import block_host_to_bridge
+from tests.kit.docker_api import DockerApi
 from tests.kit.host_contract import eventually
 
 pytestmark = pytest.mark.kind
@@ -47,7 +47,7 @@ class TestKindClusters(ClustersContract):
         monkeypatch.setenv("HOME", str(tmp_path / "home"))
 
     @pytest.fixture
-    def clusters(self, docker: Engine, tmp_path: Path) -> Clusters:
+    def clusters(self, docker: DockerApi, tmp_path: Path) -> Clusters:
         return open_clusters("docker", tmp_path / "state", nobody, docker.socket_path)
 
     @pytest.fixture
@@ -59,7 +59,7 @@ class TestKindClusters(ClustersContract):
         return make
 
     def test_a_creation_cancelled_midway_leaves_nothing(
-        self, create: Any, look: Any, make: Make, docker: Engine, tmp_path: Path
+        self, create: Any, look: Any, make: Make, docker: DockerApi, tmp_path: Path
     ) -> None:
         cancel = threading.Event()
 
@@ -79,7 +79,7 @@ class TestKindClusters(ClustersContract):
         look: Any,
         make: Make,
         kind_binary: Path,
-        docker: Engine,
+        docker: DockerApi,
         tmp_path: Path,
         monkeypatch: Any,
     ) -> None:
@@ -120,7 +120,7 @@ class TestKindClusters(ClustersContract):
         assert look(make("east")) == {}
 
     def test_the_next_command_recognizes_a_killed_creation(
-        self, create: Any, look: Any, make: Make, docker: Engine, tmp_path: Path, owner: Owner
+        self, create: Any, look: Any, make: Make, docker: DockerApi, tmp_path: Path, owner: Owner
     ) -> None:
         wanted = make("east")
         with subprocess.Popen(_creating(tmp_path / "state", docker, wanted, owner)) as command:
@@ -150,7 +150,7 @@ class TestKindClusters(ClustersContract):
         }
 
     def test_a_cluster_recovers_from_an_engine_restart_at_any_address(
-        self, create: Any, look: Any, make: Make, clusters: Clusters, docker: Engine
+        self, create: Any, look: Any, make: Make, clusters: Clusters, docker: DockerApi
     ) -> None:
         wanted = make("east", workers=1)
         identity = create(wanted)
@@ -182,7 +182,7 @@ class TestKindClusters(ClustersContract):
                 assert [probe.is_pending(address, port) for port in (6443, 6444)] == [False, True]
 
     def test_a_halted_node_is_reported_and_started(
-        self, create: Any, look: Any, make: Make, clusters: Clusters, docker: Engine
+        self, create: Any, look: Any, make: Make, clusters: Clusters, docker: DockerApi
     ) -> None:
         wanted = make("east", workers=1)
         create(wanted)
@@ -222,7 +222,7 @@ class TestKindClusters(ClustersContract):
             )
 
     def test_a_cluster_without_its_marker_is_recognized_by_identity(
-        self, create: Any, look: Any, make: Make, docker: Engine, owner: Owner
+        self, create: Any, look: Any, make: Make, docker: DockerApi, owner: Owner
     ) -> None:
         identity = create(make("east"))
         argv = ["docker", "--host", f"unix://{docker.socket_path}", "exec"]
@@ -239,7 +239,7 @@ class TestKindClusters(ClustersContract):
         look: Any,
         clusters: Clusters,
         make: Make,
-        docker: Engine,
+        docker: DockerApi,
         other_owner: Owner,
         on_a_network_of: str,
     ) -> None:
@@ -265,7 +265,7 @@ class TestKindClusters(ClustersContract):
             docker.delete(f"/containers/{made['Id']}", {"force": True, "v": True})
 
     def test_it_is_removed_without_the_kind_command(
-        self, create: Any, look: Any, make: Make, clusters: Clusters, docker: Engine, monkeypatch: Any
+        self, create: Any, look: Any, make: Make, clusters: Clusters, docker: DockerApi, monkeypatch: Any
     ) -> None:
         create(make("east"))
         monkeypatch.setenv("FORGE_KIND", "/nowhere/kind")
@@ -279,7 +279,7 @@ class TestKindClusters(ClustersContract):
 OURS = Owner("lab", "0" * 32)
 
 
-def _creating(state_dir: Path, docker: Engine, wanted: ClusterResource, owner: Owner) -> list[str]:
+def _creating(state_dir: Path, docker: DockerApi, wanted: ClusterResource, owner: Owner) -> list[str]:
     """Start a process that creates the cluster, for the test to kill."""
     code = (
         "import sys, threading; from pathlib import Path\n"
@@ -305,7 +305,7 @@ def _runs_kind(full_name: str) -> bool:
 
 
 @contextlib.contextmanager
-def _network_of(docker: Engine, owner: Owner | None) -> Iterator[str]:
+def _network_of(docker: DockerApi, owner: Owner | None) -> Iterator[str]:
     """Create a network labelled for *owner*, or an unlabelled one."""
     name = docker_engine.new_name()
     labels = {} if owner is None else resource_labels(Key("network", "lab"), owner, "f")
