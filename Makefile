@@ -68,7 +68,7 @@ test-compiled: compiled ## run the gateway's tests against the compiled build: T
 
 PYTEST   := $(BIN)/python -m tests.run
 PARALLEL := -n $(JOBS) --dist loadscope
-REAL     := docker or kind or apiserver
+REAL     := docker or kind or apiserver or llama
 # In a network namespace with no way out; a missing tool is a failure, not a skip.
 ISOLATED := PRAXIS_TEST_DOCKER=require tests/real/isolated $(PYTEST)
 # These mostly wait for one small cluster to boot, so two run at a time. Labs get the whole machine.
@@ -80,11 +80,11 @@ test: $(TOOLS) ## run the tests that need neither root nor Docker
 test-slow: $(TOOLS) ## run the slower tests on the embedded runtime
 	$(PYTEST) $(PARALLEL) -m 'slow and not (long or $(REAL))'
 
-real-tools: $(TOOLS) ## install Docker, kind, Kubernetes and helm for test-real (Debian, as root)
+real-tools: $(TOOLS) ## install Docker, kind, Kubernetes, helm and llama.cpp for test-real (Debian, as root)
 	tests/real/install $(BIN)/python
 
-test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm and KIND (as root)
-	$(ISOLATED) $(PARALLEL) -m '(docker or apiserver) and not (kind or long)'
+test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, llama.cpp and KIND (as root)
+	$(ISOLATED) $(PARALLEL) -m '(docker or apiserver or llama) and not (kind or long)'
 	$(ISOLATED) -n 2 -m 'kind and not long' $(DRIVER)
 	$(ISOLATED) -m 'kind and not long' $(addprefix --ignore=,$(DRIVER))
 

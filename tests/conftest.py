@@ -17,13 +17,14 @@ from tests.kind.fixtures import kind  # noqa: E402
 from tests.kit.docker_engine import docker  # noqa: E402
 from tests.kit.podman_engine import podman  # noqa: E402
 from tests.real.control_plane import control_plane  # noqa: E402
+from tests.real.llama_cpp import llama_cpp  # noqa: E402
 
 if TYPE_CHECKING:
     from xdist.remote import Producer
 
     from tests.kit.spread import Spread
 
-__all__ = ["control_plane", "docker", "kind", "podman"]
+__all__ = ["control_plane", "docker", "kind", "llama_cpp", "podman"]
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -1,4 +1,4 @@
-"""Download kind, kubectl, Kubernetes, helm and Podman into the user's cache: `python -m tests.kind.fetch`.
+"""Download kind, Kubernetes, helm, Podman and llama.cpp into the user's cache: `python -m tests.kind.fetch`.
 
 Nothing installed on the machine changes. apt runs with private state on the machine's mirror and checks
 signatures as usual. Single binaries are moved into place by rename, so concurrent runs are safe.
@@ -25,7 +25,11 @@ KUBERNETES = "1.34.3"
 """Later kubelets refuse cgroup v1 by default."""
 
 PODMAN = "5.8.2"
+LLAMA_CPP = "9222"
+MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 
+_CONVERTER = Path(__file__).parents[1] / "real" / "convert_model.py"
+_CONVERTER_NEEDS = ("gguf==0.17.1", "huggingface-hub==0.36.*", "safetensors==0.6.*")
 _KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 _TIMEOUT_S = 300.0
 
@@ -88,12 +92,45 @@ def kubernetes() -> Path:
 
 def podman() -> Path:
     """Return the prefix with Podman and its helpers. Raises CannotFetch."""
-    prefix = _caches() / "podman" / PODMAN
-    if not (prefix / ".complete").exists():  # installed in place, because its paths are compiled in
+    return _from_conda(_caches() / "podman" / PODMAN, f"podman={PODMAN}", "aardvark-dns")
+
+
+def llama_server() -> Path:
+    """Return llama.cpp's server binary. Raises CannotFetch."""
+    prefix = _from_conda(_caches() / "llama.cpp" / LLAMA_CPP, f"llama.cpp={LLAMA_CPP}=cpu*")
+    return prefix / "bin" / "llama-server"
+
+
+def model() -> Path:
+    """Return MODEL as a GGUF file. Raises CannotFetch."""
+    file = _caches() / "models" / f"{MODEL}.gguf"
+    if not file.exists():
+        file.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=file.parent) as folder:
+            python, output = f"{folder}/venv/bin/python", Path(folder, file.name)
+            run([sys.executable, "-m", "venv", "--without-pip", f"{folder}/venv"])
+            run(
+                [
+                    sys.executable,
+                    "-m",
+                    "pip",
+                    "--python",
+                    python,
+                    "install",
+                    "--no-compile",
+                    *_CONVERTER_NEEDS,
+                ]
+            )
+            run([python, str(_CONVERTER), MODEL, str(output)])
+            output.rename(file)
+    return file
+
+
+def _from_conda(prefix: Path, *packages: str) -> Path:
+    if not (prefix / ".complete").exists():  # installed in place, because paths are compiled in
         if shutil.which("micromamba") is None:
-            raise CannotFetch("Podman comes from conda-forge: put micromamba on PATH")
+            raise CannotFetch(f"{packages[0]} comes from conda-forge: put micromamba on PATH")
         shutil.rmtree(prefix, ignore_errors=True)
-        packages = [f"podman={PODMAN}", "aardvark-dns"]
         run(["micromamba", "create", "-y", "-q", "-p", str(prefix), "-c", "conda-forge", *packages])
         (prefix / ".complete").touch()
     return prefix
@@ -193,6 +230,8 @@ def main() -> int:
             _say(version, binary := kubectl(version), run([str(binary), "version", "--client"]))
         sys.stdout.write(f"kubernetes: {unsupported() or kubernetes()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
+        sys.stdout.write(f"llama.cpp: {unsupported() or llama_server()}\n")
+        sys.stdout.write(f"model: {unsupported() or model()}\n")
     except CannotFetch as reason:
         sys.stderr.write(f"{reason}\n")
         return 1

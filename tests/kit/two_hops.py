@@ -10,7 +10,9 @@ from tests.kit import raw_http
 from tests.kit.backends import OK, backend
 from tests.kit.certs import Authority
 from tests.kit.edges import edge
+from tests.kit.eventually import eventually
 from tests.kit.overlays import candidate, current, put
+from tests.kit.ports import free_port
 
 CHAT = b"/v1/chat/completions"
 BODY = b'{"model":"shared-model"}'
@@ -34,6 +36,7 @@ class TwoHops(AsyncExitStack):
         self.folder = folder
         self.authority = Authority(folder)
         self.clusters = []
+        self.providers = []
 
     async def add_backend(self, answer=OK, **cluster):
         server = await self.enter_async_context(backend(answer))
@@ -42,17 +45,31 @@ class TwoHops(AsyncExitStack):
         )
         return server
 
-    async def add_provider(
-        self, answer=OK, *, peer="edge.test", model="shared-model", ca=None, filters=(), **listener
-    ):
+    async def add_provider(self, answer=OK, **options):
         """Add a backend behind a provider gateway, and return the backend."""
-        server = await self.add_backend(answer)
-        cluster = self.clusters.pop()
-        name = cluster["name"]
+        server = await self.enter_async_context(backend(answer))
+        await self.add_gateway(server.port, **options)
+        return server
+
+    async def add_gateway(
+        self,
+        port,
+        *,
+        peer="edge.test",
+        model="shared-model",
+        ca=None,
+        filters=(),
+        paths=(),
+        token=None,
+        **listener,
+    ):
+        """Add a provider gateway for the backend on *port*."""
+        name = f"site-{len(self.clusters)}"
+        cluster = {"name": name, "endpoints": [f"127.0.0.1:{port}"]}
         route = {
             "candidate": {"name": model, "site": name, "cluster": name},
             "model": model,
-            "paths": [CHAT.decode()],
+            "paths": paths or [CHAT.decode()],
             "cluster": name,
         }
         chain = [
@@ -61,6 +78,17 @@ class TwoHops(AsyncExitStack):
             MODEL_FILTER,
             {"filter": "provider_route", "provider_id": name, "routes": [route]},
         ]
+        if token:
+            (self.folder / "token").write_text(token)
+            secret = {"namespace": "grid", "name": "backend", "key": "token"}
+            route["credential"] = {"secretRef": secret}
+            chain.append(
+                {
+                    "filter": "credential_inject",
+                    "credentials": [secret | {"file": str(self.folder / "token")}],
+                }
+            )
+        listener["address"] = f"127.0.0.1:{free_port()}"  # stays closed if a test stops the gateway
         listener["tls"] = {
             "certificates": [key_pair(self.authority.leaf(name, names=(name,)))],
             "client_ca": {"ca_path": str((ca or self.authority).path)},
@@ -70,7 +98,18 @@ class TwoHops(AsyncExitStack):
         leaf = self.authority.leaf("edge", names=("edge.test",))
         tls = {"sni": name, "ca": {"ca_path": str(self.authority.path)}, "client_cert": key_pair(leaf)}
         self.clusters.append({"name": name, "endpoints": [f"127.0.0.1:{gateway.port()}"], "tls": tls})
-        return server
+        self.providers.append(gateway)
+
+    def affinity(self, **secrets):
+        """Write the affinity secrets and return grid_route's option for them."""
+        secrets = secrets or {"secret_file": "first"}
+        for name in secrets.values():
+            (self.folder / name).write_text(name * 16)
+        return {"affinity": {option: str(self.folder / name) for option, name in secrets.items()}}
+
+    async def access_log(self, count):
+        await eventually(lambda: len(self.edge.lines) >= count, f"{count} access log lines")
+        return [json.loads(line) for line in self.edge.lines]
 
     async def start_edge(self, *, first=(), filters=(), route=None, listener=None, **top):
         names = [cluster["name"] for cluster in self.clusters]

@@ -1,0 +1,74 @@
+"""The official OpenAI client reaches a real model through an edge and a provider gateway."""
+
+import httpx
+import openai
+import pytest
+
+from tests.kit.two_hops import TwoHops
+
+pytestmark = pytest.mark.llama
+
+QUESTION = [{"role": "user", "content": "What is the capital of France?"}]
+CHAT = {"model": "shared-model", "messages": QUESTION, "temperature": 0, "max_tokens": 12}
+
+
+@pytest.fixture
+async def grid(tmp_path, llama_cpp):
+    paths = ("/v1/chat/completions", "/v1/responses", "/v1/messages")
+    async with TwoHops(tmp_path) as hops:
+        for _ in range(2):
+            await hops.add_gateway(llama_cpp.port, paths=paths, token=llama_cpp.token)
+        await hops.start_edge(first=[{"filter": "access_log"}], route=hops.affinity())
+        yield hops
+
+
+@pytest.fixture
+async def client(grid):
+    async with openai.AsyncOpenAI(
+        base_url=f"{grid.edge.url()}/v1", api_key="key-of-acme", max_retries=0
+    ) as sdk:
+        yield sdk
+
+
+async def test_chat_survives_the_loss_of_a_provider_gateway(grid, client):
+    assert [model.id async for model in client.models.list()] == ["shared-model"]
+    whole = await client.chat.completions.create(**CHAT)
+    assert "Paris" in whole.choices[0].message.content
+
+    await grid.providers[0].server.stop(0)
+    stream = await client.chat.completions.create(**CHAT, stream=True, stream_options={"include_usage": True})
+    *chunks, last = [chunk async for chunk in stream]
+    assert "Paris" in "".join(chunk.choices[0].delta.content or "" for chunk in chunks)
+
+    _, before, after = await grid.access_log(3)
+    assert (before["cluster"], after["cluster"]) == ("site-0", "site-1")
+    assert tokens(before) == (whole.usage.prompt_tokens, whole.usage.completion_tokens)
+    assert tokens(after) == (last.usage.prompt_tokens, last.usage.completion_tokens)
+
+
+async def test_a_responses_stream_is_delivered_and_counted(grid, client):
+    stream = await client.responses.create(
+        model="shared-model", input=QUESTION, temperature=0, max_output_tokens=12, stream=True
+    )
+    first, *_, last = [event async for event in stream]
+    assert "Paris" in last.response.output_text
+    assert first.response.id == last.response.id
+    (line,) = await grid.access_log(1)
+    assert tokens(line) == (last.response.usage.input_tokens, last.response.usage.output_tokens)
+
+
+async def test_messages_pass_through_and_are_counted(grid):
+    async with httpx.AsyncClient(headers={"x-api-key": "key-of-acme"}, timeout=120, trust_env=False) as http:
+        message = (await http.post(f"{grid.edge.url()}/v1/messages", json=CHAT)).json()
+    assert "Paris" in message["content"][0]["text"]
+    (line,) = await grid.access_log(1)
+    assert tokens(line) == (message["usage"]["input_tokens"], message["usage"]["output_tokens"])
+
+
+async def test_the_engines_own_error_reaches_the_client(client):
+    with pytest.raises(openai.BadRequestError, match="context size"):
+        await client.chat.completions.create(**CHAT | {"messages": QUESTION * 300})
+
+
+def tokens(line):
+    return line["tokens_in"], line["tokens_out"]
