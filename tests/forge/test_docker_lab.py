@@ -16,18 +16,13 @@ import pytest
 
 from tests.kit.docker_api import DockerApi
 from tests.kit.images import python_image
+from tests.kit.ports import free_port
 from tests.kit.praxis_forge import Forge, processes_with
 
 pytestmark = pytest.mark.docker
 
 MINIMAL = Path(__file__).parents[2] / "environments" / "minimal"
 IMAGE = "python:3.12-slim"
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 @pytest.fixture

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit.ports import free_port
 from tests.kit.praxis_forge import Forge, processes_with
 
 pytestmark = pytest.mark.slow
@@ -78,12 +79,6 @@ def new_lab(folder: Path, name: str = "") -> Forge:
     (home / "app" / "text").write_text("says hello")
     (home / "forge.yaml").write_text(FILE.format(name=name or f"t{os.getpid()}", port=free_port()))
     return Forge(home, {"XDG_STATE_HOME": str(folder / "xdg")})
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def port_of(lab: Forge) -> int:

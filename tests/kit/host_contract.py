@@ -41,6 +41,7 @@ from forge.plan.resources import (
     ServiceResource,
 )
 from forge.plan.values import Key, Observed, Owner, Phase
+from tests.kit.ports import free_port as unused_port
 
 DEADLINE_S = 60.0
 """Far over what anything here takes, so that only a hang fails a test on a busy machine."""
@@ -238,9 +239,7 @@ def other_owner() -> Owner:
 
 @pytest.fixture
 def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+    return unused_port()
 
 
 class HostContract:

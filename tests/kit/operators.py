@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import os
 import shutil
-import socket
 import ssl
 import sys
 from collections.abc import AsyncIterator
@@ -20,14 +19,9 @@ from grid.contract.reasons import OverlayRejected
 from grid.kube.api import CONFIG_MAP, KubeError
 from tests.kit.certs import Authority, Leaf
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi
+from tests.kit.ports import free_port
 
 DEADLINE_S = 60.0
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def identity(folder: Path, authority: Authority, leaf: Leaf) -> Path:

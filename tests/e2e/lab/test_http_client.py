@@ -19,8 +19,8 @@ from e2e.lab.http_client import Endpoint, HttpConnection
 from e2e.lab.kube import ClusterClient, KubeRequestFailed
 from e2e.lab.relay import RequestRelay
 from e2e.steps.rejections import is_tls_rejection
-from tests.kit.backends import free_port
 from tests.kit.certs import Authority
+from tests.kit.ports import dead_port
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -66,7 +66,7 @@ def serve(tls=None):
 def dead_proxy():
     with pytest.MonkeyPatch.context() as patch:
         for name in ("http_proxy", "https_proxy", "all_proxy"):
-            patch.setenv(name, f"http://127.0.0.1:{free_port()}")
+            patch.setenv(name, f"http://127.0.0.1:{dead_port()}")
         patch.setenv("no_proxy", "")
         yield
 
@@ -101,7 +101,7 @@ def test_only_a_rejected_client_is_a_tls_rejection(send, tmp_path):
         assert is_tls_rejection(send(anonymous, "GET", "/").error)
         for expected, response in (
             ("CERTIFICATE_VERIFY_FAILED", send(replace(trusted, name="other.grid.test"), "GET", "/")),
-            ("ConnectionRefusedError", send(replace(trusted, port=free_port()), "GET", "/")),
+            ("ConnectionRefusedError", send(replace(trusted, port=dead_port()), "GET", "/")),
             ("TimeoutError", send(trusted, "GET", "/hang", timeout_s=0.1)),
         ):
             assert expected in response.error

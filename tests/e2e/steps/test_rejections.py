@@ -14,7 +14,7 @@ import pytest
 from e2e.lab.http_client import Endpoint, send
 from e2e.runner.scenario import CheckPending, ScenarioContext
 from e2e.steps import rejections
-from tests.kit.backends import free_port
+from tests.kit.ports import dead_port
 
 RUN = ScenarioContext(SimpleNamespace(send_inside=send))
 
@@ -61,6 +61,6 @@ def test_a_different_response_fails_the_check(wanted: str, code: str) -> None:
 
 @pytest.mark.parametrize("code", ["", "peer_not_trusted"])
 def test_a_closed_port_is_not_a_rejection(code):
-    place = Endpoint("127.0.0.1", free_port(), "localhost", None)
+    place = Endpoint("127.0.0.1", dead_port(), "localhost", None)
     with pytest.raises(CheckPending, match="ConnectionRefusedError"):
         rejections.rejects("refused", lambda _: place, code)(RUN)

@@ -15,9 +15,10 @@ from edge.clusters.health_check import HealthCheck, HealthCheckSettings
 from edge.clusters.health_state import HealthThresholds
 from edge.tls import UpstreamContext, UpstreamFiles
 from edge.wire.pool import Cluster, Endpoint, UpstreamTls
-from tests.kit.backends import OK, Answer, Received, Wire, backend, free_port
+from tests.kit.backends import OK, Answer, Received, Wire, backend
 from tests.kit.certs import Authority, server_context
 from tests.kit.eventually import eventually
+from tests.kit.ports import dead_port
 
 ONCE = HealthThresholds(1, 1)
 
@@ -85,7 +86,7 @@ async def test_a_name_that_cannot_even_be_looked_up_is_a_failure() -> None:
 
 async def test_tcp_asks_for_a_connection_only() -> None:
     async with backend(_silent) as up:
-        good, bad = Endpoint("127.0.0.1", up.port), Endpoint("127.0.0.1", free_port())
+        good, bad = Endpoint("127.0.0.1", up.port), Endpoint("127.0.0.1", dead_port())
         async with _checking(Cluster("a", [good, bad]), _settings(type="tcp")):
             await eventually(lambda: not bad.healthy, "the closed port unhealthy")
             await eventually(lambda: up.opened > 2, "probes")

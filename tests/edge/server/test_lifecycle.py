@@ -18,6 +18,7 @@ from tests.kit.backends import Received, Wire
 from tests.kit.certs import Authority, client_context, server_context
 from tests.kit.edges import Edge, edge, write
 from tests.kit.eventually import eventually
+from tests.kit.ports import dead_port
 
 PROXY = """
 listeners:
@@ -208,9 +209,7 @@ async def test_a_failed_listener_change_is_rolled_back(tmp_path: Path) -> None:
 
 
 async def test_a_cluster_that_is_down_is_503_or_502_without_topology(tmp_path: Path) -> None:
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        port = closed.getsockname()[1]
+    port = dead_port()
     async with edge(tmp_path, proxy(port)) as made:
         answer = await get(made)
     assert answer.status_code in {502, 503}

@@ -10,9 +10,10 @@ import pytest
 
 from edge.wire.faults import End
 from edge.wire.limits import Limits
-from tests.kit.backends import OK, Answer, Received, Wire, backend, echo, free_port
+from tests.kit.backends import OK, Answer, Received, Wire, backend, echo
 from tests.kit.eventually import eventually
 from tests.kit.gateways import Gateway, cluster, gateway
+from tests.kit.ports import dead_port
 from tests.kit.raw_http import Closed, RawClient, client, get, post
 
 STREAM = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
@@ -207,7 +208,7 @@ SLOW = Limits(head_s=0.2, body_idle_s=0.2, body_s=0.4, keepalive_s=0.6, linger_s
     ],
 )
 async def test_a_slow_request_gets_408_and_is_closed(sent: bytes, status: int) -> None:
-    async with gateway(cluster(free_port()), limits=SLOW) as edge, client(edge.port) as raw:
+    async with gateway(cluster(dead_port()), limits=SLOW) as edge, client(edge.port) as raw:
         await raw.send(sent)
         assert (await raw.reply()).status == status
         assert await raw.rest() == b""
@@ -224,7 +225,7 @@ async def test_an_idle_connection_is_closed_without_a_word() -> None:
 
 @pytest.mark.parametrize("prefix", [b"", b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 100000\r\n\r\n"])
 async def test_trickling_bytes_do_not_buy_time(prefix: bytes) -> None:
-    async with gateway(cluster(free_port()), limits=SLOW) as edge, client(edge.port) as raw:
+    async with gateway(cluster(dead_port()), limits=SLOW) as edge, client(edge.port) as raw:
         await raw.send(prefix)
 
         async def trickle() -> None:
@@ -252,7 +253,7 @@ async def test_trickling_bytes_do_not_buy_time(prefix: bytes) -> None:
 )
 async def test_a_body_over_the_bound_is_a_413_that_can_be_read(sent: bytes) -> None:
     async with (
-        gateway(cluster(free_port()), limits=Limits(body_bytes=1000)) as edge,
+        gateway(cluster(dead_port()), limits=Limits(body_bytes=1000)) as edge,
         client(edge.port) as raw,
     ):
         await raw.send(sent)
@@ -284,7 +285,7 @@ async def test_connections_over_the_limit_are_asked_to_retry() -> None:
 
 
 async def test_far_more_connections_than_allowed_are_closed() -> None:
-    async with gateway(cluster(free_port()), max_connections=1) as edge:
+    async with gateway(cluster(dead_port()), max_connections=1) as edge:
         closed = 0
         clients = [await asyncio.open_connection("127.0.0.1", edge.port) for _ in range(100)]
         for reader, _ in clients[70:]:

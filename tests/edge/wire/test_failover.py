@@ -14,16 +14,17 @@ from edge.chain import Chain, Exchange, Request, Response, Step, Traits
 from edge.wire.faults import Cause, LocalFault
 from edge.wire.handler import Peer
 from edge.wire.pool import Caps, Cluster, Endpoint, Timeouts
-from tests.kit.backends import OK, Received, Wire, always, backend, closed_ports, free_port
+from tests.kit.backends import OK, Received, Wire, always, backend, closed_ports
 from tests.kit.eventually import eventually
 from tests.kit.gateways import ChainService, SendTo, cluster, gateway
+from tests.kit.ports import dead_port
 from tests.kit.raw_http import client, get, post
 
 
 async def test_a_refused_connection_moves_a_post_to_the_next_endpoint() -> None:
     async with (
         backend(OK) as upstream,
-        gateway(cluster(free_port(), free_port(), upstream.port)) as edge,
+        gateway(cluster(dead_port(), dead_port(), upstream.port)) as edge,
         client(edge.port) as raw,
     ):
         for n in range(1, 6):
@@ -32,7 +33,7 @@ async def test_a_refused_connection_moves_a_post_to_the_next_endpoint() -> None:
 
 
 async def test_attempts_are_bounded() -> None:
-    ports = [free_port() for _ in range(5)]
+    ports = [dead_port() for _ in range(5)]
     told: list[int] = []
     made = cluster(*ports, caps=Caps(attempts=2))
     made.watchers.append(lambda endpoint, ok: told.append(endpoint.port if not ok else 0))
@@ -52,7 +53,7 @@ async def test_a_name_that_cannot_even_be_looked_up_harms_its_own_request_only()
 async def test_connect_failures_are_logged_but_not_per_request(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    made = cluster(free_port())
+    made = cluster(dead_port())
     async with gateway(made) as edge, client(edge.port) as raw:
         for _ in range(5):
             assert (await raw.exchange(get())).status == 502
@@ -80,7 +81,7 @@ async def test_local_descriptor_exhaustion_is_not_an_upstream_failure() -> None:
 async def test_unhealthy_endpoints_are_not_tried() -> None:
     async with backend(OK) as upstream:
         made = Cluster(
-            "a", [Endpoint("127.0.0.1", free_port(), healthy=False), Endpoint("127.0.0.1", upstream.port)]
+            "a", [Endpoint("127.0.0.1", dead_port(), healthy=False), Endpoint("127.0.0.1", upstream.port)]
         )
         async with gateway(made) as edge, client(edge.port) as raw:
             assert (await raw.exchange(get())).status == 200
@@ -93,7 +94,7 @@ async def test_unhealthy_endpoints_are_not_tried() -> None:
 async def test_an_unreachable_cluster_fails_over_to_the_next() -> None:
     async with (
         backend(OK) as upstream,
-        gateway(cluster(free_port()), cluster(free_port()), cluster(upstream.port)) as edge,
+        gateway(cluster(dead_port()), cluster(dead_port()), cluster(upstream.port)) as edge,
         client(edge.port) as raw,
     ):
         assert (await raw.exchange(post(b"x"))).status == 200
@@ -122,7 +123,7 @@ async def test_each_cluster_has_its_own_attempts_and_all_together_are_bounded() 
 
 
 async def test_when_all_clusters_fail_the_answer_says_so_and_that_nothing_was_sent() -> None:
-    async with gateway(cluster(free_port()), cluster(free_port())) as edge, client(edge.port) as raw:
+    async with gateway(cluster(dead_port()), cluster(dead_port())) as edge, client(edge.port) as raw:
         assert (await raw.exchange(post(b"x"))).status == 502
     assert edge.service.exchanges[0].unsent
 
@@ -312,7 +313,7 @@ async def test_a_filter_with_a_bug_after_a_dial_harms_its_own_request_only() -> 
                 raise RuntimeError("a bug")
 
             exchange.next_upstream = broken
-            exchange.upstream = cluster(free_port())
+            exchange.upstream = cluster(dead_port())
             return None
 
     async with backend(always(OK)) as upstream, gateway(cluster(upstream.port)) as edge:
@@ -341,7 +342,7 @@ class Faltering:
 async def test_a_handler_that_raises_after_a_dial_ends_its_own_connection_only(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    async with backend(OK) as upstream, gateway(cluster(free_port())) as edge:
+    async with backend(OK) as upstream, gateway(cluster(dead_port())) as edge:
         made = edge.service
         edge.listener.service = _Opening(made)
         async with client(edge.port) as raw:

@@ -11,9 +11,10 @@ import pytest
 from edge.wire.faults import Cause, End
 from edge.wire.pool import Timeouts
 from edge.wire.request_parser import SCRATCH_BYTES
-from tests.kit.backends import OK, Received, Wire, backend, free_port
+from tests.kit.backends import OK, Received, Wire, backend
 from tests.kit.eventually import eventually
 from tests.kit.gateways import cluster, gateway
+from tests.kit.ports import dead_port
 from tests.kit.raw_http import client, get, post
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
@@ -217,7 +218,7 @@ async def test_a_connection_closed_since_the_loop_last_looked_is_noticed_too() -
 
 
 async def test_nobody_listening_is_a_502_with_the_byte_count_at_zero() -> None:
-    async with gateway(cluster(free_port())) as edge, client(edge.port) as raw:
+    async with gateway(cluster(dead_port())) as edge, client(edge.port) as raw:
         reply = await raw.exchange(post(b"x"))
     assert (reply.status, json.loads(reply.body)["error"]["code"]) == (502, "upstream_connect_failed")
     fault = edge.service.exchanges[0].fault

@@ -24,6 +24,7 @@ from grid.mesh.settings import MeshSettings
 from grid.mesh.udp import MAX_NETWORKS
 from tests.kit.eventually import eventually
 from tests.kit.fake_kube import FakeKube
+from tests.kit.ports import free_port
 from tests.kit.resources import network
 from tests.kit.worlds import capacity
 
@@ -77,14 +78,6 @@ class Site:
     def sees(self, site: str, name: str = "production") -> Membership | None:
         member = self.mesh.members().get((name, site))
         return member.state if member else None
-
-
-def free_port() -> int:
-    """Return a port that is free for both UDP and TCP."""
-    with socket.socket() as probe, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams:
-        probe.bind(("127.0.0.1", 0))
-        datagrams.bind(probe.getsockname())
-        return int(probe.getsockname()[1])
 
 
 @contextlib.asynccontextmanager

@@ -13,7 +13,7 @@ from grid.kube.api import LEASE, POD, KubeError
 from grid.reconcile.explain_client import ExplainError, ExplainRequest, find_leader_url, request_explanation
 from grid.telemetry import admin
 from tests.kit.fake_kube import FakeKube
-from tests.kit.operators import free_port
+from tests.kit.ports import dead_port
 
 SYSTEM = "grid-system"
 QUESTION = ExplainRequest("production", "edge-us-east", "shared-model")
@@ -50,7 +50,7 @@ async def test_a_follower_names_the_leader() -> None:
 @pytest.mark.parametrize("url", ["http://127.0.0.1:{port}", "not an address", "http://[::1"])
 async def test_an_unreachable_operator_is_reported(url: str) -> None:
     with pytest.raises(ExplainError, match="cannot reach"):
-        await request_explanation(url.format(port=free_port()), QUESTION)
+        await request_explanation(url.format(port=dead_port()), QUESTION)
 
 
 async def led(holder: str, status: dict[str, Any], spec: dict[str, Any] | None = None) -> FakeKube:

@@ -18,6 +18,7 @@ from grid.kube.api import CONFIG_MAP
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
 from tests.kit.eventually import eventually
 from tests.kit.overlays import document, encoded
+from tests.kit.ports import free_port
 
 NAME = "grid-overlay-production-edge-us-east"
 LASTING = {"generated_at": "2026-07-25T12:00:00Z", "valid_until": "2126-07-25T12:00:00Z"}
@@ -107,14 +108,6 @@ async def test_the_process_syncs_reports_status_and_exits_on_a_signal(
             process.kill()
             await process.wait()
     assert revision(output) == 43
-
-
-def free_port() -> int:
-    import socket
-
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from forge.embedded.lb.udp import UdpRelay
+from tests.kit.ports import free_port
 
 
 class Echo(asyncio.DatagramProtocol):
@@ -31,12 +32,6 @@ def client() -> Iterator[socket.socket]:
         one.setblocking(False)
         one.bind(("127.0.0.1", 0))
         yield one
-
-
-def free_port() -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as one:
-        one.bind(("127.0.0.1", 0))
-        return int(one.getsockname()[1])
 
 
 async def ask(one: socket.socket, port: int, text: str) -> str:

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import datetime as dt
 import os
-import socket
 import ssl
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -21,6 +20,7 @@ from cryptography.x509.oid import NameOID
 from forge.embedded.process import execute, probes
 from forge.embedded.process.supervised import ResolvedCommand
 from forge.errors import OperationFailed
+from tests.kit.ports import dead_port
 from tests.kit.processes import is_gone, python, soon
 
 
@@ -54,12 +54,6 @@ async def server(
     await soon(lambda: not talking)
 
 
-def closed_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 def command(*argv: str) -> ResolvedCommand:
     return ResolvedCommand(argv, {"PATH": os.environ["PATH"]}, "/")
 
@@ -67,7 +61,7 @@ def command(*argv: str) -> ResolvedCommand:
 async def test_tcp_passes_when_the_connection_is_accepted() -> None:
     async with server(b"") as (port, _):
         assert (await probes.tcp("127.0.0.1", port, 20)).ok
-    assert await probes.tcp("127.0.0.1", closed_port(), 20) == probes.ProbeResult(
+    assert await probes.tcp("127.0.0.1", dead_port(), 20) == probes.ProbeResult(
         ok=False, detail="connection refused"
     )
 
@@ -114,7 +108,7 @@ async def test_https_skips_certificate_verification(tmp_path: Path) -> None:
 
 
 async def test_http_reports_connection_refused() -> None:
-    assert (await probes.http("127.0.0.1", closed_port(), "/", 20)).detail == "connection refused"
+    assert (await probes.http("127.0.0.1", dead_port(), "/", 20)).detail == "connection refused"
 
 
 @pytest.mark.parametrize(

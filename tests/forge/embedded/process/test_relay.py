@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 import pytest
 
 from forge.embedded.process.relay import Address, TcpRelay, open_listener
+from tests.kit.ports import dead_port, free_port
 from tests.kit.processes import DEADLINE_S, eventually, soon
 
 Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
@@ -50,13 +51,13 @@ def relay(*listen: Address, optional: tuple[str, ...] = ()) -> Iterator[TcpRelay
         it.close()
 
 
-def free_port(address: str = "127.0.0.1") -> int:
+def free_port_on(address: str) -> int:
     with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
         try:
             probe.bind((address, 0))
         except OSError:
             pytest.skip(f"this machine has no address {address}")
-        return int(probe.getsockname()[1])
+    return free_port()
 
 
 async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -162,7 +163,7 @@ async def test_without_endpoints_a_client_is_refused() -> None:
 
 async def test_a_failed_dial_resets_the_client() -> None:
     with relay() as it:
-        it.set_endpoints([("127.0.0.1", free_port())])
+        it.set_endpoints([("127.0.0.1", dead_port())])
         with pytest.raises(ConnectionResetError):
             await ask(it.listening[0], b"hello")
 
@@ -247,7 +248,7 @@ def test_clients_wait_when_file_descriptors_run_out() -> None:
     """
     with socket.create_server(("127.0.0.1", 0)) as server:
         threading.Thread(target=_echo_each, args=(server, 60), daemon=True).start()
-        argv = [sys.executable, "-c", SHORT_OF_DESCRIPTORS, str(server.getsockname()[1])]
+        argv = [sys.executable, "-c", SHORT_OF_DESCRIPTORS, str(server.getsockname()[1]), str(free_port())]
         with subprocess.Popen(argv, stdout=subprocess.PIPE) as running:
             assert running.stdout is not None
             where = ("127.0.0.1", int(running.stdout.readline()))
@@ -289,9 +290,7 @@ import asyncio, resource, socket, sys
 from forge.embedded.process.relay import TcpRelay
 
 async def main():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    port = int(sys.argv[2])
     relay = TcpRelay(asyncio.get_running_loop(), [("127.0.0.1", port)])
     relay.set_endpoints([("127.0.0.1", int(sys.argv[1]))])
     resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
@@ -304,7 +303,7 @@ asyncio.run(main())
 
 async def test_ipv6_is_forwarded_to_ipv4() -> None:
     async with server(echo) as there:
-        with relay(("::1", free_port("::1"))) as it:
+        with relay(("::1", free_port_on("::1"))) as it:
             it.set_endpoints([there])
             assert await ask(it.listening[0], b"six") == b"six"
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -23,6 +22,7 @@ from forge.embedded.process.spec import (
 )
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
+from tests.kit.ports import free_port
 from tests.kit.processes import DEADLINE_S, STAY, is_gone, python, soon, spec
 
 IGNORE = python(
@@ -51,12 +51,6 @@ def texts(supervisor: Supervisor, name: str = "web") -> list[str]:
 
 async def reaches(supervisor: Supervisor, phase: ProcessPhase, name: str = "web") -> ProcessStatus:
     return await soon(lambda: status(supervisor, name), lambda seen: seen.phase is phase)
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 async def test_a_process_runs_with_its_mounts_and_environment(supervisor: Supervisor, tmp_path: Path) -> None:

@@ -308,18 +308,19 @@ def test_a_cancelled_start_leaves_nothing(lab: Lab, make_service: MakeService, p
     assert lab.host.observe(lab.owner, {}) == {}
 
 
-def test_a_port_is_published_on_ipv6(lab: Lab, make_service: MakeService, program: Programs) -> None:
+def test_a_port_is_published_on_ipv6(
+    lab: Lab, make_service: MakeService, program: Programs, free_port: int
+) -> None:
     try:
         with socket.socket(socket.AF_INET6) as probe:
             probe.bind(("::1", 0))
-            port = probe.getsockname()[1]
     except OSError:
         pytest.skip("this machine has no IPv6 loopback")
-    web = make_service("web", program.serve(8080), ports=(PortBinding("::1", port, 8080),))
+    web = make_service("web", program.serve(8080), ports=(PortBinding("::1", free_port, 8080),))
     lab.create(web)
     check = HealthCheck(ProbeType.HTTP, 8080, timeout_s=5)
     eventually(lambda: lab.host.probe(lab.look(web), web, check).ok)
-    with urllib.request.urlopen(f"http://[::1]:{port}/", timeout=30) as answer:
+    with urllib.request.urlopen(f"http://[::1]:{free_port}/", timeout=30) as answer:
         assert answer.read() == b"hello"
 
 

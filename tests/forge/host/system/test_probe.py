@@ -11,6 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from forge.host.system import probe
+from tests.kit.ports import dead_port
 
 
 @contextmanager
@@ -42,12 +43,6 @@ def listener(answer: bytes | None, address: str = "127.0.0.1") -> Iterator[tuple
         thread.join(30)
 
 
-def closed_port() -> int:
-    with socket.socket() as server:
-        server.bind(("127.0.0.1", 0))
-        return int(server.getsockname()[1])
-
-
 def test_tcp_passes_when_the_connection_is_accepted() -> None:
     with socket.socket() as server:
         server.bind(("127.0.0.1", 0))
@@ -56,12 +51,12 @@ def test_tcp_passes_when_the_connection_is_accepted() -> None:
 
 
 def test_tcp_reports_connection_refused() -> None:
-    result = probe.tcp("127.0.0.1", closed_port(), 5)
+    result = probe.tcp("127.0.0.1", dead_port(), 5)
     assert (result.ok, result.detail) == (False, "connection refused")
 
 
 def test_http_reports_connection_refused() -> None:
-    assert probe.http("127.0.0.1", closed_port(), "/", 5).detail == "connection refused"
+    assert probe.http("127.0.0.1", dead_port(), "/", 5).detail == "connection refused"
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,8 @@ from grid.reconcile.observed_state import TlsResult
 from grid.scoring.health import ProviderPhase
 from tests.kit.certs import Authority, Leaf, server_context
 from tests.kit.eventually import eventually
-from tests.kit.operators import free_port, identity
+from tests.kit.operators import identity
+from tests.kit.ports import dead_port
 from tests.kit.resources import gateway, network, site
 
 SITE, NAME = "east", "east.grid.internal"
@@ -130,7 +131,7 @@ async def test_no_tls_at_all_is_a_protocol_error(parties: Parties) -> None:
 
 
 async def test_a_closed_port_is_a_connection_failure(parties: Parties) -> None:
-    assert (await probe_gateway(at(free_port(), "00" * 32), parties.ours))[0] is TlsResult.CONNECTION_FAILED
+    assert (await probe_gateway(at(dead_port(), "00" * 32), parties.ours))[0] is TlsResult.CONNECTION_FAILED
 
 
 async def test_no_probe_is_sent_without_a_local_certificate(tmp_path: Path) -> None:
