@@ -7,11 +7,13 @@ reference implementation's files use both, with the health check at the top leve
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path as FilesystemPath
 from typing import Any
 
+from edge.clusters.topology import cluster_model
 from edge.config import validate
 from edge.config.load import LoadedConfig, lacks_sni
 from edge.config.model import Cluster as Model
@@ -21,6 +23,7 @@ from edge.filters.load_balancer import options as load_balancer
 from edge.tls import TlsConfigError, UpstreamContext, UpstreamFiles
 from edge.wire.load_balancing import KeyFrom, build_strategy
 from edge.wire.pool import Balancing, Caps, Cluster, Endpoint, Timeouts, UpstreamTls
+from grid.contract.topology import Upstream
 
 _SESSION_FILTERS = frozenset(("grid_route", "intelligent_route"))
 
@@ -58,10 +61,12 @@ class ClusterSet:
     """The result of building all clusters.
 
     live: the valid clusters by name.
+    generated: names of those that come from a topology.
     unusable: names of the invalid ones; None if one of them has no readable name.
     """
 
     live: dict[str, ManagedCluster] = field(default_factory=dict)
+    generated: set[str] = field(default_factory=set)
     unusable: set[str] | None = field(default_factory=set)
     problems: list[ConfigProblem] = field(default_factory=list)
 
@@ -69,23 +74,42 @@ class ClusterSet:
         self.unusable = None if names is None or self.unusable is None else self.unusable.union(names)
 
 
-def build_clusters(loaded: LoadedConfig, previous: Mapping[str, ManagedCluster], idle: int) -> ClusterSet:
+def build_clusters(
+    loaded: LoadedConfig,
+    previous: Mapping[str, ManagedCluster],
+    idle: int,
+    upstreams: Iterable[Upstream] = (),
+) -> ClusterSet:
     """Build every cluster. An unchanged cluster is reused with its connections."""
     found = ClusterSet()
     found.mark_unusable(loaded.dropped_names("clusters"))
     sessions = _has_affinity(loaded)
-    for path, model in _models(loaded, found):
+    tls_context = cache(UpstreamContext)  # the clusters of a topology share their certificates
+    for path, model in _with_topology(loaded, found, upstreams):
         if model.load_balancer_strategy.key == "session" and not sessions:
             at = (*path, "load_balancer_strategy")
             found.problems.append(
                 loaded.document.problem(at, "key: session needs a grid_route with affinity")
             )
         try:
-            found.live[model.name] = _build_cluster(model, previous.get(model.name), idle)
+            found.live[model.name] = _build_cluster(model, previous.get(model.name), idle, tls_context)
         except TlsConfigError as unusable:
-            found.problems.append(loaded.document.problem((*path, "tls"), str(unusable)))
+            key = "certs_dir" if model.name in found.generated else "tls"
+            found.problems.append(loaded.document.problem((*path, key), str(unusable)))
             found.mark_unusable((model.name,))
     return found
+
+
+def _with_topology(
+    loaded: LoadedConfig, result: ClusterSet, upstreams: Iterable[Upstream]
+) -> Iterable[tuple[Path, Model]]:
+    """Return the configured clusters, and those of the topology that have another name."""
+    found = {model.name: (path, model) for path, model in _models(loaded, result)}
+    for upstream in upstreams:
+        if loaded.gateway.topology and upstream.name not in found:
+            found[upstream.name] = ("topology",), cluster_model(upstream, loaded.gateway.topology)
+            result.generated.add(upstream.name)
+    return found.values()
 
 
 def _models(loaded: LoadedConfig, result: ClusterSet) -> Iterator[tuple[Path, Model]]:
@@ -149,9 +173,14 @@ def _merge(top: Model, inline: Model) -> Model | None:
     return inline.model_copy(update={name: getattr(top, name) for name in top.model_fields_set - both})
 
 
-def _build_cluster(model: Model, before: ManagedCluster | None, idle: int) -> ManagedCluster:
+def _build_cluster(
+    model: Model,
+    before: ManagedCluster | None,
+    idle: int,
+    tls_context: Callable[[UpstreamFiles], UpstreamContext],
+) -> ManagedCluster:
     """Build a cluster, or reuse *before* if it is unchanged. Raises TlsConfigError."""
-    renewed = None if model.tls is None else UpstreamContext(_files(model))
+    renewed = None if model.tls is None else tls_context(_files(model))
     if before is not None and before.model == model:
         return ManagedCluster(model, before.cluster, before.context, renewed)
     context = None if renewed is None else ReloadableTlsContext(renewed)

@@ -260,6 +260,32 @@ class Cluster(StrictModel):
             raise ValueError("total_connection_timeout_ms must be at least connection_timeout_ms")
 
 
+class ClusterDefaults(StrictModel):
+    """The timeouts and limits of every cluster from a topology, named as in `Cluster`."""
+
+    connection_timeout_ms: Millis | None = None
+    first_byte_timeout_ms: Millis | None = None
+    read_timeout_ms: Millis | None = None
+    total_timeout_ms: Millis | None = None
+    idle_timeout_ms: Millis | None = None
+    max_connections: Annotated[int, Field(ge=1)] | None = None
+
+
+class TopologyOptions(StrictModel):
+    """Clusters and provider routes that the Grid operator renders.
+
+    optional: start even if a file does not exist yet.
+    certs_dir: has ca.crt, tls.crt and tls.key for mutual TLS.
+    credentials_dir: has `<secret>/<key>` for each backend's credential.
+    """
+
+    files: Annotated[list[FilePath], Field(min_length=1, max_length=64)]
+    optional: bool = False
+    certs_dir: FilePath = "/etc/praxis/tls"
+    credentials_dir: FilePath = "/run/secrets/grid-credentials"
+    cluster_defaults: ClusterDefaults = ClusterDefaults()
+
+
 class StatusEndpoint(StrictModel):
     """The TLS address at which the operator reads `/status` and pins the site certificate."""
 
@@ -340,6 +366,7 @@ class Gateway(StrictModel):
     listeners: Annotated[list[Listener], Field(min_length=1, max_length=1000)]
     filter_chains: list[FilterChain] = Field(default_factory=list, max_length=1000)
     clusters: list[Cluster] = Field(default_factory=list, max_length=10_000)
+    topology: TopologyOptions | None = None
     admin: Admin | None = None
     body_limits: BodyLimits = BodyLimits()
     runtime: Runtime = Runtime()

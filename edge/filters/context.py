@@ -17,6 +17,7 @@ from edge.chain import Filter
 from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster
+from grid.contract.topology import ProviderRoute, Upstream
 
 T = TypeVar("T")
 
@@ -77,6 +78,26 @@ class SecretReader:
 
 
 @dataclass(frozen=True, slots=True)
+class GeneratedRouting:
+    """The clusters and provider routes of the topology files, and the directory of mounted Secrets."""
+
+    upstreams: Mapping[str, Upstream]
+    routes: tuple[ProviderRoute, ...]
+    credentials_dir: Path
+
+    def provider_hops(self) -> set[str]:
+        return {name for name, upstream in self.upstreams.items() if upstream.provider_hop}
+
+    def credential_files(self) -> dict[str, Path]:
+        """Map each cluster that has a credential to its file."""
+        return {
+            name: self.credentials_dir / upstream.credential.secret / upstream.credential.key
+            for name, upstream in self.upstreams.items()
+            if upstream.credential
+        }
+
+
+@dataclass(frozen=True, slots=True)
 class FilterContext:
     """The inputs of a filter's `build`.
 
@@ -84,6 +105,7 @@ class FilterContext:
     now, wall: monotonic and Unix seconds.
     new_id: generates a unique ID.
     access: receives access log records.
+    topology: None if the configuration has no `topology`.
     """
 
     filter_id: str
@@ -95,6 +117,11 @@ class FilterContext:
     wall: Callable[[], float]
     new_id: Callable[[], str]
     access: AccessLogSink
+    topology: GeneratedRouting | None = None
+
+    def may_have_cluster(self, name: str) -> bool:
+        """Check a cluster name in per-cluster settings. A topology can add or remove any name later."""
+        return name in self.clusters or self.topology is not None
 
 
 class FilterType(Protocol):

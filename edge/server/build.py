@@ -12,6 +12,7 @@ from pathlib import Path as FilesystemPath
 
 from edge.chain import Chain
 from edge.clusters.build import ClusterSet, ManagedCluster, build_clusters, tls_files
+from edge.clusters.topology import TopologyFiles, read_topologies
 from edge.config.load import LoadedConfig
 from edge.config.model import ListenerTls as TlsModel
 from edge.config.problems import ConfigProblem, ConfigRejected, Path
@@ -32,8 +33,13 @@ def build(
     files = SecretReader()
     chains: dict[str, Chain] = {}
     pool = loaded.gateway.runtime.upstream_keepalive_pool_size
-    found = build_clusters(loaded, previous.clusters if previous else {}, pool)
-    problems, clusters = [*loaded.problems, *found.problems], found.live
+    options, topology = (
+        loaded.gateway.topology,
+        read_topologies(loaded, previous.topologies if previous else {}),
+    )
+    found = build_clusters(loaded, previous.clusters if previous else {}, pool, topology.upstreams().values())
+    routing = topology.routing(options, found.generated) if options else None
+    problems, clusters = [*loaded.problems, *topology.problems, *found.problems], found.live
     process.state.begin()
     context = FilterContext(
         "",
@@ -45,6 +51,7 @@ def build(
         process.wall,
         process.new_id,
         process.access,
+        topology=routing,
     )
     try:
         chains = build_chains(loaded, context)
@@ -53,6 +60,7 @@ def build(
     tls = _listeners_tls(loaded, problems)
     status_tls = _status_tls(loaded, problems)
     read = frozenset((FilesystemPath(loaded.document.file), *files.seen, *_tls_paths(loaded, clusters)))
+    read = read.union(topology.watched(options))
     if problems:
         raise ConfigRejected(problems, read)
     return RuntimeConfig(
@@ -61,10 +69,11 @@ def build(
         clusters,
         tls,
         read,
-        _digest(loaded, read),
-        partial(effective_config, loaded),
+        _digest(loaded, read, topology),
+        partial(effective_config, loaded, [clusters[name].model for name in sorted(found.generated)]),
         status_tls,
         frozenset(files.seen),
+        topologies=topology.parsed,
     )
 
 
@@ -73,11 +82,12 @@ def _placeholder_clusters(found: ClusterSet) -> dict[str, Cluster]:
     return {name: Cluster(name, [Endpoint("127.0.0.1", 1)]) for name in found.unusable or ()}
 
 
-def _digest(loaded: LoadedConfig, read: frozenset[FilesystemPath]) -> str:
-    """Hash the files that were read; empty if the configuration file changed during the build."""
+def _digest(loaded: LoadedConfig, read: frozenset[FilesystemPath], topology: TopologyFiles) -> str:
+    """Hash the files that were read; empty if the configuration or a topology changed during the build."""
     found = digest(read)
     try:
         is_same = FilesystemPath(loaded.document.file).read_bytes() == loaded.document.text.encode()
+        is_same = is_same and topology.is_current()
     except OSError:
         is_same = False
     return found if is_same else ""

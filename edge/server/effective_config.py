@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 from edge.config.load import LoadedConfig
+from edge.config.model import Cluster
 from edge.filters.registry import FILTERS
 
 
-def effective_config(loaded: LoadedConfig) -> dict[str, Any]:
+def effective_config(loaded: LoadedConfig, generated: Iterable[Cluster] = ()) -> dict[str, Any]:
     """Dump a valid configuration with variables expanded and defaults filled in. Secrets are not redacted."""
     config = loaded.gateway.model_dump(mode="json")
+    config["clusters"] += [cluster.model_dump(mode="json") for cluster in generated]
     for chain, plain in zip(loaded.gateway.filter_chains, config["filter_chains"], strict=True):
         for entry, written in zip(chain.filters, plain["filters"], strict=True):
             model = FILTERS[entry.filter].config

@@ -15,6 +15,7 @@ from edge.filters.context import FilterStateStore
 from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.tls import ListenerTls
+from grid.contract.topology import Topology
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +45,7 @@ class RuntimeConfig:
     effective: returns the configuration with defaults filled in.
     status_tls: for the admin status endpoint, if any.
     secrets: the files read by filters, such as API keys and backend credentials.
+    topologies: the content of the topology files.
     """
 
     loaded: LoadedConfig
@@ -55,6 +57,7 @@ class RuntimeConfig:
     effective: Callable[[], dict[str, Any]]
     status_tls: ListenerTls | None = None
     secrets: frozenset[Path] = frozenset()
+    topologies: dict[Path, Topology] = field(default_factory=dict)
 
 
 def digest(files: frozenset[Path]) -> str:

@@ -112,7 +112,7 @@ class Simulator:
             record = RequestRecord(_request_id(request), request.path, self.now())
             try:
                 await self._early_faults(record)
-                if not self.bearer.allows(request.headers.get("Authorization", "")):
+                if not self._is_authorized(request):
                     raise ApiError(401, "a valid bearer token is required", "invalid_api_key")
                 return await handle(request, record)
             except ApiError as refused:
@@ -129,6 +129,11 @@ class Simulator:
                 log_request(record, self.now() - record.started, self.metrics, self.settings)
 
         return serve
+
+    def _is_authorized(self, request: web.Request) -> bool:
+        if header := self.settings.api_key_header:
+            return self.bearer.allows(f"Bearer {request.headers.get(header, '')}")
+        return self.bearer.allows(request.headers.get("Authorization", ""))
 
     async def _early_faults(self, record: RequestRecord) -> None:
         if self.faults.trigger("hang", record.request_id, self.now()):

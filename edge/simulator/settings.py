@@ -27,6 +27,7 @@ class Settings:
     models: tuple[str, ...] = ("sim-model",)
     bearer: str | None = None
     bearer_file: str | None = None
+    api_key_header: str | None = None
     mode: Mode = "echo"
     seed: int = 0
     ttft_ms: float = 30.0
@@ -51,6 +52,7 @@ _HELP = {
     "pool": "pool name in llm-d's metrics",
     "models": "models served, separated by commas",
     "bearer_file": "file that holds the expected bearer token",
+    "api_key_header": "expect the token in this header, such as x-api-key, instead of Authorization",
     "mode": "echo the prompt or generate random text",
     "seed": "random seed for text and latency",
     "ttft_ms": "time to first token on an idle server",

@@ -17,9 +17,11 @@ INFERENCE_MODEL = "inference_model"
 LABEL_MANAGED_BY = "app.kubernetes.io/managed-by"
 LABEL_NETWORK = f"{GROUP}/network"
 LABEL_GATEWAY = f"{GROUP}/gateway"
+LABEL_TOPOLOGY = f"{GROUP}/topology"
 LABEL_AUTO_DISCOVER = f"{GROUP}/auto-discover-sites"
 LABEL_AUTO_DISCOVERED = f"{GROUP}/auto-discovered"
 ANNOTATION_REVISION = f"{GROUP}/overlay-revision"
+ANNOTATION_CONFIG_VERSION = f"{GROUP}/config-version"
 ANNOTATION_DIGEST = f"{GROUP}/overlay-content-digest"
 
 # Maximum length of a label value or DNS label (RFC 1123, 2.1; apimachinery's validation.go).

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from grid.crd.base import Condition, Count, Duration, Metadata, Ratio, ResourceModel, SecretRef, read
+from grid.crd.base import Condition, Count, Duration, Metadata, Name, Ratio, ResourceModel, SecretRef, read
 
 KIND = "GridNetwork"
 # The default of `metricsRefreshInterval`.
@@ -93,7 +93,12 @@ class ClusterEndpoint(ResourceModel):
 
 
 class ConsumerConfig(ResourceModel):
-    """Settings for a generated gateway configuration. Stored but not acted on by this version."""
+    """Render the gateway's upstream clusters from the Active sites into the ConfigMap config_map_name.
+
+    cluster_endpoints: clusters to add, or to reach at another address.
+    credential_mount_base, listener_port, tls_cert_mount_path: for the praxis.yaml that a gateway with the
+    `workload` profile also gets.
+    """
 
     enabled: bool = False
     config_map_name: str = "praxis-consumer-config"
@@ -120,6 +125,17 @@ class GatewayRef(ResourceModel):
     status_endpoint: Annotated[str, Field(max_length=2048, pattern="^https://.+")] | None = None
     max_age: Duration = "5m"
     consumer_config: ConsumerConfig | None = None
+
+
+class ProviderGatewayRef(ResourceModel):
+    """This site's provider gateway, which gets a route for each model of each local InferenceProvider.
+
+    config_map_name: defaults to `grid-routes-<network>`.
+    """
+
+    name: Name
+    namespace: Name
+    config_map_name: Name | None = None
 
 
 class SwimSpec(ResourceModel):
@@ -150,6 +166,7 @@ class NetworkSpec(ResourceModel):
     zone: str | None = None
     seeds: tuple[str, ...] = ()
     gateway_refs: tuple[GatewayRef, ...] = ()
+    provider_gateway: ProviderGatewayRef | None = None
     routing_policy: Literal["geographyFirst", "scoreFirst"] | None = None
     scoring_policy: ScoringPolicy | None = None
     admission_policy: AdmissionPolicy | None = None

@@ -30,10 +30,14 @@ class AccessPolicy(ResourceModel):
 
 
 class Auth(ResourceModel):
-    """The credential that the final hop sends to the provider. The operator never reads the Secret."""
+    """The credential that the final hop sends to the provider. The operator never reads the Secret.
+
+    header: the request header for `api_key`; defaults to x-api-key.
+    """
 
     strategy: Literal["api_key", "bearer_token", "custom", "mtls_only", "oauth2", "service_account", "sigv4"]
     manual: bool = False
+    header: Annotated[str, Field(pattern=r"^[A-Za-z0-9_-]{1,64}$")] | None = None
     secret_ref: SecretRef | None = None
 
 

@@ -27,6 +27,7 @@ class WriteOverlay:
     owner: the GridNetwork's (name, uid).
     restored: the write reverts an external edit or deletion.
     recreate: the ConfigMap is immutable and must be deleted first.
+    projected: gateway pods mount the ConfigMap.
     """
 
     namespace: str
@@ -39,11 +40,23 @@ class WriteOverlay:
     text: str
     restored: bool = False
     recreate: bool = False
+    projected: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class WriteTopology:
+    """Write a gateway's topology ConfigMap. owner: the GridNetwork's (name, uid)."""
+
+    namespace: str
+    name: str
+    gateway: str
+    owner: tuple[str, str]
+    data: Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveOverlay:
-    """Delete the overlay ConfigMap of a gateway that no network references."""
+    """Delete the overlay or topology ConfigMap of a gateway that no network references."""
 
     namespace: str
     name: str
@@ -77,4 +90,4 @@ class RemoveSite:
     name: str
 
 
-Action = WriteStatus | WriteOverlay | RemoveOverlay | Emit | WriteSite | RemoveSite
+Action = WriteStatus | WriteOverlay | WriteTopology | RemoveOverlay | Emit | WriteSite | RemoveSite

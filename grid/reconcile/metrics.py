@@ -11,7 +11,7 @@ from grid.reconcile.observed_state import ObservedState
 from grid.scoring.admission import AdmissionReason
 from grid.telemetry.metrics import Label, Metrics
 
-_VERBS = {"WriteStatus", "WriteOverlay", "RemoveOverlay", "WriteSite", "RemoveSite", "Emit"}
+_VERBS = {"WriteStatus", "WriteOverlay", "WriteTopology", "RemoveOverlay", "WriteSite", "RemoveSite", "Emit"}
 _PHASES = {"Pending", "Discovered", "Connecting", "Active", "Unreachable", "Left"}
 _STEPS = {"Rendered", "Distributed", "Accepted", "Serving"}
 

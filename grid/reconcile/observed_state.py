@@ -12,6 +12,7 @@ from typing import Final
 
 from grid.contract.overlay import Overlay
 from grid.contract.status import GatewayStatus
+from grid.contract.topology import Upstream
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider
 from grid.crd.site import GridSite
@@ -100,6 +101,16 @@ class StoredOverlay:
 
 
 @dataclass(frozen=True, slots=True)
+class StoredTopology:
+    """A topology ConfigMap as observed. `network` and `gateway` are label values."""
+
+    network: str
+    gateway: str
+    data: Mapping[str, str]
+    clusters: Mapping[str, Upstream]
+
+
+@dataclass(frozen=True, slots=True)
 class ObservedState:
     """Everything that one reconcile reads.
 
@@ -113,6 +124,8 @@ class ObservedState:
     identity: the local certificate check; None without a local GridSite.
     gateways: the last /status by (namespace, gateway).
     stored: the overlay ConfigMaps in readable namespaces.
+    topologies: the topology ConfigMaps by (namespace, name).
+    server_name: the DNS name in the local certificate, or "".
     forbidden_namespaces: the error for each namespace whose ConfigMaps are unreadable.
     write_errors: the errors of failed overlay writes, by (namespace, name).
     gateway: the local gateway's `host:port`, or "".
@@ -138,6 +151,8 @@ class ObservedState:
     identity: IdentityCheck | None = None
     gateways: Mapping[tuple[str, str], GatewayStatus] = field(default_factory=dict)
     stored: tuple[StoredOverlay, ...] = ()
+    topologies: Mapping[tuple[str, str], StoredTopology] = field(default_factory=dict)
+    server_name: str = ""
     forbidden_namespaces: Mapping[str, str] = field(default_factory=dict)
     write_errors: Mapping[tuple[str, str], str] = field(default_factory=dict)
     gateway: str = ""

@@ -20,12 +20,14 @@ from pathlib import Path
 from grid.contract.names import OVERLAY_KEY
 from grid.contract.overlay import Scope
 from grid.contract.reasons import RejectReason
+from grid.contract.topology import TOPOLOGY_KEY
 from grid.kube.api import KubeError
 from grid.kube.client import KubeClient, connect
 from grid.mesh.addresses import HostPort, split
 from grid.sync import metrics
 from grid.sync.state import SyncOutcome, SyncState
 from grid.sync.syncer import OverlaySource, OverlaySyncer
+from grid.sync.topology import TopologySyncer
 from grid.telemetry import admin, log_writer, logs
 from grid.telemetry.version import version
 
@@ -57,6 +59,9 @@ def parser() -> argparse.ArgumentParser:
     add("--configmap", required=True, help="name of the overlay ConfigMap")
     add("--key", default=OVERLAY_KEY, help="ConfigMap data key (default: %(default)s)")
     add("--output", required=True, type=Path, help="file to write the overlay to")
+    add(
+        "--topology-configmap", default="", help=f"also write this ConfigMap's {TOPOLOGY_KEY} beside --output"
+    )
     add("--expect-network", default="", help="reject overlays for any other network")
     add("--expect-gateway", default="", help="reject overlays for any other gateway")
     add("--expect-site", default="", help="reject overlays for any other site")
@@ -96,11 +101,18 @@ async def _start(kube: KubeClient, args: argparse.Namespace, address: HostPort |
     # A future-dated overlay becomes valid once the clock catches up, so keep running.
     if step.outcome is SyncOutcome.REJECTED and (args.once or step.detail != RejectReason.CLOCK_SKEW):
         return _fail(f"no valid overlay in {source.namespace}/{source.configmap}: {step.detail}")
-    return 0 if args.once else await _serve(syncer, address)
+    topology = None
+    if args.topology_configmap:
+        source = OverlaySource(args.namespace, args.topology_configmap, TOPOLOGY_KEY, expected)
+        topology = TopologySyncer(kube, source, args.output.with_name(TOPOLOGY_KEY))
+        await topology.sync_once()
+        if topology.problem:
+            return _fail(f"no valid topology in {source.namespace}/{source.configmap}: {topology.problem}")
+    return 0 if args.once else await _serve(syncer, topology, address)
 
 
-async def _serve(syncer: OverlaySyncer, address: HostPort | None) -> int:
-    """Run the syncer and the optional admin server until a signal arrives."""
+async def _serve(syncer: OverlaySyncer, topology: TopologySyncer | None, address: HostPort | None) -> int:
+    """Run the syncers and the optional admin server until a signal arrives."""
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -109,9 +121,10 @@ async def _serve(syncer: OverlaySyncer, address: HostPort | None) -> int:
     except OSError as error:
         return _fail(f"cannot listen on --health-addr: {os.strerror(error.errno or 0)}")
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(syncer.run())
+        tasks = [group.create_task(each.run()) for each in (syncer, topology) if each]
         await stop.wait()
-        task.cancel()
+        for task in tasks:
+            task.cancel()
     if server is not None:
         await server.close()
     return 0

@@ -21,9 +21,12 @@ from grid.reconcile.actions import (
     WriteOverlay,
     WriteSite,
     WriteStatus,
+    WriteTopology,
 )
+from grid.reconcile.apply.manifests import topology_configmap
 from grid.reconcile.decide.pipeline import Decision, ReconcileState, decide
 from grid.reconcile.observe.stored_overlays import parse_overlay
+from grid.reconcile.observe.stored_topologies import read_topologies
 from grid.reconcile.observed_state import IdentityCheck, ObservedState, SiteProbe, StoredOverlay, TlsResult
 from grid.scoring.health import HealthState, ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
@@ -102,8 +105,12 @@ def apply_actions(world: ObservedState, actions: Iterable[Action]) -> ObservedSt
                     overlay=parse_overlay(action.text),
                 )
                 world = dataclasses.replace(world, stored=(*_without(world, action), made))
-            case RemoveOverlay():
-                world = dataclasses.replace(world, stored=_without(world, action))
+            case WriteTopology():
+                written = read_topologies([topology_configmap(action)], {})
+                world = dataclasses.replace(world, topologies={**world.topologies, **written})
+            case RemoveOverlay(namespace=namespace, name=name):
+                kept = {key: each for key, each in world.topologies.items() if key != (namespace, name)}
+                world = dataclasses.replace(world, stored=_without(world, action), topologies=kept)
             case Emit() | WriteSite() | RemoveSite():
                 pass
     return world

@@ -78,15 +78,15 @@ class CircuitBreaker(_FilterMetadata):
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> CircuitBreaker:
         for index, cluster in enumerate(options.clusters):
-            if cluster.name not in context.clusters:
+            if cluster.name != "*" and not context.may_have_cluster(cluster.name):
                 raise FilterConfigError(f"no cluster {cluster.name!r}", "clusters", index, "name")
+        listed = {cluster.name: cluster.settings for cluster in options.clusters}
         rules = {
-            cluster.name: CircuitRule(
-                cluster.name,
-                cluster.settings,
-                context.state.get_or_create(f"{context.filter_id}/{cluster.name}", Circuit, Circuit),
+            name: CircuitRule(
+                name, settings, context.state.get_or_create(f"{context.filter_id}/{name}", Circuit, Circuit)
             )
-            for cluster in options.clusters
+            for name in context.clusters
+            if (settings := listed.get(name, listed.get("*")))
         }
         return cls(rules, context.now, context.metrics.circuit_changes)
 

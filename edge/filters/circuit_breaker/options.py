@@ -11,7 +11,10 @@ from edge.filters.circuit_breaker.state import BreakerSettings
 
 
 class ClusterBreakerOptions(StrictModel):
-    """One cluster's breaker. An unfinished probe blocks the next for `half_open_timeout_secs`."""
+    """One cluster's breaker; the name `*` gives one to each cluster that is not listed.
+
+    An unfinished probe blocks the next for `half_open_timeout_secs`.
+    """
 
     name: str
     consecutive_failures: Annotated[int, Field(ge=1)]

@@ -1,18 +1,23 @@
 """Replace the client's credential with the provider's at the last hop.
 
-The route names the credential as `namespace/name/key`; otherwise the default applies. Secrets are read when
-the configuration is built and never appear in a repr or log.
+A cluster from a topology brings its own credential. Otherwise the route names one as `namespace/name/key`, or
+the default applies. Secrets are read when the configuration is built and never appear in a repr or log.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting, SecretReader
 from edge.filters.credential_inject.options import Credential, Options
+from edge.wire.faults import Cause
+from grid.contract.topology import UpstreamCredential
+
+log = logging.getLogger("edge.topology")
 
 _AUTHORIZATION: Final = b"authorization"
 _MAX: Final = 16 * 1024
@@ -28,41 +33,75 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True)
 class CredentialInject(_FilterMetadata):
-    """The credential filter. `fields` maps a credential reference to the header to set."""
+    """The credential filter.
+
+    fields: maps a credential reference to the header to set.
+    by_cluster: the same for topology clusters with a credential; None if its file is unusable.
+    generated: all topology clusters. They never get the default credential.
+    """
 
     fields: Mapping[str, tuple[bytes, bytes]] = field(repr=False)
     default: str | None
     traits: Traits
+    by_cluster: Mapping[str, tuple[bytes, bytes] | None] = field(default_factory=dict, repr=False)
+    generated: frozenset[str] = frozenset()
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> CredentialInject:
         fields = {
-            credential.reference: _field(credential, context, index)
-            for index, credential in enumerate(options.credentials)
+            each.reference: _field(each, each.file, context.files, "credentials", index, "file")
+            for index, each in enumerate(options.credentials)
         }
-        reads = {"cluster"} | ({"credential"} if options.default is None else set())
-        return cls(fields, options.default, Traits(reads=frozenset(reads)))
+        traits = Traits(
+            reads=frozenset({"cluster", "credential"} if options.default is None else {"cluster"})
+        )
+        if topology := context.topology:
+            return cls(
+                fields, options.default, traits, _cluster_fields(topology), frozenset(topology.upstreams)
+            )
+        if not fields:
+            raise FilterConfigError("is required unless the gateway has a topology", "credentials")
+        return cls(fields, options.default, traits)
 
     def on_body(self, exchange: Exchange) -> Response | None:
-        fields = exchange.request.fields
+        fields, cluster = exchange.request.fields, exchange.cluster or ""
         fields.pop(_AUTHORIZATION, None)
-        reference = exchange.credential or self.default
-        if reference is None:
-            return None
-        pair = self.fields.get(reference)
+        if cluster in self.by_cluster:
+            pair = self.by_cluster[cluster]
+            if pair is None:
+                exchange.skip_candidate(Cause.NO_ENDPOINT)
+        else:
+            reference = exchange.credential or (None if cluster in self.generated else self.default)
+            if reference is None:
+                return None
+            pair = self.fields.get(reference)
         if pair is None:
             return refuse(exchange, 503, "credential_unavailable", retry_after_s=1)
         fields[pair[0]] = pair[1]
         return None
 
 
-def _field(credential: Credential, context: FilterContext, index: int) -> tuple[bytes, bytes]:
-    at = ("credentials", index, "file")
-    token = context.files.read(credential.file, *at).strip()
+def _cluster_fields(topology: GeneratedRouting) -> dict[str, tuple[bytes, bytes] | None]:
+    """Read each cluster's credential. A bad one fails only that cluster, not the reload or readiness."""
+    fields: dict[str, tuple[bytes, bytes] | None] = {}
+    for name, file in topology.credential_files().items():
+        try:
+            if credential := topology.upstreams[name].credential:
+                fields[name] = _field(credential, str(file), SecretReader())
+        except FilterConfigError as unusable:
+            fields[name] = None
+            log.warning("credential unavailable", extra={"cluster": name, "reason": unusable.why})
+    return fields
+
+
+def _field(
+    credential: Credential | UpstreamCredential, file: str, reader: SecretReader, *at: str | int
+) -> tuple[bytes, bytes]:
+    token = reader.read(file, *at).strip()
     if not token or len(token) > _MAX:
-        raise FilterConfigError(f"{credential.file} must contain 1 byte to 16 KiB", *at)
+        raise FilterConfigError(f"{file} must contain 1 byte to 16 KiB", *at)
     if any(byte <= 0x20 or byte >= 0x7F for byte in token):
-        raise FilterConfigError(f"{credential.file} contains characters that are invalid in a header", *at)
+        raise FilterConfigError(f"{file} contains characters that are invalid in a header", *at)
     if credential.strategy == "bearer_token":
         return _AUTHORIZATION, b"Bearer " + token
     return credential.header.lower().encode(), token

@@ -31,7 +31,9 @@ class Credential(StrictModel):
 class Options(StrictModel):
     """Credentials, and the `default` reference for routes that name none."""
 
-    credentials: Annotated[list[Credential], Field(min_length=1, max_length=1024)]
+    credentials: Annotated[list[Credential], Field(min_length=1, max_length=1024)] = Field(
+        default_factory=list
+    )
     default: str | None = None
 
     @model_validator(mode="after")

@@ -69,7 +69,7 @@ class GridRoute(_FilterMetadata):
         """Build the filter. Raises FilterConfigError for a bad overlay, secret or cluster name."""
         affinity = options.enabled_affinity
         for at, name in enumerate(options.provider_hop_clusters):
-            if name not in context.clusters:
+            if not context.may_have_cluster(name):
                 raise FilterConfigError(f"no cluster {name!r}", "provider_hop_clusters", at)
         file = overlay_file(options, context)
         view = (
@@ -179,7 +179,9 @@ def _build_state(options: Options, affinity: AffinityOptions | None, context: Fi
         PlacementRules(policy, read_secrets(affinity, context), limits),
         state.get_or_create(filter_id, SessionBindings, SessionBindings),
         state.get_or_create(filter_id, Ejections, Ejections),
-        frozenset(options.provider_hop_clusters),
+        frozenset(options.provider_hop_clusters).union(
+            context.topology.provider_hops() if context.topology else ()
+        ),
         context.clusters,
         options.overlay_age.policy if options.overlay_file is not None else None,
         options.max_attempts,

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Reply, Response, Traits, refuse
-from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
 from edge.filters.provider_route.options import CredentialRef, Options
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-ai-provider-", b"x-grid-peer-")
@@ -31,6 +31,7 @@ class BackendRoute:
     paths: frozenset[bytes]
     cluster: str
     credential: str | None
+    base_path: bytes = b""
 
 
 class _FilterMetadata:
@@ -58,9 +59,11 @@ class ProviderRoute(_FilterMetadata):
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ProviderRoute:
         """Build the filter. Raises FilterConfigError for an undefined cluster."""
-        routes: dict[str, dict[str, BackendRoute]] = {}
+        if not options.routes and context.topology is None:
+            raise FilterConfigError("is required unless the gateway has a topology", "routes")
+        routes = _generated_routes(options, context.topology) if context.topology else {}
         for at, given in enumerate(options.routes):
-            if given.cluster not in context.clusters:
+            if not context.may_have_cluster(given.cluster):
                 raise FilterConfigError(f"no cluster {given.cluster!r}", "routes", at, "cluster")
             paths = frozenset(path.encode() for path in given.paths)
             route = BackendRoute(paths, given.cluster, _reference(given.credential))
@@ -89,6 +92,8 @@ class ProviderRoute(_FilterMetadata):
             return refuse(exchange, 404, "no_route")
         exchange.candidate, exchange.cluster = candidate.decode("latin-1"), route.cluster
         exchange.credential = route.credential
+        if route.base_path:
+            exchange.request.set_target(route.base_path + exchange.request.target)
         fields[b"x-ai-provider-request-id"] = request_id
         fields[b"x-ai-provider-attribution"] = self.provider_id
         fields[b"x-ai-provider-routing-revision"] = revision
@@ -108,6 +113,17 @@ class ProviderRoute(_FilterMetadata):
             reply.set(_UNSENT, b"1")
         if self.emits_attribution:
             reply.set(b"x-ai-demo-provider-gateway", self.provider_id)
+
+
+def _generated_routes(options: Options, topology: GeneratedRouting) -> dict[str, dict[str, BackendRoute]]:
+    paths = frozenset(path.encode() for path in options.topology_paths)
+    return {
+        route.candidate_id: {
+            route.model: BackendRoute(paths, route.cluster, None, backend.base_path.encode())
+        }
+        for route in reversed(topology.routes)  # the first file wins
+        if (backend := topology.upstreams.get(route.cluster)) and not backend.provider_hop
+    }
 
 
 def _reference(credential: CredentialRef | None) -> str | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import Field, field_validator, model_validator
+from pydantic import AfterValidator, Field, model_validator
 
 from edge.config.headers import HeaderName
 from edge.config.paths import check_match_path
@@ -13,6 +13,24 @@ from grid.contract.digest import stable_id
 from grid.contract.names import INFERENCE_MODEL
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
+
+
+def _check_paths(paths: list[str]) -> list[str]:
+    return [path for path in paths if check_match_path(path)]
+
+
+Paths = Annotated[
+    list[Annotated[str, Field(max_length=256)]],
+    Field(min_length=1, max_length=64),
+    AfterValidator(_check_paths),
+]
+_INFERENCE_PATHS = (
+    "/v1/chat/completions",
+    "/v1/completions",
+    "/v1/embeddings",
+    "/v1/messages",
+    "/v1/responses",
+)
 
 
 class CandidateRef(StrictModel):
@@ -43,14 +61,9 @@ class RouteOptions(StrictModel):
     candidate_id: Text | None = None
     candidate: CandidateRef | None = None
     model: Text
-    paths: Annotated[list[Annotated[str, Field(max_length=256)]], Field(min_length=1, max_length=64)]
+    paths: Paths
     cluster: Text
     credential: CredentialRef | None = None
-
-    @field_validator("paths")
-    @classmethod
-    def _check_path(cls, paths: list[str]) -> list[str]:
-        return [path for path in paths if check_match_path(path)]
 
     @model_validator(mode="after")
     def _one_name(self) -> RouteOptions:
@@ -65,11 +78,15 @@ class RouteOptions(StrictModel):
 
 
 class Options(StrictModel):
-    """Provider routes. `provider_id` is sent to the backend, and with `emit_demo_attribution` to the edge."""
+    """Provider routes. `provider_id` is sent to the backend, and with `emit_demo_attribution` to the edge.
+
+    topology_paths: the paths that the routes of a topology allow.
+    """
 
     provider_id: Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,128}$")]
     model_header: HeaderName = "X-Model"
-    routes: Annotated[list[RouteOptions], Field(min_length=1, max_length=1024)]
+    routes: Annotated[list[RouteOptions], Field(min_length=1, max_length=1024)] = Field(default_factory=list)
+    topology_paths: Paths = Field(default_factory=lambda: list(_INFERENCE_PATHS))
     emit_demo_attribution: bool = False
 
     @model_validator(mode="after")

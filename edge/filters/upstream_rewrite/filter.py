@@ -29,7 +29,7 @@ class UpstreamRewrite:
     def build(cls, options: Options, context: FilterContext) -> UpstreamRewrite:
         names = [rule.name for rule in options.clusters]
         for index, name in enumerate(names):
-            if name not in context.clusters:
+            if not context.may_have_cluster(name):
                 raise FilterConfigError(f"no cluster {name!r}", "clusters", index, "name")
             if name in names[:index]:
                 raise FilterConfigError(f"{name!r} appears twice", "clusters", index, "name")

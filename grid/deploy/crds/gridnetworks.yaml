@@ -105,8 +105,10 @@ spec:
                       pattern: ^[1-9][0-9]*(ms|s|m|h)$
                       default: 5m
                     consumerConfig:
-                      description: Settings for a generated gateway configuration. Stored but not acted on by this
-                        version.
+                      description: 'Render the gateway''s upstream clusters from the Active sites into the ConfigMap
+                        configMapName. clusterEndpoints: clusters to add, or to reach at another address. credentialMountBase,
+                        listenerPort, tlsCertMountPath: for the praxis.yaml that a gateway with the `workload` profile
+                        also gets.'
                       type: object
                       properties:
                         enabled:
@@ -156,6 +158,25 @@ spec:
                           type: string
                           default: /etc/praxis/tls
                       nullable: true
+              providerGateway:
+                description: 'This site''s provider gateway, which gets a route for each model of each local InferenceProvider.
+                  configMapName: defaults to `grid-routes-<network>`.'
+                type: object
+                required:
+                - name
+                - namespace
+                properties:
+                  name:
+                    type: string
+                    minLength: 1
+                  namespace:
+                    type: string
+                    minLength: 1
+                  configMapName:
+                    type: string
+                    minLength: 1
+                    nullable: true
+                nullable: true
               routingPolicy:
                 type: string
                 enum:

@@ -116,8 +116,8 @@ spec:
                         additionalProperties:
                           type: string
               auth:
-                description: The credential that the final hop sends to the provider. The operator never reads the
-                  Secret.
+                description: 'The credential that the final hop sends to the provider. The operator never reads
+                  the Secret. header: the request header for `api_key`; defaults to x-api-key.'
                 type: object
                 required:
                 - strategy
@@ -135,6 +135,10 @@ spec:
                   manual:
                     type: boolean
                     default: false
+                  header:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]{1,64}$
+                    nullable: true
                   secretRef:
                     description: A reference to one key of a Secret. The default key depends on the referring field.
                     type: object

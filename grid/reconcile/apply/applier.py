@@ -27,8 +27,10 @@ from grid.reconcile.actions import (
     WriteOverlay,
     WriteSite,
     WriteStatus,
+    WriteTopology,
 )
 from grid.reconcile.apply.manifests import KINDS, configmap, event
+from grid.reconcile.apply.topology import apply_topology, refresh_pods
 from grid.reconcile.observe.observer import Observer
 
 log = logging.getLogger("grid.reconcile.act")  # the released value of the `log` field
@@ -100,7 +102,7 @@ class ActionApplier:
             wait_s = 0.0 if error.is_conflict else backoff.next_delay(error.retry_after_s)
             self._waits[target] = (backoff, self.now() + wait_s)
             self.on_result(verb, "failed")
-            if isinstance(action, WriteOverlay) and not error.is_conflict:
+            if isinstance(action, WriteOverlay | WriteTopology) and not error.is_conflict:
                 # Transient errors vary in wording, and each new message would cause a status write.
                 is_lasting = 400 <= error.status < 429
                 self.write_errors[action.namespace, action.name] = str(error) if is_lasting else error.brief
@@ -126,10 +128,11 @@ class ActionApplier:
             case WriteOverlay():
                 if action.recreate:
                     await self.kube.delete(CONFIG_MAP, action.name, action.namespace)
-                self._record_write(CONFIG_MAP.name, await self.kube.apply(CONFIG_MAP, configmap(action)))
-                self.write_errors.pop((action.namespace, action.name), None)
+                await self._configmap_written(action, await self.kube.apply(CONFIG_MAP, configmap(action)))
                 fields = {"network": action.network, "gateway": action.gateway, "revision": action.revision}
                 log.info("overlay written", extra=fields)
+            case WriteTopology():
+                await self._configmap_written(action, await apply_topology(self.kube, action))
             case RemoveOverlay(namespace=namespace, name=name):
                 await self.kube.delete(CONFIG_MAP, name, namespace)
                 self.write_errors.pop((namespace, name), None)
@@ -146,6 +149,12 @@ class ActionApplier:
                 log.log(logging.WARNING if action.warning else logging.INFO, "event", extra=fields)
                 stamp = self.now() + self.clock_offset()
                 await self.kube.create(EVENT, event(action, self.instance, stamp))
+
+    async def _configmap_written(self, action: WriteOverlay | WriteTopology, document: Document) -> None:
+        self._record_write(CONFIG_MAP.name, document)
+        self.write_errors.pop((action.namespace, action.name), None)
+        if isinstance(action, WriteTopology) or action.projected:
+            await refresh_pods(self.kube, document)
 
     def _record_write(self, kind: str, document: Document) -> None:
         reflector = self.observer.reflector_for(kind, document["metadata"].get("namespace", ""))

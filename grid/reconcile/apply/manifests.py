@@ -11,11 +11,12 @@ from grid.contract.names import (
     LABEL_GATEWAY,
     LABEL_MANAGED_BY,
     LABEL_NETWORK,
+    LABEL_TOPOLOGY,
     OVERLAY_KEY,
     label_value,
 )
 from grid.kube.api import FIELD_MANAGER, GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Document
-from grid.reconcile.actions import Emit, WriteOverlay
+from grid.reconcile.actions import Emit, WriteOverlay, WriteTopology
 
 # events.k8s.io validation requires this namespace for Events about cluster-scoped objects.
 EVENT_NAMESPACE = "default"
@@ -24,21 +25,29 @@ KINDS = {kind.name: kind for kind in (GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDE
 
 def configmap(action: WriteOverlay) -> Document:
     """Build an overlay's ConfigMap, owned by its GridNetwork."""
+    annotations = {ANNOTATION_REVISION: str(action.revision), ANNOTATION_DIGEST: action.digest}
+    return {"metadata": {**_metadata(action), "annotations": annotations}, "data": {OVERLAY_KEY: action.text}}
+
+
+def topology_configmap(action: WriteTopology) -> Document:
+    """Build a topology's ConfigMap, with a label that marks it as one and selects it alone."""
+    metadata = _metadata(action)
+    metadata["labels"][LABEL_TOPOLOGY] = label_value(action.name)
+    return {"metadata": metadata, "data": dict(action.data)}
+
+
+def _metadata(action: WriteOverlay | WriteTopology) -> Document:
     name, uid = action.owner
     owner = {"apiVersion": GRID_NETWORK.api_version, "kind": GRID_NETWORK.name, "name": name, "uid": uid}
     return {
-        "metadata": {
-            "name": action.name,
-            "namespace": action.namespace,
-            "labels": {
-                LABEL_MANAGED_BY: FIELD_MANAGER,
-                LABEL_NETWORK: label_value(action.network),
-                LABEL_GATEWAY: label_value(action.gateway),
-            },
-            "annotations": {ANNOTATION_REVISION: str(action.revision), ANNOTATION_DIGEST: action.digest},
-            "ownerReferences": [owner],
+        "name": action.name,
+        "namespace": action.namespace,
+        "labels": {
+            LABEL_MANAGED_BY: FIELD_MANAGER,
+            LABEL_NETWORK: label_value(name),
+            LABEL_GATEWAY: label_value(action.gateway),
         },
-        "data": {OVERLAY_KEY: action.text},
+        "ownerReferences": [owner],
     }
 
 

@@ -172,6 +172,7 @@ def _configmap(
         text=text,
         restored=restored,
         recreate=recreate,
+        projected=gateway.ref.profile == "workload",
     )
 
 

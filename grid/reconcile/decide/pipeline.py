@@ -1,6 +1,6 @@
 """Decide which actions bring the cluster in line with the observed state.
 
-    sites -> providers -> admission -> overlays -> statuses
+    sites -> providers -> admission -> overlays -> topologies -> statuses
 
 The result depends only on the arguments, never on which event triggered the reconcile. Once its actions are
 applied, deciding again yields none.
@@ -28,6 +28,7 @@ from grid.reconcile.decide.statuses import (
     site_statuses,
     summarise,
 )
+from grid.reconcile.decide.topology.configmaps import orphaned_topologies, render_topologies
 from grid.reconcile.observed_state import ObservedState
 
 
@@ -75,7 +76,9 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
         admitted = admit_providers(context, previous.providers, now)
         overlays = render_overlays(context, admitted, wall_time)
         actions += [overlay.write for overlay in overlays if overlay.write]
-        actions += network_status(network, overlays, summarise(context), wall_time)
+        topologies = render_topologies(context, admitted, overlays)
+        actions += topologies.writes
+        actions += network_status(network, overlays, summarise(context, topologies.statuses), wall_time)
         admissions |= admitted
         outcomes[network.metadata.name] = overlays
 
@@ -86,6 +89,7 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
     results = [overlay for overlays in outcomes.values() for overlay in overlays]
     configmaps = frozenset(result.gateway.configmap for result in results)
     actions += orphaned_overlays(observed, configmaps)
+    actions += orphaned_topologies(observed)
     actions += site_writes(observed)
     actions += site_removals(observed, now)
 

@@ -69,8 +69,6 @@ def spec_warnings(network: GridNetwork, namespace: str) -> Iterator[str]:
         yield "spec.region and spec.zone are ignored: set them on the gateway's GridSite"
     if network.spec.budget_policy and network.spec.budget_policy.tenants:
         yield "budgetPolicy is informational: this version does not track spend"
-    if any(ref.consumer_config and ref.consumer_config.enabled for ref in network.spec.gateway_refs):
-        yield "consumerConfig is ignored: this version does not generate gateway configuration"
     seen: set[tuple[str, str]] = set()
     for place, ref in enumerate(network.spec.gateway_refs):
         if (ref.namespace, ref.name) in seen:

@@ -181,12 +181,12 @@ def _auth_error(auth: Auth | None) -> tuple[ProviderPhase, str, str] | None:
         return ProviderPhase.UNAVAILABLE, "CredentialSecretRefInvalid", why
     if auth is None or auth.manual or auth.strategy == "mtls_only":
         return None
-    if auth.strategy != "bearer_token":
+    if auth.strategy not in {"bearer_token", "api_key"}:
         why = f"{auth.strategy} is not supported; configure it on the gateway and set auth.manual: true"
         return ProviderPhase.UNAVAILABLE, "UnsupportedAuthStrategy", why
     reference = auth.secret_ref
     if reference is None or not reference.name.strip() or not reference.namespace.strip():
-        return ProviderPhase.UNAVAILABLE, "CredentialSecretRefInvalid", "bearer_token needs a secretRef"
+        return ProviderPhase.UNAVAILABLE, "CredentialSecretRefInvalid", f"{auth.strategy} needs a secretRef"
     return None
 
 

@@ -190,6 +190,7 @@ class NetworkSummary:
     unserved: a message for each gateway that gets no overlay.
     problems: spec warnings and parse errors.
     mesh: None if the mesh is starting or not configured.
+    topologies: the entries of `consumerConfigStatus`.
     """
 
     site_states: Mapping[str, SiteState] = field(default_factory=dict)
@@ -197,6 +198,7 @@ class NetworkSummary:
     unserved: Sequence[str] = ()
     problems: Sequence[str] = ()
     mesh: MeshStatus | None = None
+    topologies: Sequence[Mapping[str, Any]] = ()
 
 
 def _metrics_read(state: ProviderState, before: ProviderStatus) -> ConditionUpdate:
@@ -208,16 +210,17 @@ def _metrics_read(state: ProviderState, before: ProviderStatus) -> ConditionUpda
     return known[0] if known else ConditionUpdate("MetricsRead", None, "AwaitingScrape")
 
 
-def summarise(context: NetworkContext) -> NetworkSummary:
+def summarise(context: NetworkContext, topologies: Sequence[Mapping[str, Any]]) -> NetworkSummary:
     """Collect a network's site states and warnings for its status."""
     observed, network = context.observed, context.network
     problems = list(policy.spec_warnings(network, observed.namespace))
     if observed.site not in context.site_states:
         problems.append(f"the operator's own GridSite {observed.site} does not exist")
     problems += [f"{name}: {'; '.join(errors)}" for name, errors in observed.unreadable.items()]
+    problems += [f"{each['gatewayName']}: {each['message']}" for each in topologies if each["message"]]
     states = {name: context.site_states[name] for name, s in context.sites.items() if s.spec.role != "edge"}
     mesh = observed.meshes.get(network.metadata.name)
-    return NetworkSummary(states, len(context.remote), context.unserved, problems, mesh)
+    return NetworkSummary(states, len(context.remote), context.unserved, problems, mesh, topologies)
 
 
 def network_status(
@@ -236,7 +239,7 @@ def network_status(
         "connectedSites": sum(site_state.verified for site_state in site_states.values()),
         "distributedProviderCount": summary.remote,
         "overlayStatus": [_overlay_status(outcome) for outcome in outcomes],
-        "consumerConfigStatus": [each.model_dump(by_alias=True) for each in before.consumer_config_status],
+        "consumerConfigStatus": list(summary.topologies),
         "budgetStatus": _budgets(network),
         "conditions": conditions(
             [*network_conditions(phase, outcomes, summary), *mesh_conditions(network, before, summary.mesh)],

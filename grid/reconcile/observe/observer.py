@@ -33,7 +33,8 @@ from grid.reconcile.observe.gateway_probe import GatewayProber, probe_targets
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.metrics_scraper import ProviderScraper, provider_probes
 from grid.reconcile.observe.stored_overlays import StoredOverlayReader
-from grid.reconcile.observed_state import IdentityCheck, ObservedState
+from grid.reconcile.observe.stored_topologies import read_topologies
+from grid.reconcile.observed_state import IdentityCheck, ObservedState, StoredTopology
 
 V = TypeVar("V", bound=ResourceModel)
 _IDENTITY = ("namespace", "name", "uid", "resourceVersion")
@@ -98,6 +99,7 @@ class Observer:
     _sites: ResourceCache = field(init=False)
     _providers: ResourceCache = field(init=False)
     _overlays: StoredOverlayReader = field(default_factory=StoredOverlayReader)
+    _topologies: dict[tuple[str, str], StoredTopology] = field(default_factory=dict)
     _services: Reflector | None = None
     _certificate: CertificateFile = field(init=False)
 
@@ -179,6 +181,8 @@ class Observer:
         self._refresh()
         readable = [reflector for reflector in self.configmaps.values() if not reflector.forbidden]
         configmaps = [document for reflector in readable for document in reflector.objects.values()]
+        self._topologies = read_topologies(configmaps, self._topologies)
+        self._certificate.pem()  # updates server_name
         return ObservedState(
             site=self.site,
             namespace=self.namespace,
@@ -197,6 +201,8 @@ class Observer:
             identity=self._own_identity(self._own_site()),
             gateways=dict(self.gateway_prober.gateways),
             stored=self._overlays.read(configmaps, tracked),
+            topologies=self._topologies,
+            server_name=self._certificate.server_name,
             forbidden_namespaces={
                 name: reflector.last_error
                 for name, reflector in self.configmaps.items()
@@ -242,7 +248,10 @@ class Observer:
         found = {self.namespace}
         for network in self.networks:
             found.update(ref.namespace for ref in network.spec.gateway_refs)
+            if network.spec.provider_gateway is not None:
+                found.add(network.spec.provider_gateway.namespace)
             if network.status is not None:
+                found.update(each.namespace for each in network.status.consumer_config_status)
                 found.update(each.namespace for each in network.status.overlay_status)
         return found
 

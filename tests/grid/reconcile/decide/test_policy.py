@@ -73,10 +73,6 @@ def test_spec_mistakes_are_reported() -> None:
     bad = read_network(
         network("n", gateway("a"), gateway("b"), gateway("a"), swim={"suspicionTimeout": "a while"})
     )
-    rendering = read_network(network("n", gateway("a", consumerConfig={"enabled": True})))
-    assert list(policy.spec_warnings(rendering, "grid-system")) == [
-        "consumerConfig is ignored: this version does not generate gateway configuration"
-    ]
     assert list(policy.spec_warnings(bad, "grid-system")) == [
         "spec.swim.suspicionTimeout is not a valid duration",
         "spec.gatewayRefs[2] duplicates grid-system/a",

@@ -1,0 +1,133 @@
+"""The topology format: the upstream clusters and provider routes that the operator renders for a gateway.
+
+A topology names no file and holds no secret. The gateway's own configuration says where its certificates and
+mounted Secrets are.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, Literal
+
+import msgspec
+from msgspec import Meta, Struct
+
+TOPOLOGY_KEY: Final = "topology.json"
+TOPOLOGY_V1ALPHA1: Final = "topology.grid.praxis.fast/v1alpha1"
+MAX_BYTES: Final = 1 << 20  # the size limit of a ConfigMap
+
+_LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
+_HOST = rf"{_LABEL}(?:\.{_LABEL})*"
+# Safe as a path segment, because it cannot be `.` or begin with `..`.
+Name = Annotated[str, Meta(max_length=256, pattern=r"^\.?[A-Za-z0-9_-][A-Za-z0-9._-]*\Z")]
+Address = Annotated[
+    str, Meta(max_length=253, pattern=rf"^(?:{_HOST}|\[[0-9A-Fa-f]*:[0-9A-Fa-f:.]+\]):[1-9][0-9]{{0,4}}\Z")
+]
+_RESERVED_HEADERS = frozenset(
+    {
+        "connection",
+        "content-length",
+        "expect",
+        "host",
+        "keep-alive",
+        "te",
+        "trailer",
+        "transfer-encoding",
+        "upgrade",
+    }
+)
+
+
+class TopologyRejected(ValueError):
+    """A topology is invalid. The message names the field."""
+
+
+class UpstreamCredential(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A key of a Secret in the gateway's namespace. `header` applies to api_key."""
+
+    strategy: Literal["bearer_token", "api_key"]
+    secret: Name
+    key: Name
+    header: Name = "x-api-key"
+
+    def __post_init__(self) -> None:
+        if self.header.lower() in _RESERVED_HEADERS:
+            raise ValueError(f"the header {self.header} cannot carry a credential")
+
+
+class Upstream(Struct, frozen=True, omit_defaults=True):
+    """One upstream cluster.
+
+    transport: `tls` trusts the system's CAs; `mutual_tls` uses the grid's CA and the site certificate.
+    provider_hop: it is a provider gateway, at `site` if that is known.
+    base_path: goes in front of the request path.
+    """
+
+    name: Name
+    address: Address
+    transport: Literal["mutual_tls", "tls", "plaintext"]
+    sni: Annotated[str, Meta(max_length=253, pattern=rf"^{_HOST}\Z")] | None = None
+    provider_hop: bool = False
+    site: str = ""
+    base_path: Annotated[str, Meta(max_length=1024, pattern=r"^(?:/[A-Za-z0-9._~%:@=+-]+)*\Z")] = ""
+    credential: UpstreamCredential | None = None
+
+    def __post_init__(self) -> None:
+        if int(self.address.rpartition(":")[2]) >= 2**16:
+            raise ValueError("the port must be below 65536")
+        if (self.sni is None) != (self.transport == "plaintext"):
+            raise ValueError("sni is required with TLS and not allowed without")
+        if self.provider_hop and (self.transport != "mutual_tls" or self.credential):
+            raise ValueError("a provider gateway needs mutual_tls and takes no credential")
+
+
+class ProviderRoute(Struct, frozen=True):
+    """The cluster to which a provider gateway forwards one candidate."""
+
+    candidate_id: str
+    model: str
+    cluster: Name
+
+
+class Topology(Struct, frozen=True):
+    """A gateway's clusters. Only a provider gateway has routes."""
+
+    api_version: Literal["topology.grid.praxis.fast/v1alpha1"]
+    network: str
+    gateway: str
+    clusters: tuple[Upstream, ...]
+    routes: tuple[ProviderRoute, ...] = ()
+
+    def __post_init__(self) -> None:
+        names = {cluster.name for cluster in self.clusters}
+        if len(names) != len(self.clusters):
+            raise ValueError("a cluster appears twice")
+        if unknown := {route.cluster for route in self.routes} - names:
+            raise ValueError(f"a route names the undefined cluster {min(unknown)}")
+
+
+def upstream(**fields: object) -> Upstream:
+    """Build a cluster with the checks of `parse_topology`. Raises TopologyRejected."""
+    try:
+        return msgspec.convert(fields, Upstream)
+    except msgspec.ValidationError as error:
+        raise TopologyRejected(_describe(error)) from None
+
+
+def parse_topology(data: bytes) -> Topology:
+    """Parse a topology. Raises TopologyRejected."""
+    if len(data) > MAX_BYTES:
+        raise TopologyRejected(f"larger than {MAX_BYTES} bytes")
+    try:
+        return msgspec.json.decode(data.removeprefix(b"\xef\xbb\xbf"), type=Topology)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise TopologyRejected(_describe(error)) from None
+
+
+def write_topology(topology: Topology) -> str:
+    return msgspec.json.encode(topology).decode() + "\n"
+
+
+def _describe(error: Exception) -> str:
+    """Shorten msgspec's message for a pattern mismatch, which quotes the whole pattern."""
+    why, _, path = str(error).partition(" - at `$.")
+    return f"{path.removesuffix('`')} is malformed" if "matching regex" in why else str(error)[:256]

@@ -1,0 +1,1 @@
+"""Render the upstream clusters and provider routes of gateways."""

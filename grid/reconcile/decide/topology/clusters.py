@@ -1,0 +1,138 @@
+"""Map the cluster names in a gateway's overlay to the addresses of verified sites.
+
+A provider's health and load play no part, so a failover never reloads a gateway's configuration.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from grid.contract.topology import ProviderRoute, TopologyRejected, Upstream, upstream
+from grid.crd.network import ClusterEndpoint, ConsumerConfig
+from grid.crd.provider import InferenceProvider
+from grid.reconcile.decide.networks import NetworkContext
+from grid.reconcile.decide.overlays import OverlayResult
+from grid.reconcile.decide.providers import DEFAULT_CREDENTIAL_KEY
+
+RENDER_FAILED = "ConsumerConfigRenderFailed"
+
+
+@dataclass(slots=True)
+class TopologyDraft:
+    """A topology's valid entries, and a (reason, message) for each one that was left out."""
+
+    clusters: dict[str, Upstream] = field(default_factory=dict)
+    routes: list[ProviderRoute] = field(default_factory=list)
+    problems: list[tuple[str, str]] = field(default_factory=list)
+
+    def add(self, name: str, **fields: object) -> None:
+        try:
+            self.clusters[name] = upstream(name=name, **fields)
+        except TopologyRejected as error:
+            self.reject(name, RENDER_FAILED, str(error))
+
+    def reject(self, name: str, reason: str, why: str) -> None:
+        self.problems.append((reason, f"cluster {name[:64]}: {why}"))
+
+    def add_backend(self, name: str, provider: InferenceProvider, namespace: str, **fields: object) -> None:
+        """Add a cluster that gets *provider*'s credential from a gateway in *namespace*."""
+        auth = provider.spec.auth
+        if auth is None or auth.manual or auth.secret_ref is None or auth.strategy == "mtls_only":
+            self.add(name, **fields)
+        elif auth.secret_ref.namespace != namespace:
+            why = f"auth.secretRef must be in the gateway's namespace, {namespace}"
+            self.reject(name, "CredentialSecretRefInvalid", why)
+        else:
+            credential = {
+                "strategy": auth.strategy,
+                "secret": auth.secret_ref.name,
+                "key": auth.secret_ref.key or DEFAULT_CREDENTIAL_KEY,
+                **({"header": auth.header} if auth.header else {}),
+            }
+            self.add(name, credential=credential, **fields)
+
+
+def consumer_clusters(
+    context: NetworkContext, result: OverlayResult, config: ConsumerConfig, stored: Mapping[str, Upstream]
+) -> TopologyDraft:
+    """Render a consumer gateway's clusters. *stored* has those in its ConfigMap."""
+    draft = TopologyDraft()
+    explicit = {endpoint.cluster: endpoint for endpoint in config.cluster_endpoints}
+    for endpoint in explicit.values():
+        _add_explicit(draft, endpoint, context, result.gateway.ref.namespace)
+    for name, claimants in sorted(_claims(context, result).items()):
+        if name in explicit:
+            continue
+        before = stored.get(name)
+        site = _owner(name, claimants, before, context)
+        if others := ", ".join(sorted(claimants - {site})[:3]):
+            why = f"the name is not unique to site {others}; change routingClusterRef there"
+            draft.reject(name, "ClusterNameConflict", why)
+        if site not in claimants:
+            continue
+        if context.site_states[site].verified:
+            _add_site(draft, name, site, context)
+        elif before and before.site == site:
+            # The overlay retains a site that cannot be probed, so keep its last verified address.
+            draft.clusters[name] = before
+    return draft
+
+
+def _claims(context: NetworkContext, result: OverlayResult) -> dict[str, set[str]]:
+    """Map each cluster name to the sites that use it and may get this gateway's requests."""
+    zone, claims = result.gateway.target.view.place.sovereignty_zone, defaultdict(set)
+    allowed = {
+        name
+        for name, site in context.sites.items()
+        if context.site_states[name].verified and zone in {"", site.spec.sovereignty_zone}
+    }
+    for capacity in (*context.local, *context.remote):
+        if capacity.site in allowed:
+            claims[capacity.cluster].add(capacity.site)
+    for candidate in result.rendered.overlay.candidates:
+        if candidate.site in context.sites:
+            claims[candidate.cluster].add(candidate.site)
+    return claims
+
+
+def _owner(name: str, claimants: set[str], before: Upstream | None, context: NetworkContext) -> str:
+    """Pick the site that a cluster leads to, or "". No site can take over another's traffic by its name."""
+    if name.startswith("gateway-") and (site := name.removeprefix("gateway-")) in context.sites:
+        return site
+    if before and before.site in claimants:
+        return before.site
+    return min(claimants) if len(claimants) == 1 else ""
+
+
+def _add_site(draft: TopologyDraft, name: str, site: str, context: NetworkContext) -> None:
+    endpoint, observed = context.sites[site].endpoint, context.observed
+    if endpoint is None:
+        draft.reject(name, "MissingClusterEndpoint", f"GridSite {site} has no gatewayEndpoint")
+    elif sni := endpoint.tls.server_name or (observed.server_name if site == observed.site else ""):
+        draft.add(
+            name, address=endpoint.address, transport="mutual_tls", sni=sni, provider_hop=True, site=site
+        )
+    else:
+        draft.reject(name, "MissingSni", f"GridSite {site} has no gatewayEndpoint.tls.serverName")
+
+
+def _add_explicit(
+    draft: TopologyDraft, endpoint: ClusterEndpoint, context: NetworkContext, namespace: str
+) -> None:
+    """Add a `clusterEndpoints` entry: a provider gateway with mutual_tls, or a backend with plaintext."""
+    name, address, transport = endpoint.cluster, endpoint.address, endpoint.transport
+    if transport is None:
+        draft.reject(name, "MissingTransport", "set transport.mode to mutual_tls or plaintext")
+    elif transport.mode == "mutual_tls" and not transport.sni:
+        draft.reject(name, "MissingSni", "mutual_tls needs transport.sni")
+    elif transport.mode == "mutual_tls":
+        draft.add(name, address=address, transport="mutual_tls", sni=transport.sni, provider_hop=True)
+    elif transport.sni:
+        draft.reject(name, "PlaintextWithSni", "plaintext takes no transport.sni")
+    elif local := {capacity.provider for capacity in context.local if capacity.cluster == name}:
+        provider = next(each for each in context.observed.providers if each.metadata.name in local)
+        draft.add_backend(name, provider, namespace, address=address, transport="plaintext")
+    else:
+        draft.add(name, address=address, transport="plaintext")

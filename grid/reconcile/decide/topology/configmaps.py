@@ -1,0 +1,140 @@
+"""Decide the writes, deletions and status of topology ConfigMaps."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from grid.contract.names import OVERLAY_PREFIX, label_value
+from grid.contract.topology import TOPOLOGY_KEY, TOPOLOGY_V1ALPHA1, Topology, write_topology
+from grid.crd.network import GridNetwork
+from grid.reconcile.actions import RemoveOverlay, WriteTopology
+from grid.reconcile.decide.networks import NetworkContext
+from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey
+from grid.reconcile.decide.overlays import OverlayResult
+from grid.reconcile.decide.topology.clusters import TopologyDraft, consumer_clusters
+from grid.reconcile.decide.topology.routes import provider_routes
+from grid.reconcile.decide.topology.workload_config import CONFIG_KEY, workload_config
+from grid.reconcile.observed_state import ObservedState
+
+_OBJECT_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
+_PROBLEMS_SHOWN = 5
+
+
+@dataclass(frozen=True, slots=True)
+class TopologyTarget:
+    """A gateway and the (namespace, name) of its topology ConfigMap."""
+
+    network: str
+    gateway: str
+    configmap: tuple[str, str]
+
+
+@dataclass(slots=True)
+class NetworkTopologies:
+    """One network's ConfigMap writes and `consumerConfigStatus` entries."""
+
+    context: NetworkContext
+    writes: list[WriteTopology] = field(default_factory=list)
+    statuses: list[dict[str, Any]] = field(default_factory=list)
+
+    def publish(self, target: TopologyTarget, draft: TopologyDraft, extra: Mapping[str, str]) -> None:
+        """Write the valid entries of *draft* with the *extra* keys, and report the others."""
+        observed, problems = self.context.observed, draft.problems
+        if why := _unwritable(target, observed):
+            self.report(target, "Error", "ConsumerConfigError", why)
+            return
+        clusters = tuple(draft.clusters[name] for name in sorted(draft.clusters))
+        topology = Topology(TOPOLOGY_V1ALPHA1, target.network, target.gateway, clusters, tuple(draft.routes))
+        data = {TOPOLOGY_KEY: write_topology(topology), **extra}
+        stored = observed.topologies.get(target.configmap)
+        if stored is None or not stored.data.items() >= data.items():
+            owner = (target.network, self.context.network.metadata.uid)
+            self.writes.append(WriteTopology(*target.configmap, target.gateway, owner, data))
+            if error := observed.write_errors.get(target.configmap):
+                problems = [("ConsumerConfigApplyFailed", error), *problems]
+        if problems:
+            message = "; ".join(why for _, why in problems[:_PROBLEMS_SHOWN])
+            self.report(target, "Error", problems[0][0], message)
+        else:
+            self.report(target, "Rendered")
+
+    def report(self, target: TopologyTarget, phase: str, reason: str = "", message: str = "") -> None:
+        status = {
+            "gatewayName": target.gateway,
+            "namespace": target.configmap[0],
+            "configMapName": target.configmap[1],
+            "phase": phase,
+            "reason": reason,
+            "message": message,
+            "observedGeneration": self.context.network.metadata.generation,
+        }
+        self.statuses.append(status)
+
+
+def render_topologies(
+    context: NetworkContext,
+    admissions: Mapping[ProviderKey, ProviderAdmission],
+    overlays: Sequence[OverlayResult],
+) -> NetworkTopologies:
+    """Render the topology of every gateway of a network that asks for one."""
+    topologies, network = NetworkTopologies(context), context.network.metadata.name
+    for result in overlays:
+        ref = result.gateway.ref
+        if (config := ref.consumer_config) is None:
+            continue
+        target = TopologyTarget(network, ref.name, (ref.namespace, config.config_map_name))
+        if not config.enabled:
+            topologies.report(target, "Disabled", "ConsumerConfigDisabled")
+            continue
+        stored = context.observed.topologies.get(target.configmap)
+        draft = consumer_clusters(context, result, config, stored.clusters if stored else {})
+        is_workload = ref.profile == "workload"
+        extra = {CONFIG_KEY: workload_config(result.gateway.target, config)} if is_workload else {}
+        topologies.publish(target, draft, extra)
+    if provider := _provider_target(context.network):
+        topologies.publish(provider, provider_routes(context, admissions, provider.configmap[0]), {})
+    return topologies
+
+
+def orphaned_topologies(observed: ObservedState) -> Iterator[RemoveOverlay]:
+    """Yield deletions for unreferenced ConfigMaps, except those of networks that failed to parse."""
+    in_use = {target.configmap for target in _targets(observed)}
+    unreadable = {label_value(name.removeprefix("GridNetwork ")) for name in observed.unreadable}
+    for configmap, stored in observed.topologies.items():
+        if configmap not in in_use and stored.network not in unreadable:
+            yield RemoveOverlay(*configmap)
+
+
+def _provider_target(network: GridNetwork) -> TopologyTarget | None:
+    ref, name = network.spec.provider_gateway, network.metadata.name
+    if ref is None:
+        return None
+    return TopologyTarget(name, ref.name, (ref.namespace, ref.config_map_name or f"grid-routes-{name}"))
+
+
+def _targets(observed: ObservedState) -> Iterator[TopologyTarget]:
+    for network in observed.networks:
+        for ref in network.spec.gateway_refs:
+            if (config := ref.consumer_config) and config.enabled:
+                yield TopologyTarget(network.metadata.name, ref.name, (ref.namespace, config.config_map_name))
+        if provider := _provider_target(network):
+            yield provider
+
+
+def _unwritable(target: TopologyTarget, observed: ObservedState) -> str:
+    """Return why a gateway cannot have its ConfigMap, or "". A contested one stays with its current user."""
+    namespace, name = target.configmap
+    if not all(map(_OBJECT_NAME.fullmatch, target.configmap)) or name.startswith(OVERLAY_PREFIX):
+        return f"namespace and configMapName must be Kubernetes names that do not begin with {OVERLAY_PREFIX}"
+    if namespace in observed.forbidden_namespaces:
+        return f"ConfigMaps of {namespace} cannot be read ({observed.forbidden_namespaces[namespace]})"
+    stored = observed.topologies.get(target.configmap)
+    current = (stored.network, stored.gateway) if stored else None
+    users = [each for each in _targets(observed) if each.configmap == target.configmap]
+    owner = min(users, key=lambda each: (label_value(each.network), label_value(each.gateway)) != current)
+    if owner != target or users.count(target) > 1:
+        return f"ConfigMap {name} is used by gateway {owner.gateway} of {owner.network}; set configMapName"
+    return ""

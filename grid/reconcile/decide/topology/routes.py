@@ -1,0 +1,74 @@
+"""Render a provider gateway's backends and route map from the site's InferenceProviders.
+
+Drained and unhealthy providers keep their routes, because an edge may still use an older overlay.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+from grid.contract.overlay import ADMISSION_ORDER
+from grid.contract.topology import ProviderRoute
+from grid.crd.provider import InferenceProvider
+from grid.reconcile.decide.networks import NetworkContext
+from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
+from grid.reconcile.decide.topology.clusters import RENDER_FAILED, TopologyDraft
+from grid.scoring.offer import Freshness, Offer
+from grid.scoring.signals import BackendKind
+
+
+def provider_routes(
+    context: NetworkContext, admissions: Mapping[ProviderKey, ProviderAdmission], namespace: str
+) -> TopologyDraft:
+    """Render the topology of the local provider gateway, which runs in *namespace*."""
+    draft, observed = TopologyDraft(), context.observed
+    providers = {provider.metadata.name: provider for provider in observed.providers}
+    offers: list[Offer] = []
+    for capacity in context.local:
+        if capacity.site == observed.site and (admission := admissions.get(key_of(capacity))):
+            _add_provider(draft, providers[capacity.provider], namespace)
+            if _cluster(capacity.provider) in draft.clusters:
+                offers += admission.offers
+    routes: dict[str, ProviderRoute] = {}
+    for offer in sorted(offers, key=_preference):
+        routes.setdefault(
+            offer.stable_id, ProviderRoute(offer.stable_id, offer.name, _cluster(offer.provider))
+        )
+    draft.routes = [routes[candidate] for candidate in sorted(routes)]
+    return draft
+
+
+def _cluster(provider: str) -> str:
+    return f"backend-{provider}"
+
+
+def _preference(offer: Offer) -> tuple[bool, int, bool, bool, str]:
+    """Order providers of the same candidate. A route serves every edge, so restricted ones go last."""
+    return (
+        bool(offer.access),
+        ADMISSION_ORDER[offer.admission],
+        offer.freshness is not Freshness.FRESH,
+        offer.category is BackendKind.API_PROVIDER,
+        offer.provider,
+    )
+
+
+def _add_provider(draft: TopologyDraft, provider: InferenceProvider, namespace: str) -> None:
+    name, url, auth = _cluster(provider.metadata.name), urlsplit(provider.spec.endpoint), provider.spec.auth
+    if url.username is not None or url.query:
+        draft.reject(name, RENDER_FAILED, "endpoint must not contain a user or a query; use auth.secretRef")
+        return
+    host, is_https = (url.hostname or "").removesuffix("."), url.scheme == "https"
+    port = url.port or (443 if is_https else 80)
+    tls = "mutual_tls" if auth and auth.strategy == "mtls_only" else "tls"
+    draft.add_backend(
+        name,
+        provider,
+        namespace,
+        address=f"[{host}]:{port}" if ":" in host else f"{host}:{port}",
+        transport=tls if is_https else "plaintext",
+        sni=host if is_https else None,
+        # Request paths begin with /v1, and so do the base URLs that API providers publish.
+        base_path=url.path.rstrip("/").removesuffix("/v1"),
+    )

@@ -1,0 +1,34 @@
+"""Read the topology ConfigMaps that the operator has written."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from grid.contract.names import LABEL_GATEWAY, LABEL_NETWORK, LABEL_TOPOLOGY
+from grid.contract.topology import TOPOLOGY_KEY, TopologyRejected, Upstream, parse_topology
+from grid.kube.api import Document
+from grid.reconcile.observed_state import StoredTopology
+
+
+def read_topologies(
+    configmaps: Iterable[Document], previous: Mapping[tuple[str, str], StoredTopology]
+) -> dict[tuple[str, str], StoredTopology]:
+    """Return the topologies among *configmaps* by (namespace, name), parsing only those that changed."""
+    found = {}
+    for document in configmaps:
+        metadata, data = document["metadata"], document.get("data") or {}
+        labels, key = metadata.get("labels", {}), (metadata["namespace"], metadata["name"])
+        if LABEL_TOPOLOGY in labels:
+            before = previous.get(key)
+            clusters = before.clusters if before and before.data == data else _clusters(data)
+            found[key] = StoredTopology(
+                labels.get(LABEL_NETWORK, ""), labels.get(LABEL_GATEWAY, ""), data, clusters
+            )
+    return found
+
+
+def _clusters(data: Mapping[str, str]) -> dict[str, Upstream]:
+    try:
+        return {each.name: each for each in parse_topology(data.get(TOPOLOGY_KEY, "").encode()).clusters}
+    except TopologyRejected:
+        return {}

@@ -1,0 +1,186 @@
+"""The clusters and provider routes that the operator renders for gateways."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from grid.crd.network import read_network
+from grid.crd.site import read_site
+from grid.mesh.model import Drain
+from grid.reconcile.actions import WriteTopology
+from grid.reconcile.observed_state import TlsResult
+from tests.kit.resources import gateway, network, provider, site
+from tests.kit.topologies import backend, credential, hop, route
+from tests.kit.worlds import VERIFIED, capacity, lab, provider_site, settle, with_provider
+
+ON = {"enabled": True}
+CONSUMER, ROUTES = "praxis-consumer-config", "grid-routes-production"
+EAST, WEST = "provider-east", "provider-west"
+SECRET = {"name": "keys", "namespace": "grid-system"}
+BEARER = {"strategy": "bearer_token", "secretRef": SECRET}
+
+
+def with_gateways(world, *gateways):
+    return replace(world, networks=(read_network(network("production", *gateways)),))
+
+
+def consumer(*capacities, **config):
+    return with_gateways(lab(*capacities), gateway(consumerConfig=ON | config))
+
+
+def provider_cluster(*providers):
+    spec = {"providerGateway": {"name": "provider-gateway", "namespace": "grid-system"}}
+    return with_provider(lab(capacity(WEST), spec=spec, site=EAST), *providers)
+
+
+def with_sites(world, *documents):
+    sites = {each.metadata.name: each for each in (*world.sites, *map(read_site, documents))}
+    return replace(world, sites=tuple(sites.values()))
+
+
+def stored(world, name=CONSUMER):
+    return json.loads(world.topologies["grid-system", name].data["topology.json"])
+
+
+def sites(world):
+    return {cluster["name"]: cluster.get("site") for cluster in stored(world)["clusters"]}
+
+
+def reasons(world):
+    return [each.reason or each.phase for each in world.networks[0].status.consumer_config_status]
+
+
+def test_active_sites_become_mutual_tls_clusters():
+    world, _ = settle(consumer())
+    assert stored(world)["clusters"] == [hop(f"gateway-{s}", s, f"{s}:8443") for s in (EAST, WEST)]
+    assert reasons(world) == ["Rendered"]
+
+
+def test_a_site_with_the_wrong_certificate_is_removed():
+    world, first = settle(consumer())
+    probes = {EAST: VERIFIED, WEST: replace(VERIFIED, found=TlsResult.PIN_MISMATCH)}
+    world, _ = settle(replace(world, site_probes=probes), first.memory)
+    assert list(sites(world).values()) == [EAST]
+
+
+def test_neither_a_drain_nor_an_operator_restart_rewrites_it():
+    world, first = settle(consumer())
+    _, drained = settle(replace(world, capacities=(capacity(drain=Drain.ALL), capacity(WEST))), first.memory)
+    restarted = replace(world, capacities=(), members={}, site_probes={}, settled=False, started_at=2e9)
+    for decision in (drained, settle(restarted)[1]):
+        assert not [action for action in decision.actions if isinstance(action, WriteTopology)]
+
+
+def test_the_local_site_takes_its_sni_from_its_certificate():
+    world = with_provider(replace(consumer(), site=EAST, server_name="east.example"), provider())
+    world, _ = settle(with_sites(world, site(EAST, gatewayEndpoint={"address": "10.0.0.1:8443"})))
+    assert stored(world)["clusters"][0]["sni"] == "east.example"
+
+
+def test_sites_outside_the_sovereignty_zone_are_left_out():
+    zone = {"sovereigntyZone": "us"}
+    inside = site("edge-us-east", role="edge", **zone), provider_site(EAST, "us-east", **zone)
+    assert list(sites(settle(with_sites(consumer(), *inside))[0]).values()) == [EAST]
+
+
+@pytest.mark.parametrize("name", [f"gateway-{WEST}", "pool"])
+def test_a_site_cannot_take_over_the_cluster_of_another(name):
+    west = capacity(WEST, cluster=name)
+    world, first = settle(consumer(west))
+    world, _ = settle(replace(world, capacities=(capacity(cluster=name), west)), first.memory)
+    assert (sites(world), reasons(world)) == ({name: WEST}, ["ClusterNameConflict"])
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({}, "MissingTransport"),
+        ({"transport": {"mode": "mutual_tls"}}, "MissingSni"),
+        ({"transport": {"mode": "plaintext", "sni": "a"}}, "PlaintextWithSni"),
+        ({"transport": {"mode": "plaintext"}, "address": "http://a"}, "ConsumerConfigRenderFailed"),
+    ],
+)
+def test_a_bad_cluster_endpoint_affects_only_itself(fields, reason):
+    world, _ = settle(consumer(clusterEndpoints=[{"cluster": f"gateway-{WEST}", "address": "a:1", **fields}]))
+    assert (list(sites(world).values()), reasons(world)) == ([EAST], [reason])
+
+
+def test_a_plaintext_endpoint_is_a_backend_with_its_providers_credential():
+    endpoint = {"cluster": "direct", "address": "127.0.0.1:8000", "transport": {"mode": "plaintext"}}
+    world = with_provider(
+        consumer(clusterEndpoints=[endpoint]), provider(routingClusterRef="direct", auth=BEARER)
+    )
+    assert stored(settle(world)[0])["clusters"][0] == backend("direct", credential=credential())
+
+
+def test_a_contested_configmap_stays_with_its_gateway():
+    world, _ = settle(consumer())
+    both = gateway("edge-eu-west", consumerConfig=ON), gateway(consumerConfig=ON)
+    world, _ = settle(with_gateways(world, *both))
+    assert (stored(world)["gateway"], reasons(world)) == ("edge-us-east", ["ConsumerConfigError", "Rendered"])
+
+
+def test_it_is_deleted_when_disabled_but_not_when_the_network_is_unreadable():
+    world, _ = settle(consumer())
+    assert settle(replace(world, networks=(), unreadable={"GridNetwork production": ("x",)}))[0].topologies
+    world, _ = settle(with_gateways(world, gateway(consumerConfig={})))
+    assert (world.topologies, reasons(world)) == ({}, ["ConsumerConfigDisabled"])
+
+
+@pytest.mark.parametrize(("profile", "has_config"), [("workload", True), ("external", False)])
+def test_only_a_workload_gateway_gets_a_listener_without_authentication(profile, has_config):
+    ref = gateway(profile=profile, consumerConfig=ON | {"listenerPort": 8123})
+    data = settle(with_gateways(lab(), ref))[0].topologies["grid-system", CONSUMER].data
+    assert (":8123" in data.get("praxis.yaml", "")) is has_config
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "auth", "expected"),
+    [
+        ("http://vllm", None, {"address": "vllm:80"}),
+        ("http://[fd00::1]:8000/v1/", BEARER, {"address": "[fd00::1]:8000", "credential": credential()}),
+        ("http://a:1", BEARER | {"manual": True}, {"address": "a:1"}),
+        ("https://a:1", {"strategy": "mtls_only"}, {"address": "a:1", "transport": "mutual_tls", "sni": "a"}),
+        (
+            "https://api.test/openai/v1",
+            {"strategy": "api_key", "header": "api-key", "secretRef": SECRET},
+            {"address": "api.test:443", "transport": "tls", "sni": "api.test", "base_path": "/openai"}
+            | {"credential": credential(strategy="api_key", header="api-key")},
+        ),
+    ],
+)
+def test_a_provider_becomes_a_backend_with_a_route_per_model(endpoint, auth, expected):
+    found = stored(settle(provider_cluster(provider("a", "m", "n", endpoint=endpoint, auth=auth)))[0], ROUTES)
+    assert found["clusters"] == [backend(**expected)]
+    routes = [route(EAST, f"gateway-{EAST}", "backend-a", model) for model in "mn"]
+    assert sorted(found["routes"], key=lambda each: each["model"]) == routes
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"endpoint": "http://user:canary@a"},
+        {"endpoint": "http://a?key=canary"},
+        {"auth": BEARER | {"secretRef": SECRET | {"key": "../tls.key"}}},
+        {"auth": BEARER | {"secretRef": SECRET | {"namespace": "other"}}},
+    ],
+)
+def test_a_bad_provider_affects_only_itself(spec):
+    world, decision = settle(provider_cluster(provider("a", "m", **spec), provider("b")))
+    assert [each["cluster"] for each in stored(world, ROUTES)["routes"]] == ["backend-b"]
+    assert "backend-a" in world.networks[0].status.consumer_config_status[0].message
+    assert "canary" not in repr(decision.actions)
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"trafficPolicy": {"drain": "all"}},
+        {"backendKind": "api_provider"},
+        {"accessPolicy": {"siteSelector": {"matchLabels": {"team": "x"}}}},
+    ],
+)
+def test_a_shared_candidate_goes_to_the_open_owned_unrestricted_provider(spec):
+    world, _ = settle(provider_cluster(provider("a", **spec), provider("b")))
+    assert [each["cluster"] for each in stored(world, ROUTES)["routes"]] == ["backend-b"]
