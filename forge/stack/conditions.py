@@ -32,6 +32,10 @@ FATAL_REASONS = frozenset(
     }
 )
 """Container waiting reasons that do not clear without intervention."""
+_TRANSIENT = re.compile(
+    r"failed to sync \w+ cache|context deadline exceeded|is reserved for|QPS exceeded|TLS handshake timeout"
+)
+"""A busy node reports these messages under the same reasons, and the kubelet's next attempt clears them."""
 MAX_CRASHES = 2
 """Restarts after which a crashing container fails the wait. One crash often only means that it started
 before a dependency, and each further restart adds at least ten seconds of backoff.
@@ -227,7 +231,7 @@ def _check_pod(pod: Object) -> WaitResult:
         state = _mapping(_mapping(container).get("state"))
         held = _mapping(state.get("waiting"))
         reason, message = str(held.get("reason", "")), str(held.get("message", ""))
-        if reason in FATAL_REASONS:
+        if reason in FATAL_REASONS and not _TRANSIENT.search(message):
             return WaitResult(WaitState.FAILED, f"pod {name}: {reason}: {message}".rstrip(": "), name)
         if reason == "CrashLoopBackOff":
             count = container.get("restartCount", 0)

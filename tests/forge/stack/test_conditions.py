@@ -297,3 +297,32 @@ def test_only_pods_of_the_current_template_are_checked() -> None:
     stateful = {"kind": "StatefulSet", "status": {"updateRevision": "r2"}}
     revised = [pod(labels={"controller-revision-hash": r}) for r in ("r1", "r2")]
     assert current_pods(stateful, [], revised) == (revised[1],)
+
+
+@pytest.mark.parametrize(
+    ("reason", "message", "fails"),
+    [
+        (
+            "CreateContainerConfigError",
+            "failed to sync secret cache: timed out waiting for the condition",
+            False,
+        ),
+        (
+            "CreateContainerConfigError",
+            "failed to sync configmap cache: timed out waiting for the condition",
+            False,
+        ),
+        ("CreateContainerError", "context deadline exceeded", False),
+        (
+            "CreateContainerError",
+            'failed to reserve container name "a": name "a" is reserved for "9f"',
+            False,
+        ),
+        ("ErrImagePull", "pull QPS exceeded", False),
+        ("CreateContainerConfigError", 'secret "db" not found', True),
+    ],
+)
+def test_a_busy_node_does_not_end_the_wait(reason, message, fails) -> None:
+    status = {"containerStatuses": [{"state": {"waiting": {"reason": reason, "message": message}}}]}
+    result = evaluate_condition(parse_condition("available"), [deployment()], [{"status": status}])
+    assert result.state is (WaitState.FAILED if fails else WaitState.WAITING)
