@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import io
 import os
 import signal
@@ -9,6 +10,7 @@ import sys
 
 
 def main() -> None:
+    gc.set_threshold(100_000)  # at the default, collections during imports are a fifth of a short command
     if None in (sys.stdin, sys.stdout, sys.stderr):
         _reopen_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):  # JSON and YAML are UTF-8 in every locale
@@ -21,6 +23,7 @@ def main() -> None:
     except KeyboardInterrupt:
         _ignore_signals()
         code = 130
+    gc.freeze()  # skips the collections at shutdown
     sys.exit(code)
 
 
