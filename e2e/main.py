@@ -8,6 +8,7 @@ from __future__ import annotations
 import io
 import os
 import platform
+import shlex
 import shutil
 import signal
 import sys
@@ -129,12 +130,18 @@ def _bounds(values: Sequence[str]) -> dict[Bound, float]:
 
 
 @main.command()
-def run(
+def run(  # noqa: PLR0913 - one for each flag
     *,
     config: Annotated[Path, typer.Option("-c", "--config", help="The lab's forge.yaml.")] = _DEFAULT_CONFIG,
     runtime: Annotated[
         Literal["auto", "docker", "podman", "embedded"] | None,
         typer.Option(help="Override spec.runtime.provider."),
+    ] = None,
+    name: Annotated[
+        str | None, typer.Option(envvar="FORGE_NAME", help="Use a separate copy of the lab with this name.")
+    ] = None,
+    inputs: Annotated[
+        list[str] | None, typer.Option("--set", metavar="INPUT=VALUE", help="Set one of spec.inputs.")
     ] = None,
     only: Annotated[
         str | None, typer.Option(metavar="NAME,...", help="Run only these scenarios, in this order.")
@@ -158,7 +165,7 @@ def run(
     bounds = _bounds(bound or ())
     chosen = _select_scenarios(only)
     _check_writable(out)
-    lab = GridLab(config.absolute(), runtime)
+    lab = GridLab(config.absolute(), runtime, name, tuple(inputs or ()))
     # Typeshed's IO has more methods than rich needs.
     console = Console(file=cast("IO[str]", _BestEffortStderr()), highlight=False, soft_wrap=True)
     cancel = _cancel_on_signals()
@@ -272,7 +279,7 @@ def _cancel_on_signals() -> threading.Event:
 
 def _check_is_grid_lab(lab: GridLab) -> None:
     """Reject another environment before anything is created. Raises LabUnavailable."""
-    missing = {f"grid-edge-{edge}" for edge in (US, EU)} - set(lab.ports)
+    missing = {f"grid-edge-{edge}" for edge in (US, EU)} - lab.publishers
     if missing:
         raise LabUnavailable(
             f"{lab.config} is not a grid-edge lab: it has no service {', '.join(sorted(missing))}"
@@ -306,7 +313,7 @@ def _run_scenarios(
     ]
     delays = [delay for record in records for delay in accept_delays(record)]
     return RunReport(
-        environment=lab.config.parent.name,
+        environment=lab.name or lab.config.parent.name,
         runtime=runtime,
         machine=", ".join(_machine()),
         at=started,
@@ -327,7 +334,10 @@ def _forge_command(lab: GridLab) -> str:
     sibling = Path(sys.executable).parent / "praxis-forge"
     found = shutil.which("praxis-forge")
     same = found is not None and Path(found).samefile(sibling) if sibling.exists() else found is not None
-    return f"{'praxis-forge' if same else os.path.relpath(sibling)} -c {os.path.relpath(lab.config)}"
+    program = "praxis-forge" if same else os.path.relpath(sibling)
+    return shlex.join(
+        [program, "-c", os.path.relpath(lab.config), *(["--name", lab.name] if lab.name else [])]
+    )
 
 
 def _print_next_steps(lab: GridLab, console: Console) -> None:
@@ -339,8 +349,8 @@ def _print_next_steps(lab: GridLab, console: Console) -> None:
         f"  {forge} status",
         f"  {forge} service logs --follow",
         f"  {forge} cluster kubectl edge-control -- get gridnetworks,gridsites",
-        f"  curl --cacert {root} --resolve api.grid.test:8443:127.0.0.1 \\",
-        "       https://api.grid.test:8443/v1/models \\",
+        f"  curl --cacert {root} --resolve api.grid.test:{lab.public().port}:127.0.0.1 \\",
+        f"       https://api.grid.test:{lab.public().port}/v1/models \\",
         f'       -H "Authorization: Bearer $(cat {key})"',
         f"to inject a fault:  {forge} fault stop provider-east/grid-system/deployment/sim-a",
         f"to remove it:       {forge} down",

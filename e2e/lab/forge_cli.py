@@ -23,10 +23,11 @@ class ForgeCommandFailed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ForgeCli:
-    """Forge commands for one forge.yaml. runtime: the value of --runtime, if any."""
+    """Forge commands for one forge.yaml. runtime: the value of --runtime, if any. flags: further ones."""
 
     config: Path
     runtime: str | None = None
+    flags: tuple[str, ...] = ()
 
     def __call__(self, *arguments: str, timeout_s: float = 600.0, codes: Collection[int] = (0,)) -> str:
         """Return the command's stdout. Raises ForgeCommandFailed unless its exit code is in *codes*."""
@@ -54,7 +55,17 @@ class ForgeCli:
 
     def argv(self, arguments: tuple[str, ...]) -> list[str]:
         runtime = ("--runtime", self.runtime) if self.runtime is not None else ()
-        return [sys.executable, "-P", "-m", "forge", "--config", str(self.config), *runtime, *arguments]
+        return [
+            sys.executable,
+            "-P",
+            "-m",
+            "forge",
+            "--config",
+            str(self.config),
+            *runtime,
+            *self.flags,
+            *arguments,
+        ]
 
     @staticmethod
     def _environ() -> dict[str, str]:

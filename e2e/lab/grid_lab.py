@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import fcntl
 import json
+import os
+import tempfile
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -11,6 +13,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import yaml
 
@@ -52,32 +55,38 @@ class LabUnavailable(Exception):
 
 @dataclass
 class GridLab:
-    """Access to a running lab. config: its forge.yaml. runtime: None lets Forge choose."""
+    """Access to a running lab. The public fields are Forge's --config, --runtime, --name and --set."""
 
     config: Path
     runtime: str | None = None
+    name: str | None = None
+    inputs: tuple[str, ...] = ()
     _kubes: dict[str, ClusterClient] = field(default_factory=dict)
     _relay: RequestRelay | None = None
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     @cached_property
     def forge(self) -> ForgeCli:
-        return ForgeCli(self.config, self.runtime)
+        name = [] if self.name is None else [f"--name={self.name}"]
+        return ForgeCli(self.config, self.runtime, (*name, *(f"--set={value}" for value in self.inputs)))
 
     @property
     def state(self) -> Path:
-        return self.config.parent / ".forge"
+        return self.config.parent / (f".forge/labs/{self.name}" if self.name else ".forge")
 
     @contextmanager
     def lock(self) -> Iterator[None]:
         """Exclude other runs, whose faults would corrupt the results. Raises LabUnavailable.
 
-        The lock is on forge.yaml itself, so no lock file is left behind.
+        The lock is on forge.yaml itself, or on an empty temporary file for a named copy.
         """
         try:
-            file = self.config.open("rb")
+            named = Path(
+                tempfile.gettempdir(), f"grid-e2e-{os.getuid()}-{quote(self.name or '', safe='')}.lock"
+            )
+            file = named.open("ab") if self.name else self.config.open("rb")
         except OSError as error:
-            raise LabUnavailable(f"cannot open {self.config}: {error.strerror}") from error
+            raise LabUnavailable(f"cannot open {error.filename}: {error.strerror}") from error
         with file:
             try:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -125,10 +134,17 @@ class GridLab:
 
     @cached_property
     def ports(self) -> Mapping[str, int]:
-        """Service name -> its first host port in forge.yaml. Raises LabUnavailable."""
+        """Service name -> its first host port in the running lab."""
+        return {
+            name: self.forge.data("service", "port", name)["ports"][0]["host"] for name in self.publishers
+        }
+
+    @cached_property
+    def publishers(self) -> set[str]:
+        """The services that publish a port in forge.yaml. Raises LabUnavailable."""
         try:
             spec = yaml.safe_load(self.config.read_text(encoding="utf-8"))["spec"]
-            return {s["name"]: int(s["ports"][0]["host"]) for s in spec["services"] if s.get("ports")}
+            return {s["name"] for s in spec["services"] if s.get("ports")}
         except (OSError, yaml.YAMLError, KeyError, TypeError, IndexError) as error:
             raise LabUnavailable(f"{self.config} is not a grid-edge lab: {error}") from error
 

@@ -17,6 +17,8 @@ spec:
   inputs:
     - {name: GRID_BASE, default: "python:3.12-slim"}
     - {name: PRAXIS_COMPILE, default: auto}  # 0 builds faster, with an interpreted gateway
+    - {name: US_PORT, default: "8443"}  # the edges' host ports; 0 picks a free one
+    - {name: EU_PORT, default: "8444"}
   images:
     # One image holds every entry point. The embedded runtime runs the commands directly.
     - name: praxis-grid/praxis:dev
@@ -287,8 +289,7 @@ spec:
         CERTS_DIR: /etc/praxis/certs
         PUBLIC_DIR: /etc/praxis/public
         AFFINITY_DIR: /etc/praxis/affinity
-      ports:
-        - {bindAddress: 127.0.0.1, host: 8443, container: 8443}
+      ports: ["127.0.0.1:${env:US_PORT}:8443"]
       volumes:
         - {source: .forge/runtime/edge-us-east/config, target: /etc/praxis/config, readOnly: true}
         - {source: .forge/runtime/edge-us-east/overlay, target: /etc/grid, readOnly: true}
@@ -309,8 +310,7 @@ spec:
         CERTS_DIR: /etc/praxis/certs
         PUBLIC_DIR: /etc/praxis/public
         AFFINITY_DIR: /etc/praxis/affinity
-      ports:
-        - {bindAddress: 127.0.0.1, host: 8444, container: 8443}
+      ports: ["127.0.0.1:${env:EU_PORT}:8443"]
       volumes:
         - {source: .forge/runtime/edge-eu-west/config, target: /etc/praxis/config, readOnly: true}
         - {source: .forge/runtime/edge-eu-west/overlay, target: /etc/grid, readOnly: true}

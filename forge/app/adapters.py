@@ -27,7 +27,10 @@ T = TypeVar("T")
 class Adapters:
     """The real adapters of one lab. Thread-safe."""
 
-    def __init__(self, lab: Lab, runtime: str, owner: Owner) -> None:
+    def __init__(
+        self, lab: Lab, runtime: str, owner: Owner, on_read: Callable[[Path], None] = lambda _: None
+    ) -> None:
+        self._on_read = on_read
         self._lab = lab
         self._runtime = runtime
         self._owner = owner
@@ -60,7 +63,7 @@ class Adapters:
 
     @property
     def files(self) -> Files:
-        return self._open("files", lambda: LabFiles(self._lab.root, self._state_dir))
+        return self._open("files", lambda: LabFiles(self._lab.root, self._state_dir, on_read=self._on_read))
 
     def open_context(self, context: str) -> AbstractContextManager[Kube]:
         from forge.host.kube.user_context import open_context

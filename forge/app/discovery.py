@@ -21,6 +21,7 @@ def discover(lab: Lab, names: Collection[str]) -> Lab:
     registered = dict.fromkeys(
         find(LabOptions(Path(e.config), Path(e.state_dir), lab.options.runtime or e.runtime))
         for e in registry.entries()
+        if lab.options.name in (None, e.environment)
     )
     matches = [other for other in registered if _has_resources(other, names)]
     if len(matches) > 1:

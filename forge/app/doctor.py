@@ -148,7 +148,7 @@ def _port_conflicts(
         for d in (desired_state.resources if desired_state else {}).values()
         if isinstance(d.resource, ServiceResource)
     ]
-    wanted = [(p.bind, p.host) for s in services for p in s.ports]
+    wanted = [(p.bind, p.host) for s in services for p in s.tcp_ports]
     held = host.survey(wanted).ports if wanted else ()
     mine = state.owner if state is not None else None
     return tuple(p for p in held if mine is None or p.owner != mine)

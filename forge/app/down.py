@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from forge.app.clusters import unmerge
 from forge.app.fault import FaultContext, restore_foreign_workloads
-from forge.app.lab import Lab, now
+from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.reconcile.desired import RuntimeFactories
 from forge.app.reconcile.executor import ExecutorContext, StepExecutor, StepLimits
 from forge.app.reconcile.journal import Journal
@@ -30,9 +30,10 @@ from forge.scheduler import SchedulerCallbacks, apply
 from forge.state import registry
 from forge.state.lock import sweep as sweep_directory
 from forge.state.model import State
+from forge.state.overrides import OVERRIDES_FILE
 from forge.state.store import StateStore
 
-_GENERATED_FILES = ("cache/wish.*", "cache/merged.*", "evidence/*.tmp", "evidence/*.json")
+_GENERATED_FILES = ("cache/wish.*", "cache/merged.*", "evidence/*.tmp", "evidence/*.json", OVERRIDES_FILE)
 """Forge's files outside `runtime`, including an earlier release's cache. The state directory may hold the
 user's files too, and those stay.
 """
@@ -192,3 +193,6 @@ def _delete_state(store: StateStore, kept: Collection[str]) -> None:
 def sweep(lab: Lab) -> None:
     """Remove the state directory if it is empty. Call after `down` has released the lock."""
     sweep_directory(lab.state_dir)
+    with suppress(OSError):  # missing, or holds other labs
+        (lab.root / DIRECTORY / NAMED_LABS).rmdir()
+        (lab.root / DIRECTORY).rmdir()

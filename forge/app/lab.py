@@ -5,35 +5,43 @@ A valid forge.yaml is not required: `down`, `logs` and `stop` work from the stat
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeAlias
 
 from forge.errors import OperationFailed, ToolMissing, UsageError
+from forge.host.files import LabFiles
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
+from forge.spec.load import Loaded, load
 from forge.spec.model import EnvironmentSpec
+from forge.spec.suggestions import did_you_mean
 from forge.state.lock import locked
 from forge.state.model import State
+from forge.state.overrides import OVERRIDES_FILE, Overrides, read_overrides
 from forge.state.registry import recover_state
 from forge.state.store import FILE as STATE_FILE
 from forge.state.store import StateStore
 
 FILE = "forge.yaml"
 DIRECTORY = ".forge"
+NAMED_LABS = "labs"
 
 
 @dataclass(frozen=True, slots=True)
 class LabOptions:
-    """The global flags; None where a flag was not given."""
+    """The global flags; None where a flag was not given. inputs: from --set, where None unsets."""
 
     config: Path | None = None
     state_dir: Path | None = None
     runtime: str | None = None
     lock_timeout_s: float = 300.0
+    name: str | None = None
+    inputs: tuple[tuple[str, str | None], ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +59,33 @@ class Lab:
     @property
     def selecting_flags(self) -> tuple[str, ...]:
         """The flags that select this lab from any directory."""
-        state = () if self.state_dir == self.root / DIRECTORY else ("--state-dir", str(self.state_dir))
-        return ("--config", str(self.config), *state)
+        name = self.options.name
+        state = () if self.state_dir == _state_dir(self.root, name) else ("--state-dir", str(self.state_dir))
+        return ("--config", str(self.config), *state, *(("--name", name) if name else ()))
+
+    def load(self) -> Loaded:
+        """Load forge.yaml with the overrides. Raises ConfigErrors, or UsageError for an unknown input."""
+        overrides = self.overrides()
+        loaded = load(self.config, environ={**os.environ, **overrides.inputs}, name=overrides.name)
+        declared = [entry.name for entry in loaded.environment.spec.inputs]
+        for name, value in self.options.inputs:
+            if value is not None and name not in declared:
+                hint = did_you_mean(name, declared) if declared else f"declare it: inputs: [{{name: {name}}}]"
+                raise UsageError("FG0134", f"--set {name}: not in spec.inputs", hint=hint, changed=False)
+        return loaded
+
+    def overrides(self) -> Overrides:
+        """Merge this command's --name and --set over the remembered ones."""
+        saved = read_overrides(self.state_dir)
+        merged = {**saved.inputs, **dict(self.options.inputs)}
+        inputs = {name: value for name, value in merged.items() if value is not None}
+        return Overrides(name=self.options.name or saved.name, inputs=inputs)
+
+    def save_overrides(self) -> None:
+        """Remember the overrides. The caller holds the lock."""
+        if (overrides := self.overrides()) != read_overrides(self.state_dir):
+            data = overrides.model_dump_json().encode()
+            LabFiles(self.root, self.state_dir).write(f"{DIRECTORY}/{OVERRIDES_FILE}", data, 0o600)
 
     @property
     def store(self) -> StateStore:
@@ -80,6 +113,9 @@ class Lab:
         is_cancelled: Callable[[], bool] = lambda: False,
     ) -> Iterator[None]:
         """Hold the lab's locks for the duration of a change."""
+        if self.state_dir.parent == self.root / DIRECTORY / NAMED_LABS:
+            with suppress(OSError):  # the unnamed lab's directory must stay private
+                (self.root / DIRECTORY).mkdir(mode=0o700)
         with locked(
             self.state_dir,
             environment,
@@ -113,14 +149,22 @@ def _find(options: LabOptions, cwd: Path | None) -> Lab:
     if config.is_dir():
         config /= FILE
     config = config.parent.resolve() / config.name
-    state_dir = options.state_dir.resolve() if options.state_dir else config.parent / DIRECTORY
+    state_dir = options.state_dir.resolve() if options.state_dir else _state_dir(config.parent, options.name)
     return Lab(config, state_dir, options)
+
+
+def _state_dir(root: Path, name: str | None) -> Path:
+    return root / DIRECTORY / NAMED_LABS / name if name else root / DIRECTORY
 
 
 def _nearest_config(cwd: Path) -> Path:
     """Search upwards for forge.yaml or a state, so that a deleted file never selects a parent's lab."""
     for folder in (cwd, *cwd.parents):
-        if (folder / FILE).is_file() or (folder / DIRECTORY / STATE_FILE).is_file():
+        if (
+            (folder / FILE).is_file()
+            or (folder / DIRECTORY / STATE_FILE).is_file()
+            or (folder / DIRECTORY / NAMED_LABS).is_dir()
+        ):
             return folder / FILE
     return cwd / FILE
 

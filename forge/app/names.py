@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import suppress
 
 from forge.app.lab import Lab
 from forge.errors import ForgeError
-from forge.spec.load import load
 
 
 def known_names(lab: Lab, cluster: str | None = None) -> set[tuple[str, str]]:
@@ -21,7 +19,7 @@ def known_names(lab: Lab, cluster: str | None = None) -> set[tuple[str, str]]:
         names |= {(key.kind, key.name) for key in state.resources}
         names |= {("fault", fault.name) for fault in state.faults}
     with suppress(ForgeError):
-        spec = load(lab.config, environ=os.environ).environment.spec
+        spec = lab.load().environment.spec
         names |= {("service", service.name) for service in spec.services}
         names |= {("cluster", c.name) for c in spec.clusters}
         names |= {("stack", stack) for c in spec.clusters if cluster in (None, c.name) for stack in c.stacks}

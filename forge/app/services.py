@@ -11,9 +11,11 @@ from forge.app.lab import Lab, now
 from forge.app.reconcile.journal import Journal
 from forge.app.up import RunListener, RunOptions, plan, up
 from forge.errors import LockHeld, UsageError
+from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
+from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Observed, Phase, Plan, Recorded
 from forge.state.model import State
 
@@ -51,6 +53,25 @@ def services(lab: Lab, open_host: labs.HostFactory = labs.open_host) -> tuple[Se
     recorded = {key.name: r for key, r in found.state.resources.items() if key.kind == "service"}
     names = sorted(set(recorded) | set(found.live))
     return tuple(ServiceSummary(name, recorded.get(name), found.live.get(name)) for name in names)
+
+
+def published_ports(lab: Lab, name: str, target: str | None = None) -> tuple[PortBinding, ...]:
+    """Return a service's published ports, or those of one container port. Raises UsageError if none."""
+    allocated = lab.state().allocation.ports
+    published = [
+        (service.name, port)
+        for service in lab.load().environment.spec.services
+        for port in port_bindings(service, allocated)
+        if port.host and service.network != "host"
+    ]
+    found = tuple(
+        p for owner, p in published if owner == name and target in (None, p.target, f"{p.target}/tcp")
+    )
+    if not found:
+        known = ", ".join(f"{owner} {port.target}" for owner, port in published) or "none"
+        what = f"service {name!r} publishes no port {target or ''}".rstrip()
+        raise UsageError("FG0408", what, hint=f"published ports: {known}", changed=False)
+    return found
 
 
 def select_services(found: LiveServices, names: Sequence[str]) -> tuple[Observed, ...]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -17,7 +16,6 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Owner, Plan, Recorded
-from forge.spec.load import load
 from forge.stack.conditions import current_pods
 from forge.stack.readiness import ObjectStatus, Readiness, has_pods, readiness
 from forge.stack.workloads import pod_selector
@@ -37,7 +35,7 @@ class StackSummary:
 
 def stacks(lab: Lab) -> tuple[StackSummary, ...]:
     """List the stacks in forge.yaml. Raises ConfigErrors."""
-    spec = load(lab.config, environ=os.environ).environment.spec
+    spec = lab.load().environment.spec
     return tuple(
         StackSummary(
             name,

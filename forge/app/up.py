@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -37,7 +36,6 @@ from forge.plan.reports.run import RunOutcome, StepEvent
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Plan, RecordPhase, Step, Verb
 from forge.scheduler import SchedulerCallbacks, apply
-from forge.spec.load import load
 from forge.state.model import State
 from forge.state.registry import RegistryEntry, register
 
@@ -127,7 +125,7 @@ def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> No
     services = [
         r for k in new if isinstance(r := prepared.desired_state.resources[k].resource, ServiceResource)
     ]
-    ports = [(port.bind, port.host) for service in services for port in service.ports]
+    ports = [(port.bind, port.host) for service in services for port in service.tcp_ports]
     for taken in prepared.host.survey(ports).ports if ports else ():
         if prepared.state is None or taken.owner != prepared.state.owner:
             note(f"warning: port {taken.port} is held by {taken.holder}: stop it, or publish another one")
@@ -174,7 +172,7 @@ def _lock_name(lab: Lab) -> str:
     state = lab.store.read()
     if state is not None and state.resources:
         return state.owner.environment
-    return load(lab.config, environ=os.environ).environment.metadata.name
+    return lab.load().environment.metadata.name
 
 
 def _prepare(
@@ -301,6 +299,7 @@ def _run(
         owner.environment, owner.environment_id, str(lab.state_dir), str(lab.config), desired_state.runtime
     )
     register(entry)
+    lab.save_overrides()
     _repair_records(journal, prepared)
     adapters = prepared.factories.adapters(desired_state.runtime)
     for cluster in desired_state.clusters.values():

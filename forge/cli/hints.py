@@ -14,7 +14,7 @@ _PROGRAM = "praxis-forge"
 # A command in parentheses names the holder of a lock and is not a hint.
 _COMMAND = re.compile(
     rf"(?<![^\s`]){_PROGRAM}(?= (?:(?P<lab>up|down|plan|apply|status|doctor|graph|config|service|cluster"
-    r"|stack|fault|evidence)|explain|ls|gc)\b)"
+    r"|stack|fault|evidence|export)|explain|ls|gc)\b)"
 )
 
 
@@ -26,6 +26,8 @@ def complete_commands(text: str, lab: Lab | None) -> str:
     program = sys.argv[0] if off_path else _PROGRAM
     flags: list[str] = []
     if lab is not None:
-        flags += lab.selecting_flags if lab.options.config or lab.options.state_dir else ()
+        flags += (
+            lab.selecting_flags if lab.options.config or lab.options.state_dir or lab.options.name else ()
+        )
         flags += ("--runtime", lab.options.runtime) if lab.options.runtime else ()
     return _COMMAND.sub(lambda match: shlex.join([program, *(flags if match["lab"] else ())]), text)

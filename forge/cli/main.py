@@ -10,7 +10,18 @@ import typer
 
 from forge import __version__
 from forge.cli import completion
-from forge.cli.commands import cluster, config, environment, evidence, explain, fault, host, service, stack
+from forge.cli.commands import (
+    cluster,
+    config,
+    environment,
+    evidence,
+    explain,
+    export,
+    fault,
+    host,
+    service,
+    stack,
+)
 from forge.cli.options import GLOBAL_FLAGS, GlobalFlags, global_flags
 
 PROGRAM: Final = "praxis-forge"
@@ -36,6 +47,7 @@ app.add_typer(stack.app, name="stack", no_args_is_help=True)
 app.add_typer(config.app, name="config", no_args_is_help=True)
 app.add_typer(fault.app, name="fault", no_args_is_help=True)
 app.add_typer(evidence.app, name="evidence", no_args_is_help=True)
+app.add_typer(export.app, name="export", no_args_is_help=True)
 app.add_typer(host.app)
 app.add_typer(explain.app)
 app.add_typer(completion.app)

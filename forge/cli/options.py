@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -13,6 +14,18 @@ from typer import Option
 
 Command = Callable[..., None]
 _NEVER_PROMPTS = "Accepted for compatibility; Forge never prompts."
+
+
+def _check_name(name: str | None) -> str | None:
+    if name is not None and not re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", name):
+        raise typer.BadParameter("use up to 63 lowercase letters, digits and inner hyphens")
+    return name
+
+
+def _check_inputs(settings: list[str] | None) -> list[str] | None:
+    if not all(re.fullmatch(r"\w+(-|=[^\ud800-\udfff]*)", setting) for setting in settings or ()):
+        raise typer.BadParameter("write INPUT=VALUE in UTF-8, with a name from spec.inputs")
+    return settings
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +44,25 @@ class GlobalFlags:
     state_dir: Annotated[
         Path | None,
         Option(envvar="FORGE_STATE_DIR", help="State directory. Default: .forge beside the lab file."),
+    ] = None
+    lab_name: Annotated[
+        str | None,
+        Option(
+            "--name",
+            envvar="FORGE_NAME",
+            metavar="NAME",
+            callback=_check_name,
+            help="Use a separate copy of the lab with this name.",
+        ),
+    ] = None
+    inputs: Annotated[
+        list[str] | None,
+        Option(
+            "--set",
+            metavar="INPUT=VALUE",
+            callback=_check_inputs,
+            help="Set one of spec.inputs until `down`; INPUT- unsets it. Repeatable.",
+        ),
     ] = None
     runtime: Annotated[
         Literal["auto", "docker", "podman", "embedded"] | None,
@@ -56,7 +88,7 @@ class GlobalFlags:
 
 
 GLOBAL_FLAGS = get_type_hints(GlobalFlags, include_extras=True)
-LAB = ("config", "state_dir")
+LAB = ("config", "state_dir", "lab_name", "inputs")
 """The flags that select a lab."""
 
 Parallel = Annotated[
@@ -122,5 +154,8 @@ def read_flags(context: typer.Context) -> GlobalFlags:
     for name in GLOBAL_FLAGS:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
-            flags = replace(flags, **{name: context.params[name]})
+            value = context.params[name]
+            if name == "inputs":
+                value = [*(flags.inputs or ()), *value]
+            flags = replace(flags, **{name: value})
     return flags

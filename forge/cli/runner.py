@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
 
 from typer import Exit
 
@@ -22,10 +23,17 @@ from forge.render.run import outcome_json, summary_lines
 RunCall = Callable[[RunListener, SignalCancel], tuple[Plan, RunOutcome] | None]
 
 
-def run_plan(verb: str, console: Console, call: RunCall, *, if_nothing: str = "Nothing to do.") -> None:
+def run_plan(
+    verb: str,
+    console: Console,
+    call: RunCall,
+    *,
+    if_nothing: str = "Nothing to do.",
+    cancel: SignalCancel | None = None,
+) -> None:
     """Run *call* and print its outcome, or *if_nothing* if it returns None. Raises Exit on failure."""
     started, progress = time.monotonic(), ProgressDisplay(console)
-    with cancel_on_signal(console.note_from_signal) as stop:
+    with nullcontext(cancel) if cancel else cancel_on_signal(console.note_from_signal) as stop:
         listener = RunListener(console.note, lambda plan: _print_plan(plan, console), progress)
         try:
             ended = call(listener, stop)
@@ -104,8 +112,4 @@ def _port_lines(desired: Desired) -> list[str]:
     resource = desired.resource
     if not desired.start or not isinstance(resource, ServiceResource):
         return []
-    return [f"  {resource.name}  {_address(p.bind)}:{p.host} -> {p.container}" for p in resource.ports]
-
-
-def _address(bind: str) -> str:
-    return f"[{bind}]" if ":" in bind else bind
+    return [f"  {resource.name}  {p.endpoint} -> {p.target}" for p in resource.ports]

@@ -19,7 +19,11 @@ if TYPE_CHECKING:
 def find_lab(flags: GlobalFlags) -> Lab:
     from forge.app.lab import LabOptions, find
 
-    return find(LabOptions(flags.config, flags.state_dir, flags.runtime, flags.lock_timeout))
+    settings = (setting.partition("=") for setting in flags.inputs or ())
+    inputs = tuple((name, value) if sign else (name[:-1], None) for name, sign, value in settings)
+    return find(
+        LabOptions(flags.config, flags.state_dir, flags.runtime, flags.lock_timeout, flags.lab_name, inputs)
+    )
 
 
 @contextmanager

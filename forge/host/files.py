@@ -22,16 +22,27 @@ T = TypeVar("T")
 
 
 class LabFiles:
-    """folder: the directory of forge.yaml. boundary: the directory that paths must stay in, if wider."""
+    """A lab's files.
 
-    def __init__(self, folder: Path, state_dir: Path, boundary: Path | None = None) -> None:
+    folder: the directory of forge.yaml. boundary: the directory that paths must stay in, if wider.
+    on_read: called with each path before it is read.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        state_dir: Path,
+        boundary: Path | None = None,
+        on_read: Callable[[Path], None] = lambda _: None,
+    ) -> None:
+        self._on_read = on_read
         self._folder = folder
         self._state_dir = state_dir
         self._boundary = boundary or folder
 
     def within(self, root: str) -> LabFiles:
         """Return a view whose paths must stay inside *root*, the value of spec.root."""
-        return LabFiles(self._folder, self._state_dir, self._folder / root)
+        return LabFiles(self._folder, self._state_dir, self._folder / root, self._on_read)
 
     @property
     def config_dir(self) -> Path:
@@ -39,7 +50,8 @@ class LabFiles:
 
     def path(self, path: str) -> Path:
         full_path, boundary = self._locate(path)
-        return self._require_inside(path, full_path, boundary, full_path)
+        self._on_read(self._require_inside(path, full_path, boundary, full_path))
+        return full_path
 
     def _locate(self, path: str) -> tuple[Path, Path]:
         """Return the full, unresolved path and the directory that it must stay in."""

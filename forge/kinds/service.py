@@ -8,12 +8,12 @@ from typing import Final
 
 from forge.errors import UsageError
 from forge.plan.fingerprint import fingerprint
+from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import (
     HealthCheck,
     Mount,
     NetworkMode,
-    PortBinding,
     ProbeType,
     PullPolicy,
     RestartPolicy,
@@ -25,6 +25,7 @@ from forge.spec.model import Environment
 from forge.spec.services import HealthCheck as HealthCheckSpec
 from forge.spec.services import Service, Volume
 from forge.stack.dependencies import reads_runtime_values
+from forge.stack.service_env import env_sources, service_env
 from forge.stack.template import TemplateFailed, render_service
 
 KIND: Final = "service"
@@ -41,13 +42,22 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
     """Render the service once its template values exist. Raises TemplateFailed if one is missing."""
     service = next(s for s in spec.spec.services if s.name == key.name)
-    return _desired(render_service(service, spec, context.facts), spec, context)
+    return _desired(_render(service, spec, context), spec, context)
+
+
+def _render(service: Service, spec: Environment, context: PlanContext) -> Service:
+    rendered = render_service(service, spec, context.facts)
+    if context.files is None:
+        return rendered
+    return rendered.model_copy(update={"env": service_env(rendered, context.files)})
 
 
 def _desired_or_pending(service: Service, spec: Environment, context: PlanContext) -> Desired:
     """Render the service, leaving the fingerprint empty if it reads a value that this run will produce."""
+    generated = [path for path in env_sources(service) if PurePosixPath(path).parts[:1] == (".forge",)]
     try:
-        return _desired(render_service(service, spec, context.facts), spec, context)
+        if context.files is None or all(map(context.files.exists, generated)):
+            return _desired(_render(service, spec, context), spec, context)
     except TemplateFailed:
         if not reads_runtime_values(service):
             raise
@@ -99,13 +109,15 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
         args=service.args,
         env={key: Secret(value) for key, value in service.env.items()},
         mounts=tuple(_mount(volume, context) for volume in service.volumes),
-        ports=tuple(PortBinding(p.bind_address or "0.0.0.0", p.host, p.container) for p in service.ports),  # noqa: S104 - the documented default
+        ports=port_bindings(service, context.allocation.ports),
         network=mode,
         network_name=f"{name}-net" if mode is NetworkMode.ENVIRONMENT else None,
         address=context.allocation.addresses.get(service.name),
         restart=RestartPolicy(service.restart),
         health=None if service.health_check is None else _health(service.health_check),
         inherit_host_group=service.inherit_host_group,
+        entrypoint=service.entrypoint,
+        user=service.user,
     )
 
 
@@ -135,7 +147,11 @@ def _health(check: HealthCheckSpec) -> HealthCheck:
 def _refuse_unmapped(spec: Environment) -> None:
     """Raise UsageError FG0501, listing every service that has no command for the embedded runtime."""
     processes = {image.name: image.process for image in spec.spec.images if image.process is not None}
-    idle = [s for s in spec.spec.services if s.auto_start and not (processes.get(s.image) or s.args)]
+    idle = [
+        s
+        for s in spec.spec.services
+        if s.auto_start and not (s.args or (processes.get(s.image) if s.entrypoint is None else s.entrypoint))
+    ]
     unmapped = [s for s in spec.spec.services if s.auto_start and s.image not in processes]
     if not (idle or unmapped):
         return

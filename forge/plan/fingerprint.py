@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from typing import Any
 
-from forge.plan.resources import HealthCheck, LabResource, Mount, PullPolicy, Resource, Secret
+from forge.plan.resources import HASHED_IF_SET, HealthCheck, LabResource, Mount, PullPolicy, Resource, Secret
 
 LENGTH = 32
 """Hex digits kept: 128 bits, and short enough to read in a label."""
@@ -38,7 +38,11 @@ def _plain(value: Any) -> Any:
         case tuple() | list():
             return [_plain(v) for v in value]
         case _ if is_dataclass(value):
-            named = {f.name: _plain(getattr(value, f.name)) for f in fields(value)}
+            named = {
+                f.name: _plain(getattr(value, f.name))
+                for f in fields(value)
+                if f.metadata != HASHED_IF_SET or getattr(value, f.name) != f.default
+            }
             return {"": type(value).__name__, **named}
         case _:
             return value

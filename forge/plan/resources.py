@@ -15,6 +15,10 @@ if TYPE_CHECKING:
     from forge.spec.steps import Step
 
 
+HASHED_IF_SET = {"hashed_if_set": True}
+"""Field metadata: the default is left out of fingerprints, so that adding a field replaces nothing."""
+
+
 class Secret:
     """A sensitive string that prints as `***` but still compares by value."""
 
@@ -104,11 +108,22 @@ class RestartPolicy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class PortBinding:
-    """A published TCP port. `bind` is an IPv4 or IPv6 host address, 0.0.0.0 by default."""
+    """A published port. `bind` is an IPv4 or IPv6 host address, 0.0.0.0 by default."""
 
     bind: str
     host: int
     container: int
+    protocol: str = field(default="tcp", metadata=HASHED_IF_SET)
+
+    @property
+    def endpoint(self) -> str:
+        """The host side as ADDRESS:PORT."""
+        return f"[{self.bind}]:{self.host}" if ":" in self.bind else f"{self.bind}:{self.host}"
+
+    @property
+    def target(self) -> str:
+        """The container side: `80` or `53/udp`."""
+        return str(self.container) if self.protocol == "tcp" else f"{self.container}/{self.protocol}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +184,12 @@ class ServiceResource:
     restart: RestartPolicy = RestartPolicy.NO
     health: HealthCheck | None = None
     inherit_host_group: bool = False
+    entrypoint: tuple[str, ...] | None = field(default=None, metadata=HASHED_IF_SET)
+    user: str | None = field(default=None, metadata=HASHED_IF_SET)
+
+    @property
+    def tcp_ports(self) -> tuple[PortBinding, ...]:
+        return tuple(port for port in self.ports if port.protocol == "tcp")
 
 
 Resource = NetworkResource | ImageResource | ServiceResource

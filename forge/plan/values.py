@@ -58,13 +58,14 @@ class Allocation:
     """A lab's allocated addresses.
 
     subnet: CIDR of the lab network, if any. addresses: service -> address. pools: cluster -> load-balancer
-    range as `first-last`. blocks: embedded cluster -> loopback CIDR.
+    range as `first-last`. blocks: embedded cluster -> loopback CIDR. ports: automatic host ports.
     """
 
     subnet: str | None = None
     addresses: Mapping[str, str] = field(default_factory=dict)
     pools: Mapping[str, str] = field(default_factory=dict)
     blocks: Mapping[str, str] = field(default_factory=dict)
+    ports: Mapping[str, int] = field(default_factory=dict)
 
 
 class Condition(StrEnum):

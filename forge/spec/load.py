@@ -17,7 +17,7 @@ from forge.spec.inputs import substitute_inputs
 from forge.spec.model import Environment
 from forge.spec.parser.compose import compose
 from forge.spec.parser.events import YamlProblem
-from forge.spec.parser.nodes import MapNode
+from forge.spec.parser.nodes import MapNode, ScalarNode, at
 from forge.spec.parser.text import MAX_BYTES, decode, lines_of
 from forge.spec.problems import ConfigErrors, Problem, Severity, by_place
 from forge.spec.redaction.excerpts import unparsed_excerpt
@@ -42,14 +42,21 @@ class Loaded:
     inputs: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
-def load(path: Path, *, environ: Mapping[str, str] | None = None, files: Files | None = None) -> Loaded:
+def load(
+    path: Path,
+    *,
+    environ: Mapping[str, str] | None = None,
+    files: Files | None = None,
+    name: str | None = None,
+) -> Loaded:
     """Load and validate the file at *path*.
 
     `environ` supplies inputs (none by default). `files` supplies referenced files (the disk by default).
+    `name` replaces metadata.name and the cluster prefix.
     Raises ConfigErrors with every problem, including an unreadable file.
     """
     data = _read(path)
-    return load_bytes(data, str(path), environ, files or FolderFiles(path.resolve().parent))
+    return load_bytes(data, str(path), environ, files or FolderFiles(path.resolve().parent), name=name)
 
 
 def load_text(
@@ -67,6 +74,8 @@ def load_bytes(
     file: str = "forge.yaml",
     environ: Mapping[str, str] | None = None,
     files: Files | None = None,
+    *,
+    name: str | None = None,
 ) -> Loaded:
     """Load a configuration, called `file` in messages. Without `files`, referenced files are not checked."""
     text = decode(data, file)
@@ -79,6 +88,8 @@ def load_bytes(
         raise ConfigErrors(file, [_not_a_mapping(file)])
     inputs, unfilled = substitute_inputs(composed.root, environ or {})
     quote_env_values(composed.root)
+    if name is not None:
+        _rename(composed.root, name)
     validated = validate(file, text, composed.root)
     faults = [_yaml_problem(fault, validated.source) for fault in composed.faults]
     reported = {found.path for found in unfilled}
@@ -90,6 +101,14 @@ def load_bytes(
         raise ConfigErrors(file, problems)
     digest = hashlib.sha256(data).hexdigest()
     return Loaded(validated.environment, file, digest, by_place(problems), validated.source, inputs)
+
+
+def _rename(root: MapNode, name: str) -> None:
+    for path, key in ((("metadata",), "name"), (("spec", "runtime"), "clusterPrefix")):
+        if isinstance(parent := at(root, path), MapNode):
+            span = parent.entries.get(key, parent).span
+            parent.keys.setdefault(key, span)
+            parent.entries[key] = ScalarNode(span, name, plain=False, text=name)
 
 
 def _read(path: Path) -> bytes:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, GetJsonSchemaHandler, model_validator
+from pydantic import BeforeValidator, Field, GetJsonSchemaHandler, model_validator
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
@@ -23,6 +24,7 @@ from forge.spec.fields import (
     NonBlank,
     Port,
     RelativePath,
+    SecretName,
     SpecModel,
     Text,
     Variable,
@@ -33,7 +35,21 @@ from forge.spec.fields import (
 Condition = Literal["started", "healthy", "completed"]
 
 
-_SHORT_PORT = re.compile(r"(?:\[?(.+?)\]?:)?([0-9]{1,9}):([0-9]{1,9})(?:/(\w+))?")
+_SHORT_PORT = re.compile(r"(?:(?:\[?(.+?)\]?:)?([0-9]{0,9}):)?([0-9]{1,9})(?:/(\w+))?")
+
+
+def _split_command(value: object) -> object:
+    try:
+        return shlex.split(value) if isinstance(value, str) else value
+    except ValueError:
+        raise field_error("FG0104", "the command has an unclosed quote", "write it as a list") from None
+
+
+_COMMAND_STRING = BeforeValidator(_split_command, json_schema_input_type=str | list[str])
+_SINGLE_PATH = BeforeValidator(
+    lambda v: [v] if isinstance(v, str) else v, json_schema_input_type=str | list[str]
+)
+_NUMERIC_ID = BeforeValidator(lambda v: str(v) if type(v) is int else v, json_schema_input_type=str | int)
 
 
 def _or_string(schema: JsonSchemaValue, handler: GetJsonSchemaHandler, description: str) -> JsonSchemaValue:
@@ -74,9 +90,11 @@ class PortMapping(SpecModel):
     bind_address: Address | None = Field(
         default=None, description="Host address to listen on. Defaults to all (0.0.0.0)."
     )
-    host: Port = Field(description="Port on this machine, 1 to 65535.")
+    host: Annotated[Integer, Field(ge=0, le=65535)] = Field(
+        default=0, description="Port on this machine, up to 65535. With 0, Forge picks a free one."
+    )
     container: Port = Field(description="Port in the container, 1 to 65535.")
-    protocol: Literal["tcp"] = Field(default="tcp", description="Only tcp is supported.")
+    protocol: Literal["tcp", "udp"] = Field(default="tcp", description="tcp or udp.")
 
     @model_validator(mode="before")
     @classmethod
@@ -88,14 +106,14 @@ class PortMapping(SpecModel):
         bind, host, container, protocol = match.groups()
         return {
             "bindAddress": bind,
-            "host": int(host),
+            "host": int(host or 0),
             "container": int(container),
             "protocol": protocol or "tcp",
         }
 
     @classmethod
     def __get_pydantic_json_schema__(cls, core: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        return _or_string(handler(core), handler, "[ADDRESS:]HOST:CONTAINER")
+        return _or_string(handler(core), handler, "[[ADDRESS:][HOST]:]CONTAINER[/udp]")
 
 
 class Volume(SpecModel):
@@ -166,6 +184,18 @@ class Service(SpecModel):
     volumes: tuple[Volume, ...] = Field(default=(), description="Files and directories to mount.")
     env: Mapping[Variable, EnvValue] = Field(
         default_factory=dict, repr=False, description="Environment variables; values may use templates."
+    )
+    env_file: Annotated[tuple[RelativePath, ...], _SINGLE_PATH] = Field(
+        default=(), description="Files of NAME=value lines. Later files win, and `env` wins over all."
+    )
+    secrets: Mapping[Variable, SecretName] = Field(
+        default_factory=dict, description="Variables that receive the value of an entry in spec.secrets."
+    )
+    entrypoint: Annotated[tuple[Text, ...], _COMMAND_STRING] | None = Field(
+        default=None, repr=False, description="Replaces the image's entrypoint; on embedded, its `process`."
+    )
+    user: Annotated[Text, Field(pattern=r"^\w[\w.-]*(:\w[\w.-]*)?$"), _NUMERIC_ID] | None = Field(
+        default=None, description="USER[:GROUP] of the container, as names or ids."
     )
     args: Annotated[tuple[Annotated[Text, Field(max_length=4096)], ...], Field(max_length=128)] = Field(
         default=(), repr=False, description="Arguments; may use templates."

@@ -24,6 +24,7 @@ from forge.spec.expression import TemplateSyntaxError, expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
 from forge.stack.load_balancer import may_install_cni, needs_load_balancer
+from forge.stack.service_env import env_sources
 from forge.stack.template import Scope, TemplateFailed, render
 
 RERUN_TYPES = frozenset({"wait", "capture", "exec", "http-wait", "helm", "kustomize", "url"})
@@ -214,6 +215,9 @@ def _add_service_edges(
     for path, key in _output_paths(spec, steps):
         if key in desired and any(_overlaps(path, source) for source in sources):
             edges.needs.add(Need(key))
+        if key in desired and any(_overlaps(path, _normal(source)) for source in env_sources(service)):
+            edges.needs.add(Need(key))
+            edges.follows.add(key)
 
 
 def _output_paths(spec: Environment, steps: Sequence[tuple[Key, StepResource]]) -> Iterator[tuple[str, Key]]:

@@ -85,6 +85,7 @@ def to_json(state: State) -> dict[str, Any]:
             "addresses": dict(state.allocation.addresses),
             "pools": dict(state.allocation.pools),
             "blocks": dict(state.allocation.blocks),
+            **({"ports": dict(state.allocation.ports)} if state.allocation.ports else {}),
         },
         "resources": {str(key): _record_json(record) for key, record in sorted(state.resources.items())},
         "lastOperation": None
@@ -127,6 +128,7 @@ def _allocation(network: Mapping[str, Any]) -> Allocation:
         _texts(network["addresses"]),
         _texts(network.get("pools", {})),
         _texts(network.get("blocks", {})),
+        {str(name): int(port) for name, port in network.get("ports", {}).items()},
     )
     for one in (*filter(None, [found.subnet]), *found.blocks.values()):
         ip_network(one)

@@ -80,3 +80,23 @@ def test_ten_losses_in_a_row_fail_only_requests_in_flight(lab):
     for _ in range(10):
         record = run_one(lab, loss.SCENARIO)
         assert record.outcome.ok, transcript(record)
+
+
+def test_exported_logs_cover_the_lab_and_hold_no_secret(lab, tmp_path):
+    files = lab.forge.data("export", "logs", str(tmp_path))["files"]
+    assert {"services/grid-edge-us-east.log", f"clusters/{EAST}/grid-system/events.txt"} <= set(files)
+    assert any(EAST in log.read_text() for log in tmp_path.glob(f"clusters/{EAST}/*/grid-operator-*/*.log"))
+    exported = b"".join((tmp_path / name).read_bytes() for name in files)
+    assert {secret.read_bytes() in exported for secret in lab.state.glob("secrets/*/value")} == {False}
+
+
+@pytest.mark.long
+def test_two_jobs_run_one_file_side_by_side(tmp_path):
+    config = copied(tmp_path)
+    command = [sys.executable, "-m", "e2e.main", "run", "-c", config, "--runtime=embedded", "--only=failover"]
+    command += ["--set=US_PORT=0", "--set=EU_PORT=0"]
+    jobs = [
+        subprocess.Popen([*command, "--name", name, "--out", tmp_path / name]) for name in ("job-1", "job-2")
+    ]
+    assert [job.wait() for job in jobs] == [0, 0]
+    assert not (config.parent / ".forge").exists()

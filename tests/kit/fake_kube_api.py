@@ -234,7 +234,9 @@ class FakeKube:
             for line in lines
         )
 
-    def pod_log(self, namespace: str, name: str, *, container: str = "", tail: int = 20) -> tuple[str, ...]:
+    def pod_log(
+        self, namespace: str, name: str, *, container: str = "", tail: int = 20, previous: bool = False
+    ) -> tuple[str, ...]:
         return tuple(self.cluster.logs.get((namespace, name), ())[-tail:])
 
     def patch(

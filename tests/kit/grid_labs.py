@@ -15,7 +15,6 @@ from e2e.report import files
 from e2e.runner.recorder import ScenarioRecord, run_scenarios
 from e2e.runner.scenario import Scenario
 from e2e.steps.actions import replace_file
-from tests.kit.backends import free_port
 
 ROOT = Path(__file__).parents[2]
 WORDS = ("8443", "8444")
@@ -43,8 +42,8 @@ def copied(folder: Path) -> Path:
     config = folder / "environments" / "grid-edge" / "forge.yaml"
     text = config.read_text(encoding="utf-8")
     for word in WORDS:
-        assert f"host: {word}" in text
-        text = text.replace(f"host: {word}", f"host: {free_port()}")
+        assert f'default: "{word}"' in text
+        text = text.replace(f'default: "{word}"', 'default: "0"')
     assert "  name: grid-edge\n" in text
     text = text.replace("  name: grid-edge\n", f"  name: grid-{secrets.token_hex(4)}\n")
     config.write_text(text, encoding="utf-8")

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from forge import catalog
 from forge.app.lab import Lab, choose_runtime
 from forge.errors import UsageError
+from forge.host.system.host_network import udp_port_in_use
 from forge.kinds.service import services_with_address
 from forge.plan.allocate import AllocationRequest, allocate, is_allocated
 from forge.plan.facts import RuntimeFacts
+from forge.plan.host_ports import allocate_ports
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import PlanContext
-from forge.plan.resources import ClusterResource
+from forge.plan.resources import ClusterResource, PortBinding
 from forge.plan.values import Allocation, Desired, Key
-from forge.spec.load import load
 from forge.spec.model import Environment
 from forge.state.model import State
 
@@ -57,9 +57,11 @@ def load_desired_state(
 
     For *pull*, see `choose_runtime`. Raises ConfigErrors, UsageError or OperationFailed.
     """
-    loaded = load(lab.config, environ=os.environ)
+    loaded = lab.load()
     for warning in loaded.warnings:
         note(f"warning: {warning.place}: {warning.message}")
+    if remembered := sorted(lab.overrides().inputs.keys() - dict(lab.options.inputs).keys()):
+        note(f"inputs from an earlier --set: {', '.join(remembered)}")
     spec = loaded.environment
     if state is not None and _may_have_resources(state) and state.owner.environment != spec.metadata.name:
         raise UsageError(
@@ -102,7 +104,11 @@ def plan_context(
 
 def _reads_files(spec: Environment) -> bool:
     """Whether the desired state depends on other files, such as manifests or a build context."""
-    return bool(spec.spec.clusters) or any(image.build is not None for image in spec.spec.images)
+    return (
+        bool(spec.spec.clusters)
+        or any(image.build is not None for image in spec.spec.images)
+        or any(service.env_file or service.secrets for service in spec.spec.services)
+    )
 
 
 def runtime_facts(state: State, adapters: resource_kind.LabAdapters) -> RuntimeFacts:
@@ -121,9 +127,14 @@ def runtime_facts(state: State, adapters: resource_kind.LabAdapters) -> RuntimeF
 def _allocation(spec: Environment, runtime: str, state: State | None, host: Host) -> Allocation:
     wanted = _allocation_request(spec, runtime)
     recorded = state.allocation if state is not None else Allocation()
-    if is_allocated(wanted, recorded):
-        return allocate(wanted, recorded, {})
-    return allocate(wanted, recorded, host.survey(()).subnets)
+    subnets = {} if is_allocated(wanted, recorded) else host.survey(()).subnets
+
+    def is_free(port: PortBinding) -> bool:
+        if port.protocol == "udp":
+            return not udp_port_in_use(port.bind, port.host)
+        return not host.survey([(port.bind, port.host)]).ports
+
+    return replace(allocate(wanted, recorded, subnets), ports=allocate_ports(spec, recorded.ports, is_free))
 
 
 def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:

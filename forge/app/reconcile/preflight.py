@@ -54,6 +54,9 @@ def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
         return
     if spec.spec.network is not None and spec.spec.network.subnet is not None:
         yield "the embedded runtime ignores network.subnet and uses loopback addresses"
+    for service in spec.spec.services:
+        if service.user is not None:
+            yield f"the embedded runtime ignores user of service {service.name}"
     for cluster in spec.spec.clusters:
         several = cluster.nodes.control_planes + cluster.nodes.workers > 1
         settings = {"nodes": several, "kindConfig": cluster.kind_config, "ports": cluster.ports}

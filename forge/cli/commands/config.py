@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import os
 from typing import Annotated
 
 import typer
 from typer import Option
 
-from forge.cli.options import GlobalFlags, global_flags
+from forge.cli.options import LAB, GlobalFlags, global_flags
 from forge.cli.session import session
 from forge.errors import OperationFailed, UsageError
 
@@ -17,16 +16,15 @@ app = typer.Typer(help="Validate, show or create forge.yaml, or print its schema
 
 
 @app.command()
-@global_flags("config", "output", read_only=True)
+@global_flags(*LAB, "output", read_only=True)
 def validate(flags: GlobalFlags) -> None:
     """Check forge.yaml and report every problem with its location."""
     from forge.host.files import LabFiles
     from forge.render.problems import problem_json, problems_text
-    from forge.spec.load import load
     from forge.stack.lint import lint_steps
 
     with session(flags) as (lab, console):
-        loaded = load(lab.config, environ=os.environ)
+        loaded = lab.load()
         console.annotate(loaded.warnings)
         if loaded.warnings and not console.is_json:
             console.progress(problems_text(loaded.warnings, coloured=console.err.coloured))
@@ -37,7 +35,7 @@ def validate(flags: GlobalFlags) -> None:
 
 
 @app.command()
-@global_flags("config", "output", read_only=True)
+@global_flags(*LAB, "output", read_only=True)
 def show(
     flags: GlobalFlags,
     *,
@@ -46,10 +44,9 @@ def show(
 ) -> None:
     """Print the parsed forge.yaml, with possible secrets masked."""
     from forge.spec import show as dump
-    from forge.spec.load import load
 
     with session(flags) as (lab, console):
-        loaded = load(lab.config, environ=os.environ)
+        loaded = lab.load()
         text = dump.show(loaded, resolved=resolved, reveal=reveal)
         console.result((text.rstrip("\n"),), dump.config(loaded, resolved=resolved, reveal=reveal))
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
-import time
 from dataclasses import replace
 from typing import Annotated, Literal
 
@@ -49,12 +47,17 @@ def up(
     *,
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
+    watch: Annotated[
+        bool, Option("-w", "--watch", help="Apply again whenever an input file is saved.")
+    ] = False,
 ) -> None:
     """Create or update the lab described in forge.yaml.
 
     Safe to interrupt and to repeat.
     """
-    _up(flags, parallel=parallel, timeout=timeout)
+    if watch and flags.dry_run:
+        raise typer.BadParameter("--watch cannot be combined with --dry-run")
+    _up(flags, watch=watch, parallel=parallel, timeout=timeout)
 
 
 @app.command()
@@ -74,15 +77,18 @@ def apply(
         apply_stacks(flags, cluster, stack, parallel, timeout)
 
 
-def _up(flags: GlobalFlags, *, parallel: int, timeout: float) -> None:
+def _up(flags: GlobalFlags, *, parallel: int, timeout: float, watch: bool = False) -> None:
     from forge.app import up as use_case
     from forge.cli.runner import run_plan
+    from forge.cli.watch import watch_up
 
     if flags.dry_run:
         _show_plan(flags)
         return
     with session(flags) as (lab, console):
         request = use_case.RunOptions(parallel=parallel, timeout_s=timeout)
+        if watch:
+            watch_up(lab, console, request)
         run_plan("up", console, lambda listener, cancel: use_case.up(lab, listener, cancel, request))
 
 
@@ -112,21 +118,23 @@ def down(flags: GlobalFlags, *, parallel: Parallel = PARALLEL, _force: Force = F
 @app.command()
 @global_flags(*LAB, "runtime", "output", read_only=True)
 def status(
-    flags: GlobalFlags, *, as_json: Annotated[bool, Option("--json", help="Same as --output json.")] = False
+    flags: GlobalFlags,
+    *,
+    as_json: Annotated[bool, Option("--json", help="Same as --output json.")] = False,
+    watch: Annotated[bool, Option("-w", "--watch", help="Refresh until interrupted.")] = False,
 ) -> None:
     """Show the desired and actual state of each resource.
 
     Exits with 6 if a resource is unhealthy or has drifted, and with 2 if forge.yaml is invalid.
     """
     from forge.app.status import status as use_case
-    from forge.render.status import status_json, status_lines
+    from forge.cli.watch import print_status, watch_status
 
     with session(replace(flags, output="json") if as_json else flags, search=()) as (lab, console):
+        if watch:
+            watch_status(lab, console)
         found = use_case(lab, console.note)
-        if found.config_error is not None and not console.is_json:
-            console.text_error(found.config_error)
-        width = shutil.get_terminal_size().columns
-        console.result(status_lines(found, time.time(), console.out, width), status_json(found))
+        print_status(found, console)
     if found.config_error is not None:
         raise typer.Exit(found.config_error.exit_code)
     if found.is_up and not found.ok:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from dataclasses import asdict
 from typing import Annotated
 
 import typer
@@ -140,6 +141,24 @@ def logs(
                     return
     if stopped.signal_number:
         raise typer.Exit(128 + stopped.signal_number)
+
+
+@app.command()
+@global_flags(*LAB, "output", read_only=True)
+def port(
+    flags: GlobalFlags,
+    *,
+    name: Annotated[str, Argument(metavar="NAME", help="Service name.", autocompletion=names_of("service"))],
+    target: Annotated[
+        str | None, Argument(metavar="PORT", help="Container port, such as 80 or 53/udp. Default: all.")
+    ] = None,
+) -> None:
+    """Print the host address of a service's published ports."""
+    from forge.app.services import published_ports
+
+    with session(flags, search=(name,)) as (lab, console):
+        ports = published_ports(lab, name, target)
+        console.result([p.endpoint for p in ports], {"ports": [asdict(p) for p in ports]})
 
 
 @app.command("exec", context_settings=PASS_THROUGH)

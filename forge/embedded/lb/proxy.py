@@ -16,10 +16,10 @@ from forge.embedded.api.machinery.values import Event, Json
 from forge.embedded.lb import balancer, frontends, pools
 from forge.embedded.lb.frontends import Address, Frontend
 from forge.embedded.lb.interface import NetworkInterface
-from forge.embedded.lb.udp import UdpRelay
 from forge.embedded.node.objects import SERVICES, SLICES, ObjectClient, name_of
 from forge.embedded.node.recorder import EventRecorder
 from forge.embedded.process.relay import TcpRelay
+from forge.embedded.process.udp_relay import UdpRelay
 
 log = logging.getLogger(__name__)
 _RETRY_S = 2.0

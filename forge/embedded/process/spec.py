@@ -71,6 +71,7 @@ class PortForward:
     container: int
     listen: tuple[str, ...]
     optional: tuple[str, ...] = ()
+    protocol: str = "tcp"
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +111,9 @@ class ProcessSpec:
         own["argv"] = tuple(raw["argv"])
         own["mounts"] = tuple(BindMount(**m) for m in raw["mounts"])
         own["publish"] = tuple(
-            PortForward(p["port"], p["container"], tuple(p["listen"]), tuple(p["optional"]))
+            PortForward(
+                p["port"], p["container"], tuple(p["listen"]), tuple(p["optional"]), p.get("protocol", "tcp")
+            )
             for p in raw["publish"]
         )
         own["restart"] = ProcessRestartPolicy(raw["restart"])

@@ -22,6 +22,7 @@ from typing import Any
 from forge.embedded.process import logs, mounts, procfs, record, restart, spawn
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.spec import PortForward, ProcessPhase, ProcessSpec, ProcessStatus
+from forge.embedded.process.udp_relay import PublishedUdpPort
 from forge.errors import OperationFailed
 
 _READ = 64 * 1024
@@ -221,8 +222,9 @@ class SupervisedProcess:
             self._log.write(self.status.run, logs.STDERR, f"[{failure.why}]\n".encode(), time.time())
             self._apply_policy(NOT_STARTED, 0.0, failure.why)
 
-    def _relay(self, publish: PortForward) -> TcpRelay:
-        return TcpRelay(self._loop, [(address, publish.port) for address in publish.listen], publish.optional)
+    def _relay(self, publish: PortForward) -> TcpRelay | PublishedUdpPort:
+        relay = PublishedUdpPort if publish.protocol == "udp" else TcpRelay
+        return relay(self._loop, [(address, publish.port) for address in publish.listen], publish.optional)
 
     def _endpoints(self, publish: PortForward) -> list[tuple[str, int]]:
         return [(self.spec.address or "127.0.0.1", publish.container)]

@@ -68,7 +68,7 @@ def with_port_holder(
     """Add the port's holder to a port conflict error (FG0504); return other errors unchanged."""
     if error.code != "FG0504":
         return error
-    found = (find_port_holder(port.bind, port.host, state_dirs) for port in service.ports)
+    found = (find_port_holder(port.bind, port.host, state_dirs) for port in service.tcp_ports)
     holder = next((h for h in found if h is not None), None)
     if holder is None:
         return error

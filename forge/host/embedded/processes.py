@@ -44,7 +44,7 @@ def process_spec(
     service_address = address(service)
     return ProcessSpec(
         name=key.name,
-        argv=(*service.process, *service.args),
+        argv=(*(service.process if service.entrypoint is None else service.entrypoint), *service.args),
         root=f"{settings.runtime}/{service.name}/root",
         env={**settings.environ, "POD_IP": service_address, **env},
         address=service_address,
@@ -113,14 +113,15 @@ def _publish(
     """
     addresses = expand(port.bind)
     relayed = tuple(a for a in addresses if not (a == service_address and port.host == port.container))
-    return PortForward(port.host, port.container, relayed, tuple(a for a in relayed if a != addresses[0]))
+    return PortForward(
+        port.host, port.container, relayed, tuple(a for a in relayed if a != addresses[0]), port.protocol
+    )
 
 
 def _describe_ports(ports: Iterable[PortBinding], service_address: str) -> str:
     """Describe published ports: `publishes 127.0.0.1:8443 by relay`."""
     parts = []
     for port in ports:
-        bind = f"[{port.bind}]" if ":" in port.bind else port.bind
         is_direct = port.bind == service_address and port.host == port.container
-        parts.append(f"{bind}:{port.host} {'by binding it' if is_direct else 'by relay'}")
+        parts.append(f"{port.endpoint} {'by binding it' if is_direct else 'by relay'}")
     return f"publishes {', '.join(parts)}" if parts else ""

@@ -62,11 +62,13 @@ def container_args(
     args.extend(["--env-file", "/dev/stdin"])
     args.add_args_iterable("--env", split_env(service)[1])
     args.add_args_iterable("--mount", map(_mount, service.mounts))
-    args.add_simple_arg("--user", _user(service, host_user))
+    args.add_simple_arg("--user", service.user or _user(service, host_user))
     args.add_flag("--userns=keep-id", host_user.keep_id)
     if service.inherit_host_group:
         args.add_simple_arg("--group-add", str(host_user.group))
-    return [*args, *_network(service, health_port), "--", service.image, *service.args]
+    program, *leading = service.entrypoint or ("",)
+    args.add_flag(f"--entrypoint={program}", service.entrypoint is not None)
+    return [*args, *_network(service, health_port), "--", service.image, *leading, *service.args]
 
 
 def split_env(service: ServiceResource) -> tuple[bytes, Mapping[str, str]]:
@@ -124,7 +126,7 @@ def _network(service: ServiceResource, health_port: int | None) -> list[str]:
         args = Command(["--network", "bridge"])
     for port in service.ports:
         bind = f"[{port.bind}]" if ":" in port.bind else port.bind
-        args.add_simple_arg("--publish", f"{bind}:{port.host or ''}:{port.container}")
+        args.add_simple_arg("--publish", f"{bind}:{port.host or ''}:{port.target}")
     if health_port is not None:
         args.add_simple_arg("--publish", f"127.0.0.1::{health_port}")
     return args

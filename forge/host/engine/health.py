@@ -70,7 +70,7 @@ def port_to_publish(engine: Engine, service: ServiceResource) -> int | None:
     check = service.health
     if check is None or check.type is ProbeType.EXEC or service.network is NetworkMode.HOST:
         return None
-    if engine.remote_host or any(port.container == check.port for port in service.ports):
+    if engine.remote_host or any(port.container == check.port for port in service.tcp_ports):
         return None
     name = service.network_name or ("podman" if engine.is_podman else "bridge")
     subnets = [ip_network(s, strict=False) for n in engine.networks() if n.name == name for s in n.subnets]

@@ -14,7 +14,7 @@ from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ServiceResource
 
 _ADDRESS = re.compile(
-    r"(?:[Bb]ind for |listen tcp[46]? |bind host port (?:for )?)"
+    r"(?:[Bb]ind for |listen (?:tcp|udp)[46]? |bind host port (?:for )?)"
     r"(\[[0-9a-fA-F:]*\]|\d+(?:\.\d+){3}|[0-9a-fA-F:]*):(\d+)(?=[ /:]|$)"
 )
 _IN_USE = ("port is already allocated", "address already in use", "ports are not available")

@@ -146,8 +146,12 @@ class KubernetesClient:
         found = self._session.list(path, f"list events of {name}", field_selector=fields)
         return tuple(map(_format_event, sorted(found, key=_event_time)))[-_MAX_EVENTS:]
 
-    def pod_log(self, namespace: str, name: str, *, container: str = "", tail: int = 20) -> tuple[str, ...]:
+    def pod_log(
+        self, namespace: str, name: str, *, container: str = "", tail: int = 20, previous: bool = False
+    ) -> tuple[str, ...]:
         query = {"tailLines": str(tail), **({"container": container} if container else {})}
+        if previous:
+            query["previous"] = "true"
         path = f"/api/v1/namespaces/{namespace}/pods/{name}/log"
         action = f"read the log of Pod {namespace}/{name}"
 

@@ -108,6 +108,15 @@ def listen_error(bind: str, port: int) -> int | None:
     return None
 
 
+def udp_port_in_use(bind: str, port: int) -> bool:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in bind else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.bind((bind, port))
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
+
+
 def _describe_listener(bind: str, port: int) -> str | None:
     """Return `process 4711 (nginx)`, `another process` if it is hidden, or None without a listener."""
     pids = [

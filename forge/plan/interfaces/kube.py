@@ -93,8 +93,10 @@ class Kube(Protocol):
         """The latest events about an object, oldest first, one line each."""
         ...
 
-    def pod_log(self, namespace: str, name: str, *, container: str = "", tail: int = 20) -> tuple[str, ...]:
-        """Last log lines of a pod."""
+    def pod_log(
+        self, namespace: str, name: str, *, container: str = "", tail: int = 20, previous: bool = False
+    ) -> tuple[str, ...]:
+        """Last log lines of a pod; with `previous`, from before its last restart."""
         ...
 
     def patch(

@@ -34,6 +34,11 @@ def without_secrets(value: object, path: Path = (), *, secret: bool = False) -> 
     return MASK if secret and isinstance(value, (int, float)) and not isinstance(value, bool) else value
 
 
+def is_secret_name(name: str) -> bool:
+    """Whether a name such as DB_PASSWORD suggests a secret value."""
+    return bool(_KEY.fullmatch(name))
+
+
 def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
     """Whether *key*, in the mapping at `path`, holds a secret."""
     if key == "env" or (key == "args" and path[-1:] == ("build",)) or (key == "data" and is_secret_step):

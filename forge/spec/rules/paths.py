@@ -109,6 +109,8 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
 def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:
     for index, volume in enumerate(service.volumes):
         yield PathReference((*path, "volumes", index, "source"), volume.source)
+    for index, file in enumerate(service.env_file):
+        yield PathReference((*path, "envFile", index), file, text=True)
 
 
 def _step_paths(step: Step, path: Path) -> Iterator[PathReference]:

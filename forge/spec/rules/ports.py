@@ -25,32 +25,46 @@ class _Listener:
     port: int
     path: Path
     published: bool = True
+    protocol: str = "tcp"
 
     def __str__(self) -> str:
         return f"{self.bind or '*'}:{self.port}"
 
 
 def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[Problem]:
-    taken: dict[tuple[int, str], _Listener] = {}
+    taken: dict[tuple[int, str, str], _Listener] = {}
     for listener in _listeners(environment):
-        asked = [(listener.port, group) for group in _groups(listener.bind)]
+        if not listener.port:
+            if "clusters" in listener.path:
+                message = "a cluster's port needs a host port"
+                yield source.problem("FG0105", message, listener.path[:-1], help='write "8080:30080"')
+            continue
+        asked = [(listener.port, listener.protocol, group) for group in _groups(listener.bind)]
         other = next((taken[key] for key in asked if key in taken), None)
         if other is not None:
             yield _conflict(listener, other, source)
         for group in _claims(listener.bind):
-            taken.setdefault((listener.port, group), listener)
+            taken.setdefault((listener.port, listener.protocol, group), listener)
 
 
 def _listeners(environment: Environment) -> Iterator[_Listener]:
     for index, cluster in enumerate(environment.spec.clusters):
         for entry, port in enumerate(cluster.ports):
             location = ("spec", "clusters", index, "ports", entry, "host")
-            yield _Listener(f"cluster/{cluster.name}", port.bind_address, port.host, location)
+            yield _Listener(
+                f"cluster/{cluster.name}", port.bind_address, port.host, location, protocol=port.protocol
+            )
     for index, service in enumerate(environment.spec.services):
         path: Path = ("spec", "services", index)
         if service.network != "host":
             for entry, port in enumerate(service.ports):
-                yield _Listener(service.name, port.bind_address, port.host, (*path, "ports", entry, "host"))
+                yield _Listener(
+                    service.name,
+                    port.bind_address,
+                    port.host,
+                    (*path, "ports", entry, "host"),
+                    protocol=port.protocol,
+                )
         elif service.health_check and service.health_check.port:
             at = (*path, "healthCheck", "port")
             yield _Listener(service.name, None, service.health_check.port, at, published=False)

@@ -68,6 +68,17 @@ def secrets_exist(environment: Environment, source: Source) -> Iterator[Problem]
                 if name not in declared:
                     message = "no such secret in spec.secrets"  # not quoted: it may be the secret itself
                     yield _unknown(source, message, name, declared, (*path, "secrets", key))
+    binary = {secret.name for secret in environment.spec.secrets if secret.encoding == "raw"}
+    for index, service in enumerate(environment.spec.services):
+        for variable, name in service.secrets.items():
+            path = ("spec", "services", index, "secrets", variable)
+            if name not in declared:
+                yield _unknown(source, "no such secret in spec.secrets", name, declared, path)
+            elif name in binary:
+                message = "a variable cannot hold a raw secret"
+                yield source.problem("FG0105", message, path, help="set its encoding to hex or base64")
+            elif variable in service.env:
+                yield source.problem("FG0115", f"{variable} is also set in env", path, help="remove one")
 
 
 def generated_files_are_declared(environment: Environment, source: Source) -> Iterator[Problem]:

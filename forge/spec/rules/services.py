@@ -80,7 +80,7 @@ def checked_ports_can_be_reached(environment: Environment, source: Source) -> It
         if check is None or check.type == "exec" or service.network != "none":
             continue
         path: Path = ("spec", "services", index)
-        published = {p.container for p in service.ports}
+        published = {p.container for p in service.ports if p.protocol == "tcp"}
         if check.port not in published and not source.is_damaged((*path, "ports")):
             message = f"the health check uses port {check.port}, which is not published"
             help_ = f"publish container port {check.port} under ports, or set network: environment"

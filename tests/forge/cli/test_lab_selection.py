@@ -72,3 +72,21 @@ def test_hints_use_the_program_path_when_it_is_not_on_path(forge, monkeypatch) -
     monkeypatch.setenv("PATH", "")
     monkeypatch.setattr(sys, "argv", [".venv/bin/praxis-forge"])
     assert "`.venv/bin/praxis-forge explain FG0401`" in forge("service list", 2)
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("up --name ../up", "lowercase letters"),
+        ("up --set canary", "INPUT=VALUE"),
+        ("--set COLOUR=canary up --set COLOR=red", 'did you mean "COLOR"'),
+        ("up --watch --dry-run", "cannot be combined"),
+        ("export logs .", "is not empty"),
+    ],
+)
+def test_bad_arguments_change_nothing(forge, tmp_path, line, message) -> None:
+    (tmp_path / "forge.yaml").write_text(FILE + "  inputs: [{name: COLOR}]\n")
+    error = forge(line, 2)
+    assert message in error
+    assert "canary" not in error
+    assert not (tmp_path / ".forge").exists()

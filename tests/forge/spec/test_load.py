@@ -72,7 +72,7 @@ def test_all_mistakes_are_reported_together_in_order() -> None:
       name: b
     - name: c
       image: c
-      ports: [{host: 0, container: 80}]
+      ports: [{host: -1,container: 80}]
       restrat: always
       network: hosts
 """
@@ -81,7 +81,7 @@ def test_all_mistakes_are_reported_together_in_order() -> None:
         'FG0110 8:13 spec.services[0].name: "Web" is not a valid name: only a-z, 0-9 and hyphens are allowed',
         'FG0103 10:7 spec.services[1].imge: unknown key "imge"',
         'FG0105 10:7 spec.services[1]: "image" is missing',
-        "FG0104 14:22 spec.services[2].ports[0].host: must be at least 1",
+        "FG0104 14:22 spec.services[2].ports[0].host: must be at least 0",
         'FG0103 15:7 spec.services[2].restrat: unknown key "restrat"',
         'FG0104 16:16 spec.services[2].network: "hosts" is not one of environment, host, none',
     ]

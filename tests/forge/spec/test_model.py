@@ -61,6 +61,10 @@ spec:
       args: ["--listen={{ services.web.address }}"]
       restart: on-failure
       inheritHostGroup: true
+      entrypoint: [sh]
+      user: "1:1"
+      envFile: [a.env]
+      secrets: {}
       healthCheck: {type: http, port: 80, path: /healthz, interval: 500ms, timeout: 2s, retries: 5, startPeriod: 1m}
       healthGate: false
       after: [east/all]
@@ -179,7 +183,7 @@ def test_secret_values_are_not_in_a_repr(environment: Environment) -> None:
         pytest.param("  services: [{name: a, image: x, restart: false}]\n", "FG0104", id="a truth for a choice"),
         pytest.param("  services: [{name: a, image: x, args: [" + "x, " * 129 + "]}]\n", "FG0104", id="too many arguments"),
         pytest.param("  services: [{name: a, image: x, args: [" + "x" * 4097 + "]}]\n", "FG0104", id="too long an argument"),
-        pytest.param("  services: [{name: a, image: x, ports: [{host: 1, container: 1, protocol: udp}]}]\n", "FG0104", id="udp"),
+        pytest.param("  services: [{name: a, image: x, ports: [{host: 1, container: 1, protocol: sctp}]}]\n", "FG0104", id="sctp"),
         pytest.param("  services: [{name: a, image: x, healthCheck: {type: tcp}}]\n", "FG0105", id="a tcp check without a port"),
         pytest.param("  services: [{name: a, image: x, healthCheck: {type: exec}}]\n", "FG0105", id="an exec check without a command"),
         pytest.param("  services: [{name: a, image: x, healthCheck: {type: exec, command: [a], retries: 301}}]\n", "FG0104", id="too many retries"),

@@ -45,7 +45,7 @@ def test_the_schema_has_enums_and_patterns(made: dict[str, Any]) -> None:
     assert service["restart"]["enum"] == ["no", "on-failure", "always", "unless-stopped"]
     assert service["name"]["pattern"].startswith("^[a-z0-9]")
     assert made["$defs"]["PortMapping"]["anyOf"][1]["properties"]["host"] == {
-        "description": "Port on this machine, 1 to 65535.", "maximum": 65535, "minimum": 1, "type": "integer",
+        "description": "Port on this machine, up to 65535. With 0, Forge picks a free one.", "maximum": 65535, "minimum": 0, "default": 0, "type": "integer",
     }  # fmt: skip
 
 

@@ -35,10 +35,10 @@ def test_the_short_form_equals_the_full_one(short, full):
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
-        ("ports: ['80']", "invalid port mapping"),
+        ("ports: ['80:']", "invalid port mapping"),
         ("ports: ['1-3:1-3']", "invalid port mapping"),
         ("ports: ['70000:80']", "at most 65535"),
-        ("ports: ['1:2/udp']", 'must be "tcp"'),
+        ("ports: ['1:2/sctp']", "tcp, udp"),
         ("ports: ['host:1:2']", "not an IP address"),
         ("<<: 3", "merge key"),
         ("env: {A: }", "got nothing"),

@@ -35,7 +35,10 @@ def test_known_keys_are_found_through_lists_mappings_and_step_types() -> None:
 
 
 def test_descriptions_are_those_of_the_models() -> None:
-    assert description_at(("spec", "services", 0, "ports", 1, "host")) == "Port on this machine, 1 to 65535."
+    assert (
+        description_at(("spec", "services", 0, "ports", 1, "host"))
+        == "Port on this machine, up to 65535. With 0, Forge picks a free one."
+    )
     assert description_at(("spec", "services", 0, "nope")) == ""
 
 

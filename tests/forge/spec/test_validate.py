@@ -13,13 +13,13 @@ def test_schema_and_rule_problems_are_reported_together() -> None:
     assert told("""\
   services:
     - {name: a, image: x, bogus: 1, dependsOn: [b]}
-    - {name: b, image: x, dependsOn: [a], ports: [{host: 0, container: 1}, {host: 80, container: 1}]}
+    - {name: b, image: x, dependsOn: [a], ports: [{host: -1,container: 1}, {host: 80, container: 1}]}
     - {nome: c}
     - {name: d, image: x, ports: [{host: 80, container: 1}], dependsOn: [missing]}
 """) == [
         'FG0103 7:27 unknown key "bogus"',
         "FG0122 7:49 services wait for each other: a -> b -> a",
-        "FG0104 8:58 must be at least 1",
+        "FG0104 8:58 must be at least 0",
         'FG0103 9:8 unknown key "nome"',
         'FG0105 9:8 "image" is missing',
         'FG0105 9:8 "name" is missing',

@@ -84,7 +84,7 @@ def test_a_health_check_port_must_be_reachable(line: str, expected: list[str]) -
 
 
 def test_an_invalid_port_is_reported_once() -> None:
-    line = f"name: a, {CHECK}, ports: [{{host: 0, container: 9901}}]"
+    line = f"name: a, {CHECK}, ports: [{{host: -1,container: 9901}}]"
     assert [p.code for p in problems(services(line))] == ["FG0104"]
 
 

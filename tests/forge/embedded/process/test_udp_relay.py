@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from forge.embedded.lb.udp import UdpRelay
+from forge.embedded.process.udp_relay import UdpRelay
 from tests.kit.ports import free_port
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import socket
 from collections.abc import Sequence
 
@@ -45,7 +46,7 @@ class UdpRelay:
         self.set_endpoints(())
 
     def _open(self) -> socket.socket:
-        one = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        one = socket.socket(socket.AF_INET6 if ":" in self._listen[0] else socket.AF_INET, socket.SOCK_DGRAM)
         try:
             one.settimeout(0)
             one.bind(self._listen)
@@ -92,6 +93,31 @@ class UdpRelay:
 
     def forget(self, client: Address) -> None:
         self._clients.pop(client, None)
+
+
+class PublishedUdpPort:
+    """UDP relays on several addresses, with the interface of `TcpRelay`."""
+
+    listening: tuple[Address, ...] = ()
+    """Always empty: it serves to name the holders of TCP ports."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, listen: Sequence[Address], optional: Sequence[str]
+    ) -> None:
+        self._relays = {address: UdpRelay(loop, address) for address in listen}
+        self._optional = optional
+
+    def set_endpoints(self, endpoints: Sequence[Address]) -> None:
+        for (address, port), relay in self._relays.items():
+            try:
+                relay.set_endpoints(endpoints)
+            except OSError as error:
+                if error.errno != errno.EADDRNOTAVAIL or address not in self._optional:
+                    self.close()
+                    raise OSError(error.errno, error.strerror, f"{address}:{port}/udp") from None
+
+    def close(self) -> None:
+        self.set_endpoints(())
 
 
 class _UdpSession:

@@ -1,0 +1,75 @@
+"""The loops of `up --watch` and `status --watch`. They report errors and go on; only a signal ends them."""
+
+from __future__ import annotations
+
+import functools
+import os
+import shutil
+import sys
+import time
+from typing import NoReturn
+
+from rich.control import Control
+from typer import Exit
+
+from forge.app.lab import Lab
+from forge.app.status import status
+from forge.app.up import RunOptions
+from forge.app.watch import LabWatcher
+from forge.cli import streams
+from forge.cli.console import Console
+from forge.cli.runner import run_plan
+from forge.cli.signals import cancel_on_signal
+from forge.errors import ForgeError
+from forge.plan.reports.status import LabStatus
+from forge.render.status import status_json, status_lines
+
+_STATUS_INTERVAL_S = 2.0
+
+
+def watch_up(lab: Lab, console: Console, options: RunOptions) -> NoReturn:
+    watcher = LabWatcher(lab, options)
+    with cancel_on_signal(console.note_from_signal) as stop:
+        while not stop.is_set():
+            try:
+                run_plan("up", console, watcher.up, cancel=stop)
+            except ForgeError as error:
+                console.error(error)
+            except Exit:
+                pass  # the failed steps are already printed
+            if not stop.is_set():
+                console.note("watching for changes; Ctrl-C leaves the lab running")
+            for path in watcher.wait(stop):
+                console.note(f"changed: {os.path.relpath(path, lab.root)}")
+    raise Exit(128 + stop.signal_number)
+
+
+def watch_status(lab: Lab, console: Console) -> NoReturn:
+    """Redraw a terminal at each interval. Elsewhere, print only when the status has changed."""
+    redraw = console.is_live and sys.stdout.isatty()
+    note_once = functools.cache(console.note)
+    previous: object = None
+    with cancel_on_signal(lambda _: None) as stop:
+        streams.on_reader_closed(sys.stdout, stop.set)
+        while not stop.is_set():
+            try:
+                found = status(lab, note_once)
+            except ForgeError as error:
+                if previous != str(error):
+                    console.error(error)
+                previous = str(error)
+            else:
+                if redraw:
+                    console.line(f"{Control.clear()}{Control.home()}")
+                if redraw or previous != status_json(found):
+                    print_status(found, console)
+                previous = status_json(found)
+            stop.wait(_STATUS_INTERVAL_S)
+    raise Exit(128 + stop.signal_number if stop.signal_number else 0)
+
+
+def print_status(found: LabStatus, console: Console) -> None:
+    if found.config_error is not None and not console.is_json:
+        console.text_error(found.config_error)
+    width = shutil.get_terminal_size().columns
+    console.result(status_lines(found, time.time(), console.out, width), status_json(found))

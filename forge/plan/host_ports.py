@@ -1,0 +1,57 @@
+"""Pick automatic host ports. A port is recorded in the state, so it survives restarts and replacements."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from itertools import chain
+
+from forge.errors import OperationFailed
+from forge.plan.resources import PortBinding
+from forge.spec.model import Environment
+from forge.spec.services import Service
+
+AUTOMATIC = range(20_000, 30_000)
+"""Below NodePorts and the kernel's ephemeral range, where an outgoing connection could take the port."""
+ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - the documented default
+
+
+def port_bindings(service: Service, allocated: Mapping[str, int]) -> tuple[PortBinding, ...]:
+    """Return the service's published ports. An automatic one is 0 until it is allocated."""
+    declared = (
+        PortBinding(p.bind_address or ALL_ADDRESSES, p.host, p.container, p.protocol) for p in service.ports
+    )
+    return tuple(replace(port, host=port.host or allocated.get(_key(service, port), 0)) for port in declared)
+
+
+def allocate_ports(
+    spec: Environment, recorded: Mapping[str, int], is_free: Callable[[PortBinding], bool]
+) -> dict[str, int]:
+    """Keep recorded ports and pick the missing ones. Raises OperationFailed FG0504 if none is free.
+
+    The search starts at a hash of the lab's name, so labs that start together try different ports.
+    """
+    wanted = {
+        _key(s, port): port for s in spec.spec.services for port in port_bindings(s, {}) if not port.host
+    }
+    taken = {port.host for service in spec.spec.services for port in service.ports}
+    taken |= {port.host for cluster in spec.spec.clusters for port in cluster.ports}
+    allocated = {key: port for key, port in recorded.items() if key in wanted and port not in taken}
+    taken |= set(recorded.values())
+    start = zlib.crc32(spec.metadata.name.encode()) % len(AUTOMATIC)
+    candidates = (port for port in chain(AUTOMATIC[start:], AUTOMATIC[:start]) if port not in taken)
+    for key in sorted(wanted.keys() - allocated.keys()):
+        allocated[key] = next((port for port in candidates if is_free(replace(wanted[key], host=port))), 0)
+        if not allocated[key]:
+            raise OperationFailed(
+                "FG0504",
+                f"no host port from {AUTOMATIC[0]} to {AUTOMATIC[-1]} is free for {key}",
+                hint="set the host port in forge.yaml",
+                changed=False,
+            )
+    return allocated
+
+
+def _key(service: Service, port: PortBinding) -> str:
+    return f"{service.name} {port.bind} {port.target}"

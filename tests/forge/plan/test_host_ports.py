@@ -1,0 +1,21 @@
+"""Automatic host ports are free, distinct and stable."""
+
+import pytest
+
+from forge.errors import OperationFailed
+from forge.plan.host_ports import allocate_ports
+from forge.spec.load import load_text
+from tests.kit.labs import file
+
+SPEC = load_text(file("name: a, ports: ['80', '80/udp', '20000:81', '20000:81/udp']")).environment
+
+
+def test_busy_and_fixed_ports_are_skipped_and_recorded_ones_kept():
+    ports = allocate_ports(SPEC, {}, lambda port: port.host < 20_003)
+    assert sorted(ports.values()) == [20_001, 20_002]
+    assert allocate_ports(SPEC, {**ports, "removed": 25_000}, lambda _: False) == ports
+
+
+def test_no_free_port_is_an_error():
+    with pytest.raises(OperationFailed, match="no host port"):
+        allocate_ports(SPEC, {}, lambda _: False)
