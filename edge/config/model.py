@@ -14,6 +14,7 @@ from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from edge.config.conditions import Condition, ReplyCondition
 from edge.config.expand import Address, FilePath
+from edge.config.networks import Cidr
 from edge.config.strict import StrictModel, rule
 
 Name = Annotated[str, Field(min_length=1, max_length=256, pattern=r"^[A-Za-z0-9._-]+$")]
@@ -65,6 +66,12 @@ class ListenerTls(StrictModel):
                 raise ValueError("only one certificate can be the default")
 
 
+class ProxyProtocol(StrictModel):
+    """The load balancers whose connections start with a PROXY protocol header."""
+
+    trusted_proxies: Annotated[list[Cidr], Field(min_length=1)]
+
+
 class Listener(StrictModel):
     """A listener on a literal ip:port. `downstream_read_timeout_ms` applies between body reads."""
 
@@ -76,6 +83,7 @@ class Listener(StrictModel):
     max_connections: Annotated[int, Field(ge=1)] | None = None
     downstream_read_timeout_ms: Millis | None = None
     downstream_keepalive_timeout_ms: Millis | None = None
+    proxy_protocol: ProxyProtocol | None = None
 
     @field_validator("address")
     @classmethod

@@ -32,7 +32,9 @@ class CidrSet:
         self._networks = tuple(ipaddress.ip_network(cidr) for cidr in cidrs)
         self._cache: dict[str, bool] = {}
 
-    def __contains__(self, address: str) -> bool:
+    def __contains__(self, address: object) -> bool:
+        if not isinstance(address, str):
+            return False
         known = self._cache.get(address)
         if known is None:
             if len(self._cache) >= _CACHE_SIZE:

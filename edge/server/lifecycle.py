@@ -19,6 +19,7 @@ from edge.clusters.health_state import HealthThresholds
 from edge.config.model import HealthCheck as CheckModel
 from edge.config.model import Listener as ListenerModel
 from edge.config.model import split_address
+from edge.config.networks import CidrSet
 from edge.server import overload
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState
@@ -268,6 +269,8 @@ def _limits(model: ListenerModel, config: RuntimeConfig) -> Limits:
         limits = replace(limits, body_idle_s=model.downstream_read_timeout_ms / 1000)
     if model.downstream_keepalive_timeout_ms is not None:
         limits = replace(limits, keepalive_s=model.downstream_keepalive_timeout_ms / 1000)
+    if model.proxy_protocol is not None:
+        limits = replace(limits, trusted_proxies=CidrSet(model.proxy_protocol.trusted_proxies))
     return limits
 
 

@@ -18,6 +18,7 @@ from edge.wire.active_request import ActiveRequest
 from edge.wire.client_connection import ClientConnection, ListenerContext
 from edge.wire.encoder import reply_head
 from edge.wire.faults import End, LocalFault
+from edge.wire.handler import Peer
 from edge.wire.messages import Reply
 from edge.wire.request_parser import SCRATCH, IncomingRequest, RequestParser
 from edge.wire.timer_wheel import NEVER
@@ -79,7 +80,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # always true for a stream connection
-        self.peer = peer_of(self._transport)
+        proxied, peer = self.peer, peer_of(self._transport)  # a PROXY header has already set the address
+        self.peer = (
+            Peer(proxied.address, proxied.port, peer.secure, peer.certificate) if proxied.address else peer
+        )
         if self._tracker.add_connection(self, transport.get_extra_info("ssl_object")):
             self._arm(self.listener.limits.keepalive_s)
         else:

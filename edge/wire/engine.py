@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable
-from functools import partial
 from types import TracebackType
 from typing import Final, Self
 
@@ -72,20 +71,15 @@ class Engine(Dispatcher):
         listener = Listener(
             self, self.connector, self.listeners, service, limits or Limits(), max_connections, verify_session
         )
-        if tls is not None:
-            listener.protocol_factory = partial(listener.accept_secure, tls)
+        listener.tls = tls
         shared = (
             duplicate_sockets(share_with.server)
             if share_with is not None and share_with.server is not None
             else ()
         )
         if shared:
-            listener.server = await self.loop.create_server(
-                listener.protocol_factory, sock=shared[0], backlog=_BACKLOG
-            )
+            listener.server = await self.loop.create_server(listener.accept, sock=shared[0], backlog=_BACKLOG)
         else:
-            listener.server = await self.loop.create_server(
-                listener.protocol_factory, host, port, backlog=_BACKLOG
-            )
+            listener.server = await self.loop.create_server(listener.accept, host, port, backlog=_BACKLOG)
         self.listeners.add(listener)
         return listener

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import dataclass
 
 
@@ -25,6 +26,7 @@ class Limits:
     half_close: finish the response after a client's EOF. By default the request is cancelled, since
         completions cost money.
     response_bytes: the largest upstream response body; 0 is unlimited.
+    trusted_proxies: the peer addresses that must send a PROXY protocol header, within `head_s`.
     """
 
     head_bytes: int = 16 * 1024
@@ -42,3 +44,4 @@ class Limits:
     linger_s: float = 1.0
     half_close: bool = False
     response_bytes: int = 0
+    trusted_proxies: Container[str] | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -13,11 +14,15 @@ from edge.wire.client_connection import ListenerContext
 from edge.wire.connector import Connector
 from edge.wire.dispatcher import Dispatcher
 from edge.wire.downstream import DownstreamConnection
-from edge.wire.handler import Service
+from edge.wire.handler import Peer, Service
 from edge.wire.limits import Limits
+from edge.wire.proxy_protocol import ProxyHeaderReader
 from edge.wire.tls_transport import TlsTransport, as_protocol
 from edge.wire.transports import close_and_accept_backlog
 
+log = logging.getLogger(__name__)
+
+_WARNING_INTERVAL_S: Final = 60.0
 _MAX_EXCESS_CONNECTIONS: Final = 64
 """Connections over max_connections that still get a 503. Further ones are closed, to save memory."""
 
@@ -39,10 +44,11 @@ class Listener(ListenerContext):
         self._registry = registry
         self.max_connections = max_connections
         self._verify_session = verify_session
-        self.protocol_factory: Callable[[], asyncio.BaseProtocol] = self.accept
+        self._next_warning_at = 0.0
+        self.tls: ssl.SSLContext | None = None
         self.server: asyncio.Server | None = None
         self.connections: set[DownstreamConnection] = set()
-        self._handshaking: set[TlsTransport] = set()
+        self._handshaking: set[TlsTransport | ProxyHeaderReader] = set()
         self._drained: asyncio.Event = asyncio.Event()
 
     @property
@@ -52,15 +58,33 @@ class Listener(ListenerContext):
         sockets = server.sockets if server else ()
         return int(sockets[0].getsockname()[1]) if sockets else 0
 
-    def accept(self) -> DownstreamConnection:
-        """Create the protocol for a new plaintext connection."""
-        return DownstreamConnection(listener=self, tracker=self)
+    def accept(self) -> asyncio.BaseProtocol:
+        """Create the protocol for a new connection."""
+        trusted = self.limits.trusted_proxies
+        if trusted is None:
+            return self._serve(None)
+        reader = ProxyHeaderReader(trusted, self._serve, self._on_proxy_header)
+        self._handshaking.add(reader)
+        self.dispatcher.wheel.arm(reader, self.limits.head_s)
+        return reader
 
-    def accept_secure(self, tls: ssl.SSLContext) -> asyncio.BaseProtocol:
-        """Create the protocol for a new TLS connection, which is counted after its handshake."""
-        secure = TlsTransport(
-            DownstreamConnection(listener=self, tracker=self), tls, self.dispatcher.wheel, self._on_handshake
-        )
+    def _on_proxy_header(self, reader: ProxyHeaderReader, is_invalid: bool) -> None:
+        wheel = self.dispatcher.wheel
+        if is_invalid and wheel.now >= self._next_warning_at:
+            self._next_warning_at = wheel.now + _WARNING_INTERVAL_S
+            log.warning("a trusted proxy sent no valid PROXY header", extra={"port": self.port})
+        wheel.cancel(reader)
+        self._handshaking.discard(reader)
+        self._check_drained()
+
+    def _serve(self, client: Peer | None) -> asyncio.BaseProtocol:
+        """Create the HTTP protocol. A TLS connection is counted after its handshake."""
+        connection = DownstreamConnection(listener=self, tracker=self)
+        if client is not None:
+            connection.peer = client
+        if self.tls is None:
+            return connection
+        secure = TlsTransport(connection, self.tls, self.dispatcher.wheel, self._on_handshake)
         self._handshaking.add(secure)
         return as_protocol(secure)
 
@@ -92,7 +116,7 @@ class Listener(ListenerContext):
         for sock in close_and_accept_backlog(self.server):
             sock.settimeout(0)
             with suppress(OSError):  # the client has already left
-                await self.dispatcher.loop.connect_accepted_socket(self.protocol_factory, sock)
+                await self.dispatcher.loop.connect_accepted_socket(self.accept, sock)
 
     async def drain(self, within_s: float) -> int:
         """Drain gracefully for up to *within_s*, and return the number of requests aborted after that.
@@ -134,7 +158,7 @@ class Listener(ListenerContext):
         self.draining = True
         if self.server is not None:
             self.server.close()
-        for secure in tuple(self._handshaking):
-            secure.abort()
+        for pending in tuple(self._handshaking):
+            pending.abort()
         for connection in tuple(self.connections):
             connection.abort()
