@@ -169,6 +169,7 @@ class Exchange(Handler):
         self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
         self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
         self.record: Callable[[], str] | None = None  # grid_route: the decision as JSON log fields
+        self.rewriter = None  # grid_route: replaces Responses API IDs
         self.unsent = False  # the response is local and no byte reached a backend
 
         self.body_limit = 10 * 1024 * 1024
@@ -227,7 +228,7 @@ class Exchange(Handler):
         if self._checkpoint is not None:
             self._checkpoint.restore(self.request)
         self._checkpoint = self.next_upstream = self.upstream = self.candidate = self.credential = None
-        self.trusts_unsent = False
+        self.trusts_unsent, self.rewriter = False, None
 
     def _run_body(self, start: int) -> Response | Cluster:
         """Run the body filters from index *start*, saving the request once a route offers failover."""
@@ -325,8 +326,8 @@ class Exchange(Handler):
                 on_end(self)
             except Exception:  # the other filters must still release their resources
                 log.exception("filter failed at the end")
-        # Both refer back to this exchange. Clear them so that no request needs the cycle collector.
-        self.next_upstream = self.record = None
+        # These refer back to this exchange. Clear them so that no request needs the cycle collector.
+        self.next_upstream = self.record = self.rewriter = None
 
 
 @dataclass(frozen=True, slots=True)

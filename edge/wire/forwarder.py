@@ -11,10 +11,12 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from edge.wire.chunks import chunk_payloads
 from edge.wire.connector import Connector
 from edge.wire.encoder import request_head
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.framing import BodyFraming
+from edge.wire.handler import BodyRewriter
 from edge.wire.messages import Response
 from edge.wire.pool import Cluster, Endpoint
 from edge.wire.response_parser import ResponseParser
@@ -134,18 +136,12 @@ class Forwarder(UpstreamRequest):
         if self._max_response_bytes and self._exceeds_size_limit(reader):
             self._fail(Cause.TOO_LARGE)
             return
-        if not self._replying:
-            reply = reader.reply
-            if reply is None:
-                if reader.faulty:
-                    self._fail(Cause.PROTOCOL)
-                return
-            if reply.status > 400 and writer.handler.says_unsent(reply):
-                self._fail_over_unsent(Cause.UNSENT if reply.status == 503 else Cause.REJECTED)
-                return
-            self._replying = True
-            writer.request.body = b""  # no retry is possible now, and a stream may last for hours
-            writer.begin_reply(reply, reader.until, reader.length)
+        if not self._replying and not self._begin_reply(reader):
+            return
+        rewriter = writer.handler.rewriter
+        if rewriter is not None and not _rewrite(rewriter, reader):
+            self._fail(Cause.TOO_LARGE)
+            return
         raw, pieces = reader.raw, reader.pieces
         if raw is not None:
             reader.raw = None
@@ -198,6 +194,30 @@ class Forwarder(UpstreamRequest):
             self._fail(Cause.TOTAL_TIMEOUT)
         else:
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
+
+    def _begin_reply(self, reader: ResponseParser) -> bool:
+        """Pass the response head on. Return False if it is incomplete or ends this attempt."""
+        reply, writer = reader.reply, self._writer
+        if reply is None:
+            if reader.faulty:
+                self._fail(Cause.PROTOCOL)
+            return False
+        handler = writer.handler
+        if reply.status > 400 and handler.says_unsent(reply):
+            self._fail_over_unsent(Cause.UNSENT if reply.status == 503 else Cause.REJECTED)
+            return False
+        self._replying = True
+        writer.request.body = b""  # no retry is possible now, and a stream may last for hours
+        if (
+            handler.rewriter is not None
+            and reader.until is not BodyFraming.HEAD
+            and handler.rewriter.begin(reply)
+        ):
+            writer.begin_reply(reply, None, None)
+        else:
+            handler.rewriter = None
+            writer.begin_reply(reply, reader.until, reader.length)
+        return True
 
     def _exceeds_size_limit(self, reader: ResponseParser) -> bool:
         """Count the new body bytes, or the declared length if there is one."""
@@ -289,3 +309,11 @@ class Forwarder(UpstreamRequest):
         if self._endpoint is not None:
             return str(self._endpoint)
         return str(self._tried[-1]) if self._tried else None
+
+
+def _rewrite(rewriter: BodyRewriter, reader: ResponseParser) -> bool:
+    """Replace the newly parsed body data. Return False if the rewriter's buffer is full."""
+    pieces = reader.pieces if reader.raw is None else chunk_payloads(reader.raw)
+    data = rewriter.rewrite(b"".join(pieces), last=reader.complete)
+    reader.raw, reader.pieces = None, [data] if data else []
+    return data is not None

@@ -32,15 +32,26 @@ class Peer:
     certificate: bytes | None = None
 
 
+class BodyRewriter(Protocol):
+    """Changes an upstream response body on its way to the client."""
+
+    def begin(self, reply: Reply) -> bool:
+        """Return whether this response is to be rewritten."""
+
+    def rewrite(self, data: bytes, *, last: bool) -> bytes | None:
+        """Return the bytes to send now, or None if too much would have to be buffered."""
+
+
 class Handler:
     """Callbacks that decide one request. A base class, not a Protocol, so that mypyc calls them directly.
 
     body_limit: after `on_head` the engine lowers it to the listener's limit; a larger body gets 413.
     """
 
-    __slots__ = ("body_limit",)
+    __slots__ = ("body_limit", "rewriter")
 
     body_limit: int
+    rewriter: BodyRewriter | None
 
     def on_head(self) -> Response | None:
         """Inspect the request before its body is read. Return a Response to end it."""

@@ -111,10 +111,17 @@ class TwoHops(AsyncExitStack):
         await eventually(lambda: len(self.edge.lines) >= count, f"{count} access log lines")
         return [json.loads(line) for line in self.edge.lines]
 
-    async def start_edge(self, *, first=(), filters=(), route=None, listener=None, **top):
+    async def start_edge(
+        self, *, first=(), before_route=(), filters=(), route=None, candidates=None, listener=None, **top
+    ):
         names = [cluster["name"] for cluster in self.clusters]
         overlay = self.folder / "overlay.json"
-        put(overlay, current(candidate(name, cluster=name, rank=rank) for rank, name in enumerate(names)))
+        put(
+            overlay,
+            current(
+                candidates or [candidate(name, cluster=name, rank=rank) for rank, name in enumerate(names)]
+            ),
+        )
         keys = [
             {"sha256": hashlib.sha256(f"key-of-{tenant}".encode()).hexdigest(), "tenant": tenant}
             for tenant in ("acme", "other")
@@ -124,6 +131,7 @@ class TwoHops(AsyncExitStack):
             *first,
             {"filter": "api_key_auth", "keys": keys},
             MODEL_FILTER,
+            *before_route,
             {
                 "filter": "grid_route",
                 "overlay_file": str(overlay),

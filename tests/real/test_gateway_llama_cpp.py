@@ -53,6 +53,7 @@ async def test_a_responses_stream_is_delivered_and_counted(grid, client):
     first, *_, last = [event async for event in stream]
     assert "Paris" in last.response.output_text
     assert first.response.id == last.response.id
+    assert last.response.id.startswith("resp_g1_")
     (line,) = await grid.access_log(1)
     assert tokens(line) == (last.response.usage.input_tokens, last.response.usage.output_tokens)
 

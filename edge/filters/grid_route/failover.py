@@ -17,6 +17,7 @@ from edge.routing.snapshot import Snapshot
 from edge.wire.faults import RemoteFault
 from edge.wire.pool import Cluster
 from grid.contract.names import INFERENCE_MODEL
+from grid.contract.overlay import Candidate
 
 _NO_SESSION: Final = BindingOutcome.NO_SESSION
 _RANK: Final = Reason.RANK
@@ -74,6 +75,21 @@ class RequestFailover:
             self._send_to(cached.first, self._began_at)
             return None
         return self._reuse_binding(cached, session)
+
+    def pin(self, candidate: Candidate) -> None:
+        """Route to *candidate* and never fail over, because no other has the request's state."""
+        routing = self._routing
+        self._attempts = AttemptBudget(max_attempts=1)
+        self._exchange.decision = _BOUND
+        routing.decision_counts[_BOUND].value += 1
+        self._send_to(routing.target(self._snapshot, candidate), self._began_at)
+
+    @property
+    def candidate(self) -> Candidate:
+        """The current attempt's candidate. Raises LookupError before the first."""
+        if self._target is None:
+            raise LookupError("the request has not been routed")
+        return self._target.candidate
 
     def _reuse_binding(self, cached: ModelTargets, session: Session) -> Reason | None:
         """Route a bound session from the cache, falling back to full selection."""

@@ -16,9 +16,10 @@ from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.failover import RequestFailover
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
-from edge.filters.grid_route.options import AffinityOptions, Options
+from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
 from edge.filters.grid_route.sources import overlay_file, read_secrets, static_snapshot
 from edge.filters.grid_route.state import RoutingState
+from edge.filters.grid_route.stored_responses import StoredResponses
 from edge.overlay_reload import OverlayFile
 from edge.routing.affinity import InvalidSessionId, read_session
 from edge.routing.attempts import RetryBudget
@@ -28,10 +29,12 @@ from edge.routing.decision import Reason
 from edge.routing.ejection import Ejections
 from edge.routing.overlay_store import OverlayView
 from edge.routing.placement import PlacementRules, Session
+from edge.routing.response_ids import ResponseIdCodec
 from edge.routing.select import SelectionPolicy, Spread
 from edge.routing.snapshot import Snapshot
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-grid-peer-")
+_CHAT: Final = b"/v1/chat/completions"  # the busiest path skips the Responses API check
 _MODELS: Final = b"/v1/models"
 _CACHE_SIZE: Final = 1024
 _MAX_NAME: Final = 64  # bytes
@@ -62,6 +65,7 @@ class GridRoute(_FilterMetadata):
     affinity: AffinityOptions | None
     header: bytes
     traits: Traits
+    responses: StoredResponses | None = None
     safe_names: set[bytes] = field(default_factory=set)
 
     @classmethod
@@ -82,7 +86,13 @@ class GridRoute(_FilterMetadata):
             writes=frozenset({"cluster", "candidate", "session", "decision", "credential"}),
         )
         header = affinity.session_header.lower().encode() if affinity else b""
-        return cls(options, file, view, _build_state(options, affinity, context), affinity, header, traits)
+        routing = _build_state(options, affinity, context)
+        stored, responses = options.stored_responses or StoredResponseOptions(), None
+        if stored.enabled and affinity and affinity.secret_file:
+            responses = StoredResponses(
+                routing, ResponseIdCodec(routing.rules.secrets), stored.allow_provider_ids
+            )
+        return cls(options, file, view, routing, affinity, header, traits, responses)
 
     def on_body(self, exchange: Exchange) -> Response | None:
         if exchange.next_upstream is not None:
@@ -101,6 +111,12 @@ class GridRoute(_FilterMetadata):
         snapshot = self.view.snapshot
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
+        responses = self.responses
+        if exchange.request.path != _CHAT and responses is not None and responses.handles(exchange):
+            outcome = responses.route(exchange, snapshot, session)
+            if isinstance(outcome, Reason):
+                return _refusal(exchange, self._classify(outcome, exchange.model or ""))
+            return outcome
         if exchange.model is None:
             return self._without_model(exchange, snapshot)
         failover = RequestFailover(self.routing, exchange, exchange.model, snapshot, session)

@@ -102,6 +102,16 @@ class RetryBudgetOptions(StrictModel):
     min_retries_per_second: Annotated[int, Field(ge=0, le=1_000_000)] = 10
 
 
+class StoredResponseOptions(StrictModel):
+    """Responses API routing, which needs `affinity`'s secret.
+
+    allow_provider_ids: forward a `previous_response_id` that no edge issued, without checking its tenant.
+    """
+
+    enabled: bool = True
+    allow_provider_ids: bool = True
+
+
 class Options(StrictModel):
     """Routing settings.
 
@@ -133,6 +143,7 @@ class Options(StrictModel):
     max_attempts: Annotated[int, Field(ge=1, le=16)] = MAX_ATTEMPTS
     attempts_secs: Seconds = 10
     retry_budget: RetryBudgetOptions | None = None
+    stored_responses: StoredResponseOptions | None = None
 
     @property
     def enabled_affinity(self) -> AffinityOptions | None:
@@ -154,6 +165,12 @@ class Options(StrictModel):
             raise ValueError("needs exactly one of candidates, overlay_file")
         if self.session_affinity and (self.affinity or self.overlay_file is None):
             raise ValueError("session_affinity needs overlay_file and cannot be combined with affinity")
+        if (
+            self.stored_responses
+            and self.stored_responses.enabled
+            and not (self.affinity and self.affinity.enabled)
+        ):
+            raise ValueError("stored_responses needs affinity, whose secret encrypts the response IDs")
         if self.candidates and not self.local_site:
             raise ValueError("candidates need local_site")
         if self.overlay_file is None and (self.affinity or self.expected_overlay_scope or self.reload):

@@ -15,10 +15,12 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from edge.chain import Exchange, Response, Traits, refuse
+from edge.chain import Exchange, Request, Response, Traits, refuse
+from edge.config.paths import normalise
 from edge.filters.context import FilterContext
 from edge.filters.json_body_field.options import Options
 from edge.filters.multipart import find_field, is_multipart
+from edge.routing.response_ids import match_path
 
 _MAX_VALUE: Final = 256  # bytes; model names are an index key and a header here
 _CACHE_SIZE: Final = 1024
@@ -156,7 +158,8 @@ class JsonBodyField(_FilterMetadata):
         for reader in self.readers:
             request.fields.pop(reader.header, None)
         body = request.body
-        if not body and request.method in _BODILESS:
+        if len(body) <= 2 and _needs_no_body(request):
+            request.body = b""
             return None
         if len(body) > self.max_body_bytes:
             return refuse(exchange, 413, "request_too_large")
@@ -183,6 +186,14 @@ class JsonBodyField(_FilterMetadata):
                     exchange, 400, "model_required", f"'{reader.name}' is required.", param=reader.name
                 )
         return None
+
+
+def _needs_no_body(request: Request) -> bool:
+    """Check for a request that names no model, including the POST that cancels a stored response."""
+    if request.method in _BODILESS:
+        return not request.body
+    path = match_path(request.path) if normalise(request.path) == request.path else None
+    return path is not None and path["action"] == b"/cancel" and request.body in (b"", b"{}")
 
 
 def _decompress(exchange: Exchange, limit: int) -> Response | None:

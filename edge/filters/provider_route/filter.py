@@ -11,9 +11,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
-from edge.chain import Exchange, Reply, Response, Traits, refuse
+from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
 from edge.filters.provider_route.options import CredentialRef, Options
+from edge.routing.response_ids import match_path
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-ai-provider-", b"x-grid-peer-")
 _CANDIDATE, _REQUEST_ID = b"x-ai-routing-candidate", b"x-ai-routing-request-id"
@@ -86,10 +87,13 @@ class ProviderRoute(_FilterMetadata):
         if served is None:
             return refuse(exchange, 403, "candidate_not_served")
         if exchange.model is None:
-            return refuse(exchange, 400, "model_required", "'model' is required.", param="model")
-        route = served.get(exchange.model)
-        if route is None or exchange.request.path not in route.paths:
-            return refuse(exchange, 404, "no_route")
+            route = _stored_response_route(served, exchange.request)
+            if route is None:
+                return refuse(exchange, 400, "model_required", "'model' is required.", param="model")
+        else:
+            route = served.get(exchange.model)
+            if route is None or exchange.request.path not in route.paths:
+                return refuse(exchange, 404, "no_route")
         exchange.candidate, exchange.cluster = candidate.decode("latin-1"), route.cluster
         exchange.credential = route.credential
         if route.base_path:
@@ -131,3 +135,11 @@ def _reference(credential: CredentialRef | None) -> str | None:
         return None
     secret = credential.secretRef
     return f"{secret.namespace}/{secret.name}/{secret.key}"
+
+
+def _stored_response_route(served: Mapping[str, BackendRoute], request: Request) -> BackendRoute | None:
+    """Allow a request by response ID on the route that may create responses."""
+    path = match_path(request.path)
+    if path is None or path["id"] is None or request.body:
+        return None
+    return next((route for route in served.values() if path["base"] in route.paths), None)

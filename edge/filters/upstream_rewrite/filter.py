@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import json
-from typing import ClassVar, Final
+from typing import ClassVar
 
 import msgspec
 
@@ -11,10 +10,9 @@ from edge.chain import Exchange, Response, Traits, refuse
 from edge.config.conditions import has_path_prefix
 from edge.config.paths import normalise
 from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.json_object import read_members
 from edge.filters.multipart import find_field, is_multipart
 from edge.filters.upstream_rewrite.options import Options
-
-_MEMBERS: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 class UpstreamRewrite:
@@ -61,7 +59,4 @@ def _replace_model(content_type: bytes, body: bytes, model: str) -> bytes:
     position = find_field(content_type, body, "model") if is_multipart(content_type) else None
     if position is not None:
         return body[: position.start] + model.encode() + body[position.stop :]
-    try:
-        return msgspec.json.encode({**_MEMBERS(body), "model": model})
-    except msgspec.DecodeError:  # lone surrogates, or control characters in a long string
-        return json.dumps({**json.loads(body, strict=False), "model": model}).encode()
+    return msgspec.json.encode({**read_members(body), "model": model})

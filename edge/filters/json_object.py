@@ -1,0 +1,42 @@
+"""Read and edit the top level of a JSON object, leaving its values encoded."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+import msgspec
+
+Members = dict[str, msgspec.Raw]
+
+_DECODE: Final = msgspec.json.Decoder(Members).decode
+
+
+def read_members(text: bytes | bytearray | msgspec.Raw) -> Members:
+    """Return an object's members; the last of duplicate keys wins. Raises ValueError or RecursionError."""
+    try:
+        return _DECODE(text)
+    except msgspec.ValidationError:
+        raise ValueError("not a JSON object") from None
+    except msgspec.DecodeError:  # perhaps only lone surrogates, or control characters in a string
+        found = json.loads(bytes(text), strict=False)
+    if not isinstance(found, dict):
+        raise ValueError("not a JSON object")
+    return {key: encoded(value) for key, value in found.items()}
+
+
+def encoded(value: object) -> msgspec.Raw:
+    return msgspec.Raw(json.dumps(value).encode())
+
+
+def read_value(members: Members, name: str) -> object:
+    """Decode one member; None if absent. Raises ValueError if a lenient parser could read another key."""
+    folded = _fold(name)
+    if any(key != name and _fold(key) == folded for key in members):
+        raise ValueError(f"'{name}' must appear in exactly this spelling")
+    return json.loads(bytes(members[name])) if name in members else None
+
+
+def _fold(key: str) -> str:
+    """Drop what some parsers ignore: case, `-`, `_` and anything after a NUL."""
+    return key.partition("\0")[0].replace("\u0130", "i").upper().casefold().replace("_", "").replace("-", "")

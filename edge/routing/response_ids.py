@@ -1,0 +1,70 @@
+"""Responses API IDs that carry their own route, so that edges share no state.
+
+    ID = "resp_g1_" base64url(AES-SIV(provider tag, provider's ID, " ", model; associated data: the tenant))
+
+AES-SIV (RFC 5297) is deterministic, so a response has the same ID in every event and at every edge.
+"""
+
+from __future__ import annotations
+
+import re
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from hashlib import sha256
+from typing import Final
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
+
+from edge.routing.affinity import AffinitySecret, lp
+from grid.contract.overlay import Candidate
+
+PREFIX: Final = "resp_g1_"
+_TAG_BYTES: Final = 8
+_ID: Final = r"[A-Za-z0-9][A-Za-z0-9_=.:-]{0,2047}"
+is_path_safe: Final = re.compile(_ID).fullmatch
+match_path: Final = re.compile(
+    rb"(?!/v1/models/)(?P<base>.*?/responses)"
+    rb"(?:/(?:compact|input_tokens)|/(?P<id>%b)(?P<action>/cancel|/input_items)?)?/?" % _ID.encode()
+).fullmatch
+"""Match a path of the Responses API. `id` is None unless the path names a stored response."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredResponse:
+    """Where a response is stored: a `provider_tag`, that provider's own ID and the model."""
+
+    provider: bytes
+    id: str
+    model: str
+
+
+def provider_tag(candidate: Candidate) -> bytes:
+    """Identify a provider across its models, since a conversation may change the model."""
+    return sha256(lp(candidate.site.encode()) + lp(candidate.cluster.encode())).digest()[:_TAG_BYTES]
+
+
+class ResponseIdCodec:
+    """Encrypt IDs with the first secret, and decrypt them with any."""
+
+    def __init__(self, secrets: Iterable[AffinitySecret]) -> None:
+        self._ciphers = [AESSIV(secret.sign(lp(b"praxis-response-id-v1"))) for secret in secrets]
+
+    def encode(self, stored: StoredResponse, tenant: str) -> str:
+        plain = stored.provider + f"{stored.id} {stored.model}".encode()
+        sealed = self._ciphers[0].encrypt(plain, [lp(tenant.encode())])
+        return PREFIX + urlsafe_b64encode(sealed).decode().rstrip("=")
+
+    def decode(self, public_id: str, tenant: str) -> StoredResponse | None:
+        """Return None for an ID that was not issued to *tenant*."""
+        if not public_id.startswith(PREFIX) or not is_path_safe(public_id):
+            return None
+        for cipher in self._ciphers:
+            with suppress(InvalidTag, ValueError):
+                sealed = urlsafe_b64decode(public_id.removeprefix(PREFIX) + "==")
+                plain = cipher.decrypt(sealed, [lp(tenant.encode())])
+                own_id, _, model = plain[_TAG_BYTES:].decode().partition(" ")
+                return StoredResponse(plain[:_TAG_BYTES], own_id, model)
+        return None

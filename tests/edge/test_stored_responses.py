@@ -1,0 +1,153 @@
+"""Requests that name a stored response reach its provider, from any edge, for its tenant only."""
+
+import json
+
+import openai
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from edge.filters.grid_route.response_id_rewriter import MAX_BUFFERED_BYTES, ResponseIdRewriter
+from edge.routing.affinity import AffinitySecret
+from edge.routing.response_ids import PREFIX, ResponseIdCodec, StoredResponse
+from edge.wire.messages import Reply
+from tests.kit.overlays import candidate
+from tests.kit.two_hops import TwoHops, response
+
+PATH = b"/v1/responses"
+CODEC = ResponseIdCodec([AffinitySecret(bytes(32))])
+
+
+def store(own_id):
+    async def answer(request, wire):
+        sent = json.loads(request.body or b"{}")
+        body = {"id": own_id, "data": [], "usage": {"input_tokens": 3, "output_tokens": 4}, **sent}
+        await wire.send(response(200, b"content-type: application/json", body=json.dumps(body).encode()))
+
+    return answer
+
+
+@pytest.fixture
+async def hops(tmp_path):
+    async with TwoHops(tmp_path) as hops:
+        hops.stores = [await hops.add_provider(store(f"resp_{name}"), paths=[PATH.decode()]) for name in "ab"]
+        await hops.start_edge(route=hops.affinity())
+        yield hops
+
+
+async def create(hops, tenant=b"acme", path=PATH, **fields):
+    body = json.dumps({"model": "shared-model", **fields}).encode()
+    reply = await hops.post(body=body, path=path, tenant=tenant)
+    return reply.status, json.loads(reply.body)
+
+
+async def new_id(hops):
+    return (await create(hops))[1]["id"]
+
+
+async def cancel(hops, response_id, **options):
+    return await hops.post(body=b"{}", path=b"%b/%b/cancel" % (PATH, response_id.encode()), **options)
+
+
+def site(number, **fields):
+    return candidate(f"site-{number}", cluster=f"site-{number}", rank=number, **fields)
+
+
+async def test_the_sdk_reaches_a_draining_provider_through_another_edge_after_a_rotation(hops):
+    issued = await new_id(hops)
+    await hops.start_edge(
+        first=[{"filter": "access_log"}],
+        route=hops.affinity(secret_file="second", previous_secret_file="first"),
+        candidates=[site(0, admission_state="existing_only"), site(1)],
+    )
+    async with openai.AsyncOpenAI(
+        base_url=f"{hops.edge.url()}/v1", api_key="key-of-acme", max_retries=0
+    ) as sdk:
+        onward = await sdk.responses.create(model="shared-model", input="x", previous_response_id=issued)
+        assert onward.previous_response_id == issued
+        assert (await sdk.responses.retrieve(issued)).id == issued
+        await sdk.responses.input_items.list(issued, limit=2)
+        await sdk.responses.cancel(issued)
+        await sdk.responses.delete(issued)
+    _, continued, *by_id = hops.stores[0].received
+    assert json.loads(continued.body)["previous_response_id"] == "resp_a"
+    assert [each.line.removesuffix(b" HTTP/1.1") for each in by_id] == [
+        b"GET /v1/responses/resp_a",
+        b"GET /v1/responses/resp_a/input_items?limit=2",
+        b"POST /v1/responses/resp_a/cancel",
+        b"DELETE /v1/responses/resp_a",
+    ]
+    assert [line.get("tokens_out") for line in await hops.access_log(5)] == [4, None, None, None, None]
+
+
+async def test_only_the_owner_with_access_to_the_model_can_use_an_id(hops):
+    issued = await new_id(hops)
+    assert (await create(hops, b"other", previous_response_id=issued))[0] == 404
+    assert (await cancel(hops, issued, tenant=b"other")).status == 404
+    assert (await cancel(hops, "resp_a")).status == 404
+    await hops.start_edge(route=hops.affinity(), before_route=[{"filter": "model_authorization"}])
+    assert (await cancel(hops, issued)).status == 403
+    assert len(hops.stores[0].received) == 1
+
+
+async def test_a_new_response_fails_over_and_a_stored_one_does_not(hops):
+    lost = await new_id(hops)
+    await hops.providers[0].server.stop(0)
+    moved = await new_id(hops)
+    assert (await cancel(hops, lost)).status == 503
+    await hops.start_edge(route=hops.affinity(), candidates=[site(1)])
+    assert (await create(hops, previous_response_id=lost))[1]["error"]["code"] == "response_unavailable"
+    assert (await cancel(hops, moved)).status == 200
+    assert [each.line.split()[1] for each in hops.stores[1].received] == [PATH, PATH + b"/resp_b/cancel"]
+
+
+async def test_a_continuation_may_change_to_another_model_of_the_same_provider(tmp_path):
+    async with TwoHops(tmp_path) as hops:
+        _, holder = [await hops.add_backend(store(name)) for name in "ab"]
+        offered = [site(1), site(0, name="both"), site(1, name="both"), site(0, name="elsewhere")]
+        await hops.start_edge(route=hops.affinity(), candidates=offered)
+        issued = await new_id(hops)
+        assert (await create(hops, model="both", previous_response_id=issued))[0] == 200
+        assert (await create(hops, model="elsewhere", previous_response_id=issued))[0] == 400
+        assert len(holder.received) == 2
+
+
+async def test_a_providers_own_id_passes_unless_that_is_turned_off(hops):
+    fields = {"previous_response_id": "resp_old", "metadata": {"id": "resp_x"}, "input": "\ud83d"}
+    assert (await create(hops, **fields))[1].items() >= fields.items()
+    await hops.start_edge(route=hops.affinity() | {"stored_responses": {"allow_provider_ids": False}})
+    for path in (PATH, PATH + b"/", b"/v1/%72esponses", PATH + b"/compact"):
+        assert (await create(hops, path=path, **fields))[1]["error"]["code"] == "response_not_found"
+    assert (await create(hops, Previous_Response_ID="resp_old"))[0] == 400
+    assert (await create(hops, previous_response_id=["resp_old"]))[0] == 400
+    assert (await create(hops, previous_response_id=None))[0] == 200
+    await hops.start_edge(route=hops.affinity() | {"stored_responses": {"enabled": False}})
+    assert await new_id(hops) == "resp_a"
+
+
+@given(st.sets(st.integers(0, 200)), st.sampled_from([b"\n", b"\r\n", b"\r"]))
+def test_a_stream_is_rewritten_wherever_it_is_split(cuts, newline):
+    template = (
+        b'event: response.created\ndata: {"response":{"id":"%b","metadata":{"id":"r"}}}\n\n: ping\n\n'
+        b'data: {"delta":"response","response_id":"%b"}\n\ndata: {"response": broken\n\ndata: [DONE]'
+    ).replace(b"\n", newline)
+    stream, rewriter, ends = template % (b"r", b"r"), ResponseIdRewriter(str.upper), sorted(cuts)
+    assert rewriter.begin(Reply(200, [(b"content-type", b"text/event-stream")]))
+    pieces = [
+        rewriter.rewrite(stream[a:b], last=b is None) for a, b in zip([0, *ends], [*ends, None], strict=True)
+    ]
+    assert b"".join(pieces) == template % (b"R", b"R")
+
+
+def test_buffering_is_bounded():
+    assert ResponseIdRewriter(str).rewrite(bytes(MAX_BUFFERED_BYTES + 1), last=False) is None
+
+
+@given(st.text("Aa0-_=.é"))
+def test_an_invented_id_is_not_found(text):
+    assert CODEC.decode(PREFIX + text, "acme") is None
+
+
+def test_issued_ids_stay_readable():
+    issued = "resp_g1_jivXDqqpinT-e_MqckQ945XwD9E_3lj7pIMFbqBJsAwCICvOsGU"
+    assert CODEC.decode(issued, "acme") == StoredResponse(b"12345678", "resp_a", "a model")
