@@ -12,7 +12,7 @@ from e2e.runner.recorder import ScenarioRecord
 _WIDTH, _LEFT, _RIGHT = 1100, 190, 20
 _ROW = 26
 _LINE = 14
-_LEVELS = 4
+_CHARACTER = 6  # a generous average width
 _COLORS = ("#2563eb", "#0891b2", "#d97706", "#7c3aed", "#15803d")
 _STAGES = (RENDERED, SYNCED, ACCEPTED)
 
@@ -33,7 +33,7 @@ def timeline(record: ScenarioRecord) -> str:
     scale = _TimeAxis(record.at, max(0.001, record.ended_at - record.at))
     clusters = sorted({s.cluster for s in record.requests if s.ok and s.cluster})
     rows = (*clusters, "failed requests", *(f"revision {p}" for p in _STAGES), "faults")
-    height = _ROW * (len(rows) + 1) + 30 + _LEVELS * _LINE
+    height = _ROW * len(rows) + 36 + len(record.marks) * _LINE
     label = escape(f"timeline of {record.outcome.scenario.name}", quote=True)
     drawn = [f'<svg viewBox="0 0 {_WIDTH} {height}" role="img" aria-label="{label}">']
     drawn += _grid(rows, height, scale)
@@ -80,10 +80,10 @@ def _revisions(record: ScenarioRecord, stage: str, row: int, scale: _TimeAxis) -
 
 
 def _faults(record: ScenarioRecord, row: int, scale: _TimeAxis) -> Iterator[str]:
-    """Draw fault markers with staggered labels, because faults occur close together."""
-    for number, mark in enumerate(record.marks):
-        x, y = scale.x(mark.at), _y(row) + number % _LEVELS * _LINE
-        anchor, at = ("start", x + 3) if x < _WIDTH * 0.75 else ("end", x - 3)
+    """Give each label a line of its own, left of its marker, where no other marker crosses it."""
+    for number, mark in enumerate(sorted(record.marks, key=lambda mark: mark.at), 1):
+        x, y = scale.x(mark.at), _y(row) + number * _LINE
+        anchor, at = ("end", x - 3) if len(mark.text) * _CHARACTER < x else ("start", x + 3)
         yield f'<line x1="{x:.1f}" x2="{x:.1f}" y1="8" y2="{y + 4}" class="fault"/>'
         yield f'<text x="{at:.1f}" y="{y + 4}" text-anchor="{anchor}" class="fault">'
         yield f"{escape(mark.text)}</text>"

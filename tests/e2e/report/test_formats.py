@@ -81,6 +81,13 @@ def test_the_timeline_is_xml_with_a_row_for_each_provider() -> None:
     assert "2" in texts
 
 
+def test_simultaneous_faults_get_a_line_each_inside_the_picture() -> None:
+    root = ET.fromstring(timeline(replace(PASSED, outcome=replace(PASSED.outcome, marks=MARKS * 12))))
+    lines = {int(text.get("y")) for text in root.findall("text[@class='fault']")}
+    assert len(lines) == 12
+    assert max(lines) < int(root.get("viewBox").split()[-1]) - 20
+
+
 def test_an_empty_record_has_a_timeline_too() -> None:
     ET.fromstring(timeline(record()))
 
