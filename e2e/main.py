@@ -6,6 +6,7 @@ Exit codes: 0 passed, 1 failed, 2 usage error, 3 the lab is unavailable or in us
 from __future__ import annotations
 
 import io
+import json
 import os
 import platform
 import shlex
@@ -27,15 +28,16 @@ from rich.markup import escape
 
 from e2e.bounds import Bound, parse_bounds
 from e2e.lab.forge_cli import ForgeCommandFailed
-from e2e.lab.grid_lab import EAST, EU, US, GridLab, LabUnavailable
+from e2e.lab.grid_lab import EAST, EU, MODEL, PUBLIC_NAME, US, GridLab, LabUnavailable
 from e2e.report.failover_times import Percentiles, accept_delays, measure_failover
 from e2e.report.files import read_report, save_logs, write
 from e2e.report.json_junit import RunReport
 from e2e.report.terminal import print_step, print_summary
-from e2e.runner.recorder import run_scenarios
+from e2e.runner.recorder import StepCallback, run_scenarios
 from e2e.runner.scenario import Scenario
 from e2e.scenarios import (
     affinity,
+    api_fallback,
     boundary,
     control_plane_outage,
     drain,
@@ -43,6 +45,8 @@ from e2e.scenarios import (
     location,
     loss,
     operator_restart,
+    site_join,
+    workload_ingress,
 )
 from e2e.scenarios import failover as failover_scenario
 
@@ -53,6 +57,9 @@ DEFAULT_SCENARIOS: tuple[Scenario, ...] = (
     affinity.SCENARIO,
     location.SCENARIO,
     drain.SCENARIO,
+    site_join.SCENARIO,
+    workload_ingress.SCENARIO,
+    api_fallback.SCENARIO,
     operator_restart.SCENARIO,
     control_plane_outage.SCENARIO,
 )
@@ -148,6 +155,9 @@ def run(  # noqa: PLR0913 - one for each flag
     ] = None,
     repeat: Annotated[int, typer.Option(min=1, max=1000, metavar="N", help="Run the scenarios N times.")] = 1,
     keep: Annotated[bool, typer.Option("--keep", help="Leave the lab running afterwards.")] = False,
+    verbose: Annotated[
+        bool, typer.Option("-v", "--verbose", help="Print the evidence of passed steps too.")
+    ] = False,
     out: Annotated[Path, typer.Option(help="Directory for the report.")] = Path("e2e-report"),
     bound: Annotated[
         list[str] | None,
@@ -171,7 +181,9 @@ def run(  # noqa: PLR0913 - one for each flag
     cancel = _cancel_on_signals()
     try:
         with lab.lock():
-            code = _run(lab, chosen * repeat, console, cancel, keep=keep, out=out, bounds=bounds)
+            code = _run(
+                lab, chosen * repeat, console, cancel, keep=keep, out=out, bounds=bounds, verbose=verbose
+            )
     except LabUnavailable as missing:
         console.print(f"[red]cannot use the lab:[/] {escape(str(missing))}")
         code = NO_LAB
@@ -189,13 +201,14 @@ def _run(
     keep: bool,
     out: Path,
     bounds: Mapping[Bound, float],
+    verbose: bool,
 ) -> int:
     """Return the exit code. A lab created here is removed even after a failure, unless *keep* is set."""
     _check_is_grid_lab(lab)
     created_here = not (lab.state / "state.json").is_file()
     try:
         _bring_up(lab, console)
-        result = _run_scenarios(lab, chosen, console, cancel, bounds)
+        result = _run_scenarios(lab, chosen, partial(print_step, console, verbose=verbose), cancel, bounds)
         _save_report(lab, result, out)
     except ForgeCommandFailed as failed:
         console.print(f"[red]cannot use the lab:[/] {escape(str(failed))}")
@@ -298,12 +311,12 @@ def _bring_up(lab: GridLab, console: Console) -> None:
 def _run_scenarios(
     lab: GridLab,
     chosen: Sequence[Scenario],
-    console: Console,
+    on_step: StepCallback,
     cancel: threading.Event,
     bounds: Mapping[Bound, float],
 ) -> RunReport:
     started = time.time()
-    records = run_scenarios(lab, chosen, partial(print_step, console), cancel, bounds)
+    records = run_scenarios(lab, chosen, on_step, cancel, bounds)
     runtime = str(lab.describe()["runtime"])
     failovers = [
         f
@@ -344,14 +357,15 @@ def _print_next_steps(lab: GridLab, console: Console) -> None:
     forge = _forge_command(lab)
     root = os.path.relpath(lab.certificate("public-ca") / "ca.crt")
     key = os.path.relpath(lab.state / "secrets" / "demo-api-key" / "value")
+    host = f"{PUBLIC_NAME}:{lab.public().port}"
+    body = json.dumps({"model": MODEL, "messages": [{"role": "user", "content": "hello"}]})
     lines = (
-        "the lab is running; to inspect it:",
-        f"  {forge} status",
-        f"  {forge} service logs --follow",
-        f"  {forge} cluster kubectl edge-control -- get gridnetworks,gridsites",
-        f"  curl --cacert {root} --resolve api.grid.test:{lab.public().port}:127.0.0.1 \\",
-        f"       https://api.grid.test:{lab.public().port}/v1/models \\",
-        f'       -H "Authorization: Bearer $(cat {key})"',
+        "the lab is running; send it a chat request:",
+        f"  curl https://{host}/v1/chat/completions --resolve {host}:127.0.0.1 --noproxy '*' \\",
+        f"    --cacert {shlex.quote(root)} \\",
+        f'    -H "Authorization: Bearer $(cat {shlex.quote(key)})" \\',
+        f"    -H 'Content-Type: application/json' -d '{body}'",
+        f"to inspect it:      {forge} status",
         f"to inject a fault:  {forge} fault stop provider-east/grid-system/deployment/sim-a",
         f"to remove it:       {forge} down",
     )

@@ -11,7 +11,9 @@ from e2e.report.json_junit import STAGE_LABELS, RunReport, format_percentiles, s
 from e2e.runner.scenario import Scenario, Step, StepResult
 
 
-def print_step(console: Console, scenario: Scenario, step: Step, done: StepResult | None) -> None:
+def print_step(
+    console: Console, scenario: Scenario, step: Step, done: StepResult | None, *, verbose: bool
+) -> None:
     """Print a step's result, or the scenario's heading when its first step starts."""
     if done is None:
         if step is scenario.steps[0]:
@@ -20,7 +22,7 @@ def print_step(console: Console, scenario: Scenario, step: Step, done: StepResul
     sign = "[yellow]-[/]" if done.skipped else "[green]✓[/]" if done.ok else "[red]✗[/]"
     took = f"  [dim]{done.ended_at - done.at:.2f} s[/]" if done.ended_at > done.at else ""
     console.print(f"  {sign} {escape(done.title)}{took}")
-    for evidence in done.evidence:
+    for evidence in done.evidence if verbose or done.fault else ():
         console.print(f"      {evidence.claim}: {evidence.seen}", style="dim", markup=False)
     if done.skipped:
         console.print(f"      skipped: {done.skipped}", style="yellow", markup=False)

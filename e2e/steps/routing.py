@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 
-from e2e.lab.grid_lab import EAST_CLUSTERS, EDGE, US
+from e2e.lab.grid_lab import EAST_CLUSTERS, EDGE, MODEL, US
 from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, ScenarioContext, eventually
 from e2e.steps import actions, checks
 
@@ -82,3 +82,30 @@ def only_moved(before: str, after: str, moves: Mapping[str, str]) -> Check:
         return Evidence(claim, f"{moved} moved, {len(pairs) - moved} stayed")
 
     return check
+
+
+def answered_by(site: str, app: str, model: str = MODEL) -> Check:
+    """Send one request and find it in the log of the simulator *app*. An error response is retryable."""
+
+    def check(run: ScenarioContext) -> Evidence:
+        actions.send_request("request", model=model)(run)
+        response = run.recall("request")
+        if response.status != 200:
+            raise CheckPending(f"{model}: status {response.status} {response.error or response.code}")
+        return in_simulator_log(site, f"app={app}", response.request_id)(run)
+
+    return check
+
+
+def in_simulator_log(site: str, selector: str, request_id: str) -> Check:
+    """Wait until one of the selected simulators has logged a request."""
+
+    def check(run: ScenarioContext) -> Evidence:
+        for line in run.lab.pod_log(site, selector):
+            if line.get("request_id") == request_id:
+                return Evidence(
+                    f"{site} served {line['model']}", line["provider"], {"request_id": request_id}
+                )
+        raise CheckPending(f"no pod with {selector} in {site} has the request in its log")
+
+    return eventually(check, LOG_DELAY_S)

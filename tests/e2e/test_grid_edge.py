@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -10,10 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from e2e.lab.grid_lab import EAST, GridLab
+from e2e.lab.grid_lab import CLUSTERS, EAST, MODEL, GridLab
 from e2e.lab.kube import CORE, POLICIES
 from e2e.main import SCENARIOS
 from e2e.scenarios import loss
+from e2e.steps import temporary
 from e2e.steps.isolation.pods import LABEL
 from tests.kit.grid_labs import brought_up, copied, run_one, transcript
 from tests.kit.praxis_forge import processes_with
@@ -58,6 +61,10 @@ def test_scenario_passes(lab, scenario):
     assert len(skipped) == (2 if scenario.name == "boundary" else 0), skipped
     for path in (f"{CORE}/pods", f"{CORE}/secrets", POLICIES):
         assert lab.kube(EAST).items(path, LABEL) == []
+    for path in temporary.COLLECTIONS.values():
+        assert not any(lab.kube(cluster).items(path, temporary.LABEL) for cluster in CLUSTERS)
+    if scenario.name == "site_join":
+        assert lab.forge.data("plan")["changes"] == []
 
 
 def test_the_command_fails_on_a_missed_bound_and_its_stage_times_add_up(lab, tmp_path):
@@ -67,6 +74,10 @@ def test_the_command_fails_on_a_missed_bound_and_its_stage_times_add_up(lab, tmp
     )
     assert done.returncode == 1, done.stderr
     assert "over its bound of 0.01 s" in done.stderr
+    assert "every provider is open: " not in done.stderr  # evidence needs --verbose
+    if shutil.which("curl"):
+        command = re.search(r"(?s)curl .*?}'\n", done.stderr)[0]
+        assert json.loads(subprocess.check_output(["sh", "-c", command]))["model"] == MODEL
     report = json.loads((tmp_path / "report.json").read_text())
     (times,) = report["failover"]["runs"]
     (missed,) = (timing for timing in report["scenarios"][0]["timings"] if not timing["ok"])

@@ -13,7 +13,7 @@ import pytest
 from e2e.lab.grid_lab import ADMIN_PORT, EAST, EDGE, GATEWAY_PORT, GridLab
 from e2e.lab.kube import CORE
 from e2e.runner.scenario import Scenario
-from e2e.scenarios import boundary, control_plane_outage, failover
+from e2e.scenarios import api_fallback, boundary, control_plane_outage, failover, site_join, workload_ingress
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.engine import Engine
@@ -58,7 +58,15 @@ def test_forge_probes_load_balancers_from_a_node(lab: GridLab, docker) -> None:
 
 
 @pytest.mark.parametrize(
-    "scenario", [s.SCENARIO for s in (failover, boundary, control_plane_outage)], ids=lambda s: s.name
+    "scenario",
+    [
+        *(s.SCENARIO for s in (failover, boundary, control_plane_outage)),
+        *(
+            pytest.param(s.SCENARIO, marks=pytest.mark.long)
+            for s in (site_join, workload_ingress, api_fallback)
+        ),
+    ],
+    ids=lambda s: s.name,
 )
 def test_scenario_passes(lab: GridLab, scenario: Scenario) -> None:
     record = run_one(lab, scenario)

@@ -60,7 +60,7 @@ def drop_west(run):
 
 
 def ignore_overlay_age(run):
-    config = run.lab.state / "runtime/edge-us-east/config/praxis.yaml"
+    config = run.lab.state / "runtime/edge-config/praxis.yaml"
     substitute(config, r"not_ready_after_seconds: \d+", "not_ready_after_seconds: 3600")
 
 
@@ -68,7 +68,7 @@ ROLLOUT = {"spec": {"template": {"metadata": {"annotations": {"kubectl.kubernete
 SAMPLE = {
     "no-retries": Sabotage("failover", TRAFFIC, r"requests failed: \d+ x 503", (EDGE_CONFIG, r"max_attempts: \d+", "max_attempts: 1")),
     "slow-reload": Sabotage("drain", TIMES, "propagation took", (EDGE_CONFIG, r"debounce_ms: \d+", "debounce_ms: 3200")),
-    "model-without-auth": Sabotage("boundary", "The model server gets", "client key: got 200", ("manifests/sim-a.yaml", r", --bearer-file=[\w/]+", "")),
+    "model-without-auth": Sabotage("boundary", "The model server gets", "client key: got 200", ("manifests/sim.yaml", r", --bearer-file=[\w/]+", "")),
 }  # fmt: skip
 OTHERS = {
     "no-new-overlay": Sabotage("failover", "6.", "still open", before=("5.", stop_operator(CONTROL))),
@@ -76,10 +76,10 @@ OTHERS = {
     "edge-restarted": Sabotage("failover", "10.", rf"^{EDGE}: \w+ \S+ -> ", before=("10.", forge("service", "restart", EDGE))),
     "gateway-redeployed": Sabotage("failover", "11.", "provider-gateway", before=("11.", patch(EAST, f"{APPS}/deployments/provider-gateway", ROLLOUT))),
     "region-stays-closed": Sabotage("loss", "Restore them", "not open", before=("Restore them", actions.set_drain("all", (EAST, "sim-a"))), bounds={"recovery": 15}),
-    "slow-model": Sabotage("location", TIMES, "request took", ("manifests/sim-a.yaml", r"args: \[", "args: [--ttft-ms=6500, ")),
+    "slow-model": Sabotage("location", TIMES, "request took", ("manifests/sim.yaml", r"args: \[", "args: [--ttft-ms=6500, ")),
     "wrong-region": Sabotage("location", "Both edges", "provider-east comes first", ("manifests/sites.yaml", r"eu-west\n  zone: eu-west-3", r"us-east\n  zone: us-east-3")),
     "no-affinity": Sabotage("affinity", "Each session", "wrong provider", NO_AFFINITY),
-    "one-provider-unused": Sabotage("affinity", "Sessions spread", "went to gateway-provider-east-a,", (PROVIDER_CONFIG, r"cluster: sim-b\n", r"cluster: sim\n")),
+    "one-provider-unused": Sabotage("affinity", "Sessions spread", "went to gateway-provider-east-a,", ("manifests/offers-east.yaml", r"(?s)(east-b\n.*key: )token", r"\1missing")),
     "bindings-expire": Sabotage("affinity", "Restore the provider", "east-a -> gateway-provider-east-b", (EDGE_CONFIG, "algorithm: rendezvous", "ttl_secs: 1")),
     "drain-drops-sessions": Sabotage("drain", "Drain with existingOnly", "sent it to gateway-provider-west", NO_AFFINITY),
     "drain-ignored": Sabotage("drain", "Drain with all", "is existing_only", before=("Drain with all", stop_operator(CONTROL))),
@@ -96,6 +96,9 @@ OTHERS = {
     "model-published": Sabotage("boundary", "Model servers are not", "LoadBalancer Service sim", ("manifests/sim.yaml", r"  selector: \{app", r"  type: LoadBalancer\n\g<0>")),
     "stranger-trusted": Sabotage("boundary", "Provider gateways", "another organization: got", (PROVIDER_CONFIG, r"( +)trusted_peers:\n", r"\g<0>\1  - {organization: somebody-else}\n")),
     "secret-leaked": Sabotage("boundary", "No secret", "demo-api-key is visible in provider-west ConfigMap", before=("No secret", leak_api_key)),
+    "topology-not-synced": Sabotage("site_join", "Without its", "still has gateway-provider-west", before=("Without its", forge("fault", "stop", SYNC))),
+    "api-secret-not-mounted": Sabotage("api_fallback", "Add two APIs", "status 503", ("manifests/provider-gateway.yaml", "secretName: api-credentials", "secretName: other")),
+    "workload-not-trusted": Sabotage("workload_ingress", "Deploy", "no request succeeded", (PROVIDER_CONFIG, r" +- \{name: workload.*\n", "")),
     "wrong-key-accepted": Sabotage("boundary", "The edge rejects", "status 200, expected 401", ("configs/api-keys.json", r"\[", f'[{{"sha256": "{WRONG_KEY_HASH}", "tenant": "demo"}}, ')),
 }  # fmt: skip
 

@@ -17,8 +17,8 @@ STRANGER = "an unlabelled pod in the namespace"
 
 def objects(kind):
     texts = (
-        re.sub(r"\{\{.*?\}\}", "1", f.read_text())
-        for d in ("manifests", "policies")
+        re.sub(r"\{\{.*?\}\}", "1", f.read_text().replace("{{ item.name }}", "sim"))
+        for d in ("manifests", "policies", "examples")
         for f in (LAB / d).iterdir()
     )
     return [found for text in texts for found in yaml.safe_load_all(text) if found["kind"] == kind]
@@ -40,8 +40,7 @@ NEEDED = {
     ("grid-operator", "TCP", 7946): ANYONE,  # state sync
     ("grid-operator", "TCP", 9090): {"grid-operator"},  # `grid-operator explain` asks the leader
     ("sim", "TCP", 8000): {"provider-gateway", "grid-operator"},  # requests; health checks and metrics
-    ("sim-a", "TCP", 8000): {"provider-gateway", "grid-operator"},
-    ("sim-b", "TCP", 8000): {"provider-gateway", "grid-operator"},
+    ("workload-gateway", "TCP", 8080): set(LABELS),  # it has no client authentication
 }
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from e2e.lab.grid_lab import CLUSTERS, EDGE, SYNC, US, GridLab
-from e2e.lab.kube import CORE
+from e2e.lab.kube import CORE, GRID
 from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, ScenarioContext
 
 _SECRETS = ("demo-api-key", "provider-token", "affinity-key")
@@ -18,15 +18,16 @@ def no_secret_visible(request: str) -> Check:
 
     def check(run: ScenarioContext) -> Evidence:
         texts = _texts(run.lab)
-        for name in _SECRETS:
-            secret = _read(run.lab.state / "secrets" / name / "value").strip()
+        secrets = {name: _read(run.lab.state / "secrets" / name / "value").strip() for name in _SECRETS}
+        secrets |= run.memory.get("secrets", {})  # those that the scenario made
+        for name, secret in secrets.items():
             if places := [place for place, text in texts.items() if secret in text]:
                 raise CheckFailed(f"{name} is visible in {', '.join(places)}")
         hops = sum(run.recall(request).request_id in text for text in texts.values())
         if hops < _HOPS:
             raise CheckPending(f"the logs are incomplete: only {hops} of {_HOPS} have the control request")
         size = sum(map(len, texts.values()))
-        return Evidence("no secret found", f"{len(_SECRETS)} secrets, {len(texts)} places, {size} characters")
+        return Evidence("no secret found", f"{len(secrets)} secrets, {len(texts)} places, {size} characters")
 
     return check
 
@@ -46,6 +47,8 @@ def _texts(lab: GridLab) -> dict[str, str]:
         texts[f"log of {service}"] = lab.forge("service", "logs", service)
     for cluster in CLUSTERS:
         kube = lab.kube(cluster)
+        for plural in ("gridnetworks", "gridsites", "inferenceproviders"):
+            texts[f"{cluster} {plural}"] = str(kube.items(f"{GRID}/{plural}"))
         for config in kube.items(f"{CORE}/configmaps"):
             texts[f"{cluster} ConfigMap {config['metadata']['name']}"] = str(config.get("data"))
         for pod in kube.items(f"{CORE}/pods"):

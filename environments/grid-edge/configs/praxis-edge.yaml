@@ -1,11 +1,10 @@
 # The public edge gateway, in front of the provider gateways.
 #
-# Forge fills in the provider gateways' addresses. Every edge uses this file, with its own values of these
-# environment variables:
+# Every edge uses this file, with its own values of these environment variables:
 #
 #   POD_IP        listen address
 #   GRID_GATEWAY  its name in the GridNetwork, and GRID_SITE its GridSite; overlays for others are rejected
-#   GRID_DIR      grid-config.json, as overlay-sync writes it
+#   GRID_DIR      grid-config.json and topology.json, as overlay-sync writes them
 #   CERTS_DIR     tls.crt, tls.key, ca.crt: this edge's leaf and the grid's CA
 #   PUBLIC_DIR    tls.crt, tls.key: the public server certificate, from a separate CA
 #   AFFINITY_DIR  value: the session-affinity key, shared by all edges
@@ -56,11 +55,6 @@ filter_chains:
           gateway: "${GRID_GATEWAY}"
           local_site: "${GRID_SITE}"
         reload: {enabled: true, debounce_ms: 25, keep_last_good: true}
-        provider_hop_clusters:
-          - gateway-provider-east
-          - gateway-provider-east-a
-          - gateway-provider-east-b
-          - gateway-provider-west
         affinity:
           session_header: X-Praxis-Session-ID
           secret_file: "${AFFINITY_DIR:-/etc/praxis/affinity}/value"
@@ -76,63 +70,18 @@ filter_chains:
         attempts_secs: 10
       - filter: circuit_breaker
         clusters:
-          - {name: gateway-provider-east, consecutive_failures: 10, recovery_window_secs: 2}
-          - {name: gateway-provider-east-a, consecutive_failures: 10, recovery_window_secs: 2}
-          - {name: gateway-provider-east-b, consecutive_failures: 10, recovery_window_secs: 2}
-          - {name: gateway-provider-west, consecutive_failures: 10, recovery_window_secs: 2}
+          - {name: "*", consecutive_failures: 10, recovery_window_secs: 2}
       - filter: load_balancer
 
-# The upstream clusters that an overlay may name. An overlay cannot add an endpoint, CA or server name.
-clusters:
-  - name: gateway-provider-east
-    endpoints: ["{{ captures.provider-east.gateway-ip }}:8443"]
+# The operator renders the upstream clusters from the Active sites. An overlay only chooses among them.
+topology:
+  files: ["${GRID_DIR:-/etc/grid}/topology.json"]
+  certs_dir: "${CERTS_DIR:-/etc/praxis/certs}"
+  cluster_defaults:
     connection_timeout_ms: 3000
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000
     max_connections: 512
-    tls:
-      sni: provider-east.grid.internal
-      ca: {ca_path: "${CERTS_DIR:-/etc/praxis/certs}/ca.crt"}
-      client_cert:
-        cert_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.crt"
-        key_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.key"
-  # Two providers behind one gateway: the same address, a cluster for each, so that each has its own health.
-  - name: gateway-provider-east-a
-    endpoints: ["{{ captures.provider-east.gateway-ip }}:8443"]
-    connection_timeout_ms: 3000
-    first_byte_timeout_ms: 120000
-    read_timeout_ms: 60000
-    max_connections: 512
-    tls:
-      sni: provider-east.grid.internal
-      ca: {ca_path: "${CERTS_DIR:-/etc/praxis/certs}/ca.crt"}
-      client_cert:
-        cert_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.crt"
-        key_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.key"
-  - name: gateway-provider-east-b
-    endpoints: ["{{ captures.provider-east.gateway-ip }}:8443"]
-    connection_timeout_ms: 3000
-    first_byte_timeout_ms: 120000
-    read_timeout_ms: 60000
-    max_connections: 512
-    tls:
-      sni: provider-east.grid.internal
-      ca: {ca_path: "${CERTS_DIR:-/etc/praxis/certs}/ca.crt"}
-      client_cert:
-        cert_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.crt"
-        key_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.key"
-  - name: gateway-provider-west
-    endpoints: ["{{ captures.provider-west.gateway-ip }}:8443"]
-    connection_timeout_ms: 3000
-    first_byte_timeout_ms: 120000
-    read_timeout_ms: 60000
-    max_connections: 512
-    tls:
-      sni: provider-west.grid.internal
-      ca: {ca_path: "${CERTS_DIR:-/etc/praxis/certs}/ca.crt"}
-      client_cert:
-        cert_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.crt"
-        key_path: "${CERTS_DIR:-/etc/praxis/certs}/tls.key"
 
 # 9901 is for administrators, 9902 for Grid operators, which pin the certificate, and 9903 for a traffic
 # manager. Do not bind them to a wildcard address.

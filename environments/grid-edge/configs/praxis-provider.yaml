@@ -4,10 +4,8 @@
 #
 #   POD_IP           listen address
 #   CERTS_DIR        tls.crt, tls.key, ca.crt: the Secret site-tls
-#   CREDENTIALS_DIR  token: the Secret provider-credential
-#   SIM_A_SERVICE_*, SIM_B_SERVICE_*, SIM_SERVICE_*
-#                    set by Kubernetes for each Service in the namespace. Without the Service, nothing
-#                    listens on the default address and requests get 503.
+#   CREDENTIALS_DIR  a directory for each Secret that an InferenceProvider names
+#   GRID_DIR         topology.json: the ConfigMap grid-routes-production
 
 listeners:
   - name: grid
@@ -30,6 +28,7 @@ filter_chains:
         trusted_peers:
           - {name: edge-us-east, organization: praxis-grid, dns_name: edge-us-east.grid.internal}
           - {name: edge-eu-west, organization: praxis-grid, dns_name: edge-eu-west.grid.internal}
+          - {name: workload, organization: praxis-grid, dns_name: workload.grid.internal}
       - filter: request_id
       - filter: access_log
       - {filter: concurrency_limit, max_requests: 800}
@@ -37,53 +36,17 @@ filter_chains:
       - {filter: json_body_field, field: model, header: X-Model}
       - filter: provider_route
         provider_id: provider-gateway
-        routes:
-          - candidate: {name: shared-model, site: provider-east, cluster: gateway-provider-east-a}
-            model: shared-model
-            paths: [/v1/chat/completions, /v1/completions, /v1/embeddings]
-            cluster: sim-a
-            credential: &token
-              strategy: bearer_token
-              secretRef: {namespace: grid-system, name: provider-credential, key: token}
-          - candidate: {name: shared-model, site: provider-east, cluster: gateway-provider-east-b}
-            model: shared-model
-            paths: [/v1/chat/completions, /v1/completions, /v1/embeddings]
-            cluster: sim-b
-            credential: *token
-          - candidate: {name: shared-model, site: provider-east, cluster: gateway-provider-east}
-            model: shared-model
-            paths: [/v1/chat/completions, /v1/completions, /v1/embeddings]
-            cluster: sim-a
-            credential: *token
-          - candidate: {name: shared-model, site: provider-west, cluster: gateway-provider-west}
-            model: shared-model
-            paths: [/v1/chat/completions, /v1/completions, /v1/embeddings]
-            cluster: sim
-            credential: *token
       # The backend's token is added only at the last hop.
       - filter: credential_inject
-        credentials:
-          - namespace: grid-system
-            name: provider-credential
-            key: token
-            file: "${CREDENTIALS_DIR:-/etc/praxis/credentials}/token"
       - filter: load_balancer
 
-clusters:
-  - name: sim-a
-    endpoints: ["${SIM_A_SERVICE_HOST:-127.0.0.1}:${SIM_A_SERVICE_PORT:-9}"]
-    connection_timeout_ms: 1500
-    first_byte_timeout_ms: 120000
-    read_timeout_ms: 60000
-    max_connections: 512
-  - name: sim-b
-    endpoints: ["${SIM_B_SERVICE_HOST:-127.0.0.1}:${SIM_B_SERVICE_PORT:-9}"]
-    connection_timeout_ms: 1500
-    first_byte_timeout_ms: 120000
-    read_timeout_ms: 60000
-    max_connections: 512
-  - name: sim
-    endpoints: ["${SIM_SERVICE_HOST:-127.0.0.1}:${SIM_SERVICE_PORT:-9}"]
+# The operator renders the backends and routes from this cluster's InferenceProviders.
+topology:
+  files: ["${GRID_DIR:-/etc/grid}/topology.json"]
+  optional: true  # the gateway may start before the operator
+  certs_dir: "${CERTS_DIR:-/etc/praxis/certs}"
+  credentials_dir: "${CREDENTIALS_DIR:-/etc/praxis/credentials}"
+  cluster_defaults:
     connection_timeout_ms: 1500
     first_byte_timeout_ms: 120000
     read_timeout_ms: 60000

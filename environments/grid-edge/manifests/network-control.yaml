@@ -17,12 +17,20 @@ spec:
   - name: edge-us-east
     namespace: grid-system
     localSiteName: edge-us-east
+    consumerConfig: {enabled: true, configMapName: grid-topology-edge-us-east}
     profile: external
     statusEndpoint: "https://{{ services.grid-edge-us-east.address }}:9902/status"
     maxAge: 30s
   - name: edge-eu-west
     namespace: grid-system
     localSiteName: edge-eu-west
+    consumerConfig: {enabled: true, configMapName: grid-topology-edge-eu-west}
     profile: external
     statusEndpoint: "https://{{ services.grid-edge-eu-west.address }}:9902/status"
     maxAge: 30s
+  # For examples/workload-gateway.yaml, which `up` does not start.
+  - name: workload
+    namespace: grid-system
+    localSiteName: edge-control
+    consumerConfig: {enabled: true}
+    profile: workload

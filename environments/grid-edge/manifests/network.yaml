@@ -11,5 +11,6 @@ spec:
   admissionPolicy:
     pressure: {minimumStateDuration: 1s, recoveryHoldDown: 3s}
   swim: {probeInterval: 1s, suspicionTimeout: 5s}
+  providerGateway: {name: provider-gateway, namespace: grid-system}
   tls:
     swimKeyRef: {name: grid-swim-key, namespace: grid-system}

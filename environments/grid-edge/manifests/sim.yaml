@@ -1,18 +1,19 @@
+# One simulated model server for each item of a cluster's `sims`.
 apiVersion: v1
 kind: Service
-metadata: {name: sim, namespace: grid-system}
+metadata: {name: "{{ item.name }}", namespace: grid-system}
 spec:
-  selector: {app: sim}
+  selector: {app: "{{ item.name }}"}
   ports: [{name: http, port: 8000, targetPort: 8000}]
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: sim, namespace: grid-system, labels: {app: sim}}
+metadata: {name: "{{ item.name }}", namespace: grid-system, labels: {app: "{{ item.name }}"}}
 spec:
   replicas: 1
-  selector: {matchLabels: {app: sim}}
+  selector: {matchLabels: {app: "{{ item.name }}"}}
   template:
-    metadata: {labels: {app: sim}}
+    metadata: {labels: {app: "{{ item.name }}", role: model}}
     spec:
       terminationGracePeriodSeconds: 5
       containers:
@@ -20,7 +21,7 @@ spec:
         image: praxis-grid/praxis:dev
         imagePullPolicy: IfNotPresent
         command: [praxis-sim]
-        args: [--provider=provider-west, --instance=sim, --models=shared-model, --bearer-file=/etc/provider/token]
+        args: ["--provider={{ item.provider }}", "--instance={{ item.name }}", --models=shared-model, --bearer-file=/etc/provider/token]
         env:
         - name: POD_IP
           valueFrom: {fieldRef: {fieldPath: status.podIP}}

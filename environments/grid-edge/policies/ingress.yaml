@@ -18,8 +18,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: models-from-the-gateway-and-the-operator, namespace: grid-system}
 spec:
-  podSelector:
-    matchExpressions: [{key: app, operator: In, values: [sim, sim-a, sim-b]}]
+  podSelector: {matchLabels: {role: model}}
   policyTypes: [Ingress]
   ingress:
   - from:

@@ -32,7 +32,7 @@ import httpx
 
 from edge.simulator.process import SimulatorProcess
 from forge.stack.template import render
-from tests.kit import simulators
+from tests.kit import simulators, topologies
 from tests.kit.certs import Authority, Leaf
 from tests.kit.overlays import Json, candidate, current, put
 
@@ -217,10 +217,17 @@ def logged(path: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in path.read_text().splitlines(keepends=True) if line.endswith("\n")]
 
 
-def rendered(folder: Path, east: str, west: str) -> Path:
+def put_topology(folder: Path, east: str, west: str) -> None:
+    """Write the edge's topology for provider gateways at these addresses."""
+    addresses = {"provider-east": f"{east}:8443", "provider-west": f"{west}:8443"}
+    hops = [topologies.hop(each["cluster"], each["site"], addresses[each["site"]]) for each in ALL]
+    (folder / "grid").mkdir(exist_ok=True)
+    (folder / "grid" / "topology.json").write_bytes(topologies.topology(*hops))
+
+
+def rendered(folder: Path) -> Path:
     """The edge's configuration as Forge renders it, with its keys beside it."""
     values = {
-        "captures": {"provider-east": {"gateway-ip": east}, "provider-west": {"gateway-ip": west}},
         "secrets": {"demo-api-key": {"sha256": hashlib.sha256(KEY.encode()).hexdigest()}},
     }
     folder.mkdir(parents=True, exist_ok=True)
@@ -247,10 +254,14 @@ def site_leaf(authority: Authority, site: str) -> Leaf:
 def _provider(folder: Path, grid: Authority, site: str, sims: Mapping[str, SimulatorProcess]) -> Program:
     env = {
         "CERTS_DIR": str(laid(folder / "certs" / site, grid, site_leaf(grid, site))),
-        "CREDENTIALS_DIR": str(folder / "credentials"),
+        "CREDENTIALS_DIR": str(folder),
+        "GRID_DIR": str(folder / site),
     }
-    for name, sim in sims.items():
-        env |= {f"{name}_SERVICE_HOST": "127.0.0.1", f"{name}_SERVICE_PORT": str(sim.port)}
+    token = topologies.credential("credentials")
+    backends = [topologies.backend(name, sim.port, credential=token) for name, sim in sims.items()]
+    routes = [topologies.route(site, name, name) for name in sims]
+    (folder / site).mkdir()
+    (folder / site / "topology.json").write_bytes(topologies.topology(*backends, routes=routes))
     argv = [sys.executable, "-m", "edge", "-c", str(CONFIGS / "praxis-provider.yaml")]
     return Program(site, argv, env, folder, own_address())
 
@@ -288,11 +299,17 @@ async def lab(folder: Path, *candidates: Json, **sim: Any) -> AsyncIterator[Lab]
             name: await stack.enter_async_context(simulators.running(**settings))
             for name in ("sim-a", "sim-b", "sim")
         }
-        east = _provider(folder, grid, "provider-east", {"SIM_A": sims["sim-a"], "SIM_B": sims["sim-b"]})
-        west = _provider(folder, grid, "provider-west", {"SIM": sims["sim"]})
+        east = _provider(
+            folder,
+            grid,
+            "provider-east",
+            {EAST_A["cluster"]: sims["sim-a"], EAST_B["cluster"]: sims["sim-b"]},
+        )
+        west = _provider(folder, grid, "provider-west", {WEST["cluster"]: sims["sim"]})
         address = own_address()
         env, public = edge_environ(folder, grid, "edge-us-east", address)
-        file = rendered(folder / "edge" / "config", east.address, west.address)
+        put_topology(folder, east.address, west.address)
+        file = rendered(folder / "edge" / "config")
         argv = [sys.executable, "-m", "edge", "-c", str(file)]
         edge = Program("edge-us-east", argv, env, folder, address)
         client = httpx.AsyncClient(base_url=f"https://{address}:8443", verify=public, timeout=60)

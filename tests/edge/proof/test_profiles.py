@@ -23,6 +23,7 @@ from tests.edge.proof.lab import (
     edge_environ,
     lab,
     laid,
+    put_topology,
     rendered,
     site_leaf,
     soon,
@@ -64,22 +65,17 @@ def check(file: Path, env: dict[str, str]) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, env=env, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
 
 
-def test_only_captures_are_templates() -> None:
-    found = {name: set(re.findall(r"{{.*?}}", (CONFIGS / name).read_text())) for name in ("praxis-edge.yaml", "praxis-provider.yaml")}  # fmt: skip
-    assert found == {
-        "praxis-edge.yaml": {
-            "{{ captures.provider-east.gateway-ip }}",
-            "{{ captures.provider-west.gateway-ip }}",
-        },
-        "praxis-provider.yaml": set(),
-    }
+@pytest.mark.parametrize("name", ["praxis-edge.yaml", "praxis-provider.yaml"])
+def test_no_provider_site_or_model_is_named(name: str) -> None:
+    assert not re.findall(r"{{|provider-(?:east|west)|shared-model", (CONFIGS / name).read_text())
 
 
 def test_the_rendered_edge_configuration_is_valid(tmp_path: Path) -> None:
     (tmp_path / "public-ca").mkdir()
     env, _ = edge_environ(tmp_path, Authority(tmp_path, "grid-ca"), "edge-us-east", "127.0.0.1")
     put(tmp_path / "grid" / "grid-config.json", current(ALL))
-    done = check(rendered(tmp_path / "config", "127.0.0.2", "127.0.0.3"), env)
+    put_topology(tmp_path, "127.0.0.2", "127.0.0.3")
+    done = check(rendered(tmp_path / "config"), env)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
@@ -109,7 +105,7 @@ def test_limits_and_addresses_are_explicit(name: str) -> None:
     assert all(listener["max_connections"] for listener in file["listeners"])
     assert all(listener["address"] == "${POD_IP:-0.0.0.0}:8443" for listener in file["listeners"])
     assert re.fullmatch(r"\$\{POD_IP:-127\.0\.0\.1\}:9901", file["admin"]["address"])
-    assert {"connection_timeout_ms", "first_byte_timeout_ms", "read_timeout_ms", "max_connections"} <= set.intersection(*(set(cluster) for cluster in file["clusters"]))  # fmt: skip
+    assert {"connection_timeout_ms", "first_byte_timeout_ms", "read_timeout_ms", "max_connections"} <= set(file["topology"]["cluster_defaults"])  # fmt: skip
     assert file["body_limits"]["max_request_bytes"] == 4_194_304
     assert file["runtime"]["max_memory_bytes"]
     assert "insecure_options" not in file
