@@ -60,12 +60,6 @@ class ClusterClient:
         """Apply a JSON merge patch."""
         return dict(json.loads(self._request("PATCH", path, change)))
 
-    def apply_as_forge(self, path: str, manifest: Object) -> None:
-        """Apply one of the lab's own objects as Forge does, so that `praxis-forge plan` sees no drift."""
-        self._request(
-            "PATCH", f"{path}?fieldManager=praxis-forge&force=true", manifest, patch="apply-patch+yaml"
-        )
-
     def delete(self, path: str, *, grace_s: int | None = None) -> None:
         options = None if grace_s is None else {"gracePeriodSeconds": grace_s}
         self._request("DELETE", path, options, missing_ok=True)
@@ -81,16 +75,10 @@ class ClusterClient:
     def pods(self, selector: str) -> list[Object]:
         return self.items(f"{CORE}/pods", selector)
 
-    def _request(
-        self,
-        method: str,
-        path: str,
-        body: Any = None,
-        *,
-        missing_ok: bool = False,
-        patch: str = "merge-patch+json",
-    ) -> bytes:
-        headers = {"Content-Type": f"application/{patch}" if method == "PATCH" else "application/json"}
+    def _request(self, method: str, path: str, body: Any = None, *, missing_ok: bool = False) -> bytes:
+        headers = {
+            "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"
+        }
         request = self._client.param_serialize(
             method, path, header_params=headers, body=body, auth_settings=["BearerToken"]
         )

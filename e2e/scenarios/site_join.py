@@ -38,14 +38,18 @@ def _apply_unpinned(run: ScenarioContext) -> None:
     site = run.recall("site")
     spec = {key: value for key, value in site["spec"].items() if key != "trust"}
     run.mark("fault", "apply it unpinned")
-    run.lab.kube(CONTROL).apply_as_forge(_SITE, site | {"spec": spec})
+    run.lab.kube(CONTROL).create(f"{GRID}/gridsites", site | {"spec": spec})
 
 
-def _apply_pinned(run: ScenarioContext) -> None:
+def _pin(run: ScenarioContext) -> None:
+    run.mark("fault", "pin it")
+    run.lab.kube(CONTROL).merge(_SITE, {"spec": {"trust": run.recall("site")["spec"]["trust"]}})
+
+
+def _restore_site(run: ScenarioContext) -> None:
+    """Have Forge apply the site again. It would otherwise report the recreated object as drift."""
     if "site" in run.memory:
-        run.mark("fault", "pin it")
-        run.lab.kube(CONTROL).apply_as_forge(_SITE, run.memory["site"])
-        del run.memory["site"]
+        run.lab.forge("stack", "apply", CONTROL, "base")
 
 
 def _awaits_pin(run: ScenarioContext) -> Evidence:
@@ -109,7 +113,7 @@ SCENARIO = Scenario(
         ),
         Step(
             "Pin the certificate: the edges load the address and use the site.",
-            action=_apply_pinned,
+            action=_pin,
             checks=(
                 _edges_have_cluster(wanted=True),
                 steady_state.wait_until_stable,
@@ -123,6 +127,6 @@ SCENARIO = Scenario(
         ),
         Step("No gateway restarted.", (checks.nothing_restarted({EDGE, f"grid-edge-{EU}"}), _same_gateway)),
     ),
-    cleanup=actions.in_order(_apply_pinned, temporary.remove_all),
+    cleanup=actions.in_order(_restore_site, temporary.remove_all),
     skip_reason=temporary.needs_topology,
 )

@@ -38,7 +38,6 @@ def test_own_server_answers_and_then_the_api(llama_cpp, tmp_path):
             while '"chat.completion"' not in (answer := sh(ask)):
                 assert time.monotonic() < deadline, answer
                 time.sleep(0.5)
-            print(answer)
 
         flags = serve.splitlines()[0].split()[1:]
         with subprocess.Popen([fetch.llama_server(), *flags, "--threads", "1"]) as server:
