@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import json
 import secrets
-import signal
 import socket
-import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 
 import pytest
 
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import Forge
+from tests.kit.praxis_forge import Forge, read_until, watching
 
 FILE = """
 apiVersion: forge.praxis.dev/v1alpha1
@@ -75,28 +73,6 @@ def ask(endpoint):
             client.sendto(b"?", (host, int(port)))
             return json.loads(client.recv(999))
     pytest.fail(f"no reply from {endpoint}")
-
-
-@contextmanager
-def watching(forge, command):
-    with forge.running(command, "--watch") as process:
-        watchdog = threading.Timer(120, process.kill)
-        watchdog.start()
-        try:
-            yield process
-            process.send_signal(signal.SIGTERM)
-            assert process.wait() == 143
-        finally:
-            watchdog.cancel()
-
-
-def read_until(stream, text):
-    seen = ""
-    while text not in seen:
-        line = stream.readline()
-        assert line, seen
-        seen += line
-    return seen
 
 
 def test_two_copies_run_side_by_side_and_export_masked_logs(forge):

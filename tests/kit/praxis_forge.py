@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -94,6 +95,28 @@ class Forge:
             if process.poll() is None:
                 process.kill()
             process.communicate()
+
+
+@contextmanager
+def watching(forge, command):
+    with forge.running(command, "--watch") as process:
+        watchdog = threading.Timer(300, process.kill)
+        watchdog.start()
+        try:
+            yield process
+            process.send_signal(signal.SIGTERM)
+            assert process.wait() == 143
+        finally:
+            watchdog.cancel()
+
+
+def read_until(stream, text):
+    seen = ""
+    while text not in seen:
+        line = stream.readline()
+        assert line, seen
+        seen += line
+    return seen
 
 
 def processes_with(marker: str) -> dict[int, str]:

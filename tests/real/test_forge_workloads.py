@@ -8,7 +8,7 @@ import yaml
 
 from forge.host.engine import Engine
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import Forge
+from tests.kit.praxis_forge import Forge, read_until, watching
 
 pytestmark = pytest.mark.kind
 
@@ -161,6 +161,23 @@ def test_changed_source_reaches_pods_and_services(lab):
     assert [version for version, _ in last_starts(lab)] == ["v2"] * 3
     assert "start v2" in lab.forge("service", "logs", "side").stdout
     assert planned_causes(lab) == ""
+
+
+@pytest.mark.long
+def test_watch_rebuilds_loads_and_rolls_a_saved_file(lab):
+    with watching(lab.forge, "up") as up:
+        read_until(up.stderr, "watching for changes")
+        lab.write("image/app.py", PROGRAM % "v3")
+        assert "changed: image/app.py" in read_until(up.stderr, "watching for changes")
+    assert [version for version, _ in last_starts(lab)] == ["v3"] * 3
+
+
+def test_exported_pod_logs_mask_the_secret(lab, tmp_path):
+    lab.forge("export", "logs", str(tmp_path))
+    logs = "".join(log.read_text() for log in tmp_path.glob("clusters/east/default/*/app.log"))
+    assert "***" in logs
+    assert "first" not in logs
+    assert "Scheduled" in (tmp_path / "clusters/east/default/events.txt").read_text()
 
 
 def test_a_changed_secret_reaches_pods(lab):
