@@ -57,7 +57,10 @@ class MypycBuildHook(BuildHookInterface[Any]):
         if not _has_cel_wheel():
             required = self.metadata.core.dependencies
             required[:] = [name for name in required if not name.startswith("cel-expr-python")]
-        if version == "editable" or _compile_mode() == "0":
+        if version == "editable":
+            return
+        build_data["force_include"] |= _bundled_files(Path(self.root), self.config["bundle"])
+        if _compile_mode() == "0":
             return
         folder = self._folder = Path(tempfile.mkdtemp(prefix="praxis-compile-"))
         try:
@@ -81,6 +84,16 @@ class MypycBuildHook(BuildHookInterface[Any]):
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:  # noqa: ARG002
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
+
+
+def _bundled_files(root: Path, names: list[str]) -> dict[str, str]:
+    """Map the templates' files to wheel paths. A running lab's `.forge` holds keys and must stay out."""
+    found = (path.relative_to(root) for name in names for path in (root / name, *(root / name).rglob("*")))
+    return {
+        str(root / path): f"forge/_project/{path.as_posix()}"
+        for path in found
+        if {".forge", "__pycache__", "e2e-report"}.isdisjoint(path.parts) and (root / path).is_file()
+    }
 
 
 def _has_cel_wheel() -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -10,7 +12,6 @@ from typer import Option
 
 from forge.cli.options import LAB, GlobalFlags, global_flags
 from forge.cli.session import session
-from forge.errors import OperationFailed, UsageError
 
 app = typer.Typer(help="Validate, show or create forge.yaml, or print its schema.")
 
@@ -64,26 +65,23 @@ def schema() -> None:
 def init(
     flags: GlobalFlags,
     *,
-    force: Annotated[bool, Option("--force", help="Overwrite an existing file.")] = False,
+    force: Annotated[bool, Option("--force", help="Overwrite existing files.")] = False,
+    template: Annotated[
+        str | None, Option(metavar="NAME", help="Copy an example environment, such as two-clusters.")
+    ] = None,
 ) -> None:
-    """Write a starter forge.yaml with two working services."""
+    """Write a starter forge.yaml with two working services, or a template."""
+    from forge.app.templates import template_files, write_new_files
     from forge.spec.init import name_from, starter
 
-    with session(flags) as (lab, console):
-        text = starter(name_from(lab.root.name))
-        try:
-            with lab.config.open("w" if force else "x", encoding="utf-8") as file:
-                file.write(text)
-        except FileExistsError as error:
-            raise UsageError(
-                "FG0415",
-                f"{lab.config} already exists",
-                hint="use --force to overwrite it, or choose another path with --config",
-                changed=False,
-            ) from error
-        except OSError as error:
-            raise OperationFailed(
-                "FG0416", f"cannot write {lab.config}", why=error.strerror or str(error), changed=False
-            ) from error
+    with session(replace(flags, config=flags.config or Path("forge.yaml")) if template else flags) as (
+        lab,
+        console,
+    ):
+        if template is None:
+            files = {lab.config: starter(name_from(lab.root.name)).encode()}
+        else:
+            files = template_files(template, lab.config)
+        write_new_files(files, force=force)
         lines = (f"wrote {lab.config}", console.hint("next: `praxis-forge plan`, then `praxis-forge up`"))
         console.result(lines, {"path": str(lab.config)})

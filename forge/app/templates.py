@@ -1,0 +1,69 @@
+"""`config init --template`: copy an example environment out of the installed package.
+
+An example that reaches outside its own directory, to build the project's image, gets a copy of the
+project in `source/`. The result does not depend on the installation.
+"""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+from forge.errors import OperationFailed, UsageError
+
+_PACKAGES = Path(__file__).parents[2]
+_BUNDLED = _PACKAGES / "forge" / "_project"
+"""Where a wheel keeps the files that lie beside the packages in a checkout; see hatch_build.py."""
+_PROJECT = _BUNDLED if _BUNDLED.is_dir() else _PACKAGES
+_GENERATED = re.compile(r"\.forge|__pycache__|_project|e2e-report|interpreted\.txt|.*\.so")
+
+
+def template_files(name: str, config: Path) -> dict[Path, bytes]:
+    """Return a template's files by destination. Raises UsageError FG0408 for an unknown name."""
+    known = sorted(path.parent.name for path in _PROJECT.glob("environments/*/forge.yaml"))
+    if name not in known:
+        raise UsageError(
+            "FG0408", f"no template called {name!r}", hint=f"templates: {', '.join(known)}", changed=False
+        )
+    example = _PROJECT / "environments" / name
+    files = dict(_read_tree(example, config.parent))
+    files.pop(config.parent / "README.md", None)  # its paths and links are those of a checkout
+    text, widened = re.subn(rb"(?m)^  root: \.\./\.\.\n", b"", files.pop(config.parent / "forge.yaml"))
+    if widened:
+        text = text.replace(b"../..", b"source").replace(b"../", b"source/environments/")
+        files |= _project_files(config.parent / "source")
+    return {config: text, **files}
+
+
+def write_new_files(files: dict[Path, bytes], *, force: bool) -> None:
+    """Write the files. Without *force*, raises UsageError FG0415 before any write if one exists."""
+    try:
+        if not force and (taken := next((p for p in files if p.exists() or p.is_symlink()), None)):
+            hint = "use --force to overwrite it, or choose another path with --config"
+            raise UsageError("FG0415", f"{taken} already exists", hint=hint, changed=False)
+        for index, (path, data) in enumerate(files.items()):
+            if index:  # the first is forge.yaml, whose directory must exist
+                path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(data)
+    except OSError as error:
+        what = f"cannot write {error.filename or next(iter(files))}"
+        raise OperationFailed("FG0416", what, why=error.strerror or str(error)) from error
+
+
+def _project_files(target: Path) -> Iterator[tuple[Path, bytes]]:
+    project = tomllib.loads((_PROJECT / "pyproject.toml").read_text("utf-8"))
+    wheel = project["tool"]["hatch"]["build"]["targets"]["wheel"]
+    for root, names in ((_PACKAGES, wheel["packages"]), (_PROJECT, wheel["hooks"]["custom"]["bundle"])):
+        for name in names:
+            yield from _read_tree(root / name, target / name)
+
+
+def _read_tree(source: Path, target: Path) -> Iterator[tuple[Path, bytes]]:
+    if source.is_file():
+        yield target, source.read_bytes()
+        return
+    for child in sorted(source.iterdir()):
+        if not _GENERATED.fullmatch(child.name):
+            yield from _read_tree(child, target / child.name)
