@@ -4,6 +4,7 @@
     rbac/       the namespace, service accounts and least-privilege roles
     workload/   two operator replicas, configured by the ConfigMap grid-operator-env
     swim/       the gossip Service, whose address goes in GRID_SWIM_ADVERTISE
+    templates/  make this directory a Helm chart of the same manifests
 
 Run `kubectl apply -k grid/deploy`, or apply the folders in this order. The gossip key is the only Secret that
 the operator reads through the API. Its certificate is mounted, and it never sees provider credentials.

@@ -1,0 +1,67 @@
+{{- define "gateway.port" }}{{ eq .Values.profile "consumer" | ternary 8080 8443 }}{{ end }}
+
+{{- define "gateway.config" }}
+{{- $edge := eq .Values.profile "edge" }}
+{{- $provider := eq .Values.profile "provider" }}
+listeners:
+  - name: {{ .Values.profile }}
+    address: "0.0.0.0:{{ include "gateway.port" . }}"
+    filter_chains: [main]
+    {{- if $edge }}
+    tls:
+      certificates: [{cert_path: /etc/praxis/public/tls.crt, key_path: /etc/praxis/public/tls.key}]
+    {{- else if $provider }}
+    tls:
+      certificates: [{cert_path: /etc/praxis/tls/tls.crt, key_path: /etc/praxis/tls/tls.key}]
+      client_ca: {ca_path: /etc/praxis/tls/ca.crt}
+      client_cert_mode: require
+    {{- end }}
+filter_chains:
+  - name: main
+    filters:
+      {{- if $provider }}
+      {{- if not .Values.trustedPeers }}{{ fail "set trustedPeers to the DNS names of the gateways that may call" }}{{ end }}
+      - filter: peer_identity_trust
+        trusted_peers:
+          {{- range .Values.trustedPeers }}
+          - {name: {{ quote . }}, dns_name: {{ quote . }}}
+          {{- end }}
+      {{- end }}
+      - filter: request_id
+      - filter: access_log
+      {{- if $edge }}
+      - {filter: api_key_auth, file: /etc/praxis/keys/api-keys.json}
+      {{- end }}
+      - {filter: json_body_field, field: model, header: X-Model}
+      {{- range .Values.filters }}
+      - {{ toJson . }}
+      {{- end }}
+      {{- if $provider }}
+      - {filter: provider_route, provider_id: {{ quote .Release.Name }}}
+      {{- else }}
+      - filter: grid_route
+        overlay_file: /etc/grid/grid-config.json
+        expected_overlay_scope:
+          network: {{ quote .Values.network }}
+          gateway: {{ quote .Release.Name }}
+          local_site: {{ required "set site to the gateway's localSiteName" .Values.site | quote }}
+        overlay_age: {degraded_after_seconds: 200}  # the default maxAge of 5m is renewed after 150 s
+        spread: round_robin
+        {{- if $edge }}
+        affinity: {session_header: X-Praxis-Session-ID, secret_file: /etc/praxis/keys/affinity-key}
+        {{- end }}
+      - filter: circuit_breaker
+        clusters: [{name: "*", consecutive_failures: 10, recovery_window_secs: 2}]
+      {{- end }}
+      - filter: credential_inject
+      - filter: load_balancer
+topology:
+  files: [/etc/grid/topology.json]
+  certs_dir: /etc/praxis/tls
+  credentials_dir: /etc/praxis/credentials
+  cluster_defaults: {connection_timeout_ms: 3000, first_byte_timeout_ms: 120000, read_timeout_ms: 60000}
+admin:
+  address: "${ADMIN_IP}:9901"
+  readiness_address: "${POD_IP}:9903"
+shutdown_timeout_secs: {{ .Values.shutdownSeconds }}
+{{- end }}

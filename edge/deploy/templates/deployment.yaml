@@ -1,0 +1,97 @@
+{{- $name := .Release.Name }}
+{{- $secrets := dict "tls" .Values.tlsSecret }}
+{{- if eq .Values.profile "edge" }}
+{{- $secrets = merge $secrets (dict "public" .Values.publicTlsSecret "keys" .Values.keysSecret) }}
+{{- end }}
+{{- range .Values.credentialSecrets }}{{ $_ := set $secrets (print "credentials/" .) . }}{{ end }}
+{{- $config := mergeOverwrite (include "gateway.config" . | fromYaml) .Values.config | toYaml }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: {{ quote $name }}}
+data:
+  praxis.yaml: | {{- nindent 4 $config }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: {{ quote $name }}}
+spec:
+  replicas: {{ .Values.replicas }}
+  strategy: {rollingUpdate: {maxUnavailable: 0}}
+  selector: {matchLabels: {grid.praxis-proxy.io/gateway: {{ quote $name }}}}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: praxis-gateway, grid.praxis-proxy.io/gateway: {{ quote $name }}}
+      # A rollout makes `helm upgrade --wait` fail on a configuration that the gateway rejects.
+      annotations: {checksum/config: {{ sha256sum $config | quote }}}
+    spec:
+      {{- pick .Values "imagePullSecrets" "nodeSelector" "tolerations" | toYaml | nindent 6 }}
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: {{ add .Values.drainSeconds .Values.shutdownSeconds 5 }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: gateway
+          image: {{ quote .Values.image }}
+          command: [praxis-edge, -c, /etc/praxis/config/praxis.yaml]
+          env:
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: ADMIN_IP, value: {{ .Values.serviceMonitor.enabled | ternary "$(POD_IP)" "127.0.0.1" }}}
+            {{- range $key, $value := .Values.env }}
+            - {name: {{ quote $key }}, value: {{ quote $value }}}
+            {{- end }}
+          ports:
+            - {name: api, containerPort: {{ include "gateway.port" . }}}
+            - {name: admin, containerPort: 9901}
+            - {name: health, containerPort: 9903}
+          startupProbe: {httpGet: {path: /livez, port: health}, periodSeconds: 1, failureThreshold: 120}
+          livenessProbe: {httpGet: {path: /livez, port: health}, timeoutSeconds: 5}
+          readinessProbe: {httpGet: {path: /readyz, port: health}, periodSeconds: 2, timeoutSeconds: 3}
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - python3
+                  - -c
+                  - |
+                    import http.client, os, time
+                    admin = http.client.HTTPConnection(os.environ["ADMIN_IP"], 9901, timeout=5)
+                    admin.request("POST", "/drain")
+                    time.sleep({{ .Values.drainSeconds }})
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: config, mountPath: /etc/praxis/config}
+            - {name: grid, mountPath: /etc/grid}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $index, $path := keys $secrets | sortAlpha }}
+            - {name: secret-{{ $index }}, mountPath: {{ print "/etc/praxis/" $path | quote }}}
+            {{- end }}
+      volumes:
+        - {name: config, configMap: {name: {{ quote $name }}}}
+        - {name: tmp, emptyDir: {}}
+        - name: grid
+          projected:
+            sources:
+              {{- if eq .Values.profile "provider" }}
+              - configMap: {name: {{ print "grid-routes-" .Values.network | quote }}}
+              {{- else }}
+              - configMap: {name: {{ print "grid-overlay-" .Values.network "-" $name | quote }}}
+              - configMap: {name: {{ print "grid-topology-" $name | quote }}}
+              {{- end }}
+        {{- range $index, $path := keys $secrets | sortAlpha }}
+        - {name: secret-{{ $index }}, secret: {secretName: {{ get $secrets $path | quote }}}}
+        {{- end }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: {{ quote $name }}}
+spec:
+  maxUnavailable: 1
+  selector: {matchLabels: {grid.praxis-proxy.io/gateway: {{ quote $name }}}}

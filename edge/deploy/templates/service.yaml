@@ -1,0 +1,30 @@
+{{- $consumer := eq .Values.profile "consumer" }}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ quote .Release.Name }}
+  annotations: {{ toJson .Values.service.annotations }}
+spec:
+  type: {{ .Values.service.type | default ($consumer | ternary "ClusterIP" "LoadBalancer") }}
+  selector: {grid.praxis-proxy.io/gateway: {{ quote .Release.Name }}}
+  ports: [{name: api, port: {{ include "gateway.port" . }}, targetPort: api}]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: {{ quote .Release.Name }}}
+spec:
+  podSelector: {matchLabels: {grid.praxis-proxy.io/gateway: {{ quote .Release.Name }}}}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: health}]
+    {{- if not $consumer }}
+    - ports: [{port: api}]
+    {{- else if .Values.clients }}
+    - {ports: [{port: api}], from: {{ toJson .Values.clients }}}
+    {{- end }}
+    {{- if .Values.serviceMonitor.enabled }}
+    - ports: [{port: admin}]
+      from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: {{ quote .Values.serviceMonitor.namespace }}}
+    {{- end }}

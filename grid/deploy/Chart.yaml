@@ -1,0 +1,4 @@
+apiVersion: v2
+name: grid-operator
+description: The Praxis Grid operator, with its CRDs
+version: 0.1.0

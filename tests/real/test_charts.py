@@ -1,0 +1,124 @@
+"""The Helm charts: bad values are refused, and the installation guide works on real KIND."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pytest
+import yaml
+
+from tests.kind import fetch
+from tests.kind.fixtures import use_test_node
+from tests.kit.guides import ROOT, blocks, shell
+from tests.kit.praxis_forge import Forge
+from tests.kit.praxis_image import prepared
+
+IMAGE = "praxis.test/charts:dev"
+CLUSTER = """
+apiVersion: forge.praxis.dev/v1alpha1
+kind: Environment
+metadata: {name: charts}
+spec:
+  runtime: {provider: docker, clusterPrefix: charts}
+  network: {loadBalancer: {type: metallb}}
+  images:
+    - name: %s
+      build: {context: ., file: grid/deploy/Containerfile, args: {BASE: "%s", LEAN: "1"}}
+      load: all
+  clusters: [{name: east}]
+"""
+FROM_A_POD = """kubectl -n grid-system exec deploy/grid-operator -- python3 -c '
+import httpx
+body = {"model": "demo", "messages": [{"role": "user", "content": "Hi"}]}
+print(httpx.post("http://consumer:8080/v1/chat/completions", json=body).text)'
+"""
+
+
+def render(chart, values):
+    argv = [
+        fetch.kubernetes() / "helm",
+        "template",
+        "one",
+        ROOT / chart / "deploy",
+        "-n",
+        "other",
+        "--set",
+        values,
+    ]
+    return subprocess.run(argv, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.apiserver
+@pytest.mark.parametrize(
+    ("chart", "values", "message"),
+    [
+        ("grid", "replicas=1", "site"),
+        ("grid", "site=a,replica=1", "replica"),
+        ("edge", "profile=public", "profile"),
+        ("edge", "profile=edge", "localSiteName"),
+        ("edge", "profile=provider", "trustedPeers"),
+    ],
+)
+def test_bad_values_are_refused(chart, values, message):
+    done = render(chart, values)
+    assert done.returncode == 1
+    assert message in done.stderr
+
+
+@pytest.mark.apiserver
+@pytest.mark.parametrize("chart", ["grid", "edge"])
+def test_the_monitor_and_budget_select_the_pods_in_any_namespace(chart):
+    text = render(chart, "site=a,serviceMonitor.enabled=true").stdout
+    assert "grid-system" not in text
+    objects = list(filter(None, yaml.safe_load_all(text)))
+    spec = {found["kind"]: found.get("spec") for found in objects}
+    (service,) = (
+        o for o in objects if o["metadata"].get("labels") == spec["ServiceMonitor"]["selector"]["matchLabels"]
+    )
+    labels = spec["Deployment"]["template"]["metadata"]["labels"].items()
+    assert service["spec"]["selector"].items() <= labels
+    assert spec["PodDisruptionBudget"]["selector"]["matchLabels"].items() <= labels
+
+
+@pytest.fixture
+def run(docker, kind, tmp_path):
+    """Run scripts in a copy of the checkout, against a cluster that has the image."""
+    (tmp_path / "forge.yaml").write_text(CLUSTER % (IMAGE, prepared(docker, tmp_path)))
+    use_test_node(tmp_path / "forge.yaml")
+    forge = Forge(tmp_path, {**kind.env, "XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=900)
+    env = {
+        **os.environ,
+        **kind.env,
+        "IMAGE": IMAGE,
+        "KUBECONFIG": f"{tmp_path}/.forge/clusters/east/kubeconfig",
+    }
+    try:
+        forge("up")
+        yield partial(shell, cwd=tmp_path, env=env)
+    finally:
+        forge("export", "logs", "logs", check=None)
+        forge("down")
+
+
+@pytest.mark.kind
+@pytest.mark.long
+def test_install_upgrade_without_a_failed_request_and_uninstall(run):
+    *install, upgrade, uninstall = blocks("docs/guides/install-grid.md", "sh")
+    assert "chat.completion" in run("".join(install))
+    assert "chat.completion" in run(FROM_A_POD)
+
+    pods = "kubectl -n grid-system get pods -o name"
+    before, request = run(pods).split(), install[-1].partition("\n\n")[2]
+    with ThreadPoolExecutor() as pool:
+        rollout = pool.submit(run, upgrade.replace("--set ", "--set env.VERSION=two,"))
+        while not rollout.done():
+            assert "chat.completion" in run(f"{request}sleep 0.2")
+        rollout.result()
+    run(f"kubectl -n grid-system wait --for=delete --timeout=2m {' '.join(before)}")
+    assert "chat.completion" in run(request)
+
+    run(uninstall)
+    assert "grid" not in run("kubectl get crd,clusterroles,clusterrolebindings,roles,pods -A -o name")
