@@ -28,6 +28,12 @@ __all__ = ["control_plane", "docker", "kind", "llama_cpp", "podman"]
 
 
 @pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers() -> int:
+    """One more worker than cores, because many tests wait for leases, probes and processes."""
+    return min(os.cpu_count() or 1, 15) + 1
+
+
+@pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread | None:
     """Use the slowest-first scheduler for `--dist loadscope`."""
     if config.getvalue("dist") != "loadscope":
