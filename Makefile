@@ -11,7 +11,7 @@ LAB_RUNTIME ?= embedded
 PIP    := PRAXIS_COMPILE=0 $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint format bench bench-edge oracle clean
+.PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint docs format bench bench-edge oracle clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -99,6 +99,9 @@ lint: $(TOOLS) ## formatting, lint, types, import contracts
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+
+docs: $(TOOLS) ## regenerate docs/reference
+	$(BIN)/python -m tests.reference
 
 format: $(TOOLS) ## format the code
 	$(BIN)/ruff format .

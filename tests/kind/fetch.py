@@ -95,6 +95,11 @@ def podman() -> Path:
     return _from_conda(_caches() / "podman" / PODMAN, f"podman={PODMAN}", "aardvark-dns")
 
 
+def actionlint() -> Path:
+    """Raises CannotFetch."""
+    return _from_conda(_caches() / "actionlint" / "1.7", "actionlint=1.7") / "bin" / "actionlint"
+
+
 def llama_server() -> Path:
     """Return llama.cpp's server binary. Raises CannotFetch."""
     prefix = _from_conda(_caches() / "llama.cpp" / LLAMA_CPP, f"llama.cpp={LLAMA_CPP}=cpu*")
@@ -230,6 +235,7 @@ def main() -> int:
             _say(version, binary := kubectl(version), run([str(binary), "version", "--client"]))
         sys.stdout.write(f"kubernetes: {unsupported() or kubernetes()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
+        sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
         sys.stdout.write(f"llama.cpp: {unsupported() or llama_server()}\n")
         sys.stdout.write(f"model: {unsupported() or model()}\n")
     except CannotFetch as reason:

@@ -1,0 +1,90 @@
+"""Every YAML example in the documentation is valid, and the generated reference is current."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+import yaml
+
+from edge.config.expand import LoadContext
+from edge.config.model import Gateway
+from edge.filters.registry import _COMMON, FILTERS
+from forge.spec.load import load_text
+from forge.spec.model import EnvironmentSpec
+from forge.spec.steps import Stack
+from tests import reference
+from tests.kit.guides import ROOT, blocks
+from tests.test_docs import PAGES
+
+CRDS = {
+    crd["names"]["kind"]: crd["versions"][0]["schema"]["openAPIV3Schema"]
+    for crd in (yaml.safe_load(file.read_text())["spec"] for file in ROOT.glob("grid/deploy/crds/*"))
+}
+LISTENER = {
+    "listeners": [{"name": "a", "address": "127.0.0.1:1", "filter_chains": ["a"]}],
+    "filter_chains": [{"name": "a", "filters": [{"filter": "request_id"}]}],
+}
+
+
+def examples():
+    for page in PAGES:
+        piped = re.findall(r"(?ms)<<'?EOF'?\n(.*?)^EOF", "".join(blocks(page, "sh")))
+        for index, text in enumerate((*blocks(page, "yaml"), *piped)):
+            if "runs-on" not in text:  # tests/real/test_workflows.py checks workflows
+                yield pytest.param(
+                    re.sub(r"\$\([^\n]*sha256\)", "a" * 64, text), id=f"{page.relative_to(ROOT)}-{index}"
+                )
+
+
+def check_resource(value, schema):
+    """Check field names, types and choices. Required fields may be left out of an excerpt."""
+    types = {"object": dict, "array": list, "string": str, "integer": int, "boolean": bool}
+    assert isinstance(value, types.get(schema.get("type"), object))
+    assert value in schema.get("enum", [value])
+    for item in value if "items" in schema else ():
+        check_resource(item, schema["items"])
+    for key in value if "properties" in schema else ():
+        if key != "metadata":
+            check_resource(value[key], schema["properties"][key])
+
+
+def check(example):
+    context = LoadContext(dict.fromkeys(re.findall(r"\$\{(\w+)\}", str(example)), "a"))
+    match example:
+        case [*items]:
+            for item in items:
+                check(item)
+        case {"kind": "Environment"}:
+            load_text(yaml.safe_dump(example))
+        case {"kind": kind}:
+            check_resource(example, CRDS[kind])
+        case {"type": _}:
+            Stack.model_validate({"steps": [example]})
+        case {"filter": name}:
+            options = {key: value for key, value in example.items() if key not in _COMMON}
+            FILTERS[name].config.model_validate(options, context=context)
+        case _ if set(example) <= set(EnvironmentSpec.model_fields) and "'endpoints'" not in str(example):
+            EnvironmentSpec.model_validate({"runtime": {}, **example})
+        case _:
+            Gateway.model_validate({**LISTENER, **example}, context=context)
+            check([chain["filters"] for chain in example.get("filter_chains", ())])
+
+
+@pytest.mark.parametrize("text", list(examples()))
+def test_an_example_is_valid(text):
+    check(list(yaml.safe_load_all(text)))
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["{filter: cors, typo: 1}", "{kind: GridSite, spec: {typo: 1}}", "{typo: 1}", "{services: [{typo: 1}]}"],
+)
+def test_a_misspelt_example_is_caught(text):
+    with pytest.raises((ValueError, KeyError), match="typo"):
+        check(yaml.safe_load(text))
+
+
+@pytest.mark.parametrize("name", reference.PAGES)
+def test_the_reference_is_current(name):
+    assert (ROOT / f"docs/reference/{name}.md").read_text("utf-8") == reference.page(name), "run `make docs`"
