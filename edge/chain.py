@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
+from edge.routing.mcp_message import McpMessage
 from edge.telemetry.token_usage import Tokens, parse_usage
 from edge.wire.errors import error_response
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
@@ -29,7 +30,18 @@ from edge.wire.load_balancing import KeyFrom
 from edge.wire.messages import Reply, Request, Response
 from edge.wire.pool import Cluster
 
-__all__ = ["Chain", "Exchange", "Filter", "Reply", "Request", "Response", "Step", "Traits", "refuse"]
+__all__ = [
+    "Chain",
+    "Exchange",
+    "Filter",
+    "McpMessage",
+    "Reply",
+    "Request",
+    "Response",
+    "Step",
+    "Traits",
+    "refuse",
+]
 
 log = logging.getLogger(__name__)
 
@@ -125,6 +137,7 @@ class Exchange(Handler):
         "first_byte_s",
         "first_event_at",
         "identity",
+        "mcp",
         "model",
         "next_upstream",
         "peer",
@@ -158,6 +171,7 @@ class Exchange(Handler):
         self.identity: str | None = None  # peer_identity_trust: the name of the rule that matched
         self.tenant: str | None = None  # api_key_auth
         self.allowed_models: frozenset[str] | None = None  # api_key_auth or model_authorization
+        self.mcp: McpMessage | None = None  # mcp
         self.model: str | None = None  # json_body_field
         self.candidate: str | None = None  # grid_route, provider_route: stable_id
         self.session: bytes | None = None  # grid_route: the affinity key, never the raw id

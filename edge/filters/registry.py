@@ -27,6 +27,7 @@ from edge.filters.headers.filter import Headers
 from edge.filters.ip_acl.filter import IpAcl
 from edge.filters.json_body_field.filter import JsonBodyField
 from edge.filters.load_balancer.filter import LoadBalancer
+from edge.filters.mcp.filter import Mcp
 from edge.filters.model_authorization.filter import ModelAuthorization
 from edge.filters.order import PlaceholderFilter, check_order
 from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
@@ -55,6 +56,7 @@ FILTERS: Mapping[str, FilterType] = {
     "ip_acl": IpAcl,
     "json_body_field": JsonBodyField,
     "load_balancer": LoadBalancer,
+    "mcp": Mcp,
     "model_authorization": ModelAuthorization,
     "peer_identity_trust": PeerIdentityTrust,
     "provider_route": ProviderRoute,

@@ -11,6 +11,7 @@ vectors are in tests/golden/affinity.json.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
@@ -140,3 +141,16 @@ def rendezvous(key: bytes, candidates: Sequence[Candidate], frames: Sequence[byt
         return first
     tied = (candidate for candidate, score in zip(candidates, found, strict=True) if score == highest)
     return max(tied, key=lambda candidate: candidate.stable_id)
+
+
+def weighted_rendezvous(key: bytes, candidates: Sequence[Candidate], frames: Sequence[bytes]) -> Candidate:
+    """Like `rendezvous`, with shares proportional to the weights: the highest ln(u) / weight wins.
+
+    u is the score as a fraction of 1. So equal weights choose as `rendezvous` does, and changing a weight
+    moves keys only to or from that candidate.
+    """
+    weighted = [
+        (math.log((int.from_bytes(score[:6], "big") + 0.5) / 2.0**48) / candidate.weight, score)
+        for candidate, score in zip(candidates, scores(key, frames), strict=True)
+    ]
+    return candidates[weighted.index(max(weighted))]

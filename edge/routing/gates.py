@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from edge.routing.affinity import lp
 from edge.routing.decision import Decision, Reason
-from grid.contract.overlay import Admission, Candidate
+from grid.contract.overlay import FULL_PERCENT, Admission, Candidate
 
 Candidates = tuple[Candidate, ...]
 
@@ -24,12 +24,15 @@ class Choices:
     equals: the candidates for new work, in Grid's order.
     frames: their affinity hash inputs.
     first: the decision for the top-ranked one; None if none is open.
+    weighted: their weights differ. ramping: one of them is ramping up.
     """
 
     held: Mapping[str, Decision]
     equals: Candidates
     frames: tuple[bytes, ...]
     first: Decision | None
+    weighted: bool = False
+    ramping: bool = False
 
 
 def choices(candidates: Candidates, *, tiered: bool) -> Choices:
@@ -41,6 +44,8 @@ def choices(candidates: Candidates, *, tiered: bool) -> Choices:
         equals,
         tuple(lp(candidate.stable_id.encode()) for candidate in equals),
         Decision(equals[0], Reason.RANK, len(equals)) if equals else None,
+        len({each.weight for each in equals}) > 1,
+        any(each.ramp_percent < FULL_PERCENT for each in equals),
     )
 
 
@@ -71,6 +76,13 @@ def open_to_new(candidates: Candidates) -> Candidates:
 def fresh_first(candidates: Candidates) -> Candidates:
     """Keep the fresh candidates, or all if none is fresh."""
     return tuple(candidate for candidate in candidates if candidate.fresh) or candidates
+
+
+def ramped(candidates: Candidates, draw: int) -> Candidates:
+    """Keep the open candidates whose ramp exceeds *draw* (0 to 99), or else those that are furthest along."""
+    new = fresh_first(open_to_new(candidates))
+    least = min(draw + 1, max(each.ramp_percent for each in new))
+    return tuple(each for each in new if each.ramp_percent >= least)
 
 
 def best_tier(candidates: Candidates) -> Candidates:

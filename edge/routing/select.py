@@ -6,7 +6,7 @@
     4  health, freshness, admission      gates.untried, open_to_existing, open_to_new, fresh_first
     5  route class                       unused: no overlay carries one
     6  established binding               bound_decision
-    7  best tier                         gates.best_tier
+    7  best tier                         gates.ramped, best_tier
     8  rank                              Grid's order, preserved by every step
     9  choice among equals               prefer
 
@@ -21,12 +21,14 @@ from __future__ import annotations
 from collections.abc import Collection, Container
 from dataclasses import dataclass
 from enum import StrEnum
+from hashlib import sha256
 from typing import Final
 
-from edge.routing.affinity import rendezvous
+from edge.routing.affinity import rendezvous, weighted_rendezvous
 from edge.routing.decision import Decision, Reason
-from edge.routing.gates import Choices, choices, resident, untried
+from edge.routing.gates import Choices, choices, ramped, resident, untried
 from edge.routing.snapshot import Route, Snapshot
+from grid.contract.overlay import FULL_PERCENT, Candidate
 
 
 class Spread(StrEnum):
@@ -61,7 +63,7 @@ class RouteQuery:
 
     allowed: the names that the tenant may use; None if an earlier filter checks that.
     tried: stable IDs that already failed for this request.
-    turn, spread_key: inputs of round-robin and rendezvous spreading.
+    turn, spread_key: inputs of round-robin and rendezvous spreading. A ramp uses `turn` too.
     """
 
     kind: str
@@ -98,7 +100,7 @@ def select(
     if route is None:
         # An empty overlay means that no provider is available, not that the model is unknown.
         return Decision(None, Reason.UNKNOWN if snapshot.routes else Reason.CLOSED, 0)
-    open_ = route.choices
+    open_, left = route.choices, route.candidates
     if asked.tried or policy.sites is not None:
         left = untried(resident(route.candidates, policy.sites), asked.tried)
         open_ = choices(left, tiered=route.tiered)
@@ -107,6 +109,9 @@ def select(
     held = None if bound is None else bound_decision(open_, bound)
     if held is not None:
         return held
+    if open_.ramping:
+        draw = int.from_bytes(sha256(key or b"%d" % asked.turn).digest()[:4], "big") % FULL_PERCENT
+        open_ = choices(ramped(left, draw), tiered=route.tiered)
     if open_.first is None:
         return Decision(None, _refusal(route, asked, policy), len(route.candidates))
     return prefer(open_, open_.first, asked, policy.spread, key)
@@ -130,14 +135,22 @@ def bound_decision(open_: Choices, bound: str) -> Decision | None:
 def prefer(open_: Choices, first: Decision, asked: RouteQuery, spread: Spread, key: bytes | None) -> Decision:
     """Step 9: choose among equal candidates by session, else by the spread policy, else by rank."""
     if key is not None:
-        return Decision(rendezvous(key, open_.equals, open_.frames), _AFFINITY, first.considered)
+        return Decision(_hashed(key, open_), _AFFINITY, first.considered)
     if spread is _DETERMINISTIC or first.considered == 1:
         return first
-    if spread is _ROUND_ROBIN:
-        chosen = open_.equals[asked.turn % first.considered]
+    if spread is not _ROUND_ROBIN:
+        chosen = _hashed(asked.spread_key, open_)
+    elif open_.weighted:
+        chosen = _hashed(b"%d" % asked.turn, open_)
     else:
-        chosen = rendezvous(asked.spread_key, open_.equals, open_.frames)
+        chosen = open_.equals[asked.turn % first.considered]
     return Decision(chosen, Reason.SPREAD, first.considered)
+
+
+def _hashed(key: bytes, open_: Choices) -> Candidate:
+    if open_.weighted:
+        return weighted_rendezvous(key, open_.equals, open_.frames)
+    return rendezvous(key, open_.equals, open_.frames)
 
 
 def _refusal(route: Route, asked: RouteQuery, policy: SelectionPolicy) -> Reason:

@@ -14,7 +14,7 @@ from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass
 
 from edge.routing.gates import Candidates, Choices, choices
-from grid.contract.overlay import TIER_ORDER, Candidate, Overlay
+from grid.contract.overlay import FULL_PERCENT, TIER_ORDER, Candidate, Overlay
 
 Capability = tuple[str, str]
 """(kind, name), exactly as the overlay spells them."""
@@ -28,6 +28,7 @@ class Route:
     tiered: every candidate has a tier. Otherwise rank alone decides and affinity is off.
     choices: precomputed for requests without restrictions.
     unconfigured: the number of candidates skipped for lack of a cluster.
+    ramping: a candidate is ramping up, so the choice varies per request.
     """
 
     kind: str
@@ -36,6 +37,7 @@ class Route:
     tiered: bool
     choices: Choices
     unconfigured: int = 0
+    ramping: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +72,8 @@ def _route(capability: Capability, offered: list[Candidate], clusters: Container
     configured = in_order(candidate for candidate in offered if candidate.cluster in clusters)
     tiered = all(candidate.tier is not None for candidate in offered)
     unconfigured = len(offered) - len(configured)
-    return Route(*capability, configured, tiered, choices(configured, tiered=tiered), unconfigured)
+    ramping = any(candidate.ramp_percent < FULL_PERCENT for candidate in configured)
+    return Route(*capability, configured, tiered, choices(configured, tiered=tiered), unconfigured, ramping)
 
 
 def _sort_key(candidate: Candidate) -> tuple[int, int, str]:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable
 
 from grid.contract import fields
 from grid.contract.digest import stable_id
-from grid.contract.overlay import MAX_CANDIDATES, Admission, Candidate
+from grid.contract.overlay import FULL_PERCENT, MAX_CANDIDATES, MAX_WEIGHT, Admission, Candidate
 from grid.contract.reasons import OverlayRejected, RejectReason
 
 ReadCandidate = Callable[[fields.Json, int], Candidate]
@@ -43,6 +43,8 @@ def strict(item: fields.Json, _place: int) -> Candidate:
         fresh=fields.flag(item, "fresh", default=True),
         score=fields.score(item),
         credential=fields.credential(item),
+        weight=fields.bounded(item, "traffic_weight", 1, MAX_WEIGHT),
+        ramp_percent=fields.bounded(item, "ramp_percent", FULL_PERCENT, FULL_PERCENT),
     )
     if found.stable_id != stable_id(*found.identity):
         raise OverlayRejected(RejectReason.STABLE_ID_MISMATCH)

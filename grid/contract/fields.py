@@ -60,6 +60,16 @@ def counting(owner: Json, field: str, reason: RejectReason, least: int) -> int:
     return value
 
 
+def bounded(owner: Json, field: str, default: int, most: int) -> int:
+    """Read an optional integer field between 1 and *most*."""
+    value = owner.get(field)
+    if value is None:
+        return default
+    if not isinstance(value, int) or isinstance(value, bool) or not 1 <= value <= most:
+        raise OverlayRejected(RejectReason.MALFORMED_STRUCTURE, f"{field} is not an integer from 1 to {most}")
+    return value
+
+
 def flag(owner: Json, field: str, default: bool) -> bool:
     value = owner.get(field, default)
     if not isinstance(value, bool):

@@ -13,6 +13,7 @@ OVERLAY_V1ALPHA1 = f"{GROUP}/v1alpha1"
 OVERLAY_KEY = "grid-config.json"
 OVERLAY_PREFIX = "grid-overlay-"
 INFERENCE_MODEL = "inference_model"
+MCP_TOOL = "mcp_tool"
 
 LABEL_MANAGED_BY = "app.kubernetes.io/managed-by"
 LABEL_NETWORK = f"{GROUP}/network"

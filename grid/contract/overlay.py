@@ -16,6 +16,8 @@ MAX_IDENTIFIER_BYTES = 256
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 # A document generated further than this in the reader's future is rejected.
 CLOCK_SKEW_S = 30.0
+MAX_WEIGHT = 1_000
+FULL_PERCENT = 100
 
 
 class Format(StrEnum):
@@ -77,6 +79,8 @@ class Candidate:
     tier: None if the document has no tiers; list order then decides and affinity is off.
     rank: lower is preferred; unique per (kind, name).
     score: informational only.
+    weight: its share of new work relative to equal candidates.
+    ramp_percent: the percentage of new work for which it is eligible while it ramps up.
     """
 
     kind: str
@@ -90,6 +94,8 @@ class Candidate:
     fresh: bool = True
     score: float | None = None
     credential: Credential | None = None
+    weight: int = 1
+    ramp_percent: int = FULL_PERCENT
 
     @property
     def identity(self) -> tuple[str, str, str, str]:

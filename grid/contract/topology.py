@@ -80,12 +80,13 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
             raise ValueError("a provider gateway needs mutual_tls and takes no credential")
 
 
-class ProviderRoute(Struct, frozen=True):
-    """The cluster to which a provider gateway forwards one candidate."""
+class ProviderRoute(Struct, frozen=True, omit_defaults=True):
+    """The cluster to which a provider gateway forwards one candidate. `model` may be a tool's name."""
 
     candidate_id: str
     model: str
     cluster: Name
+    kind: str = "inference_model"
 
 
 class Topology(Struct, frozen=True):

@@ -14,7 +14,7 @@ from grid.contract.canonical import canonical
 from grid.contract.digest import sha256
 from grid.contract.instants import write_instant
 from grid.contract.names import OVERLAY_V1ALPHA2
-from grid.contract.overlay import Candidate, Credential, Overlay
+from grid.contract.overlay import FULL_PERCENT, Candidate, Credential, Overlay
 
 # More digits would only add churn to the document.
 _SCORE_DIGITS = 4
@@ -24,11 +24,13 @@ def routed_text(candidate: Candidate) -> str:
     """Return a candidate's RFC 8785 JSON, omitting the score and unset fields."""
     credential = "" if candidate.credential is None else f'"credential":{_credential(candidate.credential)},'
     tier = "" if candidate.tier is None else f'"selection_tier":"{candidate.tier}",'
+    ramp = "" if candidate.ramp_percent == FULL_PERCENT else f'"ramp_percent":{candidate.ramp_percent},'
+    weight = "" if candidate.weight == 1 else f',"traffic_weight":{candidate.weight}'
     return (
         f'{{"admission_state":"{candidate.admission}","cluster":{quoted(candidate.cluster)},{credential}'
         f'"fresh":{"true" if candidate.fresh else "false"},"kind":{quoted(candidate.kind)},'
-        f'"name":{quoted(candidate.name)},"rank":{candidate.rank},{tier}'
-        f'"site":{quoted(candidate.site)},"stable_id":{quoted(candidate.stable_id)}}}'
+        f'"name":{quoted(candidate.name)},{ramp}"rank":{candidate.rank},{tier}'
+        f'"site":{quoted(candidate.site)},"stable_id":{quoted(candidate.stable_id)}{weight}}}'
     )
 
 

@@ -159,6 +159,7 @@ class NetworkSpec(ResourceModel):
 
     grid_id: authenticated in every gossip message; defaults to the network's name.
     seeds: the SWIM addresses (`host:port`) of other sites.
+    failback_ramp: how long a provider that opens takes to reach its full share of new traffic.
     """
 
     grid_id: str = ""
@@ -173,6 +174,7 @@ class NetworkSpec(ResourceModel):
     budget_policy: BudgetPolicy | None = None
     metrics_refresh_interval: Duration | None = None
     stale_candidate_ttl_seconds: Annotated[int, Field(ge=1, le=2**32 - 1)] | None = None
+    failback_ramp: Duration | None = None
     startup_grace: Duration = "10s"
     swim: SwimSpec = Field(default_factory=SwimSpec)
     tls: NetworkTls = Field(default_factory=NetworkTls)

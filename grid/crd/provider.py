@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
+from grid.contract.overlay import MAX_WEIGHT
 from grid.crd.base import (
     Condition,
     Count,
@@ -101,6 +102,12 @@ class Model(ResourceModel):
     context_window: Count | None = None
 
 
+class NamedCapability(ResourceModel):
+    """An MCP tool or an agent, named as in requests."""
+
+    name: str
+
+
 class TrafficPolicy(ResourceModel):
     """Manual drain. `existingOnly` lets bound sessions finish; `all` stops all traffic."""
 
@@ -113,6 +120,8 @@ class ProviderSpec(ResourceModel):
     site_selector: the sites that host the provider; empty means the operator's own site.
     routing_cluster_ref: the gateways' upstream cluster for it; defaults to `gateway-<site>`.
     backend_kind: local, remote, cloud_managed or api_provider.
+    capacity_weight: its share of new traffic relative to equal providers; 1 if unset.
+    tools: MCP tools served at `/mcp`. agents: announced to other sites, but not routed.
     """
 
     grid_network_ref: str
@@ -128,6 +137,9 @@ class ProviderSpec(ResourceModel):
     health_check: HealthCheck | None = None
     metrics_config: MetricsConfig | None = None
     traffic_policy: TrafficPolicy | None = None
+    capacity_weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] | None = None
+    tools: tuple[NamedCapability, ...] | None = None
+    agents: tuple[NamedCapability, ...] | None = None
 
 
 class AdmissionStatus(ResourceModel):

@@ -14,7 +14,9 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from grid.crdt.lww import Lww
-from grid.crdt.snapshot import Share
+from grid.crdt.orset import OrSet
+from grid.crdt.snapshot import Capability, Share
+from grid.mesh.capabilities import restrict_to, update_capabilities
 from grid.mesh.lanes import LaneStore, write_metadata, write_state
 from grid.mesh.model import Membership, ProviderCapacity, SiteMember, SiteMetadata
 from grid.mesh.state_codec import (
@@ -37,7 +39,7 @@ from grid.swim.messages import (
     NameConflict,
     SuspicionRefuted,
 )
-from grid.swim.tuning import MAX_INLINE
+from grid.swim.tuning import MAX_INLINE, MAX_PAYLOAD
 
 REFRESH_S: Final = 10.0
 """Interval for republishing unchanged state, so that peers see it as fresh."""
@@ -140,6 +142,7 @@ class GossipReceiver:
     def _update_capacities(self, site: str, age_s: float, now: float) -> None:
         """Decode a site's records. A provider with an invalid record keeps its last one, which goes stale."""
         previous = {each.provider: each for each in self._offered.get(site, ())}
+        announced = self.heard.snapshot.share(self.network, site).capabilities
         capacities: list[ProviderCapacity] = []
         for name, record in sorted(self.heard.providers(site).items())[:MAX_RECORDS]:
             try:
@@ -149,7 +152,7 @@ class GossipReceiver:
             if [each.provider for each in decoded] != [name]:
                 self.refused += 1
                 decoded = (previous[name],) if name in previous else ()
-            capacities += decoded
+            capacities += [restrict_to(each, announced) for each in decoded]
         self._offered[site], self._all = tuple(capacities), None
 
 
@@ -178,6 +181,7 @@ class GossipPublisher:
     _published_at: float = -math.inf
     _size: int = 0
     _records: dict[str, Lww[bytes | None]] = field(default_factory=dict)
+    _capabilities: OrSet[Capability] = field(default_factory=OrSet)
     _payloads: dict[Lane, bytes] = field(default_factory=dict)
 
     def due(
@@ -212,7 +216,10 @@ class GossipPublisher:
             known = before.get(each.provider)
             same = known is not None and known.value == record
             self._records[each.provider] = known if known and same else Lww(record, revision, self.site)
-        share: Share[bytes] = Share(self._records)
+        room = MAX_PAYLOAD - 8 * 1024 - len(write_state(Share(self._records), self.site))
+        published = [each for each in capacities if each.provider in self._records]
+        self._capabilities = update_capabilities(self._capabilities, published, self.site, revision, room)
+        share: Share[bytes] = Share(self._records, self._capabilities)
         payload = write_state(share, self.site)
         self._size = len(payload)
         return payload
@@ -223,6 +230,9 @@ def _without_metrics(capacity: ProviderCapacity) -> tuple[object, ...]:
     return (
         capacity.provider,
         capacity.models,
+        capacity.tools,
+        capacity.agents,
+        capacity.weight,
         capacity.cluster,
         capacity.category,
         capacity.phase,

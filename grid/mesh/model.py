@@ -50,6 +50,9 @@ class ProviderCapacity:
     at: float = 0.0
     fresh_for_s: float = FRESH_FOR_S
     credential: Credential | None = None
+    weight: int = 1
+    tools: tuple[str, ...] = ()
+    agents: tuple[str, ...] = ()
 
 
 class Membership(StrEnum):

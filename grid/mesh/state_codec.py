@@ -12,7 +12,7 @@ from typing import Annotated
 
 import msgspec
 
-from grid.contract.overlay import is_identifier
+from grid.contract.overlay import MAX_WEIGHT, is_identifier
 from grid.mesh.lanes import MAX_RECORD
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.scoring.health import ProviderPhase
@@ -43,6 +43,9 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     cost_usd_per_1k: _Measure
     age_s: Annotated[float, msgspec.Meta(ge=0)]
     fresh_for_s: Annotated[float, msgspec.Meta(gt=0)]
+    weight: Annotated[int, msgspec.Meta(ge=1, le=MAX_WEIGHT)] = 1
+    tools: _Names = []
+    agents: _Names = []
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -102,6 +105,9 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         signals.cost_usd_per_1k and max(0.0, signals.cost_usd_per_1k),  # a negative price scores as free
         round(max(0.0, capacity.age_s + now - capacity.at), 1) if known else 0.0,
         capacity.fresh_for_s if math.isfinite(capacity.fresh_for_s) else FRESH_FOR_S,
+        capacity.weight,
+        list(capacity.tools),
+        list(capacity.agents),
     )
 
 
@@ -111,7 +117,7 @@ def _round(value: float | None) -> float | None:
 
 def _capacity(record: _Record, network: str, site: str, age_s: float, now: float) -> ProviderCapacity:
     labels = [text for pair in record.access for text in pair if text]
-    names = (record.provider, record.cluster, *record.models, *labels)
+    names = (record.provider, record.cluster, *record.models, *record.tools, *record.agents, *labels)
     if not all(map(is_identifier, names)):
         raise InvalidProviderRecord("a name is empty, too long or contains control characters")
     signals = Signals(record.queue, record.kv_cache, record.prefix_hit, record.p99_ms, record.cost_usd_per_1k)
@@ -136,4 +142,7 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         age_s=record.age_s + max(0.0, age_s),
         at=now,
         fresh_for_s=record.fresh_for_s,
+        weight=record.weight,
+        tools=tuple(record.tools),
+        agents=tuple(record.agents),
     )

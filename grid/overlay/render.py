@@ -209,6 +209,8 @@ def _candidate(scored: ScoredOffer, place: int) -> Candidate:
         fresh=scored.fresh,
         score=round(scored.score, 4),
         credential=offer.credential,
+        weight=offer.weight,
+        ramp_percent=offer.ramp_percent,
     )
 
 

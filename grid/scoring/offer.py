@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from grid.contract.overlay import Admission, Credential
+from grid.contract.overlay import FULL_PERCENT, Admission, Credential
 from grid.scoring.admission import AdmissionReason
 from grid.scoring.distance import SiteLocation
 from grid.scoring.health import ProviderPhase
@@ -56,6 +56,8 @@ class Offer:
     signals: Signals = field(default_factory=Signals)
     base: float = 0.0
     credential: Credential | None = None
+    weight: int = 1
+    ramp_percent: int = FULL_PERCENT
 
 
 @dataclass(frozen=True, slots=True)

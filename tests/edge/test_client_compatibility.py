@@ -7,7 +7,9 @@ import gzip
 import json
 import socket
 
+import anthropic
 import httpx
+import httpx2
 import openai
 import pytest
 
@@ -141,13 +143,20 @@ async def test_a_broken_stream_raises_a_clean_error(hops, header, data, has_erro
         wire.finish()
 
     async with hops:
-        await hops.add_provider(answer)
+        await hops.add_provider(answer, paths=["/v1/chat/completions", "/v1/messages"])
         await hops.start_edge()
         assert ((await hops.post()).body != data) is has_error_event
         async with sdk(hops) as client:
             stream = await client.chat.completions.create(model="shared-model", messages=[], stream=True)
             assert (await anext(stream)).choices == []
             with pytest.raises((openai.APIError, httpx.RemoteProtocolError)):
+                await anext(stream)
+        async with anthropic.AsyncAnthropic(base_url=hops.edge.url(), api_key="key-of-acme") as client:
+            stream = await client.messages.create(
+                model="shared-model", messages=[], max_tokens=1, stream=True
+            )
+            cut = (anthropic.APIConnectionError, httpx2.RemoteProtocolError)
+            with pytest.raises(anthropic.APIStatusError if has_error_event else cut):
                 await anext(stream)
 
 

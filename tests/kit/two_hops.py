@@ -61,6 +61,7 @@ class TwoHops(AsyncExitStack):
         filters=(),
         paths=(),
         token=None,
+        topology=None,
         **listener,
     ):
         """Add a provider gateway for the backend on *port*."""
@@ -94,7 +95,11 @@ class TwoHops(AsyncExitStack):
             "client_ca": {"ca_path": str((ca or self.authority).path)},
             "client_cert_mode": "require",
         }
-        gateway = await self._start(name, chain, [cluster], listener)
+        top = {}
+        if topology:
+            (self.folder / f"{name}.json").write_text(topology)
+            top["topology"] = {"files": [str(self.folder / f"{name}.json")]}
+        gateway = await self._start(name, chain, [cluster], listener, **top)
         leaf = self.authority.leaf("edge", names=("edge.test",))
         tls = {"sni": name, "ca": {"ca_path": str(self.authority.path)}, "client_cert": key_pair(leaf)}
         self.clusters.append({"name": name, "endpoints": [f"127.0.0.1:{gateway.port()}"], "tls": tls})

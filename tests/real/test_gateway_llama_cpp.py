@@ -1,6 +1,6 @@
-"""The official OpenAI client reaches a real model through an edge and a provider gateway."""
+"""The official OpenAI and Anthropic clients reach a real model through an edge and a provider gateway."""
 
-import httpx
+import anthropic
 import openai
 import pytest
 
@@ -58,12 +58,17 @@ async def test_a_responses_stream_is_delivered_and_counted(grid, client):
     assert tokens(line) == (last.response.usage.input_tokens, last.response.usage.output_tokens)
 
 
-async def test_messages_pass_through_and_are_counted(grid):
-    async with httpx.AsyncClient(headers={"x-api-key": "key-of-acme"}, timeout=120, trust_env=False) as http:
-        message = (await http.post(f"{grid.edge.url()}/v1/messages", json=CHAT)).json()
-    assert "Paris" in message["content"][0]["text"]
+async def test_the_anthropic_client_streams_a_message(grid):
+    async with (
+        anthropic.AsyncAnthropic(base_url=grid.edge.url(), api_key="key-of-acme", max_retries=0) as sdk,
+        sdk.messages.stream(
+            model="shared-model", messages=QUESTION, max_tokens=12, extra_body={"temperature": 0}
+        ) as stream,
+    ):
+        message = await stream.get_final_message()
+    assert "Paris" in message.content[0].text
     (line,) = await grid.access_log(1)
-    assert tokens(line) == (message["usage"]["input_tokens"], message["usage"]["output_tokens"])
+    assert tokens(line) == (message.usage.input_tokens, message.usage.output_tokens)
 
 
 async def test_the_engines_own_error_reaches_the_client(client):

@@ -16,7 +16,7 @@ from edge.routing.select import RouteQuery
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import RemoteFault
 from edge.wire.pool import Cluster
-from grid.contract.names import INFERENCE_MODEL
+from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Candidate
 
 _NO_SESSION: Final = BindingOutcome.NO_SESSION
@@ -65,7 +65,7 @@ class RequestFailover:
         if routing.retry_budget is not None:
             routing.retry_budget.count_request()
         cached = routing.cached_targets(self._snapshot, self._model)
-        if cached is None:
+        if cached is None or self._exchange.mcp is not None:
             return self._place(self._began_at)
         if session is None:
             if cached.first is None:
@@ -155,14 +155,15 @@ class RequestFailover:
     def _query(self) -> RouteQuery:
         """Build the route query. A request advances round robin once, however many attempts it makes."""
         routing, model = self._routing, self._model
-        query = RouteQuery(INFERENCE_MODEL, model)
+        query = RouteQuery(INFERENCE_MODEL if self._exchange.mcp is None else MCP_TOOL, model)
         if self._attempts is not None:
             query.tried = self._attempts.tried
-        if routing.is_round_robin and (INFERENCE_MODEL, model) in self._snapshot.routes:
+        route = self._snapshot.routes.get((query.kind, model))
+        if route is not None and (routing.is_round_robin or route.ramping):
             if self._turn < 0:
                 self._turn = routing.turn(model)
             query.turn = self._turn
-        elif routing.spreads_by_key:
+        if routing.spreads_by_key:
             query.spread_key = (self._exchange.request_id or "").encode()
         return query
 

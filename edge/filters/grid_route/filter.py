@@ -11,8 +11,9 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 from urllib.parse import unquote_to_bytes
 
-from edge.chain import Exchange, Reply, Response, Traits, refuse
+from edge.chain import Exchange, McpMessage, Reply, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.grid_route import mcp_endpoint
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.failover import RequestFailover
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
@@ -32,6 +33,7 @@ from edge.routing.placement import PlacementRules, Session
 from edge.routing.response_ids import ResponseIdCodec
 from edge.routing.select import SelectionPolicy, Spread
 from edge.routing.snapshot import Snapshot
+from grid.contract.names import MCP_TOOL
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-grid-peer-")
 _CHAT: Final = b"/v1/chat/completions"  # the busiest path skips the Responses API check
@@ -111,6 +113,8 @@ class GridRoute(_FilterMetadata):
         snapshot = self.view.snapshot
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
+        if exchange.mcp is not None:
+            return self._route_mcp(exchange, exchange.mcp, snapshot, session)
         responses = self.responses
         if exchange.request.path != _CHAT and responses is not None and responses.handles(exchange):
             outcome = responses.route(exchange, snapshot, session)
@@ -141,6 +145,26 @@ class GridRoute(_FilterMetadata):
     @property
     def debounce_ms(self) -> int:
         return self.options.debounce_ms
+
+    def _route_mcp(
+        self, exchange: Exchange, message: McpMessage, snapshot: Snapshot, session: Session | None
+    ) -> Response | None:
+        """Route a tool call by its name, and answer other MCP requests here."""
+        if not self.routing.serves(snapshot):
+            return _refusal(exchange, Reason.EXPIRED)
+        if message.tool is None:
+            granted = None if message.allowed_tools is None else AllowedModels(message.allowed_tools)
+            return mcp_endpoint.respond(
+                message, routable(snapshot, granted, self.routing.rules.policy, MCP_TOOL)
+            )
+        failover = RequestFailover(self.routing, exchange, message.tool, snapshot, session)
+        exchange.next_upstream, exchange.record = failover.next, failover.record
+        reason = failover.begin()
+        if reason is Reason.UNKNOWN:
+            exchange.refusal = "tool_not_found"
+            return mcp_endpoint.unknown_tool(message)
+        why = "No provider is available for this tool. Try again later."
+        return None if reason is None else refuse(exchange, 503, "no_eligible_provider", why, retry_after_s=1)
 
     def _classify(self, reason: Reason, model: str) -> Reason:
         """Report a required or recently offered model as unavailable, since clients do not retry a 404."""

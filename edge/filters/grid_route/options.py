@@ -20,7 +20,7 @@ Seconds = Annotated[float, Field(gt=0, le=1e9)]
 
 
 class StaticCandidate(StrictModel):
-    kind: Literal["inference_model"] = "inference_model"
+    kind: Literal["inference_model", "mcp_tool"] = "inference_model"
     name: Text
     site: Text
     cluster: Text

@@ -19,6 +19,7 @@ from edge.routing.select import RouteQuery, Spread
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster
+from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import MAX_CANDIDATES, Candidate
 from grid.telemetry.metrics import Cell
 
@@ -122,7 +123,7 @@ class RoutingState:
         """Cache a first attempt's decision, unless a cluster is ejected or the choice varies per request."""
         if self._cache.snapshot is not snapshot:
             self._cache = TargetCache(snapshot)
-        if chosen.selected is None or self.ejections.until:
+        if chosen.selected is None or self.ejections.until or query.kind != INFERENCE_MODEL:
             return
         cache = self._cache
         cache.by_id[chosen.stable_id] = chosen
@@ -130,7 +131,7 @@ class RoutingState:
         if reason is Reason.BOUND:
             cached_targets.bound[chosen.stable_id] = chosen
         elif reason is Reason.RANK and not self.is_round_robin and not self.spreads_by_key:
-            cached_targets.first = chosen
+            cached_targets.first = None if snapshot.routes[query.kind, query.name].ramping else chosen
 
     def _ejected_candidates(self, snapshot: Snapshot, query: RouteQuery, now: float) -> tuple[str, ...]:
         """Return the stable IDs of the candidates that are ejected, alone or with their cluster."""

@@ -151,7 +151,12 @@ class JsonBodyField(_FilterMetadata):
     def build(cls, options: Options, _: FilterContext) -> JsonBodyField:
         readers = tuple(JsonFieldReader(pair.field, pair.header) for pair in options.pairs)
         writes = frozenset({"model"} if any(f.name == "model" for f in readers) else ())
-        return cls(readers, options.required, options.max_body_bytes, Traits(writes=writes))
+        return cls(
+            readers,
+            options.required,
+            options.max_body_bytes,
+            Traits(writes=writes, heeds=frozenset({"MCP message"})),
+        )
 
     def on_body(self, exchange: Exchange) -> Response | None:
         request = exchange.request
@@ -163,6 +168,8 @@ class JsonBodyField(_FilterMetadata):
             return None
         if len(body) > self.max_body_bytes:
             return refuse(exchange, 413, "request_too_large")
+        if exchange.mcp is not None:
+            return None
         if b"content-encoding" in request.fields:
             refusal = _decompress(exchange, min(self.max_body_bytes, exchange.body_limit))
             if refusal is not None:

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
-from edge.chain import Exchange, Response, Traits, refuse
+from edge.chain import Exchange, McpMessage, Response, Traits, refuse
 from edge.filters.context import FilterContext
 from edge.filters.model_authorization.options import Options
 
@@ -50,14 +50,19 @@ class _FilterMetadata:
 class ModelAuthorization(_FilterMetadata):
     grants: Mapping[str, ModelGrant]
     default: ModelGrant
+    tools: Mapping[str, ModelGrant] = field(default_factory=dict)
 
     @classmethod
     def build(cls, options: Options, _: FilterContext) -> ModelAuthorization:
         return cls(
-            {tenant: _grant(given) for tenant, given in options.tenants.items()}, _grant(options.default)
+            {tenant: _grant(given) for tenant, given in options.tenants.items()},
+            _grant(options.default),
+            {tenant: _grant(given) for tenant, given in options.tools.items()},
         )
 
     def on_body(self, exchange: Exchange) -> Response | None:
+        if exchange.mcp is not None:
+            return self._authorize_tool(exchange, exchange.mcp)
         grant = self.grants.get(exchange.tenant or "", self.default)
         exchange.allowed_models = grant.patterns
         model = exchange.model
@@ -68,6 +73,15 @@ class ModelAuthorization(_FilterMetadata):
         if allowed:
             return None
         return refuse(exchange, 403, "model_not_allowed", param="model")
+
+    def _authorize_tool(self, exchange: Exchange, message: McpMessage) -> Response | None:
+        grant = self.tools.get(exchange.tenant or "")
+        if grant is None or (message.tool is not None and not grant.covers(message.tool)):
+            return refuse(
+                exchange, 403, "tool_not_allowed", "The tool does not exist or you do not have access to it."
+            )
+        message.allowed_tools = grant.patterns
+        return None
 
 
 def _grant(patterns: list[str]) -> ModelGrant:

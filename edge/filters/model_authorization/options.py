@@ -12,7 +12,11 @@ Pattern = Annotated[str, Field(min_length=1, max_length=256)]
 
 
 class Options(StrictModel):
-    """Model patterns per tenant, where `*` matches anything. `default` applies to unlisted tenants."""
+    """Model patterns per tenant, where `*` matches anything. `default` applies to unlisted tenants.
+
+    tools: MCP tool patterns per tenant. An unlisted tenant may call none.
+    """
 
     tenants: dict[str, list[Pattern]] = Field(default_factory=dict)
     default: list[Pattern] = Field(default_factory=list)
+    tools: dict[str, list[Pattern]] = Field(default_factory=dict)

@@ -15,10 +15,12 @@ from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
 from edge.filters.provider_route.options import CredentialRef, Options
 from edge.routing.response_ids import match_path
+from grid.contract.names import MCP_TOOL
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-ai-provider-", b"x-grid-peer-")
 _CANDIDATE, _REQUEST_ID = b"x-ai-routing-candidate", b"x-ai-routing-request-id"
 _REVISION: Final = b"x-ai-routing-revision"
+_MCP_PATHS: Final = frozenset((b"/mcp",))
 _UNSENT: Final = b"x-ai-provider-unsent"
 # Depending on the overlay format, a revision is a counter or a digest with an optional algorithm.
 _IS_REVISION: Final = re.compile(rb"[0-9]{1,20}|(?:sha256:)?[0-9a-f]{64}").fullmatch
@@ -86,12 +88,13 @@ class ProviderRoute(_FilterMetadata):
         served = self.routes.get(candidate.decode("latin-1"))
         if served is None:
             return refuse(exchange, 403, "candidate_not_served")
-        if exchange.model is None:
+        wanted = exchange.model if exchange.mcp is None else exchange.mcp.tool
+        if wanted is None:
             route = _stored_response_route(served, exchange.request)
             if route is None:
                 return refuse(exchange, 400, "model_required", "'model' is required.", param="model")
         else:
-            route = served.get(exchange.model)
+            route = served.get(wanted)
             if route is None or exchange.request.path not in route.paths:
                 return refuse(exchange, 404, "no_route")
         exchange.candidate, exchange.cluster = candidate.decode("latin-1"), route.cluster
@@ -123,7 +126,12 @@ def _generated_routes(options: Options, topology: GeneratedRouting) -> dict[str,
     paths = frozenset(path.encode() for path in options.topology_paths)
     return {
         route.candidate_id: {
-            route.model: BackendRoute(paths, route.cluster, None, backend.base_path.encode())
+            route.model: BackendRoute(
+                _MCP_PATHS if route.kind == MCP_TOOL else paths,
+                route.cluster,
+                None,
+                backend.base_path.encode(),
+            )
         }
         for route in reversed(topology.routes)  # the first file wins
         if (backend := topology.upstreams.get(route.cluster)) and not backend.provider_hop

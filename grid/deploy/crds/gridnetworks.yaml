@@ -51,7 +51,8 @@ spec:
             type: object
           spec:
             description: 'Desired state of a GridNetwork. gridId: authenticated in every gossip message; defaults
-              to the network''s name. seeds: the SWIM addresses (`host:port`) of other sites.'
+              to the network''s name. seeds: the SWIM addresses (`host:port`) of other sites. failbackRamp: how
+              long a provider that opens takes to reach its full share of new traffic.'
             type: object
             properties:
               gridId:
@@ -322,6 +323,10 @@ spec:
                 type: integer
                 minimum: 1
                 maximum: 4294967295
+                nullable: true
+              failbackRamp:
+                type: string
+                pattern: ^[1-9][0-9]*(ms|s|m|h)$
                 nullable: true
               startupGrace:
                 type: string

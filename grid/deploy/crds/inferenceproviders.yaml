@@ -52,7 +52,9 @@ spec:
           spec:
             description: 'Desired state of an InferenceProvider. siteSelector: the sites that host the provider;
               empty means the operator''s own site. routingClusterRef: the gateways'' upstream cluster for it; defaults
-              to `gateway-<site>`. backendKind: local, remote, cloud_managed or api_provider.'
+              to `gateway-<site>`. backendKind: local, remote, cloud_managed or api_provider. capacityWeight: its
+              share of new traffic relative to equal providers; 1 if unset. tools: MCP tools served at `/mcp`. agents:
+              announced to other sites, but not routed.'
             type: object
             required:
             - gridNetworkRef
@@ -357,6 +359,33 @@ spec:
                     - existingOnly
                     - all
                     default: none
+                nullable: true
+              capacityWeight:
+                type: integer
+                minimum: 1
+                maximum: 1000
+                nullable: true
+              tools:
+                type: array
+                items:
+                  description: An MCP tool or an agent, named as in requests.
+                  type: object
+                  required:
+                  - name
+                  properties:
+                    name:
+                      type: string
+                nullable: true
+              agents:
+                type: array
+                items:
+                  description: An MCP tool or an agent, named as in requests.
+                  type: object
+                  required:
+                  - name
+                  properties:
+                    name:
+                      type: string
                 nullable: true
           status:
             description: Observed state of an InferenceProvider. matchingSites lists the sites that host it.

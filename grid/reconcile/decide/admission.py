@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from grid.contract.overlay import ADMISSION_ORDER, Admission
 from grid.mesh.model import Membership, ProviderCapacity, SiteMember
+from grid.reconcile.decide.failback import ramp_providers
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import (
     AdmissionRules,
@@ -48,7 +49,7 @@ def admit_providers(
                 fallback = None if remote else from_statuses.get(capacity.provider)
                 state = _resume(from_overlays.get(route, fallback), now)
             admissions[key] = admit_provider(capacity, site, state, last, rules, now)
-    return admissions
+    return ramp_providers(context, admissions, previous, now)
 
 
 def _reuse_rules(

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from grid.contract.digest import stable_id
-from grid.contract.names import INFERENCE_MODEL
+from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Admission
 from grid.mesh.model import Drain, Membership, ProviderCapacity, SiteMember
 from grid.scoring.admission import (
@@ -91,6 +91,7 @@ class ProviderAdmission:
     admitted: AdmissionState
     offers: tuple[Offer, ...]
     stable_until: float
+    ramp_started_at: float | None = None
 
 
 def key_of(capacity: ProviderCapacity) -> ProviderKey:
@@ -222,11 +223,11 @@ def _offers(
     base = base_score(capacity.signals, weights)
     return [
         Offer(
-            kind=INFERENCE_MODEL,
-            name=model,
+            kind=kind,
+            name=name,
             place=site_context.place,
             cluster=capacity.cluster,
-            stable_id=stable_id(INFERENCE_MODEL, model, capacity.site, capacity.cluster),
+            stable_id=stable_id(kind, name, capacity.site, capacity.cluster),
             provider=capacity.provider,
             category=capacity.category,
             access=capacity.access,
@@ -238,8 +239,10 @@ def _offers(
             signals=capacity.signals,
             base=base,
             credential=capacity.credential,
+            weight=capacity.weight,
         )
-        for model in capacity.models
+        for kind, names in ((INFERENCE_MODEL, capacity.models), (MCP_TOOL, capacity.tools))
+        for name in names
     ]
 
 

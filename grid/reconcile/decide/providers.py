@@ -104,8 +104,8 @@ def _network_warnings(
         yield "metricsConfig.staleMetricsSeconds must exceed the network's metricsRefreshInterval"
     if observed.has_mesh(capacity.network) and encode_record(capacity, capacity.at) is None:
         yield (
-            "not published to other sites: gossip allows at most 256 models, 64 accessPolicy labels of "
-            "up to 256 printable bytes, and 64 KiB per provider"
+            "not published to other sites: gossip allows at most 256 models, tools or agents, "
+            "64 accessPolicy labels of up to 256 printable bytes, and 64 KiB per provider"
         )
 
 
@@ -151,11 +151,12 @@ def _spec_error(provider: InferenceProvider) -> tuple[ProviderPhase, str, str] |
     spec = provider.spec
     if not _is_http_url(spec.endpoint):
         return ProviderPhase.UNAVAILABLE, "EndpointInvalid", "endpoint is not an http or https URL"
-    if not spec.models or not all(is_identifier(model.name) for model in spec.models):
+    names = [each.name for group in (spec.models, spec.tools, spec.agents) for each in group or ()]
+    if not names or not all(map(is_identifier, names)):
         return (
             ProviderPhase.UNAVAILABLE,
             "ModelInvalid",
-            "models must not be empty, and each name must be 1 to 256 bytes without control characters",
+            "a model, tool or agent is required, and names must be 1 to 256 bytes without control characters",
         )
     if spec.routing_cluster_ref and not is_identifier(spec.routing_cluster_ref):
         return (
@@ -295,6 +296,9 @@ def _capacity(
         at=reading.at if reading else 0.0,
         fresh_for_s=_fresh_for_s(provider, interval_s) if reading else math.inf,
         credential=_credential(spec.auth),
+        weight=spec.capacity_weight or 1,
+        tools=tuple(dict.fromkeys(tool.name for tool in spec.tools or ())),
+        agents=tuple(dict.fromkeys(agent.name for agent in spec.agents or ())),
     )
 
 

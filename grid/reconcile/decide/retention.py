@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from grid.contract.names import INFERENCE_MODEL
+from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Admission, Candidate, Tier
 from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Membership, ProviderCapacity
@@ -106,7 +106,7 @@ def add_stored_offers(
     known = {(offer.place.site, offer.cluster) for same in offers.values() for offer in same}
     found = {capability: list(same) for capability, same in offers.items()}
     for candidate in stored:
-        if candidate.kind != INFERENCE_MODEL or (candidate.site, candidate.cluster) in known:
+        if candidate.kind not in (INFERENCE_MODEL, MCP_TOOL) or (candidate.site, candidate.cluster) in known:
             continue
         site = sites.get(candidate.site)
         place = location_of(site) if site else SiteLocation(candidate.site)
@@ -130,6 +130,8 @@ def add_stored_offers(
             trusted=routable is None or candidate.site in routable,
             base=(candidate.score or locality) - locality,
             credential=candidate.credential,
+            weight=candidate.weight,
+            ramp_percent=candidate.ramp_percent,
         )
         found.setdefault((offer.kind, offer.name), []).append(offer)
     return found

@@ -217,7 +217,6 @@ UNSUPPORTED = {
     "ai/cpex-policy.yaml": "plugins",
     "ai/credential-injection.yaml": "credential_injection",
     "ai/inference_fallback-with-translation.yaml": "iterative_request_router",
-    "ai/intelligent-route-all-capabilities.yaml": "'mcp'",
     "ai/model-to-header-routing.yaml": "model_to_header",
     "ai/openai_responses_full-flow.yaml": "openai_conversations",
     "ai/time-to-first-token.yaml": "time_to_first_token",

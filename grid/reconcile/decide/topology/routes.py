@@ -33,7 +33,7 @@ def provider_routes(
     routes: dict[str, ProviderRoute] = {}
     for offer in sorted(offers, key=_preference):
         routes.setdefault(
-            offer.stable_id, ProviderRoute(offer.stable_id, offer.name, _cluster(offer.provider))
+            offer.stable_id, ProviderRoute(offer.stable_id, offer.name, _cluster(offer.provider), offer.kind)
         )
     draft.routes = [routes[candidate] for candidate in sorted(routes)]
     return draft

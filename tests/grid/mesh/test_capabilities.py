@@ -1,0 +1,71 @@
+"""Models, tools, agents and weights reach other sites, and the last release still reads what is written."""
+
+import subprocess
+import sys
+from dataclasses import replace
+
+from grid.crdt.orset import OrSet
+from grid.mesh.gossip import GossipPublisher
+from grid.mesh.lanes import read_state, write_state
+from grid.swim.tuning import MAX_PAYLOAD
+from tests.kit import release
+from tests.kit.capabilities import SITE, announce, publish, receive
+from tests.kit.worlds import capacity
+
+SPEC = {"tools": [{"name": "add"}], "agents": [{"name": "planner"}], "capacityWeight": 50}
+RELEASED_READERS = """
+import sys
+from grid.contract.parse import parse
+from grid.mesh.lanes import read_state
+from grid.reconcile import told
+print([each.name for each in parse(sys.argv[1].encode()).candidates])
+(record,) = read_state(bytes.fromhex(sys.argv[2]), "s").live.values()
+print(told.hear(record, "n", "s", 0, 0)[0].models)
+"""
+
+
+def names(capabilities):
+    return {f"{each.kind}/{each.name}" for each in capabilities.items}
+
+
+def test_capabilities_reach_the_overlay_and_the_site_status():
+    _, payload, control = announce(**SPEC)
+    assert names(read_state(payload, SITE).capabilities) == {
+        "model/shared-model",
+        "tool/add",
+        "agent/planner",
+    }
+    offered = [(c.kind, c.name, c.weight, c.ramp_percent) for c in control.stored[0].overlay.candidates]
+    assert offered == [("inference_model", "shared-model", 50, 10), ("mcp_tool", "add", 50, 10)]
+
+
+def test_states_merge_to_the_latest_across_a_restart():
+    first, restarted = GossipPublisher(SITE), GossipPublisher(SITE)
+    merged = OrSet()
+    for revision, (publisher, tools) in enumerate([(first, "ab"), (first, "b"), (restarted, "ac")], 1):
+        payload = publish(publisher, [capacity(models=(), tools=tuple(tools))], revision)
+        merged = merged.merge(read_state(payload, SITE).capabilities)
+        assert names(merged) == {f"tool/{name}" for name in tools}
+
+
+def test_without_the_set_only_models_are_routed():
+    share = read_state(publish(GossipPublisher(SITE), [capacity(tools=("add",))]), SITE)
+    (received,) = receive(write_state(replace(share, capabilities=OrSet()), SITE))
+    assert (received.models, received.tools) == (("shared-model",), ())
+
+
+def test_the_set_never_makes_the_state_too_large():
+    many = [
+        capacity(provider=f"p{n}", models=tuple(f"{n}-{m:0200}" for m in range(256)), tools=("add",))
+        for n in range(16)
+    ]
+    payload = publish(GossipPublisher(SITE), many)
+    assert len(payload) <= MAX_PAYLOAD
+    assert [(len(each.models), each.tools) for each in receive(payload)] == [(256, ("add",))] * 16
+
+
+def test_the_last_release_reads_the_overlay_and_the_gossip(tmp_path):
+    _, payload, control = announce(**SPEC)
+    argv = [sys.executable, "-c", RELEASED_READERS, control.stored[0].text, payload.hex()]
+    output = subprocess.check_output(argv, cwd=release.unpack(tmp_path), text=True)
+    assert output.splitlines() == ["['shared-model', 'add']", "('shared-model',)"]
