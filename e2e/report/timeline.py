@@ -9,7 +9,7 @@ from html import escape
 from e2e.runner.observations import ACCEPTED, RENDERED, SYNCED
 from e2e.runner.recorder import ScenarioRecord
 
-_WIDTH, _LEFT, _RIGHT = 1100, 190, 20
+_WIDTH, _LEFT, _RIGHT = 1100, 210, 20
 _ROW = 26
 _LINE = 14
 _CHARACTER = 6  # a generous average width

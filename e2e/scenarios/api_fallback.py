@@ -116,8 +116,8 @@ SCENARIO = Scenario(
             ),
         ),
         Step(
-            "End the drain: new sessions return to owned capacity.",
-            action=_drain_east(None),
+            "Restore the owned providers: new sessions return to them.",
+            action=actions.in_order(_drain_east(None), actions.restore(_WEST_SIM)),
             checks=(*_REOPENED, _sessions_use("back", EAST_CLUSTERS)),
         ),
         Step(

@@ -27,7 +27,7 @@ class WriteOverlay:
     owner: the GridNetwork's (name, uid).
     restored: the write reverts an external edit or deletion.
     recreate: the ConfigMap is immutable and must be deleted first.
-    projected: gateway pods mount the ConfigMap.
+    projected: gateway pods may mount the ConfigMap.
     """
 
     namespace: str

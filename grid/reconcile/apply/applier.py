@@ -30,7 +30,7 @@ from grid.reconcile.actions import (
     WriteTopology,
 )
 from grid.reconcile.apply.manifests import KINDS, configmap, event
-from grid.reconcile.apply.topology import apply_topology, refresh_pods
+from grid.reconcile.apply.topology import PodRefresher, apply_topology
 from grid.reconcile.observe.observer import Observer
 
 log = logging.getLogger("grid.reconcile.act")  # the released value of the `log` field
@@ -60,6 +60,7 @@ class ActionApplier:
     round_s: float = ROUND_S
     clock_offset: Callable[[], float] = lambda: 0.0
     write_errors: dict[tuple[str, str], str] = field(default_factory=dict)
+    _pods: PodRefresher = field(default_factory=PodRefresher)
     _waits: dict[str, tuple[Backoff, float]] = field(default_factory=dict)
 
     async def apply(self, actions: Iterable[Action]) -> bool:
@@ -77,6 +78,7 @@ class ActionApplier:
             workers = [
                 group.create_task(self._worker(waiting, until)) for _ in range(min(_WORKERS, len(by_target)))
             ]
+        await self._pods.refresh(self.kube, self.now())
         return all(worker.result() for worker in workers)
 
     async def _worker(self, waiting: Iterator[tuple[str, list[Action]]], until: float) -> bool:
@@ -128,11 +130,11 @@ class ActionApplier:
             case WriteOverlay():
                 if action.recreate:
                     await self.kube.delete(CONFIG_MAP, action.name, action.namespace)
-                await self._configmap_written(action, await self.kube.apply(CONFIG_MAP, configmap(action)))
+                self._configmap_written(action, await self.kube.apply(CONFIG_MAP, configmap(action)))
                 fields = {"network": action.network, "gateway": action.gateway, "revision": action.revision}
                 log.info("overlay written", extra=fields)
             case WriteTopology():
-                await self._configmap_written(action, await apply_topology(self.kube, action))
+                self._configmap_written(action, await apply_topology(self.kube, action))
             case RemoveOverlay(namespace=namespace, name=name):
                 await self.kube.delete(CONFIG_MAP, name, namespace)
                 self.write_errors.pop((namespace, name), None)
@@ -150,11 +152,11 @@ class ActionApplier:
                 stamp = self.now() + self.clock_offset()
                 await self.kube.create(EVENT, event(action, self.instance, stamp))
 
-    async def _configmap_written(self, action: WriteOverlay | WriteTopology, document: Document) -> None:
+    def _configmap_written(self, action: WriteOverlay | WriteTopology, document: Document) -> None:
         self._record_write(CONFIG_MAP.name, document)
         self.write_errors.pop((action.namespace, action.name), None)
         if isinstance(action, WriteTopology) or action.projected:
-            await refresh_pods(self.kube, document)
+            self._pods.schedule(document, self.now())
 
     def _record_write(self, kind: str, document: Document) -> None:
         reflector = self.observer.reflector_for(kind, document["metadata"].get("namespace", ""))

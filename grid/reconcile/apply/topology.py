@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from dataclasses import dataclass, field
 
 from grid.contract.names import ANNOTATION_CONFIG_VERSION, LABEL_GATEWAY, LABEL_TOPOLOGY
 from grid.kube.api import CONFIG_MAP, POD, Document, KubeApi, KubeError
@@ -10,6 +12,7 @@ from grid.reconcile.actions import WriteTopology
 from grid.reconcile.apply.manifests import topology_configmap
 
 log = logging.getLogger(__name__)
+_REFRESH_AFTER_S = (0, 2, 10)
 
 
 async def apply_topology(kube: KubeApi, action: WriteTopology) -> Document:
@@ -25,19 +28,36 @@ async def apply_topology(kube: KubeApi, action: WriteTopology) -> Document:
     return written
 
 
-async def refresh_pods(kube: KubeApi, configmap: Document) -> None:
-    """Annotate the pods that carry a ConfigMap's gateway label.
+@dataclass(slots=True)
+class PodRefresher:
+    """Annotates the pods that carry a written ConfigMap's gateway label.
 
-    The kubelet updates a pod's volumes when the pod changes, and otherwise only every 60 to 90 seconds.
-    A failure here therefore only delays the update.
+    The kubelet updates a pod's volumes when the pod changes, and otherwise only every 60 to 90 seconds. It
+    may see the annotation before the ConfigMap, so the annotation is repeated. A failure only delays updates.
     """
-    metadata = configmap["metadata"]
-    namespace, gateway = metadata["namespace"], metadata["labels"][LABEL_GATEWAY]
-    annotations = {ANNOTATION_CONFIG_VERSION: metadata["resourceVersion"]}
+
+    _due: dict[tuple[str, str], list[tuple[float, str]]] = field(default_factory=dict)
+
+    def schedule(self, configmap: Document, now: float) -> None:
+        metadata = configmap["metadata"]
+        self._due[metadata["namespace"], metadata["labels"][LABEL_GATEWAY]] = [
+            (now + delay_s, f"{metadata['resourceVersion']}+{delay_s}s") for delay_s in _REFRESH_AFTER_S
+        ]
+
+    async def refresh(self, kube: KubeApi, now: float) -> None:
+        """Make the annotations that are due."""
+        async with asyncio.TaskGroup() as group:
+            for key, due in self._due.items():
+                if due[0][0] <= now:
+                    group.create_task(_annotate(kube, *key, due.pop(0)[1]))
+            self._due = {key: due for key, due in self._due.items() if due}
+
+
+async def _annotate(kube: KubeApi, namespace: str, gateway: str, version: str) -> None:
+    patch = {"namespace": namespace, "annotations": {ANNOTATION_CONFIG_VERSION: version}}
     try:
         for pod in (await kube.list(POD, namespace, {LABEL_GATEWAY: gateway})).items:
             if not pod["metadata"].get("deletionTimestamp"):
-                patch = {"name": pod["metadata"]["name"], "namespace": namespace, "annotations": annotations}
-                await kube.apply(POD, {"metadata": patch})
+                await kube.apply(POD, {"metadata": {"name": pod["metadata"]["name"], **patch}})
     except KubeError as error:
         log.warning("gateway pods not refreshed", extra={"gateway": gateway, "error": str(error)})

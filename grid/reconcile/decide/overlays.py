@@ -172,7 +172,7 @@ def _configmap(
         text=text,
         restored=restored,
         recreate=recreate,
-        projected=gateway.ref.profile == "workload",
+        projected=gateway.ref.profile == "workload" or gateway.ref.consumer_config is not None,
     )
 
 

@@ -8,7 +8,7 @@ from grid.contract.names import ANNOTATION_CONFIG_VERSION, LABEL_GATEWAY
 from grid.contract.overlay import Scope
 from grid.kube.api import CONFIG_MAP, GRID_NETWORK, POD, KubeError
 from grid.reconcile.actions import WriteTopology
-from grid.reconcile.apply.topology import apply_topology, refresh_pods
+from grid.reconcile.apply.topology import PodRefresher, apply_topology
 from grid.sync.syncer import OverlaySource
 from grid.sync.topology import TopologySyncer
 from tests.kit.embedded_api import SYSTEM, embedded_api, prepare
@@ -59,11 +59,15 @@ async def test_a_users_configmap_is_never_overwritten(kube):
     assert (await kube.get(CONFIG_MAP, "t", SYSTEM))["data"] == {"a": "b"}
 
 
-async def test_only_the_gateways_pods_are_refreshed(kube):
+async def test_only_the_gateways_pods_are_refreshed_three_times(kube):
     for name in ("gw", "other"):
         metadata = {"name": name, "namespace": SYSTEM, "labels": {LABEL_GATEWAY: name}}
         await kube.create(POD, {"metadata": metadata, "spec": {"containers": [{"name": "c", "image": "i"}]}})
-    written = await write(kube, topology())
-    await refresh_pods(kube, written)
-    annotations = [pod["metadata"].get("annotations") for pod in (await kube.list(POD, SYSTEM)).items]
-    assert annotations == [{ANNOTATION_CONFIG_VERSION: written["metadata"]["resourceVersion"]}, None]
+    refresher, versions = PodRefresher(), []
+    refresher.schedule(await write(kube, topology()), 0)
+    for now in (0, 1, 2, 10, 100):
+        await refresher.refresh(kube, now)
+        ours, other = (pod["metadata"].get("annotations") for pod in (await kube.list(POD, SYSTEM)).items)
+        assert other is None
+        versions.append(ours[ANNOTATION_CONFIG_VERSION])
+    assert [versions.index(version) for version in versions] == [0, 0, 2, 3, 3]

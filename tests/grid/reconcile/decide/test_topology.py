@@ -8,7 +8,7 @@ import pytest
 from grid.crd.network import read_network
 from grid.crd.site import read_site
 from grid.mesh.model import Drain
-from grid.reconcile.actions import WriteTopology
+from grid.reconcile.actions import WriteOverlay, WriteTopology
 from grid.reconcile.observed_state import TlsResult
 from tests.kit.resources import gateway, network, provider, site
 from tests.kit.topologies import backend, credential, hop, route
@@ -112,6 +112,12 @@ def test_a_plaintext_endpoint_is_a_backend_with_its_providers_credential():
         consumer(clusterEndpoints=[endpoint]), provider(routingClusterRef="direct", auth=BEARER)
     )
     assert stored(settle(world)[0])["clusters"][0] == backend("direct", credential=credential())
+
+
+@pytest.mark.parametrize("fields", [{}, {"profile": "workload"}, {"consumerConfig": ON}])
+def test_overlay_writes_refresh_the_pods_of_gateways_that_may_mount_them(fields):
+    actions = settle(with_gateways(lab(), gateway(**fields)))[1].actions
+    assert [each.projected for each in actions if isinstance(each, WriteOverlay)] == [bool(fields)]
 
 
 def test_a_contested_configmap_stays_with_its_gateway():
