@@ -91,7 +91,7 @@ test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, lla
 test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
 	$(PYTEST) $(PARALLEL) -m 'not ($(REAL))'
 
-test-real-long: real-tools ## run the KIND tests that CI has no time for: upgrade, Podman, tcp:// (as root)
+test-real-long: real-tools ## run the real-component tests that CI has no time for (as root)
 	$(ISOLATED) -m 'long and ($(REAL))'
 
 lint: $(TOOLS) ## formatting, lint, types, import contracts

@@ -60,7 +60,10 @@ def home():
 @pytest.mark.skipif(shutil.which("curl") is None, reason="the guide uses curl")
 @pytest.mark.parametrize(
     "runtime",
-    [pytest.param("embedded", marks=pytest.mark.slow), pytest.param("docker", marks=pytest.mark.kind)],
+    [
+        pytest.param("embedded", marks=pytest.mark.slow),
+        pytest.param("docker", marks=[pytest.mark.kind, pytest.mark.long]),
+    ],
 )
 def test_the_first_lab_guide(home, runtime, request):
     env = {

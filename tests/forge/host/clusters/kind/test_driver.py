@@ -58,6 +58,14 @@ class TestKindClusters(ClustersContract):
 
         return make
 
+    @pytest.mark.long
+    def test_create_replaces_an_owned_cluster(self, create, look, make):
+        super().test_create_replaces_an_owned_cluster(create, look, make)
+
+    @pytest.mark.long  # every lab of several clusters covers it too
+    def test_concurrently_created_clusters_are_distinct(self, create, look, make):
+        super().test_concurrently_created_clusters_are_distinct(create, look, make)
+
     def test_a_creation_cancelled_midway_leaves_nothing(
         self, create: Any, look: Any, make: Make, docker: DockerApi, tmp_path: Path
     ) -> None:
@@ -149,6 +157,7 @@ class TestKindClusters(ClustersContract):
             "config.lock": "",
         }
 
+    @pytest.mark.long
     def test_a_cluster_recovers_from_an_engine_restart_at_any_address(
         self, create: Any, look: Any, make: Make, clusters: Clusters, docker: DockerApi
     ) -> None:
@@ -181,6 +190,7 @@ class TestKindClusters(ClustersContract):
             with route:
                 assert [probe.is_pending(address, port) for port in (6443, 6444)] == [False, True]
 
+    @pytest.mark.long
     def test_a_halted_node_is_reported_and_started(
         self, create: Any, look: Any, make: Make, clusters: Clusters, docker: DockerApi
     ) -> None:
@@ -194,6 +204,7 @@ class TestKindClusters(ClustersContract):
             clusters.start(found, wanted, silent, threading.Event())
             assert look(wanted)[EAST].phase is Phase.RUNNING
 
+    @pytest.mark.long
     def test_a_lost_or_stale_kubeconfig_is_regenerated(
         self, create: Any, look: Any, make: Make, clusters: Clusters
     ) -> None:
@@ -221,6 +232,7 @@ class TestKindClusters(ClustersContract):
                 before.context,
             )
 
+    @pytest.mark.long
     def test_a_cluster_without_its_marker_is_recognized_by_identity(
         self, create: Any, look: Any, make: Make, docker: DockerApi, owner: Owner
     ) -> None:
