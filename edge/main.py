@@ -33,6 +33,7 @@ from edge.overlay_reload import OverlayFile, count_reload, watch_overlays
 from edge.server.build import build
 from edge.server.config_dump import dump
 from edge.server.config_reload import ConfigReloader
+from edge.server.jwks_refresh import refresh_signing_keys
 from edge.server.lifecycle import Server
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.telemetry.log_writer import LogWriter
@@ -192,6 +193,7 @@ async def _run(
                     )
                 ),
                 group.create_task(monitor_readiness(readiness)),
+                group.create_task(refresh_signing_keys(lambda: server.config)),
             ]
             await stop.wait()
             reloading.cancel()  # a reload must not open listeners during shutdown

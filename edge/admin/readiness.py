@@ -17,6 +17,7 @@ from edge.chain import Chain
 from edge.filters.grid_route.filter import GridRoute
 from edge.routing.coverage import coverage, is_covered
 from edge.routing.freshness import Freshness, OverlayAge, check_freshness
+from edge.server.jwks_refresh import jwt_filters
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.status import Coverage, NotReady
@@ -114,7 +115,10 @@ class Readiness:
             listening=self.server.config is not None and bool(self.server.connections()),
             draining=self.server.draining,
             certificates_valid=self.certificates.is_valid(now),
-            secrets_present=not self.missing_secrets,
+            secrets_present=not self.missing_secrets
+            and all(
+                auth.has_keys() or auth.options.allow_api_keys for auth in jwt_filters(self.server.config)
+            ),
         )
 
     def log_changes(self) -> None:

@@ -143,6 +143,14 @@ def _check_guard(steps: Sequence[Step]) -> Iterator[OrderProblem]:
             )
 
 
+def _check_follower(steps: Sequence[Step]) -> Iterator[OrderProblem]:
+    """A filter that leaves some requests to another one, named in `followed_by`, must be right before it."""
+    for at, step in enumerate(steps):
+        follower = getattr(step.filter, "followed_by", None)
+        if follower is not None and [other.name for other in steps[at + 1 : at + 2]] != [follower]:
+            yield OrderProblem(at, f"{step.name} must be followed directly by {follower}")
+
+
 def _check_client_certificates(steps: Sequence[Step], mode: ClientCertMode) -> Iterator[OrderProblem]:
     for at, step in enumerate(steps):
         if step.filter.traits.needs_client_certificate and mode != "require":
@@ -170,4 +178,5 @@ RULES: tuple[Callable[[Sequence[Step]], Iterator[OrderProblem]], ...] = (
     _check_security_before_routing,
     _check_first,
     _check_guard,
+    _check_follower,
 )

@@ -26,6 +26,7 @@ from edge.filters.header_sanitizer import HeaderSanitizer
 from edge.filters.headers.filter import Headers
 from edge.filters.ip_acl.filter import IpAcl
 from edge.filters.json_body_field.filter import JsonBodyField
+from edge.filters.jwt_auth.filter import JwtAuth
 from edge.filters.load_balancer.filter import LoadBalancer
 from edge.filters.mcp.filter import Mcp
 from edge.filters.model_authorization.filter import ModelAuthorization
@@ -55,6 +56,7 @@ FILTERS: Mapping[str, FilterType] = {
     "intelligent_route": GridRoute,
     "ip_acl": IpAcl,
     "json_body_field": JsonBodyField,
+    "jwt_auth": JwtAuth,
     "load_balancer": LoadBalancer,
     "mcp": Mcp,
     "model_authorization": ModelAuthorization,

@@ -21,6 +21,7 @@ ERRORS = ("filter_reject", "timeout", "upstream_unavailable", "upstream_protocol
 OVERLOAD = ("memory", "file_descriptors", "global_connections", "listener_connections", "draining")
 REFUSALS = (
     "address_not_allowed",
+    "auth_unavailable",
     "bad_framing",
     "bad_host",
     "bad_request",

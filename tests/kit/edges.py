@@ -20,6 +20,7 @@ from edge.main import config_activator, monitor_readiness, overlay_files
 from edge.overlay_reload import count_reload, watch_overlays
 from edge.server.build import build
 from edge.server.config_reload import ConfigReloader
+from edge.server.jwks_refresh import refresh_signing_keys
 from edge.server.lifecycle import Server
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.wire.engine import Engine
@@ -96,7 +97,15 @@ async def edge(folder: Path, text: str | None, *, follow: bool = False) -> Async
         shown = endpoints.AdminEndpoints(server, reloader, readiness, everything.metrics)
         ports = await endpoints.serve(stack, first, shown)
         made = Edge(file, server, reloader, everything, lines, ports, readiness)
-        tasks = (*_following(made, first), monitor_readiness(readiness)) if follow else ()
+        tasks = (
+            (
+                *_following(made, first),
+                monitor_readiness(readiness),
+                refresh_signing_keys(lambda: server.config),
+            )
+            if follow
+            else ()
+        )
         following = [asyncio.ensure_future(task) for task in tasks]
         try:
             yield made

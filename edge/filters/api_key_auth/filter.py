@@ -96,6 +96,8 @@ class ApiKeyAuth(_FilterMetadata):
         if sent is None and other is not None and self.is_bearer:
             sent = _BEARER + other
         if sent is None:
+            if exchange.tenant is not None:  # jwt_auth has accepted a token
+                return None
             if self.demo_tenant is None or not _is_loopback(exchange.peer.address):
                 return refuse(exchange, 401, "unauthorized", fields=_CHALLENGE)
             exchange.tenant = self.demo_tenant

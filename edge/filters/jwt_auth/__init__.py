@@ -1,0 +1,1 @@
+"""The `jwt_auth` filter: authenticate tenants by JSON Web Token."""
