@@ -151,3 +151,9 @@ def test_an_invented_id_is_not_found(text):
 def test_issued_ids_stay_readable():
     issued = "resp_g1_jivXDqqpinT-e_MqckQ945XwD9E_3lj7pIMFbqBJsAwCICvOsGU"
     assert CODEC.decode(issued, "acme") == StoredResponse(b"12345678", "resp_a", "a model")
+
+
+async def test_a_large_response_is_rewritten_whole(hops):
+    _, body = await create(hops, input="é" * 500_000)
+    assert body["id"].startswith(PREFIX)
+    assert body["input"] == "é" * 500_000
