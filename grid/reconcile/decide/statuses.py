@@ -39,13 +39,15 @@ class SiteGossip:
     member: None if the site is not in the mesh.
     synced: the mesh has synced; until then the stored MemberAlive condition is kept.
     certificate: the gossiped PEM, or empty.
-    offers: the site has inference providers; None keeps the stored value.
+    offers, tools, agents: the site offers models, MCP tools, agents. `offers=None` keeps the stored values.
     """
 
     member: SiteMember | None = None
     synced: bool = True
     certificate: bytes = b""
     offers: bool | None = None
+    tools: bool = False
+    agents: bool = False
 
 
 # The inputs for which each site's stored status is known to be current.
@@ -62,13 +64,13 @@ def site_statuses(
     """Return the status actions for all sites and the next cache, skipping sites with unchanged inputs."""
     actions: list[WriteStatus | Emit] = []
     current = {}
-    offering = {(each.network, each.site) for each in (*local, *observed.capacities)}
+    offering = _offered_kinds((*local, *observed.capacities))
     for site in observed.sites:
         name = site.metadata.name
         key = (site.spec.grid_network_ref, name)
-        offers = True if key in offering else False if observed.settled else None
+        offers = offering.get(key, (False if observed.settled else None, False, False))
         certificate = observed.certificates.get(key, b"")
-        gossip = SiteGossip(observed.members.get(key), observed.settled, certificate, offers)
+        gossip = SiteGossip(observed.members.get(key), observed.settled, certificate, *offers)
         inputs, cached = (site, states[name], gossip), cache.get(name)
         unchanged = cached is not None and cached[0] is site and cached[1:] == inputs[1:]
         if not unchanged and (needed := list(site_status(*inputs, now))):
@@ -76,6 +78,16 @@ def site_statuses(
         else:
             current[name] = inputs
     return actions, current
+
+
+def _offered_kinds(capacities: Iterable[ProviderCapacity]) -> dict[tuple[str, str], tuple[bool, bool, bool]]:
+    """Return whether each site with a provider offers models, tools and agents."""
+    found: dict[tuple[str, str], tuple[bool, bool, bool]] = {}
+    for each in capacities:
+        key = (each.network, each.site)
+        models, tools, agents = found.get(key, (False, False, False))
+        found[key] = (models or bool(each.models), tools or bool(each.tools), agents or bool(each.agents))
+    return found
 
 
 def site_status(
@@ -87,8 +99,13 @@ def site_status(
     ready = site_state.verified and not site_state.message
     updates = [ConditionUpdate("Ready", ready, site_state.reason, site_state.message)]
     updates += _membership(site_state, gossip, before)
-    offers = before.capabilities.inference if gossip.offers is None else gossip.offers
-    stored = (before.phase, before.public_cert_pem, before.capabilities.inference)
+    shown = (
+        before.capabilities.inference,
+        before.capabilities.agent_tools,
+        before.capabilities.agent_to_agent,
+    )
+    offers = shown if gossip.offers is None else (gossip.offers, gossip.tools, gossip.agents)
+    stored = (before.phase, before.public_cert_pem, shown)
     if stored == (site_state.phase, pem, offers) and are_current(
         updates, before.conditions, site.metadata.generation
     ):
@@ -102,7 +119,7 @@ def site_status(
         "conditions": conditions(updates, before.conditions, site.metadata.generation, now),
         "observedGeneration": site.metadata.generation,
     }
-    status["capabilities"] = {**status.get("capabilities", {}), "inference": offers}
+    status["capabilities"] = dict(zip(("inference", "agentTools", "agentToAgent"), offers, strict=True))
     if pem:
         status["publicCertPem"] = pem
     if moved:

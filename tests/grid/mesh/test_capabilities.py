@@ -37,6 +37,9 @@ def test_capabilities_reach_the_overlay_and_the_site_status():
     }
     offered = [(c.kind, c.name, c.weight, c.ramp_percent) for c in control.stored[0].overlay.candidates]
     assert offered == [("inference_model", "shared-model", 50, 10), ("mcp_tool", "add", 50, 10)]
+    _, _, control = announce(models=[], **SPEC)
+    (shown,) = (each.status.capabilities for each in control.sites if each.metadata.name == SITE)
+    assert (shown.inference, shown.agent_tools, shown.agent_to_agent) == (False, True, True)
 
 
 def test_states_merge_to_the_latest_across_a_restart():
