@@ -77,7 +77,9 @@ class OverlayStore:
         return max((view.snapshot.unconfigured for view in self._views if view.snapshot), default=0)
 
     def was_offered(self, model: str, now: float) -> bool:
-        """Return whether an overlay replaced within the last hour listed *model*."""
+        """Return whether *model* is declared but down, or was in an overlay within the last hour."""
+        if self.overlay is not None and model in self.overlay.unavailable_models:
+            return True
         offered_at = self._offered_at.get(model)
         return offered_at is not None and now - offered_at < _REMEMBER_MODELS_S
 

@@ -1,6 +1,6 @@
-"""Simulator metrics, under the names that vLLM and llm-d's scheduler use.
+"""Simulator metrics, under vLLM's names.
 
-The extra `praxis_sim_*` gauges are ratios and milliseconds that need no quantile or rate computation.
+`--metrics all` adds llm-d's names, and `praxis_sim_*` gauges that need no quantile or rate computation.
 """
 
 from __future__ import annotations
@@ -39,6 +39,29 @@ class SimMetrics:
             "vllm:e2e_request_latency_seconds", "End-to-end request latency.", model
         )
 
+        first = (settings.models[0],)
+        registry.gauge(
+            "vllm:num_requests_running", "Running requests.", model, read=lambda: {first: load.running}
+        )
+        registry.gauge(
+            "vllm:num_requests_waiting", "Queued requests.", model, read=lambda: {first: load.waiting}
+        )
+        registry.gauge(
+            "vllm:kv_cache_usage_perc", "KV cache in use, 0..1.", model, read=lambda: {first: load.kv}
+        )
+        if settings.metrics == "all":
+            self._add_extra_gauges(model)
+            return
+        registry.counter(
+            "vllm:prefix_cache_queries_total", "Tokens looked up.", model, read=lambda: {first: load.queries}
+        )
+        registry.counter(
+            "vllm:prefix_cache_hits_total", "Tokens found.", model, read=lambda: {first: load.hits}
+        )
+
+    def _add_extra_gauges(self, model: Label) -> None:
+        settings, load, registry = self._settings, self._load, self.metrics
+
         def gauge(name: str, help_: str, read: Reading, *labels: Label) -> None:
             registry.gauge(name, help_, *labels, read=read)
 
@@ -46,9 +69,6 @@ class SimMetrics:
             return lambda: {(name,): value for name in settings.models[:1]}
 
         first, pool = settings.models[0], Label("name", {settings.pool})
-        gauge("vllm:num_requests_running", "Running requests.", lambda: {(first,): load.running}, model)
-        gauge("vllm:num_requests_waiting", "Queued requests.", lambda: {(first,): load.waiting}, model)
-        gauge("vllm:kv_cache_usage_perc", "KV cache in use, 0..1.", lambda: {(first,): load.kv}, model)
         gauge(
             "vllm:gpu_cache_usage_perc", "KV cache in use (former name).", lambda: {(first,): load.kv}, model
         )

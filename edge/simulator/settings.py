@@ -8,6 +8,8 @@ from dataclasses import dataclass, replace
 from typing import Literal, get_args
 
 Mode = Literal["echo", "random"]
+MetricSet = Literal["vllm", "all"]
+_CHOICES = {"mode": get_args(Mode), "metrics": get_args(MetricSet)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +42,7 @@ class Settings:
     kv_blocks: int = 2048
     block_tokens: int = 16
     tokens: int = 32
+    metrics: MetricSet = "vllm"
 
 
 _HELP = {
@@ -49,7 +52,8 @@ _HELP = {
     "admin_port": "port of the admin API, 0 for any",
     "provider": "value of x-sim-provider",
     "instance": "value of x-sim-instance",
-    "pool": "pool name in llm-d's metrics",
+    "metrics": "publish only vLLM's metrics, or also llm-d's and praxis_sim_*",
+    "pool": "pool name in llm-d's metrics, with --metrics all",
     "models": "models served, separated by commas",
     "bearer_file": "file that holds the expected bearer token",
     "api_key_header": "expect the token in this header, such as x-api-key, instead of Authorization",
@@ -120,7 +124,7 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
         kind = type(default) if isinstance(default, int | float) else str
         shown = ",".join(default) if isinstance(default, tuple) else default
         chosen = _variable(environ, name, shown)
-        choices = get_args(Mode) if name == "mode" else None
+        choices = _CHOICES.get(name)
         help_text = text if default is None else f"{text} (%(default)s)"
         parser.add_argument(
             f"--{name.replace('_', '-')}", default=chosen, type=kind, help=help_text, choices=choices
@@ -129,8 +133,9 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
     found["models"] = tuple(model.strip() for model in found["models"].split(",") if model.strip())
     if not found["models"]:
         parser.error("--models: name at least one model")
-    if found["mode"] not in get_args(Mode):  # argparse does not validate defaults from the environment
-        parser.error(f"--mode: {found['mode']!r} is not one of {', '.join(get_args(Mode))}")
+    for name, allowed in _CHOICES.items():
+        if found[name] not in allowed:  # argparse does not validate defaults from the environment
+            parser.error(f"--{name}: {found[name]!r} is not one of {', '.join(allowed)}")
     for name, (least, most) in _BOUNDS.items():
         if not least <= found[name] <= most:
             parser.error(f"--{name.replace('_', '-')}: {found[name]} is not within {least}..{most}")

@@ -34,6 +34,7 @@ def read_v1alpha2(document: fields.Json) -> Overlay:
         generated_at=(generated_at := fields.instant(document, "generated_at")),
         valid_until=(valid_until := fields.instant(document, "valid_until")),
         candidates=read_candidates(document, strict),
+        unavailable_models=_names(document.get("unavailable_models")),
     )
     if valid_until <= generated_at:
         raise OverlayRejected(RejectReason.INVALID_VALIDITY, "valid_until is not after generated_at")
@@ -88,6 +89,11 @@ def read_flat(document: fields.Json) -> Overlay:
         generated_at=_optional_instant(document, stamp),
         candidates=not_empty(read_candidates(document, lenient)),
     )
+
+
+def _names(value: object) -> frozenset[str]:
+    """Read an advisory list of names. Invalid entries are no reason to reject the routes."""
+    return frozenset(name for name in (value if isinstance(value, list) else ()) if isinstance(name, str))
 
 
 def _payload_digest(payload: fields.Json) -> str:

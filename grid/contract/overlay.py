@@ -111,6 +111,7 @@ class Overlay:
     digest: `sha256:…` of the routing fields, recomputed from the document.
     generated_at, valid_until: Unix seconds, or None if the format omits them. The gateway's policy decides
     how to treat an expired overlay.
+    unavailable_models: declared models without a candidate, which get 503 instead of 404. Not in the digest.
     """
 
     format: Format
@@ -124,6 +125,7 @@ class Overlay:
     revision: int | None = None
     generated_at: float | None = None
     valid_until: float | None = None
+    unavailable_models: frozenset[str] = frozenset()
 
     @property
     def label(self) -> str:

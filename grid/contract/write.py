@@ -49,7 +49,7 @@ def write(overlay: Overlay, texts: Iterable[str] | None = None) -> bytes:
     """
     if overlay.revision is None or overlay.generated_at is None or overlay.valid_until is None:
         raise ValueError("writing an overlay requires revision, generated_at and valid_until")
-    head = {
+    head: dict[str, object] = {
         "api_version": OVERLAY_V1ALPHA2,
         "grid_id": overlay.grid_id,
         "network": overlay.network,
@@ -59,6 +59,8 @@ def write(overlay: Overlay, texts: Iterable[str] | None = None) -> bytes:
         "generated_at": write_instant(overlay.generated_at),
         "valid_until": write_instant(overlay.valid_until),
     }
+    if overlay.unavailable_models:
+        head["unavailable_models"] = sorted(overlay.unavailable_models)
     lines = [f"  {_json(name)}: {_json(value)},\n" for name, value in head.items()]
     texts = map(routed_text, overlay.candidates) if texts is None else texts
     scored = map(_with_score, texts, overlay.candidates)

@@ -147,7 +147,10 @@ class SwimSpec(ResourceModel):
 
 
 class NetworkTls(ResourceModel):
-    """Secrets for site-to-site mTLS and for gossip encryption. swim_key_ref must contain 32 raw bytes."""
+    """Secrets for site-to-site mTLS and for gossip encryption. swim_key_ref must contain 32 raw bytes.
+
+    ca_secret_ref, site_secret_ref: informational only; the operator uses its mounted Secret site-tls.
+    """
 
     ca_secret_ref: SecretRef | None = None
     site_secret_ref: SecretRef | None = None
@@ -158,6 +161,7 @@ class NetworkSpec(ResourceModel):
     """Desired state of a GridNetwork.
 
     grid_id: authenticated in every gossip message; defaults to the network's name.
+    region, zone: informational only; locality comes from each gateway's GridSite.
     seeds: the SWIM addresses (`host:port`) of other sites.
     failback_ramp: how long a provider that opens takes to reach its full share of new traffic.
     """

@@ -43,7 +43,10 @@ class Auth(ResourceModel):
 
 
 class Cost(ResourceModel):
-    """The provider's price in USD per million tokens."""
+    """The provider's price in USD per million tokens. Scoring uses the input price.
+
+    per_million_output_tokens: informational only.
+    """
 
     per_million_input_tokens: float = 0.0
     per_million_output_tokens: float = 0.0
@@ -78,6 +81,7 @@ class SignalNames(ResourceModel):
 class MetricsConfig(ResourceModel):
     """Prometheus scrape of `path` on `metrics_endpoint`, which defaults to the provider's endpoint.
 
+    bearer_token_secret_ref: a key of the operator's Secret grid-probe-credentials; `token` by default.
     pool_name: use only series whose `name` label has this value.
     queue_capacity: the number of waiting requests that counts as a full queue.
     stale_metrics_seconds: the age at which a sample becomes stale; by default two scrape
@@ -86,6 +90,7 @@ class MetricsConfig(ResourceModel):
 
     metrics_endpoint: Name | None = None
     path: str = "/metrics"
+    bearer_token_secret_ref: SecretRef | None = None
     pool_name: Name | None = None
     queue_capacity: Annotated[int, Field(ge=1, le=2**32 - 1)] | None = None
     signal_names: SignalNames = Field(default_factory=SignalNames)
@@ -95,7 +100,10 @@ class MetricsConfig(ResourceModel):
 
 
 class Model(ResourceModel):
-    """A model that the provider serves, named as in requests."""
+    """A model that the provider serves, named as in requests.
+
+    capabilities, context_window: informational only.
+    """
 
     name: str
     capabilities: tuple[str, ...] = ()
@@ -117,6 +125,7 @@ class TrafficPolicy(ResourceModel):
 class ProviderSpec(ResourceModel):
     """Desired state of an InferenceProvider.
 
+    provider_kind: informational, except that for `tgi` an empty metrics page means idle.
     site_selector: the sites that host the provider; empty means the operator's own site.
     routing_cluster_ref: the gateways' upstream cluster for it; defaults to `gateway-<site>`.
     backend_kind: local, remote, cloud_managed or api_provider.

@@ -32,22 +32,26 @@ class SiteTrust(ResourceModel):
 
     canonical_fingerprints: hex SHA-256 of the DER leaf certificate; list two during rotation.
     cert_fingerprint: unsupported legacy field; a site that sets it is not trusted.
+    signatures: whether gossiped state must be signed with a pinned key; by default, once the site has signed.
     """
 
     canonical_fingerprints: Annotated[tuple[Fingerprint, ...], Field(min_length=1, max_length=2)] | None = (
         None
     )
     cert_fingerprint: str | None = None
+    signatures: Literal["Required", "Optional"] | None = None
 
 
 class SiteSpec(ResourceModel):
     """Desired state of a GridSite.
 
+    additional_network_refs: other GridNetworks that trust this site. The operator's own site is in all.
     role: an edge only consumes capacity and needs no peers; a provider gets traffic once verified.
     gateway_endpoint: maintained by the operator. egress is its legacy name.
     """
 
     grid_network_ref: str
+    additional_network_refs: Annotated[tuple[str, ...], Field(max_length=16)] | None = None
     role: Literal["provider", "edge", "combined"] = "provider"
     region: str | None = None
     zone: str | None = None
@@ -75,7 +79,11 @@ class Capabilities(ResourceModel):
 
 
 class SiteStatus(ResourceModel):
-    """Observed state of a GridSite. public_cert_pem is the certificate that the site gossips."""
+    """Observed state of a GridSite.
+
+    last_probe_time: when its gateway was probed; updated every ten minutes while nothing else changes.
+    public_cert_pem: the certificate that the site gossips.
+    """
 
     phase: Literal["Pending", "Discovered", "Connecting", "Active", "Unreachable", "Left"] = "Pending"
     reason: str = ""
@@ -94,6 +102,10 @@ class GridSite(ResourceModel):
     metadata: Metadata
     spec: SiteSpec
     status: SiteStatus | None = None
+
+    @property
+    def networks(self) -> tuple[str, ...]:
+        return (self.spec.grid_network_ref, *(self.spec.additional_network_refs or ()))
 
     @property
     def endpoint(self) -> GatewayEndpoint | None:

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from grid.contract.names import LABEL_AUTO_DISCOVERED
 from grid.kube.api import Document, KubeApi, KubeError, ResourceKind
 from grid.kube.backoff import Backoff
 
@@ -119,8 +120,9 @@ class Reflector:
         self._notify()
 
     def _put(self, document: Document) -> None:
-        # managedFields is a third of an object's size and is never read.
-        document["metadata"].pop("managedFields", None)
+        # managedFields is a third of an object's size and is read only for discovered GridSites.
+        if LABEL_AUTO_DISCOVERED not in (document["metadata"].get("labels") or ()):
+            document["metadata"].pop("managedFields", None)
         name = _name(document)
         before = self.objects.get(name)
         if before is None or _is_newer(document, before):

@@ -9,8 +9,8 @@ Timestamps are Unix seconds on the local clock. Other sites send only ages.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
 from typing import Final
 
 from grid.crdt.lww import Lww
@@ -18,13 +18,17 @@ from grid.crdt.orset import OrSet
 from grid.crdt.snapshot import Capability, Share
 from grid.mesh.capabilities import restrict_to, update_capabilities
 from grid.mesh.lanes import LaneStore, write_metadata, write_state
-from grid.mesh.model import Membership, ProviderCapacity, SiteMember, SiteMetadata
+from grid.mesh.model import Membership, ProviderCapacity, SignatureResult, SiteMember, SiteMetadata
+from grid.mesh.signed_state import UNPINNED, OriginVerifier, SignaturePolicy, sign_state
 from grid.mesh.state_codec import (
     MAX_RECORDS,
+    MAX_STATE,
     InvalidProviderRecord,
     decode_capacities,
     encode_record,
+    oversized_providers,
 )
+from grid.seal.signature import SigningKey
 from grid.swim.messages import (
     Event,
     FactReceived,
@@ -39,7 +43,7 @@ from grid.swim.messages import (
     NameConflict,
     SuspicionRefuted,
 )
-from grid.swim.tuning import MAX_INLINE, MAX_PAYLOAD
+from grid.swim.tuning import MAX_INLINE
 
 REFRESH_S: Final = 10.0
 """Interval for republishing unchanged state, so that peers see it as fresh."""
@@ -65,6 +69,7 @@ class GossipReceiver:
 
     refused: the number of invalid provider records.
     taken: the address of a node that uses our site name, and when it was seen.
+    policy: returns a site's current signature policy.
     """
 
     network: str
@@ -72,6 +77,9 @@ class GossipReceiver:
     members: dict[str, SiteMember] = field(default_factory=dict)
     refused: int = 0
     taken: tuple[str, float] | None = None
+    grid_id: str = ""
+    policy: Callable[[str], SignaturePolicy] = lambda _: UNPINNED
+    _verifiers: dict[str, OriginVerifier] = field(default_factory=dict)
     _offered: dict[str, tuple[ProviderCapacity, ...]] = field(default_factory=dict)
     _all: tuple[ProviderCapacity, ...] | None = ()
 
@@ -86,15 +94,33 @@ class GossipReceiver:
             case FactReceived():
                 return self._handle_fact(event, age_s, now)
             case MemberForgotten(site=site):
-                self.heard.forget(site)
-                self._offered.pop(site, None)
-                self._all = None
+                self._forget_facts(site)
+                self._verifiers.pop(site, None)
                 return self.members.pop(site, None) is not None
             case NameConflict(address=address):
                 self.taken = (address, now)
                 return True
             case MemberChanged() | SuspicionRefuted():
                 return False
+
+    def verify(self, site: str, now: float) -> bool:
+        """Apply the facts that a site's signature policy accepts, and return whether anything changed."""
+        if (verifier := self._verifiers.get(site)) is None:
+            return False
+        applied, result = verifier.accepted, verifier.result
+        verifier.update(self.policy(site))
+        changed = verifier.result is not result or bool(applied.keys() - verifier.accepted.keys())
+        if changed:  # start over, so that nothing accepted under a weaker policy remains
+            self._forget_facts(site)
+            applied = {}
+        for lane, fact in verifier.accepted.items():
+            if fact != applied.get(lane):
+                changed |= self.heard.handle(fact)
+                if lane is Lane.STATE:
+                    self._update_capacities(site, now - verifier.accepted_at, now)
+        if changed and (member := self.members.get(site)) is not None:
+            self.members[site] = SiteMember(member.state, member.since, *self._site_info(site))
+        return changed
 
     def taken_by(self, now: float) -> str:
         """Return the address of another live node with our site name, or ""."""
@@ -126,18 +152,21 @@ class GossipReceiver:
         self.members[site] = SiteMember(state, now, *self._site_info(site))
         return True
 
-    def _site_info(self, site: str) -> tuple[str, SiteMetadata]:
-        return self.heard.gateways.get(site, ""), self.heard.sites.get(site, SiteMetadata())
+    def _site_info(self, site: str) -> tuple[str, SiteMetadata, SignatureResult | None]:
+        signature = self._verifiers[site].result if site in self._verifiers else None
+        return self.heard.gateways.get(site, ""), self.heard.sites.get(site, SiteMetadata()), signature
 
     def _handle_fact(self, fact: FactReceived, age_s: float, now: float) -> bool:
-        changed = self.heard.handle(fact)
+        verifier = self._verifiers.setdefault(fact.origin, OriginVerifier(self.grid_id))
+        verifier.received[fact.lane] = fact
         if fact.lane is Lane.STATE:
-            self._update_capacities(fact.origin, age_s, now)
-            return changed
-        if changed and (member := self.members.get(fact.origin)) is not None:
-            address, facts = self._site_info(fact.origin)
-            self.members[fact.origin] = replace(member, address=address, facts=facts)
-        return changed
+            verifier.received_at = now - age_s
+        return self.verify(fact.origin, now)
+
+    def _forget_facts(self, site: str) -> None:
+        self.heard.forget(site)
+        self._offered.pop(site, None)
+        self._all = None
 
     def _update_capacities(self, site: str, age_s: float, now: float) -> None:
         """Decode a site's records. A provider with an invalid record keeps its last one, which goes stale."""
@@ -163,20 +192,27 @@ class LocalSiteInfo:
     said: SiteMetadata = field(default_factory=SiteMetadata)
     gateway: str = ""
     certificate: bytes = b""
+    key: SigningKey | None = None
 
     def lanes(self) -> dict[Lane, bytes]:
         return {
             Lane.METADATA: write_metadata(self.said),
             Lane.GATEWAY: self.gateway.encode(),
-            Lane.CERT: self.certificate,
+            Lane.CERT: self.key.certificate if self.key else self.certificate,
         }
 
 
 @dataclass(slots=True)
 class GossipPublisher:
-    """Tracks what the local site has published and decides when to publish again."""
+    """Tracks what the local site has published and decides when to publish again.
+
+    omitted: the providers that did not fit in the last state.
+    """
 
     site: str
+    grid_id: str = ""
+    omitted: frozenset[str] = frozenset()
+    _signed: tuple[LocalSiteInfo, int] | None = None
     _published: tuple[ProviderCapacity, ...] = ()
     _published_at: float = -math.inf
     _size: int = 0
@@ -193,9 +229,20 @@ class GossipPublisher:
                 self._payloads[lane] = payload
                 yield lane, payload
         capacities = tuple(capacities)
-        if self._is_due(capacities, now):
+        # A signature covers the other lanes and the revision, which the node may raise on its own.
+        needs_signature = own.key is not None and self._signed != (own, revision - 1)
+        if needs_signature or self._is_due(capacities, now):
             self._published, self._published_at = capacities, now
-            yield Lane.STATE, self._state(capacities, revision, now)
+            payload = self._state(self._select(capacities, now), revision, now)
+            if own.key is not None:
+                lanes = own.lanes() | {Lane.STATE: payload}
+                payload = sign_state(lanes, own.key, self.grid_id, self.site, revision)
+            self._signed, self._size = (own, revision), len(payload)
+            yield Lane.STATE, payload
+
+    def _select(self, capacities: tuple[ProviderCapacity, ...], now: float) -> tuple[ProviderCapacity, ...]:
+        self.omitted = oversized_providers(capacities, now)
+        return tuple(each for each in capacities if each.provider not in self.omitted)
 
     def _is_due(self, capacities: tuple[ProviderCapacity, ...], now: float) -> bool:
         since_s = now - self._published_at
@@ -210,19 +257,17 @@ class GossipPublisher:
 
     def _state(self, capacities: tuple[ProviderCapacity, ...], revision: int, now: float) -> bytes:
         before, self._records = self._records, {}
-        for each in capacities[:MAX_RECORDS]:
+        for each in capacities:
             if (record := encode_record(each, now)) is None:
                 continue
             known = before.get(each.provider)
             same = known is not None and known.value == record
             self._records[each.provider] = known if known and same else Lww(record, revision, self.site)
-        room = MAX_PAYLOAD - 8 * 1024 - len(write_state(Share(self._records), self.site))
+        room = MAX_STATE - len(write_state(Share(self._records), self.site))
         published = [each for each in capacities if each.provider in self._records]
         self._capabilities = update_capabilities(self._capabilities, published, self.site, revision, room)
         share: Share[bytes] = Share(self._records, self._capabilities)
-        payload = write_state(share, self.site)
-        self._size = len(payload)
-        return payload
+        return write_state(share, self.site)
 
 
 def _without_metrics(capacity: ProviderCapacity) -> tuple[object, ...]:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from grid.crd.network import GridNetwork
+from grid.crd.site import GridSite
 from grid.mesh.gossip import LocalSiteInfo
 from grid.mesh.model import MeshStatus, ProviderCapacity, SiteMember
 
@@ -21,6 +22,10 @@ class GossipMesh(Protocol):
 
         unread: networks that exist but failed to parse; they are left unchanged.
         """
+        ...
+
+    def set_trust(self, sites: tuple[GridSite, ...]) -> None:
+        """Verify gossiped state, including state already received, against the pins of *sites*."""
         ...
 
     def stop(self) -> None:
@@ -71,6 +76,9 @@ class NullMesh:
         self, group: asyncio.TaskGroup, networks: tuple[GridNetwork, ...], unread: frozenset[str]
     ) -> None:
         """Join no networks."""
+
+    def set_trust(self, sites: tuple[GridSite, ...]) -> None:
+        """Do nothing, since there is no state to verify."""
 
     def stop(self) -> None:
         """Do nothing, since no gossip is running."""

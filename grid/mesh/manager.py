@@ -16,6 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from grid.crd.network import GridNetwork
+from grid.crd.site import GridSite
 from grid.kube.api import KubeApi, KubeError
 from grid.mesh.gossip import LocalSiteInfo
 from grid.mesh.leader_label import LeaderLabel
@@ -30,6 +31,7 @@ from grid.mesh.networks import (
     network_config,
 )
 from grid.mesh.settings import MeshSettings
+from grid.mesh.signed_state import UNPINNED, SignaturePolicy, signature_policy
 from grid.mesh.udp import MeshTransport, open_mesh
 from grid.swim.codec import EncodeError
 from grid.swim.messages import Event, FactReceived, Lane
@@ -72,6 +74,8 @@ class MeshManager:
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
     _marked_at: float = 0.0
     _capacities: tuple[ProviderCapacity, ...] = ()
+    _sites: tuple[GridSite, ...] = ()
+    _policies: dict[str, SignaturePolicy] = field(default_factory=dict)
 
     # Called by the reconcile loop
 
@@ -84,6 +88,15 @@ class MeshManager:
             self._changed.set()
         if any(each.key for each in config.values()) and (self._task is None or self._task.done()):
             self._task = group.create_task(self._run(group))
+
+    def set_trust(self, sites: tuple[GridSite, ...]) -> None:
+        if sites is self._sites:
+            return
+        before, self._sites = self._policies, sites
+        self._policies = {site.metadata.name: signature_policy(site) for site in sites}
+        for name in {name for name, _ in before.items() ^ self._policies.items()}:
+            for session in self._sessions.values():
+                session.receiver.verify(name, self.now())
 
     def stop(self) -> None:
         """Stop without announcing a leave. Clear the statuses so that a later start counts as unsynced."""
@@ -198,7 +211,7 @@ class MeshManager:
     async def _supervise(self, mesh: MeshTransport) -> None:
         address = self._address(mesh)
         site = NodeEnvironment(
-            self.site, self.namespace, address, self.now, self.chance, self.nonce, self.wake
+            self.site, self.namespace, address, self.now, self.chance, self.nonce, self.wake, self._policy
         )
         hosting = NetworkSupervisor(self.kube, mesh, site, self._sessions, self._statuses)
         while True:
@@ -225,6 +238,9 @@ class MeshManager:
 
     # Events and publishing
 
+    def _policy(self, site: str) -> SignaturePolicy:
+        return self._policies.get(site, UNPINNED)
+
     def _report(self, network: str, event: Event) -> None:
         session, mesh = self._sessions.get(network), self.opened
         if session is None or mesh is None:
@@ -246,4 +262,4 @@ def _current_status(found: MeshStatus, session: NetworkSession, now: float) -> M
     is_alone = session.has_peers and all(m.state not in there for m in session.receiver.members.values())
     if is_alone and found.reason == "Running" and now - session.hosted_at >= ISOLATED_S:
         return MeshStatus(running=False, reason="NobodyAnswers", message=_ISOLATED)
-    return replace(found, taken_by=session.receiver.taken_by(now))
+    return replace(found, taken_by=session.receiver.taken_by(now), omitted=session.publisher.omitted)

@@ -64,6 +64,14 @@ class Membership(StrEnum):
     LEFT = "left"
 
 
+class SignatureResult(StrEnum):
+    """The result of verifying a site's latest state, used as a condition reason."""
+
+    VERIFIED = "SignatureVerified"
+    UNSIGNED = "UnsignedAccepted"
+    REJECTED = "SignatureRejected"
+
+
 @dataclass(frozen=True, slots=True)
 class SiteMetadata:
     """The role and location that a site gossips. Unset fields are empty."""
@@ -83,6 +91,7 @@ class SiteMember:
     since: float
     address: str = ""
     facts: SiteMetadata = field(default_factory=SiteMetadata)
+    signature: SignatureResult | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,9 +99,11 @@ class MeshStatus:
     """The local site's membership status in one network.
 
     taken_by: the address of another live node with our site name, or "".
+    omitted: the local providers that do not fit in the gossiped state.
     """
 
     running: bool
     reason: str
     message: str = ""
     taken_by: str = ""
+    omitted: frozenset[str] = frozenset()

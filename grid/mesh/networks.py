@@ -21,6 +21,7 @@ from grid.mesh.addresses import split
 from grid.mesh.gossip import GossipPublisher, GossipReceiver
 from grid.mesh.model import MeshStatus
 from grid.mesh.peer_store import PeerStore, configmap_name
+from grid.mesh.signed_state import SignaturePolicy
 from grid.mesh.swim_keys import KeyProblem, build_keyring, read_keys
 from grid.mesh.udp import MAX_NETWORKS, MeshTransport
 from grid.seal.aead import Keyring
@@ -98,6 +99,7 @@ class NodeEnvironment:
     rng: seeds each node's random generator.
     nonce: returns 12 unique bytes.
     wake: called when a network's status changes.
+    policy: returns another site's signature policy.
     """
 
     name: str
@@ -107,6 +109,7 @@ class NodeEnvironment:
     rng: random.Random
     nonce: Callable[[], bytes]
     wake: Callable[[], None]
+    policy: Callable[[str], SignaturePolicy]
 
 
 @dataclass(slots=True)
@@ -212,7 +215,8 @@ class NetworkSupervisor:
         except EncodeError as error:
             return MeshStatus(running=False, reason="AddressUnusable", message=str(error))
         calls = any(seed != node.view.me.address for seed in (*config.seeds, *memory.peers))
-        receiver, publisher = GossipReceiver(name), GossipPublisher(self.site.name)
+        receiver = GossipReceiver(name, grid_id=config.grid_id, policy=self.site.policy)
+        publisher = GossipPublisher(self.site.name, config.grid_id)
         now = self.site.now()
         self.sessions[name] = NetworkSession(config, keys, node, store, calls, receiver, publisher, now, now)
         self.mesh.host(name, node, ring, config.seeds)

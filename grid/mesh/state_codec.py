@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from dataclasses import replace
+from itertools import accumulate
 from typing import Annotated
 
 import msgspec
@@ -17,9 +19,14 @@ from grid.mesh.lanes import MAX_RECORD
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.scoring.health import ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
+from grid.swim.tuning import MAX_PAYLOAD
 
 # A site with more providers would fill an entire overlay.
 MAX_RECORDS = 1024
+# Leaves room for the signature and the lanes that it covers.
+MAX_STATE = MAX_PAYLOAD - 8 * 1024
+# An upper bound on a record's metrics, revision and framing.
+_RECORD_OVERHEAD = 80
 _Names = Annotated[list[str], msgspec.Meta(max_length=256)]
 _Measure = Annotated[float, msgspec.Meta(ge=0)] | None
 # Two decimals are enough for ranking and make updates less frequent.
@@ -70,6 +77,19 @@ def encode_record(capacity: ProviderCapacity, now: float) -> bytes | None:
     except InvalidProviderRecord:
         return None
     return record if len(record) <= MAX_RECORD else None
+
+
+def oversized_providers(capacities: Iterable[ProviderCapacity], now: float) -> frozenset[str]:
+    """Return the providers to leave out, largest first, so that the rest fit in one state payload."""
+    sizes = []
+    for each in capacities:
+        # Measure without metrics, so that the selection does not change with load.
+        if record := encode_record(replace(each, reading=None, signals=Signals()), now):
+            size = len(record) + len((each.provider + each.site).encode()) + _RECORD_OVERHEAD
+            sizes.append((size, each.provider))
+    sizes.sort()
+    fitting = sum(total <= MAX_STATE for total in accumulate(size for size, _ in sizes[:MAX_RECORDS]))
+    return frozenset(name for _, name in sizes[fitting:])
 
 
 def decode_capacities(

@@ -12,14 +12,16 @@ An overlay without candidates is still published, so that the gateway stops usin
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter, is_
 
+from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import MAX_CANDIDATES, Candidate, Format, Overlay
 from grid.contract.write import digest_of, routed_text
 from grid.overlay.target import OverlayTarget, RenderedOverlay
 from grid.scoring.distance import TierCache
+from grid.scoring.gates import Refusal
 from grid.scoring.offer import Offer
 from grid.scoring.rank import Ranking, RankingContext, RankingPolicy, ScoredOffer, rank
 
@@ -30,6 +32,8 @@ PreviousOrder = tuple[str, ...]
 
 # Leaves room for metadata within a ConfigMap's 1 MiB limit.
 MAX_ROUTED_BYTES = 900_000
+_MAX_UNAVAILABLE_BYTES = 32_000
+_FORBIDDEN = frozenset({Refusal.ACCESS_POLICY, Refusal.RESIDENCY})
 _RANK = attrgetter("rank")
 
 
@@ -62,6 +66,7 @@ class OverlayContent:
     digest: str
     dropped: int
     duplicates: tuple[str, ...]
+    unavailable_models: frozenset[str]
 
 
 @dataclass(slots=True)
@@ -107,6 +112,7 @@ def render(
     if (
         previous is not None
         and previous.digest == digest
+        and previous.unavailable_models == content.unavailable_models
         and not (renew and _needs_renewal(previous, target.max_age_s, now))
     ):
         return RenderedOverlay(previous, due=False, dropped=content.dropped, duplicates=content.duplicates)
@@ -121,6 +127,7 @@ def render(
         revision=next_revision(previous, digest),
         generated_at=now,
         valid_until=now + target.max_age_s,
+        unavailable_models=content.unavailable_models,
     )
     return RenderedOverlay(
         overlay, due=True, dropped=content.dropped, duplicates=content.duplicates, texts=content.texts
@@ -138,7 +145,21 @@ def _build_content(target: OverlayTarget, rankings: list[CachedRanking]) -> Over
         duplicates=tuple(
             sorted({twin.provider for cached in rankings for twin in cached.ranking.duplicates})
         ),
+        unavailable_models=frozenset(_unavailable_models(rankings)),
     )
+
+
+def _unavailable_models(rankings: Sequence[CachedRanking]) -> Iterator[str]:
+    """Yield the models whose providers are all down, without revealing those that the gateway may not use."""
+    size = 0
+    for cached in rankings:
+        ranking = cached.ranking
+        if ranking.offers or all(each.refusal in _FORBIDDEN for each in ranking.refused):
+            continue
+        offer = cached.offers[0]
+        size += len(f'"{offer.name}", '.encode())
+        if offer.kind == INFERENCE_MODEL and size <= _MAX_UNAVAILABLE_BYTES:
+            yield offer.name
 
 
 def _are_identical(before: Sequence[CachedRanking], rankings: Sequence[CachedRanking]) -> bool:

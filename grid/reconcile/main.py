@@ -41,6 +41,7 @@ from grid.reconcile.observe.gateway_probe import GatewayProber
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.metrics_scraper import ProviderScraper, session
 from grid.reconcile.observe.observer import Observer
+from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.settings import OperatorSettings, SettingsInvalid, read_settings
 from grid.seal.aead import NONCE_BYTES
 from grid.telemetry import admin, log_writer, logs
@@ -52,6 +53,7 @@ environment:
   GRID_SITE             name of the local GridSite (required)
   GRID_NAMESPACE        namespace of the operator's Lease, Secret and ConfigMaps (grid-system)
   GRID_TLS_DIR          directory with tls.crt, tls.key and ca.crt (/etc/grid/site-tls)
+  GRID_PROBE_AUTH_DIR   directory with tokens and certificates for scrapes (/etc/grid/probe-credentials)
   GRID_ADMIN_ADDR       host:port for /livez /readyz /metrics /status (POD_IP or 127.0.0.1, 9090)
   GRID_LEASE_S          leader Lease duration in seconds (15)
   GRID_PROBE_EVERY_S    seconds between gateway probes (2)
@@ -196,8 +198,9 @@ def assemble(
     """Wire up the observer, applier and reconcile loop."""
     identity = SiteIdentity(settings.tls)
     metrics = OperatorMetrics(lambda: elector.is_leader)
+    credentials = ProbeCredentials(settings.tls, settings.probe_credentials)
     scraper = ProviderScraper(
-        http, monotonic_now, woken.set, random.random, metrics.scrapes.add, identity, clock_offset
+        http, monotonic_now, woken.set, random.random, metrics.scrapes.add, credentials, clock_offset
     )
     gateway_prober = GatewayProber(identity, monotonic_now, woken.set, random.random, settings.probe_every_s)
     observer = Observer(

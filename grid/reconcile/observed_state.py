@@ -16,12 +16,14 @@ from grid.contract.topology import Upstream
 from grid.crd.network import GridNetwork
 from grid.crd.provider import InferenceProvider
 from grid.crd.site import GridSite
-from grid.mesh.model import MeshStatus, ProviderCapacity, SiteMember
+from grid.mesh.model import Membership, MeshStatus, ProviderCapacity, SiteMember
 from grid.scoring.health import HealthState
 from grid.scoring.signals import Signals
 
 # The Secret with the site's certificate, in the operator's namespace, and its CA key.
 SITE_SECRET, CA_KEY = "site-tls", "ca.crt"
+# The optional mounted Secret with tokens and certificates for probing providers.
+PROBE_SECRET = "grid-probe-credentials"  # noqa: S105 (its name)
 # Scrape outcomes without a response; ScrapeReason has the others.
 NO_ANSWER: Final = "no_answer"
 UNTRUSTED: Final = "untrusted"
@@ -43,6 +45,7 @@ class ScrapeReason(StrEnum):
     OVERSIZED = "oversized"
     MALFORMED = "malformed"
     POOL_MISSING = "pool_missing"
+    CREDENTIAL_UNUSABLE = "credential_unusable"
 
 
 class TlsResult(StrEnum):
@@ -74,10 +77,16 @@ CONNECTION_ERRORS = frozenset({TlsResult.CONNECTION_FAILED, TlsResult.CONNECT_TI
 
 @dataclass(frozen=True, slots=True)
 class SiteProbe:
-    """A site's latest probe result and its count of consecutive successes or failures."""
+    """A site's latest probe result and its count of consecutive successes or failures.
+
+    at: when the probe finished.
+    ever_connected: this or an earlier probe reached the gateway.
+    """
 
     found: TlsResult
     health: HealthState
+    at: float | None = None
+    ever_connected: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +107,7 @@ class StoredOverlay:
     revision: int = 0
     immutable: bool = False
     overlay: Overlay | None = None
+    resource_version: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +174,19 @@ class ObservedState:
     reported: frozenset[tuple[str, str]] = frozenset()
 
     def sites_of(self, network: str) -> tuple[GridSite, ...]:
-        return tuple(site for site in self.sites if site.spec.grid_network_ref == network)
+        """Return a network's sites. The operator's own site belongs to every network."""
+        return tuple(
+            site for site in self.sites if network in site.networks or site.metadata.name == self.site
+        )
+
+    def mesh_key(self, site: GridSite) -> tuple[str, str]:
+        """Return the (network, site) that a site's status follows: the network where it is most alive."""
+        name = site.metadata.name
+        primary = (site.spec.grid_network_ref, name)
+        if not site.spec.additional_network_refs:
+            return primary
+        keys = [(network, name) for network in site.networks if (network, name) in self.members]
+        return min(keys, key=lambda key: list(Membership).index(self.members[key].state), default=primary)
 
     def has_mesh(self, network: str) -> bool:
         """Check whether *network* is configured for gossip, whether or not its mesh is running."""

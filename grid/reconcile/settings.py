@@ -10,6 +10,7 @@ from grid.contract.overlay import is_identifier
 from grid.kube.leader_election import LeaseTiming
 from grid.mesh.addresses import is_numeric, split
 from grid.mesh.settings import GatewayService, MeshSettings
+from grid.reconcile.observe.probe_credentials import DEFAULT_FOLDER
 from grid.telemetry.admin import may_bind
 
 
@@ -35,6 +36,7 @@ class OperatorSettings:
     lease: LeaseTiming
     probe_every_s: float
     mesh: MeshSettings = field(default_factory=MeshSettings)
+    probe_credentials: Path = DEFAULT_FOLDER
 
 
 def read_settings(env: Mapping[str, str], instance: str) -> OperatorSettings:
@@ -56,6 +58,7 @@ def read_settings(env: Mapping[str, str], instance: str) -> OperatorSettings:
         lease=LeaseTiming(lease_s, lease_s * 2 / 3, lease_s / 6),
         probe_every_s=_seconds(env, "GRID_PROBE_EVERY_S", 2.0),
         mesh=_mesh(env),
+        probe_credentials=Path(env.get("GRID_PROBE_AUTH_DIR") or DEFAULT_FOLDER),
     )
 
 

@@ -157,6 +157,7 @@ def _rows(passed: Mapping[str, Offer], context: RankingContext) -> list[Row]:
         admission, nearness = ADMISSION_ORDER[admitted(offer, view)], TIER_ORDER[tier]
         stale = 0 if offer.freshness is _FRESH else 1
         if by_geography:
+            nearness += offer.category is _API  # also after owned capacity of unknown location
             rows.append((admission, nearness, negated_score, stale, stable_id, offer))
         else:
             rows.append((admission, stale, negated_score, nearness, stable_id, offer))

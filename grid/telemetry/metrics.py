@@ -50,9 +50,10 @@ class Cell:
 class Counter:
     """A Prometheus counter. `add("GET", "2xx")` takes label values in declaration order."""
 
-    def __init__(self, name: str, help_: str, *labels: Label) -> None:
+    def __init__(self, name: str, help_: str, *labels: Label, read: Reading | None = None) -> None:
         self.name, self.help, self.labels = name, help_, labels
         self._cells: dict[tuple[str, ...], Cell] = {}
+        self._read = read
 
     def add(self, *labels: str, by: float = 1) -> None:
         (self._cells.get(labels) or self.cell(*labels)).value += by
@@ -66,6 +67,8 @@ class Counter:
         return 0 if cell is None else cell.value
 
     def family(self) -> Metric:
+        for labels, total in self._read().items() if self._read else ():
+            self.cell(*labels).value = total
         family = CounterMetricFamily(self.name, self.help, labels=[label.name for label in self.labels])
         for labels, cell in self._cells.items():
             family.add_metric(labels, cell.value)
@@ -183,8 +186,8 @@ class Metrics:
         self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
 
-    def counter(self, name: str, help_: str, *labels: Label) -> Counter:
-        return self._keep(Counter(name, help_, *labels))
+    def counter(self, name: str, help_: str, *labels: Label, read: Reading | None = None) -> Counter:
+        return self._keep(Counter(name, help_, *labels, read=read))
 
     def gauge(self, name: str, help_: str, *labels: Label, read: Reading | None = None) -> Gauge:
         return self._keep(Gauge(name, help_, *labels, read=read))

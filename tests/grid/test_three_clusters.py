@@ -109,7 +109,10 @@ async def test_pressure_measured_in_west_closes_its_provider_in_the_overlay(shar
     async with simulators.running(pool="west-m") as simulator:
         endpoint = f"http://127.0.0.1:{simulator.port}"
         await shared.west.provide(
-            "west-m", endpoint=endpoint, metricsConfig={}, healthCheck={"interval": "200ms"}
+            "west-m",
+            endpoint=endpoint,
+            metricsConfig={"queueCapacity": 64},
+            healthCheck={"interval": "200ms"},
         )
         await soon(shared.told, ["gateway-east-a", "gateway-west-a", "gateway-west-m"])
         await press(simulator.admin_port, 64)

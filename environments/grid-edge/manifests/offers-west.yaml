@@ -10,4 +10,4 @@ spec:
   models: [{name: shared-model}]
   auth: {strategy: bearer_token, secretRef: {name: provider-credential, namespace: grid-system, key: token}}
   healthCheck: {path: /health, interval: 500ms, timeout: 2s, failureThreshold: 3, successThreshold: 2}
-  metricsConfig: {path: /metrics, timeout: 2s}
+  metricsConfig: {queueCapacity: 64}

@@ -49,6 +49,8 @@ spec:
           value: $(POD_IP):7946
         - name: GRID_TLS_DIR
           value: /etc/grid/site-tls
+        - name: GRID_PROBE_AUTH_DIR
+          value: /etc/grid/probe-credentials
         envFrom:
         - configMapRef:
             name: grid-operator-env
@@ -90,8 +92,15 @@ spec:
         - name: site-tls
           mountPath: /etc/grid/site-tls
           readOnly: true
+        - name: probe-credentials
+          mountPath: /etc/grid/probe-credentials
+          readOnly: true
       volumes:
       - name: site-tls
         secret:
           secretName: site-tls
+          optional: true
+      - name: probe-credentials
+        secret:
+          secretName: grid-probe-credentials
           optional: true

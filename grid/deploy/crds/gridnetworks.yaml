@@ -51,8 +51,9 @@ spec:
             type: object
           spec:
             description: 'Desired state of a GridNetwork. gridId: authenticated in every gossip message; defaults
-              to the network''s name. seeds: the SWIM addresses (`host:port`) of other sites. failbackRamp: how
-              long a provider that opens takes to reach its full share of new traffic.'
+              to the network''s name. region, zone: informational only; locality comes from each gateway''s GridSite.
+              seeds: the SWIM addresses (`host:port`) of other sites. failbackRamp: how long a provider that opens
+              takes to reach its full share of new traffic.'
             type: object
             properties:
               gridId:
@@ -348,8 +349,9 @@ spec:
                     maximum: 4294967295
                     default: 3
               tls:
-                description: Secrets for site-to-site mTLS and for gossip encryption. swimKeyRef must contain 32
-                  raw bytes.
+                description: 'Secrets for site-to-site mTLS and for gossip encryption. swimKeyRef must contain 32
+                  raw bytes. caSecretRef, siteSecretRef: informational only; the operator uses its mounted Secret
+                  site-tls.'
                 type: object
                 properties:
                   caSecretRef:

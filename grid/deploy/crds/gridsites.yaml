@@ -54,7 +54,8 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'Desired state of a GridSite. role: an edge only consumes capacity and needs no peers;
+            description: 'Desired state of a GridSite. additionalNetworkRefs: other GridNetworks that trust this
+              site. The operator''s own site is in all. role: an edge only consumes capacity and needs no peers;
               a provider gets traffic once verified. gatewayEndpoint: maintained by the operator. egress is its
               legacy name.'
             type: object
@@ -63,6 +64,12 @@ spec:
             properties:
               gridNetworkRef:
                 type: string
+              additionalNetworkRefs:
+                type: array
+                maxItems: 16
+                items:
+                  type: string
+                nullable: true
               role:
                 type: string
                 enum:
@@ -132,7 +139,8 @@ spec:
               trust:
                 description: 'The site''s pinned certificates. canonicalFingerprints: hex SHA-256 of the DER leaf
                   certificate; list two during rotation. certFingerprint: unsupported legacy field; a site that
-                  sets it is not trusted.'
+                  sets it is not trusted. signatures: whether gossiped state must be signed with a pinned key; by
+                  default, once the site has signed.'
                 type: object
                 properties:
                   canonicalFingerprints:
@@ -146,12 +154,19 @@ spec:
                   certFingerprint:
                     type: string
                     nullable: true
+                  signatures:
+                    type: string
+                    enum:
+                    - Required
+                    - Optional
+                    nullable: true
                 nullable: true
             x-kubernetes-validations:
             - rule: '!has(self.egress) || !has(self.gatewayEndpoint) || self.egress.address == self.gatewayEndpoint.address'
               message: egress is the legacy name of gatewayEndpoint, so their addresses must match
           status:
-            description: Observed state of a GridSite. publicCertPem is the certificate that the site gossips.
+            description: 'Observed state of a GridSite. lastProbeTime: when its gateway was probed; updated every
+              ten minutes while nothing else changes. publicCertPem: the certificate that the site gossips.'
             type: object
             properties:
               phase:

@@ -50,11 +50,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'Desired state of an InferenceProvider. siteSelector: the sites that host the provider;
-              empty means the operator''s own site. routingClusterRef: the gateways'' upstream cluster for it; defaults
-              to `gateway-<site>`. backendKind: local, remote, cloud_managed or api_provider. capacityWeight: its
-              share of new traffic relative to equal providers; 1 if unset. tools: MCP tools served at `/mcp`. agents:
-              announced to other sites, but not routed.'
+            description: 'Desired state of an InferenceProvider. providerKind: informational, except that for `tgi`
+              an empty metrics page means idle. siteSelector: the sites that host the provider; empty means the
+              operator''s own site. routingClusterRef: the gateways'' upstream cluster for it; defaults to `gateway-<site>`.
+              backendKind: local, remote, cloud_managed or api_provider. capacityWeight: its share of new traffic
+              relative to equal providers; 1 if unset. tools: MCP tools served at `/mcp`. agents: announced to other
+              sites, but not routed.'
             type: object
             required:
             - gridNetworkRef
@@ -74,7 +75,8 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: A model that the provider serves, named as in requests.
+                  description: 'A model that the provider serves, named as in requests. capabilities, contextWindow:
+                    informational only.'
                   type: object
                   required:
                   - name
@@ -161,7 +163,8 @@ spec:
                     nullable: true
                 nullable: true
               cost:
-                description: The provider's price in USD per million tokens.
+                description: 'The provider''s price in USD per million tokens. Scoring uses the input price. perMillionOutputTokens:
+                  informational only.'
                 type: object
                 properties:
                   perMillionInputTokens:
@@ -249,7 +252,8 @@ spec:
                 nullable: true
               metricsConfig:
                 description: 'Prometheus scrape of `path` on `metricsEndpoint`, which defaults to the provider''s
-                  endpoint. poolName: use only series whose `name` label has this value. queueCapacity: the number
+                  endpoint. bearerTokenSecretRef: a key of the operator''s Secret grid-probe-credentials; `token`
+                  by default. poolName: use only series whose `name` label has this value. queueCapacity: the number
                   of waiting requests that counts as a full queue. staleMetricsSeconds: the age at which a sample
                   becomes stale; by default two scrape intervals, and at least 30.'
                 type: object
@@ -261,6 +265,24 @@ spec:
                   path:
                     type: string
                     default: /metrics
+                  bearerTokenSecretRef:
+                    description: A reference to one key of a Secret. The default key depends on the referring field.
+                    type: object
+                    required:
+                    - namespace
+                    - name
+                    properties:
+                      namespace:
+                        type: string
+                        minLength: 1
+                      name:
+                        type: string
+                        minLength: 1
+                      key:
+                        type: string
+                        minLength: 1
+                        nullable: true
+                    nullable: true
                   poolName:
                     type: string
                     minLength: 1

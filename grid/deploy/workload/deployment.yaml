@@ -48,6 +48,8 @@ spec:
           value: $(POD_IP):7946
         - name: GRID_TLS_DIR
           value: /etc/grid/site-tls
+        - name: GRID_PROBE_AUTH_DIR
+          value: /etc/grid/probe-credentials
         # Allocate large API responses with mmap, so that freeing them returns the memory (mallopt(3)).
         - name: MALLOC_MMAP_THRESHOLD_
           value: "131072"
@@ -89,8 +91,15 @@ spec:
         - name: site-tls
           mountPath: /etc/grid/site-tls
           readOnly: true
+        - name: probe-credentials
+          mountPath: /etc/grid/probe-credentials
+          readOnly: true
       volumes:
       - name: site-tls
         secret:
           secretName: site-tls
+          optional: true
+      - name: probe-credentials
+        secret:
+          secretName: grid-probe-credentials
           optional: true

@@ -28,6 +28,7 @@ MANAGER = "grid-operator"
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", re.ASCII)
 _ADDRESS = re.compile(r"[A-Za-z0-9.\-:\[\]]{1,253}:[0-9]{1,5}", re.ASCII)
 _ROLES = {"provider", "edge", "combined"}
+_OVERRIDABLE = {"role", "region", "zone", "sovereigntyZone"}
 # The SWIM tombstone TTL. An operator that has run for less may not have heard of a site yet.
 TOMBSTONE_TTL_S = 3600.0
 
@@ -41,15 +42,17 @@ def site_writes(observed: ObservedState) -> Iterator[WriteSite]:
         for network in observed.networks
         if network.metadata.labels.get(LABEL_AUTO_DISCOVER) == "true"
     }
+    created = set()
     for (network, name), member in sorted(observed.members.items()):
         if name == observed.site or member.state is not Membership.ALIVE:
             continue
         site = sites.get(name)
         if site is None:
-            if network in open_networks and _NAME.fullmatch(name):
+            if network in open_networks and name not in created and _NAME.fullmatch(name):
+                created.add(name)
                 yield WriteSite(name, _discovered_spec(network, member), _labels(network))
-        elif site.spec.grid_network_ref == network:
-            yield from _update_site(site, network, member)
+        elif observed.mesh_key(site)[0] == network:
+            yield from _update_site(site, site.spec.grid_network_ref, member)
 
 
 def site_removals(observed: ObservedState, now: float) -> Iterator[RemoveSite]:
@@ -85,11 +88,11 @@ def _update_local_site(site: GridSite | None, address: str) -> Iterator[WriteSit
 def _update_site(site: GridSite, network: str, member: SiteMember) -> Iterator[WriteSite]:
     """Update an existing GridSite from gossip.
 
-    A discovered site takes all gossiped fields. A manual one takes the address unless `spec.egress` is set,
-    and the server name if it has none. Its pins still decide trust.
+    A discovered site takes the gossiped fields that no administrator has set. A manual one takes the address
+    unless `spec.egress` is set, and the server name if it has none. Its pins still decide trust.
     """
     if site.metadata.labels.get(LABEL_AUTO_DISCOVERED) == "true":
-        wanted = _discovered_spec(network, member)
+        wanted = _keep_manual_fields(site, _discovered_spec(network, member))
         if not _spec_contains(site, wanted):
             yield WriteSite(site.metadata.name, wanted, _labels(network))
         return
@@ -102,6 +105,15 @@ def _update_site(site: GridSite, network: str, member: SiteMember) -> Iterator[W
             endpoint["tls"] = {"serverName": gossiped}
         if not _spec_contains(site, {"gatewayEndpoint": endpoint}):
             yield WriteSite(site.metadata.name, {"gatewayEndpoint": endpoint}, {})
+
+
+def _keep_manual_fields(site: GridSite, gossiped: dict[str, Any]) -> dict[str, Any]:
+    """Omit the fields that another manager owns. Pinning a site also fixes its sovereignty zone."""
+    if site.spec.trust is not None:
+        # Repeat the value, or server-side apply would remove it.
+        gossiped = gossiped | {"sovereigntyZone": site.spec.sovereignty_zone}
+    manual = {field for manager, field in site.metadata.spec_owners if manager != MANAGER} & _OVERRIDABLE
+    return {field: value for field, value in gossiped.items() if value and field not in manual}
 
 
 def _discovered_spec(network: str, member: SiteMember) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from grid.mesh.model import SignatureResult
 from grid.reconcile.observed_state import NO_ANSWER, UNTRUSTED, ScrapeReason, TlsResult
 from grid.scoring.admission import AdmissionReason
 
@@ -30,13 +31,27 @@ NO_TLS: Final = "TLS handshake failed: the provider's certificate is untrusted, 
 SCRAPE_ERRORS: Final[Mapping[str, str]] = {
     UNTRUSTED: NO_TLS,
     NO_ANSWER: "the metrics endpoint is unreachable or timed out",
-    ScrapeReason.REFUSED: "the metrics endpoint returned a redirect or an error",
+    ScrapeReason.REFUSED: (
+        "the metrics endpoint returned a redirect or an error: check the path and bearerTokenSecretRef"
+    ),
+    ScrapeReason.CREDENTIAL_UNUSABLE: "a Secret key that metricsConfig references is missing or invalid",
     ScrapeReason.OVERSIZED: "the metrics response exceeds 1 MiB",
     ScrapeReason.MALFORMED: "the metrics response is not in Prometheus text format",
     ScrapeReason.POOL_MISSING: "no metric has a name label equal to metricsConfig.poolName",
 }
 
 MEMBER_DEAD: Final = "no gossip from the site's operator: it is unreachable or uses a different key"
+
+SIGNATURES: Final[Mapping[SignatureResult, str]] = {
+    SignatureResult.VERIFIED: "",
+    SignatureResult.UNSIGNED: (
+        "the site's state is not signed with a pinned key: upgrade its operator or pin its certificate"
+    ),
+    SignatureResult.REJECTED: (
+        "ignoring state that is not signed with a pinned key: check the site's certificate, or set "
+        "trust.signatures: Optional if its operator was downgraded"
+    ),
+}
 
 PROBE_ERRORS: Final[Mapping[TlsResult, str]] = {
     TlsResult.PIN_MISMATCH: "the gateway's certificate matches none of trust.canonicalFingerprints",

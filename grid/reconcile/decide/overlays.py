@@ -8,6 +8,7 @@ rewritten.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, replace
 
@@ -22,6 +23,7 @@ from grid.reconcile.decide.gateways import Gateway, OverlayState
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, by_capability
 from grid.reconcile.decide.retention import RetainedCandidates, add_stored_offers, routable_sites
+from grid.reconcile.decide.sites import GATEWAY_UNREACHABLE
 from grid.reconcile.observed_state import ObservedState, StoredOverlay
 from grid.scoring.gates import refuse
 from grid.scoring.offer import GatewayView
@@ -41,6 +43,8 @@ class OverlayResult:
     failed: the error of the last write attempt, or "".
     accepted, serving: the revisions that the gateway reports, or "".
     refused: why the gateway rejected its latest document, or "".
+    unroutable: the capabilities with a candidate whose cluster the gateway lacks.
+    resource_version: that of the ConfigMap, or "".
     """
 
     gateway: Gateway
@@ -52,15 +56,19 @@ class OverlayResult:
     accepted: str = ""
     serving: str = ""
     refused: str = ""
+    unroutable: tuple[str, ...] = ()
+    resource_version: str = ""
 
 
 def render_overlays(
     context: NetworkContext, admissions: Mapping[ProviderKey, ProviderAdmission], wall_time: float
 ) -> tuple[OverlayResult, ...]:
     """Render the overlay of every gateway in one network."""
-    observed, offers = context.observed, by_capability(admissions)
+    observed, on_site = context.observed, by_capability(admissions)
+    off_site = _off_site_offers(on_site, context)
     results = []
     for gateway in context.gateways:
+        offers = on_site if gateway.target.site == observed.site else off_site
         previous = context.overlay_states[gateway.key]
         if previous.retained.overdue and _any_eligible(offers, gateway.target.view):
             # Local providers need a valid overlay, so only the unconfirmed candidates expire.
@@ -85,6 +93,17 @@ def orphaned_overlays(observed: ObservedState, in_use: Container[tuple[str, str]
     for stored in observed.stored:
         if (stored.namespace, stored.name) not in in_use and label_value(stored.network) not in unreadable:
             yield RemoveOverlay(stored.namespace, stored.name)
+
+
+def _off_site_offers(offers: Offers, context: NetworkContext) -> Offers:
+    """Return the offers for off-site gateways, which reach local providers through the local gateway."""
+    own = context.observed.site
+    if own not in context.site_states or context.site_states[own].reason != GATEWAY_UNREACHABLE:
+        return offers
+    return {
+        capability: [replace(offer, trusted=False) if offer.place.site == own else offer for offer in group]
+        for capability, group in offers.items()
+    }
 
 
 def _with_unconfirmed(
@@ -140,13 +159,16 @@ def reconcile_overlay(
     is_changed = previous.settled and (stored is None or stored.text != previous.text or is_immutable)
     distributed = overlay.label if is_distributed else previous.distributed
     phase = _phase(overlay, is_distributed=is_distributed, status=status)
+    unroutable = _unroutable(overlay, status) if status and phase == "Serving" else ()
     return OverlayResult(
         gateway=gateway,
         rendered=rendered,
         overlay_state=OverlayState(
             overlay, text, distributed, settled=is_stored, cache=previous.cache, retained=previous.retained
         ),
-        phase=phase,
+        phase="Accepted" if unroutable else phase,
+        unroutable=unroutable,
+        resource_version=stored.resource_version if stored else "",
         write=None
         if is_stored
         else _configmap(gateway, overlay, text, restored=is_changed, recreate=is_immutable),
@@ -180,6 +202,11 @@ def _rejection_reason(status: GatewayStatus) -> str:
     """Return the gateway's rejection reason if, by its own clock, it is newer than the last acceptance."""
     last, accepted = status.last_rejection, status.accepted
     return last.reason if last and (accepted is None or last.at > accepted.accepted_at) else ""
+
+
+def _unroutable(overlay: Overlay, status: GatewayStatus) -> tuple[str, ...]:
+    offered = Counter((candidate.kind, candidate.name) for candidate in overlay.candidates)
+    return tuple(each.name for each in status.covered if each.candidates < offered[each.kind, each.name])
 
 
 def _label(loaded: Loaded | None) -> str:

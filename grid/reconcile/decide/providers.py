@@ -1,7 +1,7 @@
 """Validate local InferenceProviders and derive their phase and capacity.
 
 The first spec error determines the phase; otherwise probe results do. Credential references are checked for
-shape only, since the operator cannot read those Secrets. TLS probes can use only the mounted site Secret, and
+shape only, since the operator cannot read those Secrets. Probes can use only the mounted Secrets, and
 a provider that names another is Unavailable.
 """
 
@@ -21,7 +21,7 @@ from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.mesh.state_codec import encode_record
 from grid.reconcile.decide.messages import NO_TLS
-from grid.reconcile.observed_state import CA_KEY, SITE_SECRET, ObservedState
+from grid.reconcile.observed_state import CA_KEY, PROBE_SECRET, SITE_SECRET, ObservedState
 from grid.scoring.health import ProbeResult, ProviderPhase
 from grid.scoring.signals import BackendKind, Signals
 
@@ -81,7 +81,7 @@ def evaluate_provider(
             provider, ProviderPhase.PENDING, "NoMatchingSite", "no GridSite matches siteSelector"
         )
     models = tuple(dict.fromkeys(model.name for model in provider.spec.models if is_identifier(model.name)))
-    error = _spec_error(provider) or _tls_error(provider, observed.namespace)
+    error = _spec_error(provider) or _probe_secret_error(provider, observed.namespace)
     phase, reason, message = error or _health_phase(provider, observed)
     if phase is ProviderPhase.AVAILABLE and provider.metadata.name in observed.reported_unhealthy:
         phase, reason = ProviderPhase.DEGRADED, "HealthCheckError"
@@ -102,6 +102,9 @@ def _network_warnings(
 ) -> Iterator[str]:
     if capacity.fresh_for_s <= interval_s:
         yield "metricsConfig.staleMetricsSeconds must exceed the network's metricsRefreshInterval"
+    mesh = observed.meshes.get(capacity.network)
+    if mesh is not None and capacity.provider in mesh.omitted:
+        yield "not published to other sites: a site gossips at most 1,024 providers and 1 MiB, smallest first"
     if observed.has_mesh(capacity.network) and encode_record(capacity, capacity.at) is None:
         yield (
             "not published to other sites: gossip allows at most 256 models, tools or agents, "
@@ -191,8 +194,8 @@ def _auth_error(auth: Auth | None) -> tuple[ProviderPhase, str, str] | None:
     return None
 
 
-def _tls_error(provider: InferenceProvider, namespace: str) -> tuple[ProviderPhase, str, str] | None:
-    """Check that probe TLS settings use https and the site Secret mounted from *namespace*."""
+def _probe_secret_error(provider: InferenceProvider, namespace: str) -> tuple[ProviderPhase, str, str] | None:
+    """Check that probes use TLS only with https, and only the Secrets mounted from *namespace*."""
     check, metrics = provider.spec.health_check, provider.spec.metrics_config
     asked: list[tuple[str, EndpointTls, str | None]] = []
     if check is not None and check.tls is not None:
@@ -203,23 +206,28 @@ def _tls_error(provider: InferenceProvider, namespace: str) -> tuple[ProviderPha
         if not (url or provider.spec.endpoint).startswith("https://"):
             return ProviderPhase.UNAVAILABLE, f"{name}TlsWithoutHttps", "tls requires an https endpoint"
         if not _is_mounted(tls, namespace):
-            message = f"tls must reference the mounted Secret {namespace}/{SITE_SECRET} with its default keys"
+            message = (
+                f"tls must reference the mounted Secret {namespace}/{SITE_SECRET} with its default keys, "
+                f"or {namespace}/{PROBE_SECRET}"
+            )
             return ProviderPhase.UNAVAILABLE, f"{name}TlsSecretMissing", message
+    token = metrics.bearer_token_secret_ref if metrics else None
+    if token is not None and (token.namespace, token.name) != (namespace, PROBE_SECRET):
+        message = f"bearerTokenSecretRef must reference the mounted Secret {namespace}/{PROBE_SECRET}"
+        return ProviderPhase.UNAVAILABLE, "MetricsTokenSecretMissing", message
     return None
 
 
 def _is_mounted(tls: EndpointTls, namespace: str) -> bool:
-    """Check that *tls* references the mounted site Secret with its default keys."""
+    """Check that *tls* references only the probe Secret, or the site Secret with its default keys."""
     ca, client = tls.ca_secret_ref, tls.client_certificate_secret_ref
-    wanted = (namespace, SITE_SECRET)
-    return (
-        (ca.namespace, ca.name) == wanted
-        and ca.key in {None, CA_KEY}
-        and (
-            client is None
-            or (client.namespace, client.name, client.certificate_key, client.private_key_key)
-            == (*wanted, "tls.crt", "tls.key")
-        )
+    refs = [(ca.namespace, ca.name, ca.key in {None, CA_KEY})]
+    if client is not None:
+        keys = (client.certificate_key, client.private_key_key)
+        refs.append((client.namespace, client.name, keys == ("tls.crt", "tls.key")))
+    return all(
+        found == namespace and (name == PROBE_SECRET or (name == SITE_SECRET and has_default_keys))
+        for found, name, has_default_keys in refs
     )
 
 

@@ -30,6 +30,7 @@ from grid.scoring.distance import SiteLocation
 from grid.scoring.health import ProviderPhase
 
 ACTIVE = "Active"
+GATEWAY_UNREACHABLE = "GatewayUnreachable"
 # Allowed phase transitions. Active and Left are reachable from every phase.
 TRANSITIONS: dict[str, frozenset[str]] = {
     "Pending": frozenset({"Discovered", "Connecting", "Active", "Left"}),
@@ -74,7 +75,7 @@ def evaluate_sites(observed: ObservedState) -> dict[str, SiteState]:
         state = evaluate_site(site, observed)
         if site.metadata.deletion_message:
             state = SiteState("Left", "BeingDeleted", site.metadata.deletion_message)
-        elif network not in networks and f"GridNetwork {network}" not in observed.unreadable:
+        elif networks.isdisjoint(site.networks) and f"GridNetwork {network}" not in observed.unreadable:
             state = SiteState(state.phase, "NetworkMissing", f"GridNetwork {network} does not exist")
         elif state.reason == "AwaitingProbe" and site.endpoint is None and name not in with_status_endpoint:
             message = "no gatewayEndpoint or statusEndpoint to probe; an edge site works without one"
@@ -86,11 +87,15 @@ def evaluate_sites(observed: ObservedState) -> dict[str, SiteState]:
 def evaluate_site(site: GridSite, observed: ObservedState) -> SiteState:
     """Derive a site's phase from its spec, probe results and membership."""
     before = site.status.phase if site.status else "Pending"
-    member = observed.members.get((site.spec.grid_network_ref, site.metadata.name))
+    member = observed.members.get(observed.mesh_key(site))
     if _has_left(site, member, observed):
         return SiteState("Left", "Left", "the site left the grid")
     if site.metadata.name == observed.site:
-        return _local_state(site, before, observed.identity)
+        state = _local_state(site, before, observed.identity)
+        if state.verified and _is_local_gateway_down(site, observed.site_probes.get(observed.site)):
+            why = "cannot connect to gatewayEndpoint, so only gateways at this site use its providers"
+            return SiteState(ACTIVE, GATEWAY_UNREACHABLE, why)
+        return state
     blocked = _check_spec(site, member)
     if blocked is not None:
         return blocked
@@ -105,7 +110,7 @@ def _has_left(site: GridSite, member: SiteMember | None, observed: ObservedState
     if member is not None:
         return member.state is Membership.LEFT
     left = site.status is not None and site.status.phase == "Left"
-    return left and observed.has_mesh(site.spec.grid_network_ref) and site.metadata.name != observed.site
+    return left and any(map(observed.has_mesh, site.networks)) and site.metadata.name != observed.site
 
 
 # The local certificate is unreadable, as opposed to wrong.
@@ -121,6 +126,19 @@ def _local_state(site: GridSite, before: str, identity: IdentityCheck | None) ->
     if identity.found in _UNREADABLE and before == ACTIVE and _status_is_current(site):
         return SiteState(ACTIVE, identity.found, identity.detail)
     return SiteState("Connecting", identity.found, identity.detail)
+
+
+def _is_local_gateway_down(site: GridSite, probe: SiteProbe | None) -> bool:
+    """Check the local gateway's probes, or the stored status until they decide.
+
+    Many load balancers drop packets from their own cluster, so timeouts count only after a connection worked.
+    """
+    if probe is None or probe.health.phase is ProviderPhase.PENDING:
+        return (
+            site.status is not None and site.status.reason == GATEWAY_UNREACHABLE and _status_is_current(site)
+        )
+    errors = CONNECTION_ERRORS if probe.ever_connected else {TlsResult.CONNECTION_FAILED}
+    return probe.health.phase is ProviderPhase.UNAVAILABLE and probe.found in errors
 
 
 def _check_spec(site: GridSite, member: SiteMember | None) -> SiteState | None:

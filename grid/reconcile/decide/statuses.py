@@ -1,6 +1,6 @@
 """Build resource statuses and Events, writing a status only when it changes.
 
-Statuses contain no ages or probe counts, so an idle grid causes no writes.
+Statuses contain no ages or probe counts, so an idle grid writes only to refresh timestamps.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from grid.crd.conditions import ConditionUpdate, are_current, conditions
 from grid.crd.network import GridNetwork, NetworkStatus
 from grid.crd.provider import InferenceProvider, ProviderStatus
 from grid.crd.site import GridSite, SiteStatus
-from grid.mesh.model import Membership, MeshStatus, ProviderCapacity, SiteMember
+from grid.mesh.model import Membership, MeshStatus, ProviderCapacity, SignatureResult, SiteMember
+from grid.mesh.signed_state import SIGNED_CONDITION
 from grid.reconcile.actions import Emit, WriteStatus
 from grid.reconcile.decide import messages, policy
 from grid.reconcile.decide.networks import NetworkContext
@@ -29,6 +30,7 @@ from grid.scoring.admission import AdmissionReason, AdmissionState
 from grid.scoring.health import ProviderPhase
 
 _NAMES_SHOWN = 10
+_PROBE_TIME_REFRESH_S = 600
 _MESH_TYPES = frozenset({"MeshRunning", "SiteNameUnique"})
 
 
@@ -65,33 +67,54 @@ def site_statuses(
     actions: list[WriteStatus | Emit] = []
     current = {}
     offering = _offered_kinds((*local, *observed.capacities))
+    refresh_before = write_instant(int(now) - _PROBE_TIME_REFRESH_S)
     for site in observed.sites:
         name = site.metadata.name
-        key = (site.spec.grid_network_ref, name)
-        offers = offering.get(key, (False if observed.settled else None, False, False))
+        key = observed.mesh_key(site)
+        offers = offering.get(name, (False if observed.settled else None, False, False))
         certificate = observed.certificates.get(key, b"")
         gossip = SiteGossip(observed.members.get(key), observed.settled, certificate, *offers)
         inputs, cached = (site, states[name], gossip), cache.get(name)
         unchanged = cached is not None and cached[0] is site and cached[1:] == inputs[1:]
-        if not unchanged and (needed := list(site_status(*inputs, now))):
+        probe = observed.site_probes.get(name)
+        probed_at = probe.at + observed.clock_offset_s if probe and probe.at else None
+        refresh = probed_at is not None and _needs_refresh(site, probed_at, refresh_before)
+        if (refresh or not unchanged) and (
+            needed := list(site_status(*inputs, now, probed_at, force=refresh))
+        ):
             actions += needed
         else:
             current[name] = inputs
     return actions, current
 
 
-def _offered_kinds(capacities: Iterable[ProviderCapacity]) -> dict[tuple[str, str], tuple[bool, bool, bool]]:
+def _offered_kinds(capacities: Iterable[ProviderCapacity]) -> dict[str, tuple[bool, bool, bool]]:
     """Return whether each site with a provider offers models, tools and agents."""
-    found: dict[tuple[str, str], tuple[bool, bool, bool]] = {}
+    found: dict[str, tuple[bool, bool, bool]] = {}
     for each in capacities:
-        key = (each.network, each.site)
-        models, tools, agents = found.get(key, (False, False, False))
-        found[key] = (models or bool(each.models), tools or bool(each.tools), agents or bool(each.agents))
+        models, tools, agents = found.get(each.site, (False, False, False))
+        found[each.site] = (
+            models or bool(each.models),
+            tools or bool(each.tools),
+            agents or bool(each.agents),
+        )
     return found
 
 
+def _needs_refresh(site: GridSite, probed_at: float, refresh_before: str) -> bool:
+    """Check whether lastProbeTime is old and there is a newer probe. UTC timestamps sort as text."""
+    stored = (site.status.last_probe_time if site.status else None) or ""
+    return stored < refresh_before and stored < write_instant(int(probed_at))
+
+
 def site_status(
-    site: GridSite, site_state: SiteState, gossip: SiteGossip, now: float
+    site: GridSite,
+    site_state: SiteState,
+    gossip: SiteGossip,
+    now: float,
+    probed_at: float | None = None,
+    *,
+    force: bool = False,
 ) -> Iterator[WriteStatus | Emit]:
     """Yield a changed GridSite status, and an Event if its phase or reason changed."""
     before = site.status or SiteStatus()
@@ -99,6 +122,8 @@ def site_status(
     ready = site_state.verified and not site_state.message
     updates = [ConditionUpdate("Ready", ready, site_state.reason, site_state.message)]
     updates += _membership(site_state, gossip, before)
+    if site.spec.trust is not None:
+        updates += _signature(gossip.member, before)
     shown = (
         before.capabilities.inference,
         before.capabilities.agent_tools,
@@ -106,9 +131,8 @@ def site_status(
     )
     offers = shown if gossip.offers is None else (gossip.offers, gossip.tools, gossip.agents)
     stored = (before.phase, before.public_cert_pem, shown)
-    if stored == (site_state.phase, pem, offers) and are_current(
-        updates, before.conditions, site.metadata.generation
-    ):
+    unchanged = not force and stored == (site_state.phase, pem, offers)
+    if unchanged and are_current(updates, before.conditions, site.metadata.generation):
         return
     moved = before.phase != site_state.phase
     status: dict[str, Any] = {
@@ -122,6 +146,8 @@ def site_status(
     status["capabilities"] = dict(zip(("inference", "agentTools", "agentToAgent"), offers, strict=True))
     if pem:
         status["publicCertPem"] = pem
+    if probed_at is not None:
+        status["lastProbeTime"] = write_instant(int(probed_at))
     if moved:
         status["lastTransitionTime"] = write_instant(int(now))
     yield WriteStatus("GridSite", site.metadata.name, status)
@@ -139,6 +165,16 @@ def _membership(site_state: SiteState, gossip: SiteGossip, before: SiteStatus) -
         yield ConditionUpdate("MemberAlive", alive, gossip.member.state.capitalize(), why)
     elif not gossip.synced or site_state.phase == "Left":
         yield from (_carry_over(each) for each in before.conditions if each.type == "MemberAlive")
+
+
+def _signature(member: SiteMember | None, before: SiteStatus) -> Iterator[ConditionUpdate]:
+    """Yield the StateSigned condition. Keep the stored one while no state from the site is known."""
+    if member is None or (result := member.signature) is None:
+        yield from (_carry_over(each) for each in before.conditions if each.type == SIGNED_CONDITION)
+    else:
+        yield ConditionUpdate(
+            SIGNED_CONDITION, result is SignatureResult.VERIFIED, result.value, messages.SIGNATURES[result]
+        )
 
 
 def provider_statuses(
@@ -362,6 +398,9 @@ def _overlay_status(outcome: OverlayResult) -> dict[str, Any]:
     overlay, gateway = outcome.rendered.overlay, outcome.gateway
     namespace, name = gateway.configmap
     reason, message = "" if gateway.site_known else "GridSiteMissing", ""
+    if outcome.unroutable:
+        reason = "ClustersNotConfigured"
+        message = f"the gateway has no upstream cluster for candidates of {_names(outcome.unroutable)}"
     if outcome.refused:
         reason, message = "RefusedByGateway", f"the gateway rejected the last overlay: {outcome.refused}"
     if outcome.failed:
@@ -375,6 +414,8 @@ def _overlay_status(outcome: OverlayResult) -> dict[str, Any]:
         "distributedRevision": outcome.overlay_state.distributed,
         "acceptedRevision": outcome.accepted,
         "servingRevision": outcome.serving,
+        "renderedAt": write_instant(int(overlay.generated_at or 0)),
+        "configMapResourceVersion": outcome.resource_version,
         "contentDigest": overlay.digest,
         "candidateCount": len(overlay.candidates),
         "droppedCandidates": outcome.rendered.dropped,

@@ -20,7 +20,7 @@ from grid.crd.site import GridSite
 from grid.mesh.addresses import split, split_url
 from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.periodic import PeriodicTasks
-from grid.reconcile.observed_state import SiteProbe, TlsResult
+from grid.reconcile.observed_state import CONNECTION_ERRORS, SiteProbe, TlsResult
 from grid.scoring.health import HealthThresholds, ProbeResult, initial_health, record_probe
 from grid.seal.trust import LeafCertificate, parse_leaf
 
@@ -63,7 +63,7 @@ TargetKey = tuple[str, tuple[str, str]]
 def probe_targets(
     sites: Iterable[GridSite], networks: Iterable[GridNetwork], own: str
 ) -> dict[TargetKey, ProbeTarget]:
-    """List the gateway endpoints of remote sites and the status endpoints of all gateways.
+    """List the gateway endpoints of all sites and the status endpoints of all gateways.
 
     A site without a gateway endpoint is verified at its first status endpoint.
     """
@@ -74,11 +74,12 @@ def probe_targets(
         if trust is None or not trust.canonical_fingerprints or trust.cert_fingerprint:
             continue
         pins[name] = trust.canonical_fingerprints
-        if name == own or endpoint is None or endpoint.tls.mode != "Mutual" or not endpoint.tls.server_name:
+        if endpoint is None or endpoint.tls.mode != "Mutual":
             continue
-        place = split(endpoint.address)
-        if place is not None:
-            found[name, ("", "")] = ProbeTarget(name, *place, endpoint.tls.server_name, pins[name])
+        # The local gateway is probed only for reachability, which needs no server name.
+        wanted = site.spec.role != "edge" if name == own else bool(endpoint.tls.server_name)
+        if wanted and (place := split(endpoint.address)) is not None:
+            found[name, ("", "")] = ProbeTarget(name, *place, endpoint.tls.server_name or "", pins[name])
     proved = {own, *(name for name, _ in found)}
     for network in networks:
         for ref in network.spec.gateway_refs:
@@ -133,7 +134,8 @@ class GatewayProber:
             before, now = self.site_probes.get(target.site), self.now()
             verdict = ProbeResult.OK if found is TlsResult.VERIFIED else ProbeResult.NO_ANSWER
             health = record_probe(before.health if before else initial_health(now), verdict, _THRESHOLDS, now)
-            self.site_probes[target.site] = SiteProbe(found, health)
+            connected = found not in CONNECTION_ERRORS or (before is not None and before.ever_connected)
+            self.site_probes[target.site] = SiteProbe(found, health, now, connected)
         if target.gateway is not None:
             if status is None:
                 self.gateways.pop(target.gateway, None)
@@ -150,6 +152,7 @@ class GatewayProber:
         return (
             probe and (probe.found, probe.health.phase),
             *(each.digest if each else None for each in loaded),
+            status and sum(each.candidates for each in status.covered),
         )
 
 

@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 from grid.crd.site import GridSite
 from grid.reconcile.observed_state import IdentityCheck, TlsResult
+from grid.seal.signature import SigningKey, load_signing_key
 from grid.seal.trust import CertificateRejection, LeafCertificate, parse_leaf, verify
 
 CA, CERTIFICATE, KEY = "ca.crt", "tls.crt", "tls.key"
@@ -54,23 +55,23 @@ class SiteIdentity:
     folder: Path
     _stamp: Stamp = ()
     _read: LeafCertificate | IdentityCheck | None = None
-    _contexts: dict[tuple[bool, bool], ssl.SSLContext] = field(default_factory=dict)
+    _key: SigningKey | None = None
+    _contexts: dict[bool, ssl.SSLContext] = field(default_factory=dict)
 
-    def context(self, *, check_name: bool, client_certificate: bool = True) -> ssl.SSLContext:
+    def context(self, *, check_name: bool) -> ssl.SSLContext:
         """Return a client TLS context that trusts only the grid's CA.
 
         Raises OSError, including SSLError, if the files are unusable.
         """
         self._refresh()
-        context = self._contexts.get((check_name, client_certificate))
+        context = self._contexts.get(check_name)
         if context is None:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.minimum_version = ssl.TLSVersion.TLSv1_2
             context.check_hostname = check_name
             context.load_verify_locations(self.folder / CA)
-            if client_certificate:
-                context.load_cert_chain(self.folder / CERTIFICATE, self.folder / KEY)
-            self._contexts[check_name, client_certificate] = context
+            context.load_cert_chain(self.folder / CERTIFICATE, self.folder / KEY)
+            self._contexts[check_name] = context
         return context
 
     def check(self, site: GridSite, now: float) -> IdentityCheck:
@@ -92,11 +93,28 @@ class SiteIdentity:
         refused = verify(site.metadata.name, self._read, pins or ())
         return IdentityCheck(TlsResult.VERIFIED) if refused is None else _UNVERIFIED[refused]
 
+    def signing_key(self) -> SigningKey | None:
+        """Return the last usable key, so that a broken Secret does not make peers reject our state."""
+        self._refresh()
+        return self._key
+
     def _refresh(self) -> None:
         stamp = tuple(_stamp(self.folder / name) for name in (CA, CERTIFICATE, KEY))
         if stamp != self._stamp:
             self._stamp, self._read = stamp, read_identity(self.folder)
             self._contexts.clear()
+            self._key = _read_signing_key(self.folder) or self._key
+
+
+def _read_signing_key(folder: Path) -> SigningKey | None:
+    try:
+        certificate, key = (folder / CERTIFICATE).read_bytes(), (folder / KEY).read_bytes()
+    except OSError:
+        return None
+    # The certificate is gossiped, so it must not contain a private key.
+    return (
+        load_signing_key(certificate, key) if isinstance(parse_leaf(certificate), LeafCertificate) else None
+    )
 
 
 def read_identity(folder: Path) -> LeafCertificate | IdentityCheck:

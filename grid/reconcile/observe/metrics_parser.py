@@ -34,7 +34,9 @@ _UNSIZED_QUEUE_MAX = 0.7
 # The queue length that reaches half of that.
 _UNSIZED_QUEUE_HALF = 8
 # Labels of data-parallel engines, which share one server's load.
-_REPLICA_LABELS = frozenset({"engine", "dp_rank"})
+_REPLICA_LABELS = frozenset({"engine", "dp_rank", "worker_addr"})
+# SGLang repeats a scheduler's gauges for each model shard, and lists each priority beside the total.
+_SGLANG_REPEAT_LABELS = frozenset({"tp_rank", "pp_rank", "moe_ep_rank", "priority"})
 # A sample line up to its OpenMetrics exemplar. Quoted label values may contain `#`.
 _WITHOUT_EXEMPLAR = re.compile(r'(?:[^"#]++|"(?:[^"\\]|\\.)*+")*+')
 
@@ -45,6 +47,7 @@ _QUEUE_COUNTS = (
     "inference_pool_average_queue_size",
     "vllm:num_requests_waiting",
     "sglang:num_queue_reqs",
+    "sglang_num_queue_reqs",
     "tgi_queue_size",
     "llamacpp:requests_deferred",
 )
@@ -55,8 +58,14 @@ _KV = (
     "vllm:kv_cache_usage_perc",
     "vllm:gpu_cache_usage_perc",
     "sglang:token_usage",
+    "sglang_token_usage",
 )
-_PREFIX_RATIOS = ("praxis_sim_prefix_hit_ratio", "vllm:gpu_prefix_cache_hit_rate", "sglang:cache_hit_rate")
+_PREFIX_RATIOS = (
+    "praxis_sim_prefix_hit_ratio",
+    "vllm:gpu_prefix_cache_hit_rate",
+    "sglang:cache_hit_rate",
+    "sglang_cache_hit_rate",
+)
 _PREFIX_COUNTS = (
     ("vllm:prefix_cache_hits_total", "vllm:prefix_cache_queries_total"),
     ("vllm:prefix_cache_hits", "vllm:prefix_cache_queries"),
@@ -70,6 +79,7 @@ _DURATIONS = (
     "inference_model_request_duration_seconds",
     "vllm:e2e_request_latency_seconds",
     "sglang:e2e_request_latency_seconds",
+    "sglang_e2e_request_latency_seconds",
     "tgi_request_duration",
 )
 _ERRORS = ("praxis_sim_error_ratio",)
@@ -142,7 +152,7 @@ def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:
     )
     try:
         text = data.decode()
-        samples = list(_samples(text, {*_BUILT_IN, *filter(None, names)}))
+        samples = _merge_repeats(_samples(text, {*_BUILT_IN, *filter(None, names)}))
         p99_ms = _first(_values(samples, config.pool_name), override.latency_p99_ms, _P99_MS)
         counted = () if p99_ms is not None else _durations(text, override.latency_p99_ms, config.pool_name)
     except (ValueError, IndexError, KeyError):
@@ -169,6 +179,21 @@ def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:
         prefix_counts=None if has_gauge else _prefix_counts(values),
         reports_unhealthy=_healthy(values, config, ()) is False,
     )
+
+
+def _merge_repeats(samples: Iterable[_Sample]) -> list[_Sample]:
+    """Keep the largest of the series that describe the same SGLang scheduler."""
+    others: list[_Sample] = []
+    merged: dict[object, _Sample] = {}
+    for each in samples:
+        if not each.name.startswith("sglang") or not math.isfinite(each.value):
+            others.append(each)
+            continue
+        labels = {name: value for name, value in each.labels.items() if name not in _SGLANG_REPEAT_LABELS}
+        key = (each.name, frozenset(labels.items()))
+        if key not in merged or each.value > merged[key].value:
+            merged[key] = replace(each, labels=labels)
+    return [*others, *merged.values()]
 
 
 def _average_replicas(samples: Iterable[_Sample]) -> Iterator[_Sample]:

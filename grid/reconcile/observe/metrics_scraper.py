@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import ssl
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
@@ -19,10 +18,10 @@ from grid.crd.durations import MIN_INTERVAL_S, seconds
 from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
 from grid.crd.provider import InferenceProvider, MetricsConfig
 from grid.reconcile.observe.hit_ratio import HitRatioWindow
-from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.latency import LatencyWindow
 from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, ScrapeResult, read_exposition
 from grid.reconcile.observe.periodic import PeriodicTasks
+from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observed_state import NO_ANSWER, UNTRUSTED, MetricsSample, ScrapeReason
 from grid.scoring.health import (
     HealthState,
@@ -51,7 +50,8 @@ class ProviderProbe:
     """The settings of one periodic health check or scrape.
 
     config: set for a scrape, None for a health check.
-    tls: trust only the grid's CA and optionally present the site certificate. None uses the system CAs.
+    tls: the CA to trust and an optional client certificate. None uses the system CAs.
+    empty_is_idle: the engine publishes no metrics until its first request.
     """
 
     url: str
@@ -61,6 +61,7 @@ class ProviderProbe:
     config: MetricsConfig | None = None
     sets_health: bool = True
     tls: EndpointTls | None = None
+    empty_is_idle: bool = False
 
     @property
     def source(self) -> tuple[object, ...]:
@@ -94,6 +95,7 @@ def provider_probes(
                 config=config,
                 sets_health=check is None,
                 tls=config.tls,
+                empty_is_idle=provider.spec.provider_kind.lower() == "tgi",
             )
     return found
 
@@ -123,7 +125,7 @@ class ProviderScraper:
     now: monotonic Unix seconds; adding `clock_offset` gives wall-clock time.
     on_change: called when a result changes.
     on_scrape: called with each scrape's outcome, for metrics.
-    identity: the site's TLS material. Without it, probes that need it fail.
+    credentials: without them, probes that need a token or TLS material fail.
     failing: each provider's last scrape error and consecutive failure count.
     """
 
@@ -132,7 +134,7 @@ class ProviderScraper:
     on_change: Callable[[], None]
     random: Callable[[], float]
     on_scrape: Callable[[str], None] = lambda outcome: None  # noqa: ARG005
-    identity: SiteIdentity | None = None
+    credentials: ProbeCredentials | None = None
     clock_offset: Callable[[], float] = lambda: 0.0
     failing: dict[str, tuple[str, int]] = field(default_factory=dict)
     health: dict[str, HealthState] = field(default_factory=dict)
@@ -206,6 +208,8 @@ class ProviderScraper:
         try:
             async with asyncio.timeout(probe.timeout_s), self._get(probe) as response:
                 return ProbeResult.OK if response.status < _REDIRECTS else ProbeResult.ERROR
+        except ScrapeRejected:
+            return ProbeResult.NO_ANSWER
         except _CONNECTION_ERRORS as error:
             return _verdict(error)
 
@@ -258,23 +262,25 @@ class ProviderScraper:
                 body += chunk
                 if len(body) > MAX_BYTES:
                     raise ScrapeRejected(ScrapeReason.OVERSIZED)
+        if probe.empty_is_idle and not body.strip():
+            return ScrapeResult(Signals(queue=0.0))
         if len(body) > _LARGE:
             return await asyncio.to_thread(read_exposition, bytes(body), config)
         return read_exposition(bytes(body), config)
 
     def _get(self, probe: ProviderProbe) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
         """GET without following redirects, so a provider cannot point the operator at another URL."""
-        return self.http.get(probe.url, allow_redirects=False, ssl=self._context(probe.tls))
-
-    def _context(self, tls: EndpointTls | None) -> ssl.SSLContext | bool:
-        """Return a probe's TLS context. Raises OSError if it needs site TLS files that are unusable."""
-        if tls is None:
-            return True
-        if self.identity is None:
-            raise FileNotFoundError("the site has no TLS identity")
-        return self.identity.context(
-            check_name=True, client_certificate=tls.client_certificate_secret_ref is not None
-        )
+        ref = probe.config.bearer_token_secret_ref if probe.config else None
+        if ref is None and probe.tls is None:
+            return self.http.get(probe.url, allow_redirects=False)
+        if self.credentials is None:
+            raise ScrapeRejected(ScrapeReason.CREDENTIAL_UNUSABLE)
+        try:
+            headers = {"Authorization": f"Bearer {self.credentials.token(ref)}"} if ref else {}
+            context = self.credentials.context(probe.tls) if probe.tls else True
+        except OSError:
+            raise ScrapeRejected(ScrapeReason.CREDENTIAL_UNUSABLE) from None
+        return self.http.get(probe.url, allow_redirects=False, headers=headers, ssl=context)
 
     def _update_health(self, name: str, verdict: ProbeResult, probe: ProviderProbe) -> None:
         if probe.sets_health:

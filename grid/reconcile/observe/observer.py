@@ -165,6 +165,7 @@ class Observer:
     def sync_mesh(self, group: asyncio.TaskGroup) -> None:
         """Update the mesh to match the GridNetworks. Call only after they have been listed."""
         broken = (who.partition(" ")[2] for who in self._networks.broken)
+        self.mesh.set_trust(self.sites)
         self.mesh.sync(group, self.networks, frozenset(broken))
 
     def local_site_info(self) -> LocalSiteInfo:
@@ -172,7 +173,8 @@ class Observer:
         own = self._own_site()
         address = self._gateway_address() or (own.endpoint.address if own and own.endpoint else "")
         pem = self._certificate.pem()
-        return LocalSiteInfo(site_metadata(own, self._certificate.server_name), address, pem)
+        metadata = site_metadata(own, self._certificate.server_name)
+        return LocalSiteInfo(metadata, address, pem, self.identity.signing_key())
 
     def snapshot(
         self, write_errors: Mapping[tuple[str, str], str], tracked: Container[tuple[str, str]] = ()

@@ -64,4 +64,5 @@ def _from_configmap(document: Document) -> StoredOverlay:
         text=(document.get("data") or {}).get(OVERLAY_KEY),
         revision=int(revision) if revision.isdecimal() else 0,
         immutable=document.get("immutable") is True,
+        resource_version=str(metadata.get("resourceVersion", "")),
     )

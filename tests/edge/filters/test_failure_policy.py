@@ -155,6 +155,14 @@ def test_the_retry_budget_spans_requests(tmp_path):
     assert requests[0].next_upstream(REFUSED) is not None
 
 
+def test_a_model_that_was_down_before_the_gateway_started_is_unavailable(tmp_path):
+    lab = Lab(tmp_path)
+    lab.write(WORLD, revision=43, unavailable_models=["declared", {"not": "a name"}])
+    route = lab.filter()
+    codes = [code(lab.ask(route, model=name)[1]) for name in ("declared", "typo")]
+    assert codes == ["no_eligible_provider", "model_not_found"]
+
+
 def test_a_known_model_without_a_provider_is_unavailable(tmp_path):
     lab = Lab(tmp_path)
     route = lab.filter(required_models=["required"])

@@ -23,7 +23,7 @@ QUESTION: list[openai.types.chat.ChatCompletionMessageParam] = [
 @pytest.fixture
 async def sim() -> AsyncIterator[SimulatorProcess]:
     async with simulators.running(
-        provider="provider-east", instance="sim-a", bearer="right", itl_ms=1
+        provider="provider-east", instance="sim-a", bearer="right", itl_ms=1, metrics="all"
     ) as made:
         yield made
 
@@ -204,6 +204,15 @@ async def test_repeated_prefixes_hit_the_cache(sim: SimulatorProcess) -> None:
     assert cached[0] == 0
     assert cached[1] > 100
     assert (await samples(sim))["praxis_sim_prefix_hit_ratio"] == pytest.approx(0.5)
+
+
+async def test_by_default_only_vllm_metrics_are_published() -> None:
+    async with simulators.running() as plain, client(plain) as api:
+        for _ in range(2):
+            await api.completions.create(model="shared-model", prompt="word " * 64, max_tokens=1)
+        shown = await samples(plain)
+    assert all(name.startswith("vllm:") for name in shown)
+    assert 0 < shown["vllm:prefix_cache_hits_total"] < shown["vllm:prefix_cache_queries_total"]
 
 
 async def test_llm_d_names_carry_the_pool(sim: SimulatorProcess) -> None:

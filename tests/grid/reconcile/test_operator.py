@@ -121,7 +121,7 @@ def provider_spec(name: str, port: int) -> dict[str, Any]:
         "models": [{"name": "shared-model"}],
         "routingClusterRef": f"gateway-{name}",
         "healthCheck": {"interval": "100ms", "timeout": "2s"},
-        "metricsConfig": {},
+        "metricsConfig": {"queueCapacity": 64},
         **far,
     }
 

@@ -333,3 +333,9 @@ def test_an_api_provider_does_not_take_the_tier_of_its_site() -> None:
         (WEST, Tier.CROSS_REGION),
         (EAST, Tier.UNKNOWN),
     ]
+
+
+def test_a_busy_owned_provider_without_a_region_ranks_before_an_idle_api() -> None:
+    api = offer(EAST, category=BackendKind.API_PROVIDER, base=9.0)
+    owned = offer(SiteLocation("somewhere"), base=0.0)
+    assert rank([api, owned], EDGE_EAST, RankingPolicy()).offers == (owned, api)

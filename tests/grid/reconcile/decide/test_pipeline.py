@@ -105,7 +105,7 @@ def test_a_quiet_minute_writes_nothing_but_the_refresh_of_validity() -> None:
         world, memory, actions = later(dataclasses.replace(world, capacities=fresh), memory, NOW + second)
         written += [(second, action) for action in actions]
     assert [(second, type(action)) for second, action in written] == [
-        (second, WriteOverlay) for second in (14, 29, 44, 59)
+        (second, kind) for second in (14, 29, 44, 59) for kind in (WriteOverlay, WriteStatus)
     ]
     assert overlay(world).revision == 1
 

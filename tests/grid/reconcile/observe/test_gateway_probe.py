@@ -215,6 +215,7 @@ def test_probe_targets_are_the_sites_that_can_be_verified() -> None:
         for key, target in found.items()
     } == {
         ("east", ("", "")): ("::1", 8443, "a.grid.internal", "", True),
+        ("own", ("", "")): ("own", 1, "a.grid.internal", "", True),
         ("old", ("", "")): ("old", 8443, "a.grid.internal", "", True),
         ("edge", ("grid-system", "edge")): ("127.0.0.1", 9901, "", "/status", True),
         ("edge", ("grid-system", "beside")): ("127.0.0.1", 9902, "", "/status", False),

@@ -323,3 +323,15 @@ def test_published_expositions_are_read() -> None:
     assert (epp.signals, epp.healthy) == (Signals(0.5, 0.25), True)
     own = config(signalNames={"queueDepth": "grid_demo_queue_depth"})
     assert read_exposition((SHARED / "mock-openai.prom").read_bytes(), own).signals == Signals(0.1)
+
+
+@pytest.mark.parametrize("prefix", ["sglang:", "sglang_"])
+def test_sglang_shards_and_priorities_count_once(prefix: str) -> None:
+    lines = []
+    for shard in range(4):
+        labels = f'dp_rank="{shard // 2}",tp_rank="{shard}"'
+        lines.append(f"{prefix}token_usage{{{labels}}} {(0.25, 0.75)[shard // 2]}")
+        for priority, waiting in (("", 10), ("1", 7), ("2", 3)):
+            lines.append(f'{prefix}num_queue_reqs{{{labels},priority="{priority}"}} {waiting}')
+    signals = read_exposition("\n".join(lines).encode(), MetricsConfig(queue_capacity=100)).signals
+    assert (signals.queue, signals.kv_cache) == (0.2, 0.5)

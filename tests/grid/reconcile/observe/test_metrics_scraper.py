@@ -15,9 +15,9 @@ import pytest
 from grid.crd.base import EndpointTls
 from grid.crd.network import read_network
 from grid.crd.provider import MetricsConfig, read_provider
-from grid.reconcile.observe.identity import SiteIdentity
 from grid.reconcile.observe.metrics_parser import MAX_BYTES
 from grid.reconcile.observe.metrics_scraper import ProviderProbe, ProviderScraper, provider_probes, session
+from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.scoring.health import HealthThresholds, ProbeResult, ProviderPhase
 from grid.scoring.signals import Signals
 from tests.kit.certs import Authority, server_context
@@ -110,7 +110,7 @@ def metrics(url: str, timeout_s: float = 5.0) -> ProviderProbe:
         pytest.param(said("204 No Content"), ProviderPhase.AVAILABLE, id="success without a body"),
         pytest.param(said("503 Service Unavailable"), ProviderPhase.DEGRADED, id="an error"),
         pytest.param(
-            said("302 Found\r\nLocation: http://169.254.169.254/"),
+            said("302 Found\r\nLocation: /elsewhere"),
             ProviderPhase.DEGRADED,
             id="sent elsewhere",
         ),
@@ -299,11 +299,11 @@ async def test_probes_over_the_grids_tls(
     (tmp_path / "other").mkdir()
     ours = Authority(tmp_path)
     theirs = ours if trusted else Authority(tmp_path / "other", "other-ca")
-    mine = SiteIdentity(identity(tmp_path / "mine", ours, ours.leaf("mine")))
+    mine = ProbeCredentials(identity(tmp_path / "mine", ours, ours.leaf("mine")))
     context = server_context(theirs.leaf("127.0.0.1"), clients=ours)
     tls = {"caSecretRef": MOUNTED, **({"clientCertificateSecretRef": MOUNTED} if shown else {})}
     async with serving(said("200 OK"), context) as url, session() as http, asyncio.TaskGroup() as group:
-        scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0, identity=mine)
+        scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0, credentials=mine)
         probe = dataclasses.replace(health(url), tls=EndpointTls.model_validate(tls))
         scraper.sync(group, {("p", "health"): probe})
         await eventually(scraper.has_synced, "asked once")

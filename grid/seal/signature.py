@@ -1,0 +1,59 @@
+"""Sign and verify with a site certificate's key: ECDSA, RSA-PSS or EdDSA."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+_PrivateKey = (
+    ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey
+)
+_PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey | ed448.Ed448PublicKey
+
+
+@dataclass(frozen=True, slots=True)
+class SigningKey:
+    """A private key and its PEM certificate."""
+
+    certificate: bytes
+    key: _PrivateKey = field(compare=False, repr=False)
+
+    def sign(self, message: bytes) -> bytes:
+        return self.key.sign(message, *_algorithm(self.key))
+
+
+def load_signing_key(certificate: bytes, key: bytes) -> SigningKey | None:
+    """Parse a PEM certificate and key. Return None if either is unusable or they do not match."""
+    try:
+        private = load_pem_private_key(key, None)
+        matches = private.public_key() == x509.load_pem_x509_certificate(certificate).public_key()
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        return None
+    return SigningKey(certificate, private) if matches and isinstance(private, _PrivateKey) else None
+
+
+def verify_signature(certificate: bytes, signature: bytes, message: bytes) -> bool:
+    """Check that the key of a PEM certificate signed *message*."""
+    try:
+        key = x509.load_pem_x509_certificate(certificate).public_key()
+        if not isinstance(key, _PublicKey):
+            return False
+        key.verify(signature, message, *_algorithm(key))
+    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
+
+
+def _algorithm(key: _PrivateKey | _PublicKey) -> tuple[Any, ...]:
+    """Return the trailing arguments of the key's `sign` or `verify`."""
+    if isinstance(key, ec.EllipticCurvePrivateKey | ec.EllipticCurvePublicKey):
+        return (ec.ECDSA(SHA256()),)
+    if isinstance(key, rsa.RSAPrivateKey | rsa.RSAPublicKey):
+        return padding.PSS(padding.MGF1(SHA256()), padding.PSS.DIGEST_LENGTH), SHA256()
+    return ()
