@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from grid.contract.overlay import ADMISSION_ORDER, Admission
-from grid.mesh.model import Membership, ProviderCapacity, SiteMember
+from grid.mesh.model import FRESH_FOR_S, Membership, ProviderCapacity, SiteMember
 from grid.reconcile.decide.failback import ramp_providers
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import (
@@ -31,6 +32,7 @@ def admit_providers(
     rules = _reuse_rules(context, previous)
     admissions: dict[ProviderKey, ProviderAdmission] = {}
     sites: dict[tuple[str, bool, bool], SiteContext] = {}
+    isolated = _is_isolated(context)
     for capacities, remote in ((context.local, False), (context.remote, True)):
         for capacity in capacities:
             key, route = key_of(capacity), (capacity.site, capacity.cluster)
@@ -40,6 +42,7 @@ def admit_providers(
             site = sites.get((capacity.site, remote, grace))
             if site is None:
                 site = _site_context(context, capacity, remote=remote, grace=grace)
+                site = _doubt_death(site, last, now, isolated=isolated)
                 if last is not None and last.site_context == site:
                     site = last.site_context
                 sites[capacity.site, remote, grace] = site
@@ -50,6 +53,34 @@ def admit_providers(
                 state = _resume(from_overlays.get(route, fallback), now)
             admissions[key] = admit_provider(capacity, site, state, last, rules, now)
     return ramp_providers(context, admissions, previous, now)
+
+
+def _is_isolated(context: NetworkContext) -> bool:
+    """Check whether there are several peers and none answers, which points at our own address."""
+    name, observed = context.network.metadata.name, context.observed
+    peers = 0
+    for (network, site), member in observed.members.items():
+        if network == name and site != observed.site and member.state is not Membership.LEFT:
+            if member.state is Membership.ALIVE:
+                return False
+            peers += 1
+    return peers > 1
+
+
+def _doubt_death(
+    site: SiteContext, last: ProviderAdmission | None, now: float, *, isolated: bool
+) -> SiteContext:
+    """Treat a site that an isolated operator declared dead as a suspect, for as long as a report lasts.
+
+    The doubt outlasts the isolation, because peers return one at a time.
+    """
+    member = site.member
+    if member is None or member.state is not Membership.DEAD or now > member.since + FRESH_FOR_S or not last:
+        return site
+    suspect = replace(member, state=Membership.SUSPECT)
+    before = last.site_context.member
+    is_new = before is not None and before.state is not Membership.DEAD
+    return replace(site, member=suspect) if (isolated and is_new) or before == suspect else site
 
 
 def _reuse_rules(
