@@ -6,9 +6,9 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -27,6 +27,7 @@ class ControlPlane:
 
     kubeconfig: Path
     context: str = "real"
+    restart_api: Callable[[], None] | None = None
 
     @property
     def env(self) -> dict[str, str]:
@@ -70,11 +71,21 @@ def started(folder: Path) -> Iterator[ControlPlane]:
     cluster = ControlPlane(folder / "kubeconfig")
     _write_kubeconfig(cluster, authority, port)
     with ExitStack() as stack:
+        running = {}
 
         def start(program: str, **flags: object) -> None:
             argv = [fetch.kubernetes() / program, *(f"--{k.replace('_', '-')}={v}" for k, v in flags.items())]
             with (folder / f"{program}.log").open("w") as log:
-                stack.callback(stack.enter_context(subprocess.Popen(argv, stdout=log, stderr=log)).kill)
+                process = stack.enter_context(subprocess.Popen(argv, stdout=log, stderr=log))
+            stack.callback(process.kill)
+            running[program] = process, flags
+
+        def restart_api() -> None:
+            process, flags = running["kube-apiserver"]
+            process.kill()
+            process.wait()
+            start("kube-apiserver", **flags)
+            _wait(cluster, "--raw=/readyz")
 
         start(
             "etcd",
@@ -113,7 +124,7 @@ def started(folder: Path) -> Iterator[ControlPlane]:
             flex_volume_plugin_dir=folder / "plugins",
         )
         _wait(cluster, "serviceaccount/default")
-        yield cluster
+        yield replace(cluster, restart_api=restart_api)
 
 
 def _write_kubeconfig(cluster: ControlPlane, authority: Authority, port: int) -> None:

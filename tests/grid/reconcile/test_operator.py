@@ -23,6 +23,7 @@ from tests.kit.certs import Authority
 from tests.kit.embedded_api import SYSTEM, EmbeddedApi, embedded_api, prepare
 from tests.kit.operators import DEADLINE_S, free_port, identity, operator, overlay_of, tls_gateway, told
 from tests.kit.resources import gateway
+from tests.real.grid_api import grid_control_plane, real_api  # noqa: F401 - a fixture
 
 EAST, WEST = "provider-east", "provider-west"
 EDGES = ("edge-us-east", "edge-eu-west")
@@ -63,8 +64,13 @@ def fingerprint(der: bytes) -> dict[str, list[str]]:
     return {"canonicalFingerprints": [hashlib.sha256(der).hexdigest()]}
 
 
+@pytest.fixture(params=["embedded", pytest.param("real", marks=pytest.mark.apiserver)])
+def real(request):
+    return request.getfixturevalue("grid_control_plane") if request.param == "real" else None
+
+
 @pytest.fixture
-async def grid(tmp_path: Path) -> AsyncIterator[Grid]:
+async def grid(tmp_path: Path, real) -> AsyncIterator[Grid]:
     """Two edges, provider-east (ours) with sim-a and sim-b, provider-west with sim-c and sim-d."""
     authority = Authority(tmp_path)
     ours, theirs = (authority.leaf(site, names=(f"{site}.grid.internal",)) for site in (EAST, WEST))
@@ -72,9 +78,12 @@ async def grid(tmp_path: Path) -> AsyncIterator[Grid]:
     async with contextlib.AsyncExitStack() as stack:
         cluster = await stack.enter_async_context(contextlib.AsyncExitStack())
         address = free_port()
-        api = await cluster.enter_async_context(embedded_api(tmp_path / "cluster", address))
+        api = await cluster.enter_async_context(
+            real_api(real) if real else embedded_api(tmp_path / "cluster", address)
+        )
         west = await stack.enter_async_context(tls_gateway(authority, theirs))
-        await prepare(api.client)
+        if not real:
+            await prepare(api.client)
         ports = {name: free_port() for name in ("sim-a", "sim-b", "sim-c", "sim-d")}
         for edge, region in zip(EDGES, ("us-east", "eu-west"), strict=True):
             await apply(
@@ -105,6 +114,9 @@ async def grid(tmp_path: Path) -> AsyncIterator[Grid]:
         await apply(api, GRID_NETWORK, "production", policy)
 
         async def restart() -> EmbeddedApi:
+            if real:
+                await asyncio.to_thread(real.restart_api)
+                return api
             await cluster.aclose()
             return await cluster.enter_async_context(embedded_api(tmp_path / "cluster", address))
 

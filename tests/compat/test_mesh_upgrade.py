@@ -1,0 +1,46 @@
+"""A mesh of the last release's operators keeps working while they are upgraded one by one."""
+
+from functools import partial
+
+import pytest
+
+from tests.grid.test_three_clusters import soon
+from tests.kit import release
+from tests.kit.grids import EAST, WEST, grid
+
+
+@pytest.mark.slow
+async def test_a_rolling_upgrade_to_signed_state(tmp_path):
+    old = {"PYTHONPATH": str(release.unpack(tmp_path / "release")), "PYTHONSAFEPATH": "1"}
+    offered = []
+    async with grid(tmp_path, swim_port=7948) as mesh:
+
+        async def new_providers_arrive():
+            for site in (mesh.east, mesh.west):
+                await site.provide(name := f"p{len(offered)}")
+                offered.append(f"gateway-{name}")
+            await soon(mesh.told, offered)
+
+        async def restart(site, **env):
+            await site.operator.stop()
+            await site.start(**env)
+
+        async def signature(site):
+            return (await mesh.control.condition("StateSigned", site))[1]
+
+        for site in (mesh.east, mesh.west, mesh.control):
+            await site.start(**old)
+        await new_providers_arrive()
+        await restart(mesh.east)
+        await new_providers_arrive()
+        assert await signature(EAST) == ""  # the old operator read signed state
+        await restart(mesh.control)
+        await new_providers_arrive()
+        await soon(partial(signature, EAST), "SignatureVerified")
+        await soon(partial(signature, WEST), "UnsignedAccepted")
+
+        await mesh.east.operator.stop()
+        await mesh.east.provide("unsigned")
+        await mesh.east.start(**old)
+        await soon(partial(signature, EAST), "SignatureRejected")
+        assert "unsigned" not in str(await mesh.told())
