@@ -24,7 +24,7 @@ from forge.plan.interfaces.resource_kind import PlanContext, ResourceKind
 from forge.plan.resources import ClusterResource, StepResource
 from forge.plan.values import Desired, Key
 from forge.spec.model import Environment
-from forge.stack.dependencies import RERUN_TYPES, with_dependencies
+from forge.stack.dependencies import reruns, with_dependencies
 from forge.stack.flatten import flatten
 
 Resolver: TypeAlias = "Callable[[Environment, PlanContext, Key], Desired]"
@@ -61,6 +61,8 @@ def steps(spec: Environment, files: Files | None = None) -> tuple[tuple[Key, Ste
 
 def resolve(spec: Environment, context: PlanContext, desired: Desired) -> Desired:
     """Resolve a resource's late values once its dependencies exist. Raises ForgeError."""
+    if isinstance(desired.resource, StepResource):
+        return _with_planned_edges(step.resolve(spec, context, desired.key, desired.resource), desired)
     resolved: Resolver | None = getattr(KINDS[desired.key.kind], "resolve", None)
     return desired if resolved is None else _with_planned_edges(resolved(spec, context, desired.key), desired)
 
@@ -76,7 +78,7 @@ def always_reruns(desired: Desired) -> bool:
     return (
         desired.key.kind == "step"
         and isinstance(desired.resource, StepResource)
-        and (desired.resource.step.type in RERUN_TYPES)
+        and reruns(desired.resource.step)
     )
 
 

@@ -7,6 +7,7 @@ the scheduler needs no lock.
 
 from __future__ import annotations
 
+import heapq
 import queue
 import threading
 from collections.abc import Callable, Mapping
@@ -75,6 +76,13 @@ class _Scheduler:
     ) -> None:
         self._steps = {step.change.key: step for step in steps}
         self._gates = {step.change.key: _gates(step, steps, desired) for step in steps}
+        self._in_order = steps
+        self._candidates = list(range(len(steps)))
+        """A heap of the positions of steps whose dependencies have changed since they were considered."""
+        self._dependents: dict[Key, list[int]] = {}
+        for position, step in enumerate(steps):
+            for need in step.after:
+                self._dependents.setdefault(need.key, []).append(position)
         self._work = work
         self._parallel = parallel
         self._signals: queue.Queue[_WorkerResult] = queue.Queue()
@@ -96,19 +104,22 @@ class _Scheduler:
 
     def begin_ready(self) -> None:
         """Start runnable steps and skip those whose dependencies failed."""
-        skipped = -1
-        while skipped != len(self._skipped):
-            skipped = len(self._skipped)
-            for key, step in self._steps.items():
-                if key not in self._started and key not in self._skipped:
-                    self._consider(step)
+        while self._candidates and len(self._acting) < self._parallel:
+            step = self._in_order[heapq.heappop(self._candidates)]
+            if step.change.key not in self._started and step.change.key not in self._skipped:
+                self._consider(step)
+
+    def _wake_dependents(self, key: Key) -> None:
+        for position in self._dependents.get(key, ()):
+            heapq.heappush(self._candidates, position)
 
     def _consider(self, step: Step) -> None:
         lost = next((n for n in step.after if n.key in self._failed or n.key in self._skipped), None)
         if lost is not None and step.change.verb is not Verb.REMOVE:
             fate = "failed" if lost.key in self._failed else "was skipped"
             self._skip(step, StepEventType.SKIPPED, f"needs {need_text(lost)}, which {fate}")
-        elif len(self._acting) < self._parallel and all(map(self._is_satisfied, step.after)):
+            self._wake_dependents(step.change.key)
+        elif all(map(self._is_satisfied, step.after)):
             self._begin(step)
 
     def _is_satisfied(self, need: Need) -> bool:
@@ -135,6 +146,7 @@ class _Scheduler:
         """Handle one worker result: start an action's readiness gates, or record a gate as passed."""
         signal = self._signals.get()
         step, now = self._steps[signal.key], self._elapsed()
+        self._wake_dependents(signal.key)
         if signal.condition is None:
             self._acting.discard(signal.key)
             self._acted[signal.key] = now

@@ -185,7 +185,7 @@ def _delete_state(store: StateStore, kept: Collection[str]) -> None:
             file.unlink(missing_ok=True)
         with suppress(OSError):  # missing, or holds the user's files
             (store.directory / pattern).parent.rmdir()
-    for file in (store.path, store.backup):
+    for file in (store.path, store.backup, store.log):
         file.unlink(missing_ok=True)
     store.remove_gitignore()
 

@@ -271,7 +271,9 @@ def _workload_injection(context: FaultContext, target: FaultTarget, how: FaultMo
 
 def _find_workload(context: FaultContext, target: FaultTarget, kube: Kube) -> Object:
     """Fetch a workload from its given or recorded namespace. Raises UsageError FG0780."""
-    spaces = [target.namespace] if target.namespace else _namespaces(context.state, target)
+    spaces = (
+        [target.namespace] if target.namespace else _namespaces(context.state, target) or [kube.namespace]
+    )
     found = [kube.get(API_VERSION, target.kind, space, target.name) for space in spaces]
     there = [instance for instance in found if instance is not None]
     if len(there) == 1:
@@ -289,7 +291,7 @@ def _find_workload(context: FaultContext, target: FaultTarget, kube: Kube) -> Ob
 
 
 def _namespaces(state: State, target: FaultTarget) -> list[str]:
-    """Return the namespaces where the lab created this workload, or `default`."""
+    """Return the namespaces where the lab created this workload."""
     records: Mapping[Key, object] = state.resources
     spaces = {
         ref.namespace: None
@@ -298,7 +300,7 @@ def _namespaces(state: State, target: FaultTarget) -> list[str]:
         for ref in state.resources[key].objects
         if (ref.kind, ref.name) == (target.kind, target.name)
     }
-    return sorted(spaces) or ["default"]
+    return sorted(spaces)
 
 
 def _not_running(name: str, why: str) -> UsageError:

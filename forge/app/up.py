@@ -10,6 +10,7 @@ from forge import catalog
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
 from forge.app.lab import Lab, now
+from forge.app.reconcile.changes import plan_changes
 from forge.app.reconcile.desired import (
     DesiredState,
     RuntimeFactories,
@@ -24,7 +25,6 @@ from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.restarts import RestartTracker
 from forge.errors import ForgeError, UsageError
 from forge.kinds.steps import kind as step
-from forge.plan.diff import diff
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import Fault, TargetType, faulted_uids, with_fault_causes, with_faults_restored
 from forge.plan.interfaces import resource_kind
@@ -56,7 +56,8 @@ class RunListener:
 class PreparedPlan:
     """A plan with the inputs it was computed from.
 
-    `state` is None for a new lab. `partial` means that only selected resources were planned.
+    `state` is None for a new lab. `partial` means that only selected resources were planned. `forced` steps
+    run even if their fingerprint is unchanged.
     """
 
     lab: Lab
@@ -68,6 +69,7 @@ class PreparedPlan:
     plan: Plan
     restarts: RestartTracker
     partial: bool = False
+    forced: frozenset[Key] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +81,7 @@ class RunOptions:
     only: tuple[Key, ...] = ()
     open_host: labs.HostFactory = labs.open_host
     open_adapters: AdaptersFactory = Adapters
+    replace: tuple[str, ...] = ()
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""
@@ -196,8 +199,8 @@ def _prepare(
     )
     observed = _selected_observations(found, desired_state, request.only)
     restarts = RestartTracker(lab.state_dir, live_state, desired_state, observed)
-    changes = with_fault_causes(
-        faults, diff(owner, desired_state.resources.values(), observed, recorded, restarts.triggers())
+    changes, forced = plan_changes(
+        live_state, desired_state.resources, observed, restarts.triggers(), request.replace
     )
     return PreparedPlan(
         lab,
@@ -206,9 +209,10 @@ def _prepare(
         factories,
         state,
         observed,
-        _plan(desired_state, changes),
+        _plan(desired_state, with_fault_causes(faults, changes)),
         restarts,
         partial=bool(request.only),
+        forced=forced,
     )
 
 
@@ -305,9 +309,18 @@ def _run(
     for cluster in desired_state.clusters.values():
         adapters.clusters.update_images(cluster)
     late = LateValues(prepared, journal, adapters)
-    tools = ExecutorContext(prepared.host, adapters, late.resolve, late.facts, prepared.restarts.is_outdated)
+    tools = ExecutorContext(
+        prepared.host,
+        adapters,
+        late.resolve,
+        late.facts,
+        prepared.restarts.is_outdated,
+        prepared.forced,
+        prepared.partial,
+    )
     limits = StepLimits(timeout_s=request.timeout_s)
     executor = StepExecutor(tools, journal, desired_state.resources, prepared.observed, cancel, limits)
+    executor.begin(plan.steps)
     prepared.restarts.begin(plan.steps)
 
     def act(step: Step, progress: Progress) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 
 from typer import Exit
@@ -14,9 +14,11 @@ from forge.cli.progress import ProgressDisplay
 from forge.cli.session import exit_code
 from forge.cli.signals import SignalCancel, cancel_on_signal
 from forge.errors import LockHeld
+from forge.plan.reports.object_diff import ObjectDiff
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Plan
+from forge.render.object_diff import diff_json, diff_lines
 from forge.render.plan import plan_json, plan_lines
 from forge.render.run import outcome_json, summary_lines
 
@@ -54,9 +56,10 @@ def run_plan(
     _print_outcome(verb, plan, outcome, time.monotonic() - started, console, stop.signal_number)
 
 
-def show_plan(plan: Plan, console: Console) -> None:
+def show_plan(plan: Plan, console: Console, diffs: Sequence[ObjectDiff] | None = None) -> None:
     """Print a plan as the result of a command."""
-    console.result(plan_lines(plan, console.out), plan_json(plan))
+    lines = (*plan_lines(plan, console.out), *diff_lines(diffs or (), console.out))
+    console.result(lines, plan_json(plan) | ({} if diffs is None else {"diff": diff_json(diffs)}))
 
 
 def _print_plan(plan: Plan, console: Console) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from forge.errors import NotOurs, OperationFailed, UsageError
+from forge.kinds.namespace import read_namespace
 from forge.plan.certificates import destination_conflicts
 from forge.plan.fingerprint import LENGTH, fingerprint
 from forge.plan.interfaces.kube import Kube
@@ -125,7 +126,7 @@ def _refuse_foreign(resource: LeafSecretResource, kube: Kube, context: ApplyCont
 
 def _namespace(resource: LeafSecretResource, kube: Kube) -> list[Object]:
     """Return the Namespace to create, annotated for later cleanup, if it is missing."""
-    if kube.get("v1", "Namespace", "", resource.namespace) is not None:
+    if read_namespace(kube, resource.namespace) is not None:
         return []
     metadata = {"name": resource.namespace, "annotations": {_APPLIED_BY: KIND}}
     return [{"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}]
@@ -149,7 +150,7 @@ def remove(observed: Observed, context: ApplyContext) -> None:
     kube = context.kube(cluster)
     made = context.previous or (ObjectRef("v1", "Secret", namespace, name),)
     kube.delete(made, owner=context.owner, cancel=context.cancel)
-    found = kube.get("v1", "Namespace", "", namespace)
+    found = read_namespace(kube, namespace)
     if found is None or not _created_for_certificate(found, context):
         return
     try:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple, TypeAlias
 
 FIELD_MANAGER = "praxis-forge"
 """The field manager of every write to a Kubernetes API."""
@@ -22,6 +22,7 @@ class ObjectRef:
     namespace: empty if cluster-scoped. generation: 0 if the kind has none. fields: hash of the field set
     that Forge manages, empty if the server does not report it. Another writer that changes a managed field
     takes it over and so changes the hash; writes to other fields do not.
+    defaulted: its step named no namespace.
     """
 
     api_version: str
@@ -31,12 +32,16 @@ class ObjectRef:
     uid: str = ""
     generation: int = 0
     fields: str = ""
+    defaulted: bool = field(default=False, compare=False)
 
     @classmethod
     def of(cls, obj: Object, default_namespace: str = "") -> ObjectRef:
         """Refer to an object by name only."""
         meta = obj["metadata"]
         return cls(obj["apiVersion"], obj["kind"], meta.get("namespace") or default_namespace, meta["name"])
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}/{self.name}" if self.namespace else f"{self.kind} {self.name}"
 
     @property
     def address(self) -> tuple[str, str, str, str]:
@@ -66,7 +71,15 @@ class ObjectRef:
 
 @dataclass(frozen=True, slots=True, order=True)
 class HelmRelease:
-    """A Helm release. `namespace` is empty if the step sets none."""
+    """A Helm release. defaulted: its step named no namespace; an older Forge then recorded an empty one."""
 
     namespace: str
+    name: str
+    defaulted: bool = field(default=False, compare=False)
+
+
+class StepOutput(NamedTuple):
+    """A `file` or a DNS `zone` that a step wrote."""
+
+    kind: str
     name: str

@@ -7,6 +7,7 @@ also waits for the removal of resources that use the old one.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from graphlib import CycleError, TopologicalSorter
 
 from forge.plan.values import Change, Desired, Key, Need, Step, Verb
 
@@ -23,7 +24,16 @@ def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[St
     dependencies, so the steps around it stay in order.
     """
     active = {c.key: c for c in changes if c.verb is not Verb.KEEP}
-    steps = {key: Step(change, _after(change, active, desired)) for key, change in active.items()}
+    needs = {
+        k: _active_needs(k, active, desired) for k, c in active.items() if _is_applied(c) and k in desired
+    }
+    # Waiting for the last step of a cluster is waiting for all of them.
+    inner = {n.key for k in needs for n in needs[k] if (k.kind, k.cluster) == (n.key.kind, n.key.cluster)}
+    last = {k: c for k, c in active.items() if _is_applied(c) and k not in inner}
+    steps = {
+        key: Step(change, tuple(sorted({*needs.get(key, ()), *_before_removal(change, active, last)})))
+        for key, change in active.items()
+    }
     return tuple(steps[key] for key in _topological(steps))
 
 
@@ -34,15 +44,18 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
     describe their dependencies.
     """
     active = {c.key: c for c in changes}
+    successor: dict[Key, Key] = {}
+    newest: dict[str, Key] = {}
+    for key in sorted(active, key=lambda key: (made_at.get(key, 0.0), key)):
+        if key.cluster is not None:
+            if key.cluster in newest:
+                successor[newest[key.cluster]] = key
+            newest[key.cluster] = key
 
     def users(key: Key) -> Iterable[Key]:
-        yield from (user for user in active if _is_used_by(key, user))
         if key.cluster is not None:
-            later = [k for k in active if k.cluster == key.cluster and _when(k) > _when(key)]
-            yield from later[:1] and [min(later, key=_when)]
-
-    def _when(key: Key) -> tuple[float, Key]:
-        return made_at.get(key, 0.0), key
+            return [successor[key]] if key in successor else []
+        return (user for user in active if _is_used_by(key, user))
 
     steps = {
         key: Step(change, tuple(sorted(Need(user) for user in users(key)))) for key, change in active.items()
@@ -50,17 +63,14 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
     return tuple(steps[key] for key in _topological(steps))
 
 
-def _after(change: Change, active: Mapping[Key, Change], desired: Mapping[Key, Desired]) -> tuple[Need, ...]:
-    if change.verb in _APPLY_VERBS and change.key in desired:
-        needs = _active_needs(change.key, active, desired)
-    else:
-        needs = []
+def _before_removal(change: Change, active: Mapping[Key, Change], last: Mapping[Key, Change]) -> list[Need]:
+    needs = []
     if change.verb is Verb.REMOVE and change.key.kind in _REMOVED_LAST:
-        needs += [Need(key) for key, other in active.items() if _takes_over(change.key, key, other)]
-    if change.verb in (Verb.REMOVE, Verb.REPLACE):
+        needs += [Need(key) for key, other in last.items() if _takes_over(change.key, key, other)]
+    if change.verb in (Verb.REMOVE, Verb.REPLACE) and change.key.cluster is None:
         gone = [key for key, other in active.items() if other.verb is Verb.REMOVE]
         needs += [Need(user) for user in gone if _is_used_by(change.key, user)]
-    return tuple(sorted(set(needs)))
+    return needs
 
 
 def _active_needs(key: Key, active: Mapping[Key, Change], desired: Mapping[Key, Desired]) -> list[Need]:
@@ -100,19 +110,20 @@ def _is_applied(change: Change | None) -> bool:
 
 
 def _topological(steps: Mapping[Key, Step]) -> list[Key]:
-    """Sort with Kahn's algorithm, keeping input order for ties.
+    """Sort by dependencies, keeping input order for ties.
 
     Validation rejects cycles, so one found here is a bug and raises ValueError.
     """
-    waiting = {key: {need.key for need in step.after if need.key in steps} for key, step in steps.items()}
+    position = {key: index for index, key in enumerate(steps)}
+    sorter = TopologicalSorter(
+        {key: [n.key for n in step.after if n.key in steps] for key, step in steps.items()}
+    )
+    try:
+        sorter.prepare()
+    except CycleError as error:
+        raise ValueError(f"steps wait for each other: {', '.join(map(str, error.args[1][1:]))}") from None
     done: list[Key] = []
-    while waiting:
-        ready = [key for key, needs in waiting.items() if not needs]
-        if not ready:
-            raise ValueError(f"steps wait for each other: {', '.join(map(str, waiting))}")
-        for key in ready:
-            del waiting[key]
-        for needs in waiting.values():
-            needs.difference_update(ready)
+    while ready := sorted(sorter.get_ready(), key=position.__getitem__):
+        sorter.done(*ready)
         done += ready
     return done

@@ -8,6 +8,8 @@ from forge.plan.values import Owner
 MANAGED = "dev.praxis.forge/managed"
 ENVIRONMENT = "dev.praxis.forge/environment"
 ENVIRONMENT_ID = "dev.praxis.forge/environment-id"
+APPLIED_BY = "dev.praxis.forge/resource"
+"""Annotation with the key of the step that last applied an object. Only that step may delete it."""
 
 
 def owner_labels(owner: Owner) -> dict[str, str]:
@@ -18,3 +20,7 @@ def is_owned(manifest: Object, owner: Owner) -> bool:
     """Return whether the object carries this environment's ownership labels."""
     found = (manifest.get("metadata") or {}).get("labels") or {}
     return bool(found.get(MANAGED) == "true" and found.get(ENVIRONMENT_ID) == owner.environment_id)
+
+
+def annotation(manifest: Object, name: str) -> str:
+    return str(((manifest.get("metadata") or {}).get("annotations") or {}).get(name, ""))

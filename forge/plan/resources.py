@@ -307,8 +307,8 @@ class StepResource:
 
     index: position in the stack, from 1. reads: captures it needs, as (cluster, key). writes: capture keys
     it sets. scope: template variables. root: spec.root. contexts: cluster -> kubeconfig context for
-    commands, its own first. embedded: whether its cluster is. others: returns the cluster's other steps,
-    for pruning.
+    commands, its own first. embedded: whether its cluster is. cluster_steps: returns all steps of its
+    cluster, in order.
     """
 
     cluster: str
@@ -321,7 +321,7 @@ class StepResource:
     root: str = "."
     contexts: Mapping[str, str] = field(default_factory=dict)
     embedded: bool = False
-    others: Callable[[], Sequence[StepResource]] = field(default=tuple, repr=False, compare=False)
+    cluster_steps: Callable[[], Sequence[StepResource]] = field(default=tuple, repr=False, compare=False)
 
 
 LabResource = (

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from forge.plan.objects import HelmRelease, ObjectRef
+from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
 
 INSIDE = frozenset({"balancer", "load", "certificate-secret", "step"})
@@ -168,7 +168,8 @@ class Recorded:
     started. stopped: by `service stop`. expires_at: Unix seconds when it must be renewed, if ever.
 
     For in-cluster resources, `id` is the cluster's id, and `objects` and `releases` list what it created or
-    was about to create (objects without a UID).
+    was about to create (objects without a UID), as `outputs` does for a step's files and DNS zones.
+    pending: the step must run again even if nothing changes.
     """
 
     key: Key
@@ -183,6 +184,14 @@ class Recorded:
     objects: tuple[ObjectRef, ...] = ()
     releases: tuple[HelmRelease, ...] = ()
     expires_at: float | None = None
+    outputs: tuple[StepOutput, ...] = ()
+    pending: bool = False
+
+    @property
+    def all_outputs(self) -> tuple[StepOutput, ...]:
+        """The outputs, including the file that an older Forge recorded only as `name`."""
+        named = (StepOutput("file", self.name),) if self.name and self.key.kind == "step" else ()
+        return self.outputs or named
 
 
 class Verb(StrEnum):

@@ -95,6 +95,7 @@ class HelmStep(BaseStep):
         pattern=r"^[^@\s]+$",
         description="URL of the repository that has `chart`, without credentials.",
     )
+    plain_http: Flag = Field(default=False, exclude_if=not_, description="Reach an OCI registry without TLS.")
     wait: Flag = Field(default=False, exclude_if=not_, description="Wait until the release is ready.")
 
 

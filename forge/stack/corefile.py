@@ -1,4 +1,4 @@
-"""Add a forwarding server block to a CoreDNS Corefile."""
+"""Add and remove forwarding server blocks in a CoreDNS Corefile."""
 
 from __future__ import annotations
 
@@ -15,6 +15,11 @@ def with_forward_zone(corefile: str, zone: str, upstreams: Sequence[str]) -> str
         return corefile + gap + block
     start, end = found
     return corefile[:start] + block + corefile[end:]
+
+
+def without_zone(corefile: str, zone: str) -> str:
+    start, end = _block(corefile, zone) or (0, 0)
+    return corefile[:start] + corefile[end:]
 
 
 def _block(corefile: str, zone: str) -> tuple[int, int] | None:

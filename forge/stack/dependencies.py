@@ -23,6 +23,8 @@ from forge.plan.values import Desired, Key, Need
 from forge.spec.expression import TemplateSyntaxError, expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
+from forge.spec.steps import ForEachStep, SecretStep, Step
+from forge.stack.expand import leaf_steps
 from forge.stack.load_balancer import may_install_cni, needs_load_balancer
 from forge.stack.service_env import env_sources
 from forge.stack.template import Scope, TemplateFailed, render
@@ -42,6 +44,13 @@ class _Edges:
     follows: set[Key] = field(default_factory=set)
 
 
+def reruns(step: Step) -> bool:
+    """Whether the step runs again whenever an earlier one of its stack does."""
+    if isinstance(step, ForEachStep):
+        return any(inner.type in ("wait", "capture", "http-wait") for inner in leaf_steps(step))
+    return step.type in RERUN_TYPES
+
+
 def with_dependencies(
     spec: Environment,
     desired: Mapping[Key, Desired],
@@ -57,6 +66,7 @@ def with_dependencies(
     for cluster in spec.spec.clusters:
         own = [(key, step) for key, step in steps if step.cluster == cluster.name and key in desired]
         _add_step_edges(own, desired, producers, found)
+        _add_file_edges(cluster, own, _output_paths(spec, own), found)
         if balancer := desired.get(Key("balancer", cluster.name)):
             readable = None if files is None else files.within(spec.spec.root)
             cni = _cni_steps(cluster, own, readable) if _installs_metallb(balancer) else []
@@ -97,6 +107,8 @@ def _add_step_edges(
 ) -> None:
     """Chain one cluster's steps in order and link each to the values it reads."""
     before: list[Key] = []
+    since_rerun: dict[str, list[Key]] = {}  # by stack; the steps before these are followed transitively
+    material = {k for k in desired if k.kind in ("certificate", "secret")}
     for key, step in own:
         edges = found[key]
         if before:
@@ -106,16 +118,46 @@ def _add_step_edges(
             edges.needs |= {
                 Need(k) for k in desired if k.kind in _BEFORE_STACKS and k.cluster == step.cluster
             }
-        if step.step.type in RERUN_TYPES:
-            edges.follows |= {k for k in before if k.name.split("/")[1] == step.stack}
+        if reruns(step.step):
+            edges.follows.update(since_rerun.pop(step.stack, ()))
+        since_rerun.setdefault(step.stack, []).append(key)
         _add_template_edges(texts(step.step.model_dump(by_alias=True)), producers, desired, edges)
         for capture in step.reads:
             made = producers.get(capture, ())
             edges.needs |= {Need(k) for k in made if k != key}
             edges.follows |= {k for k in made if k != key}
         if step.step.type in ("template-manifest", "template-file", "for-each"):
-            edges.follows |= {k for k in desired if k.kind in ("certificate", "secret")}
+            edges.follows |= material
         before.append(key)
+
+
+def _add_file_edges(
+    cluster: Cluster,
+    own: Sequence[tuple[Key, StepResource]],
+    outputs: Iterable[tuple[str, Key]],
+    found: Mapping[Key, _Edges],
+) -> None:
+    """Make steps follow the earlier writers of the files they read. A command may write any file."""
+    written, later = list(outputs), {key for key, _ in own}
+    last_command: dict[str, Key] = {}
+    for key, step in own:
+        for text in _input_paths(step.step):
+            path = _render_static(text, cluster, step.stack)
+            writers = (k for output, k in written if path is None or _overlaps(output, _normal(path)))
+            found[key].follows.update(k for k in writers if k in found and k not in later)
+            if step.stack in last_command:
+                found[key].follows.add(last_command[step.stack])
+        if step.step.type == "exec":
+            last_command[step.stack] = key
+        later.remove(key)
+
+
+def _input_paths(step: Step) -> Iterator[str]:
+    for leaf in leaf_steps(step):
+        yield from filter(None, (getattr(leaf, name, None) for name in ("path", "source", "chart", "ca")))
+        yield from (*getattr(leaf, "files", {}).values(), *getattr(leaf, "values_files", ()))
+        if isinstance(leaf, SecretStep):
+            yield from (f".forge/secrets/{name}" for name in leaf.secrets.values())
 
 
 def _installs_metallb(balancer: Desired) -> bool:

@@ -36,6 +36,13 @@ def expand_step(step: Step, scope: Callable[[], Scope], suffix: str = "") -> Ite
             yield from expand_step(inner, partial(_item_scope, scope, item), f"{suffix}, item {number}")
 
 
+def leaf_steps(step: Step) -> list[Step]:
+    """Return the step itself, or the unrendered steps inside a for-each."""
+    if isinstance(step, ForEachStep):
+        return [leaf for inner in step.steps for leaf in leaf_steps(inner)]
+    return [step]
+
+
 def _item_scope(scope: Callable[[], Scope], item: object) -> Scope:
     return with_item(scope(), item)
 

@@ -38,9 +38,10 @@ def _cluster_steps(
         unique = name if times[name] == 1 else f"{name}~{times[name]}"
         instance = StackInstance(cluster.name, position, name)
         found = in_stack(environment, _LenientReader(files), instance)
+        reads, writes = _reads(found), _writes(found)
         for index, step in enumerate(environment.spec.stacks[name].steps):
             resource = StepResource(
-                cluster.name, name, index + 1, step, _reads(found, index), _writes(found, index)
+                cluster.name, name, index + 1, step, tuple(reads.get(index, ())), tuple(writes.get(index, ()))
             )
             yield step_key(cluster.name, unique, index + 1, step), resource
 
@@ -54,10 +55,12 @@ _STEP = 4
 """Position of INDEX in the path (spec, stacks, NAME, steps, INDEX, ...)."""
 
 
-def _reads(found: TemplateAnalysis, index: int) -> tuple[tuple[str, str], ...]:
-    """Return the captures that the step at *index* reads, including its own."""
-    names = (name for use in found.uses if use.path[_STEP] == index for name in _captures(use))
-    return tuple(dict.fromkeys(names))
+def _reads(found: TemplateAnalysis) -> dict[object, dict[tuple[str, str], None]]:
+    """Map each step's index to the captures that it reads, including its own."""
+    names: dict[object, dict[tuple[str, str], None]] = {}
+    for use in found.uses:
+        names.setdefault(use.path[_STEP], {}).update(dict.fromkeys(_captures(use)))
+    return names
 
 
 def _captures(use: TemplateUse) -> Iterator[tuple[str, str]]:
@@ -69,9 +72,12 @@ def _captures(use: TemplateUse) -> Iterator[tuple[str, str]]:
         return
 
 
-def _writes(found: TemplateAnalysis, index: int) -> tuple[str, ...]:
-    keys = (c.key for c in found.captures if c.path[_STEP] == index and c.key is not None)
-    return tuple(dict.fromkeys(keys))
+def _writes(found: TemplateAnalysis) -> dict[object, dict[str, None]]:
+    keys: dict[object, dict[str, None]] = {}
+    for capture in found.captures:
+        if capture.key is not None:
+            keys.setdefault(capture.path[_STEP], {})[capture.key] = None
+    return keys
 
 
 class _LenientReader:

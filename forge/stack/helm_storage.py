@@ -7,6 +7,7 @@ import json
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 
 from forge.errors import OperationFailed
 from forge.plan.objects import Object, ObjectRef
@@ -23,20 +24,37 @@ def record_ref(release: Object) -> ObjectRef:
 
 def release_objects(release: Object) -> Iterator[ObjectRef]:
     """Yield the release's objects, except hooks. Cluster-scoped ones get the release's namespace too."""
-    for text in _DOCUMENT_START.split(release.get("manifest") or ""):
-        yield from _refs(text, release.get("namespace", ""))
+    yield from _refs(release.get("manifest") or "", release.get("namespace", ""))
+
+
+def chart_objects(manifest: str) -> Iterator[Object]:
+    """Yield the objects in helm's output, except those that cannot be tracked, as with generateName."""
+    for text in _DOCUMENT_START.split(manifest):
+        with suppress(OperationFailed):
+            yield from (document.object for document in read([("release", text.encode())]))
+
+
+def decode(record: str) -> Object:
+    """Decode the Secret's `release` entry."""
+    return dict(json.loads(gzip.decompress(b64decode(b64decode(record)))))
 
 
 def without_objects(record: str, refs: Collection[ObjectRef]) -> str:
-    """Drop objects from the Secret's `release` entry, so that `helm uninstall` spares them."""
-    release = json.loads(gzip.decompress(b64decode(b64decode(record))))
-    texts = _DOCUMENT_START.split(release["manifest"])
+    """Drop objects from the Secret's `release` entry, so that helm does not delete them."""
+    release = decode(record)
+    texts = _DOCUMENT_START.split(release.get("manifest") or "")
     release["manifest"] = "".join(t for t in texts if set(refs).isdisjoint(_refs(t, release["namespace"])))
+    return _encode(release)
+
+
+def with_status(record: str, status: str) -> str:
+    release = decode(record)
+    return _encode({**release, "info": {**release["info"], "status": status}})
+
+
+def _encode(release: Object) -> str:
     return b64encode(b64encode(gzip.compress(json.dumps(release).encode()))).decode()
 
 
 def _refs(text: str, namespace: str) -> list[ObjectRef]:
-    try:
-        return [ObjectRef.of(document.object, namespace) for document in read([("release", text.encode())])]
-    except OperationFailed:
-        return []  # helm accepts objects that cannot be tracked, such as those with generateName
+    return [ObjectRef.of(one, namespace) for one in chart_objects(text)]

@@ -1,6 +1,6 @@
 """Parse manifest files into Kubernetes objects with their source locations.
 
-Follows kubectl's YAML 1.1: `yes` is true and 0644 is 420, but 12:30 and 2024-01-01 stay strings. Lists are
+Follows kubectl's YAML 1.1: `y` is true and 0644 is 420, but 12:30 and 2024-01-01 stay strings. Lists are
 expanded, values without a JSON form are rejected, and all problems are reported together. Schema validation
 is left to the API server.
 """
@@ -315,3 +315,5 @@ _Loader.add_implicit_resolver(
 )
 _Loader.add_constructor("tag:yaml.org,2002:int", _int)
 _Loader.add_constructor("tag:yaml.org,2002:merge", lambda _loader, _node: "<<")  # `<<` as a value
+_Loader.add_implicit_resolver("tag:yaml.org,2002:bool", re.compile(r"^[yYnN]$"), list("yYnN"))
+_Loader.bool_values = {**_Loader.bool_values, "y": True, "n": False}

@@ -11,7 +11,7 @@ from ipaddress import ip_address, ip_network
 from typing import Any
 
 from forge.plan.faults import Fault, FaultMode, parse
-from forge.plan.objects import HelmRelease, ObjectRef
+from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
 from forge.plan.values import Allocation, Key, Owner, Recorded, RecordPhase
 from forge.state.migrations import API_VERSION, MIGRATIONS, VERSION, Migration, migrate
 
@@ -54,17 +54,21 @@ class State:
     def without(self, key: Key) -> State:
         """Drop a resource's record and faults; for a cluster, also those of its contents."""
         gone = key.name if key.kind == "cluster" else None
-        left = {k: r for k, r in self.resources.items() if k != key and (gone is None or k.cluster != gone)}
+        left = (
+            {k: r for k, r in self.resources.items() if k.cluster != gone} if gone else dict(self.resources)
+        )
+        left.pop(key, None)
         held = tuple(f for f in self.faults if f.key != key and (gone is None or f.target.cluster != gone))
         return replace(self, resources=left, faults=held)
 
     @property
     def captures(self) -> dict[str, dict[str, str]]:
-        """Captured values by cluster and key. They are removed with their step's record."""
+        """Captured values by cluster and key. Of two steps with one key, the last to finish wins."""
         found: dict[str, dict[str, str]] = {}
-        for key, record in self.resources.items():
-            if key.cluster is not None and record.captures:
-                found.setdefault(key.cluster, {}).update(record.captures)
+        records = [record for record in self.resources.values() if record.captures]
+        for record in sorted(records, key=lambda r: (r.phase is RecordPhase.CREATED, r.at)):
+            if record.key.cluster is not None:
+                found.setdefault(record.key.cluster, {}).update(record.captures)
         return found
 
 
@@ -87,7 +91,7 @@ def to_json(state: State) -> dict[str, Any]:
             "blocks": dict(state.allocation.blocks),
             **({"ports": dict(state.allocation.ports)} if state.allocation.ports else {}),
         },
-        "resources": {str(key): _record_json(record) for key, record in sorted(state.resources.items())},
+        "resources": {str(key): record_json(record) for key, record in sorted(state.resources.items())},
         "lastOperation": None
         if operation is None
         else {"command": operation.command, "at": operation.at, "outcome": operation.outcome},
@@ -138,7 +142,7 @@ def _allocation(network: Mapping[str, Any]) -> Allocation:
     return found
 
 
-def _record_json(record: Recorded) -> dict[str, Any]:
+def record_json(record: Recorded) -> dict[str, Any]:
     return {
         "phase": record.phase.value,
         "name": record.name,
@@ -151,7 +155,22 @@ def _record_json(record: Recorded) -> dict[str, Any]:
         **({"objects": [_object_json(ref) for ref in record.objects]} if record.objects else {}),
         **({"releases": [[r.namespace, r.name] for r in record.releases]} if record.releases else {}),
         **({"expiresAt": record.expires_at} if record.expires_at is not None else {}),
+        **({"outputs": list(map(list, record.outputs))} if record.outputs else {}),
+        **({"pending": True} if record.pending else {}),
+        **({"defaultedObjects": _defaulted(record.objects)} if record.objects else {}),
+        **({"defaultedReleases": _defaulted(record.releases)} if record.releases else {}),
     }
+
+
+def _defaulted(items: tuple[ObjectRef | HelmRelease, ...]) -> list[int]:
+    return [index for index, item in enumerate(items) if item.defaulted]
+
+
+def _objects(record: Mapping[str, Any]) -> tuple[ObjectRef, ...]:
+    """Decode a record's objects. Before `defaultedObjects`, those without a namespace went to `default`."""
+    refs = list(enumerate(map(_object, record.get("objects", ()))))
+    defaulted = set(record.get("defaultedObjects", (i for i, ref in refs if ref.namespace == "default")))
+    return tuple(replace(ref, defaulted=True) if i in defaulted else ref for i, ref in refs)
 
 
 def _fault_json(fault: Fault) -> dict[str, Any]:
@@ -178,7 +197,7 @@ def _object_json(ref: ObjectRef) -> list[str | int]:
 def _object(value: list[Any]) -> ObjectRef:
     api_version, kind, namespace, name, uid, generation, *rest = value
     names = (str(api_version), str(kind), str(namespace), str(name), str(uid))
-    return ObjectRef(*names, int(generation), *map(str, rest))
+    return ObjectRef(*names, int(generation), str(rest[0]) if rest else "")
 
 
 def _texts(value: Mapping[Any, Any]) -> dict[str, str]:
@@ -196,7 +215,12 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         ready=bool(value["ready"]),
         stopped=bool(value["stopped"]),
         captures=_texts(value.get("captures", {})),
-        objects=tuple(map(_object, value.get("objects", ()))),
-        releases=tuple(HelmRelease(str(ns), str(name)) for ns, name in value.get("releases", ())),
+        objects=_objects(value),
+        releases=tuple(
+            HelmRelease(str(namespace), str(name), index in value.get("defaultedReleases", ()))
+            for index, (namespace, name) in enumerate(value.get("releases", ()))
+        ),
+        outputs=tuple(StepOutput(str(kind), str(name)) for kind, name in value.get("outputs", ())),
+        pending=bool(value.get("pending")),
         expires_at=None if value.get("expiresAt") is None else float(value["expiresAt"]),
     )

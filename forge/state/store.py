@@ -2,6 +2,9 @@
 
 A write fsyncs a temporary file, hard-links the previous version as state.json.1, renames, and fsyncs the
 directory, so a crash leaves either the old or the new state. Files are 0600 in a git-ignored 0700 directory.
+
+Rewriting every record for every action would take quadratic time, so a running command appends changed
+records to state.log and rewrites the file only now and then.
 """
 
 from __future__ import annotations
@@ -13,14 +16,18 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from forge.errors import ForgeError, OperationFailed
-from forge.plan.values import Owner
-from forge.state.model import State, from_json, to_json
+from forge.plan.values import Key, Owner
+from forge.state.model import State, from_json, record_json, to_json
 
 FILE = "state.json"
 BACKUP = "state.json.1"
+LOG = "state.log"
 _IGNORE_ALL = "*\n"
+_RECORDS_PER_LOG_ENTRY = 8
+"""The log grows to one entry for this many records, which keeps the average cost of a write constant."""
 
 
 class StateStore:
@@ -34,10 +41,16 @@ class StateStore:
         self._recover = recover
         self.path = directory / FILE
         self.backup = directory / BACKUP
+        self.log = directory / LOG
+        self._saved: State | None = None
+        self._log_entries = 0
 
     def read(self) -> State | None:
         """Return the state, or None if there is none. Raises OperationFailed FG0201 for a damaged file."""
+        log = b""
         try:
+            with suppress(FileNotFoundError):
+                log = self.log.read_bytes()  # first, so that a concurrent rewrite only makes it obsolete
             text = self.path.read_text(encoding="utf-8")
         except (FileNotFoundError, NotADirectoryError):
             known = self._recover(self.directory)
@@ -45,7 +58,7 @@ class StateStore:
         except (OSError, UnicodeDecodeError) as error:
             raise self._damaged(str(error)) from error
         try:
-            return from_json(json.loads(text), str(self.path))
+            return from_json(_replay(json.loads(text), log), str(self.path))
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
             raise self._damaged(_describe_damage(text, error)) from error
 
@@ -61,30 +74,58 @@ class StateStore:
         folder = self.directory / "runtime"
         return tuple(sorted(path.name for path in folder.iterdir())) if folder.is_dir() else ()
 
-    def write(self, state: State) -> State:
+    def write(self, state: State, only: Key | None = None) -> State:
         """Save the state and return it with the next generation number.
 
-        Raises OperationFailed FG0203 and leaves the file unchanged if the write fails.
+        `only` promises that nothing but this record changed since the last write. Raises OperationFailed
+        FG0203 and leaves the saved state unchanged if the write fails.
         """
         written = replace(state, generation=state.generation + 1)
-        data = json.dumps(to_json(written), indent=1, ensure_ascii=False).encode() + b"\n"
-        temporary = self.directory / f"{FILE}.tmp"
+        saved, self._saved = self._saved, None  # never append after a failed write
         try:
-            self.prepare()
-            _write_synced(temporary, data)
-            self._keep_previous()
-            temporary.replace(self.path)
-            _sync_directory(self.directory)
+            if only and saved and saved.generation == state.generation and self._log_has_room(state):
+                self._append(written, only)
+            else:
+                if saved and self._log_entries and only is None:
+                    self._rewrite(saved)  # becomes the backup
+                self._rewrite(written)
         except OSError as error:
-            with suppress(OSError):
-                temporary.unlink(missing_ok=True)
             raise OperationFailed(
                 "FG0203",
                 f"cannot save the state file {self.path}",
                 why=error.strerror or str(error),
                 hint="free up disk space or fix the permissions, then rerun the command to resume",
             ) from error
+        self._saved = written
         return written
+
+    def _log_has_room(self, state: State) -> bool:
+        running = state.last_operation is not None and state.last_operation.outcome == "running"
+        return running and self._log_entries < len(state.resources) // _RECORDS_PER_LOG_ENTRY
+
+    def _append(self, state: State, key: Key) -> None:
+        record = state.resources.get(key)
+        entry = [state.owner.environment_id, state.generation, str(key), record and record_json(record)]
+        _write_synced(self.log, json.dumps(entry).encode() + b"\n", os.O_APPEND)
+        if not self._log_entries:
+            _sync_directory(self.directory)
+        self._log_entries += 1
+
+    def _rewrite(self, state: State) -> None:
+        data = json.dumps(to_json(state), indent=1, ensure_ascii=False).encode() + b"\n"
+        temporary = self.directory / f"{FILE}.tmp"
+        try:
+            self.prepare()
+            _write_synced(temporary, data, os.O_TRUNC)
+            self._keep_previous()
+            temporary.replace(self.path)
+        except OSError:
+            with suppress(OSError):
+                temporary.unlink(missing_ok=True)
+            raise
+        _sync_directory(self.directory)
+        self.log.unlink(missing_ok=True)
+        self._log_entries = 0
 
     def prepare(self) -> None:
         """Create the private, git-ignored state directory. Raises OSError."""
@@ -128,6 +169,23 @@ class StateStore:
         )
 
 
+def _replay(document: Any, log: bytes) -> Any:
+    """Apply the log's entries, up to one that a crash cut short or that does not continue this document."""
+    for line in log.split(b"\n")[:-1]:
+        try:
+            environment_id, generation, key, record = json.loads(line)
+        except (ValueError, TypeError):
+            break
+        if (environment_id, generation) != (document["environmentId"], document["generation"] + 1):
+            break
+        document["generation"] = generation
+        if record is None:
+            document["resources"].pop(key, None)
+        else:
+            document["resources"][key] = record
+    return document
+
+
 def _describe_damage(text: str, error: Exception) -> str:
     match error:
         case json.JSONDecodeError():
@@ -140,8 +198,8 @@ def _describe_damage(text: str, error: Exception) -> str:
             return str(error)
 
 
-def _write_synced(path: Path, data: bytes) -> None:
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+def _write_synced(path: Path, data: bytes, mode: int) -> None:
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | mode, 0o600)
     with os.fdopen(descriptor, "wb") as file:
         file.write(data)
         file.flush()

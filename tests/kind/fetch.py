@@ -57,6 +57,14 @@ def kubectl(version: str) -> Path:
     return binary
 
 
+def registry() -> Path:
+    """The CNCF Distribution registry. Raises CannotFetch."""
+    binary = _caches() / "registry" / "docker-registry"
+    if not binary.exists():
+        _from_debian("docker-registry", "bookworm", "usr/bin/docker-registry", binary)
+    return binary
+
+
 def kubectls() -> dict[str, str]:
     """Map versions to the kubectl binaries in KUBECTL (separated like PATH), in the cache and on PATH."""
     named = os.environ.get("KUBECTL", "").split(os.pathsep)
@@ -234,6 +242,7 @@ def main() -> int:
         for version in KUBECTLS:
             _say(version, binary := kubectl(version), run([str(binary), "version", "--client"]))
         sys.stdout.write(f"kubernetes: {unsupported() or kubernetes()}\n")
+        sys.stdout.write(f"registry: {registry()}\n")
         sys.stdout.write(f"podman: {unsupported() or podman()}\n")
         sys.stdout.write(f"actionlint: {unsupported() or actionlint()}\n")
         sys.stdout.write(f"llama.cpp: {unsupported() or llama_server()}\n")

@@ -114,6 +114,13 @@ class FakeKube:
         self.cluster = cluster
         self.name = name
 
+    namespace = "default"
+
+    def resolve(self, resource: str, namespace: str) -> ObjectRef | None:
+        word, name = split(resource)
+        known = self.cluster.index.resolve(word)
+        return known and ObjectRef(known.api_version, known.kind, namespace if known.namespaced else "", name)
+
     def identity(self) -> str:
         self._reach()
         return str(self.cluster.objects["v1", "Namespace", "", "kube-system"]["metadata"]["uid"])
@@ -125,6 +132,7 @@ class FakeKube:
         owner: Owner,
         places: Sequence[str] = (),
         intend: IntentCallback = lambda _: None,
+        on_existing=lambda _, live: live,
         progress: Progress,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:
@@ -133,6 +141,8 @@ class FakeKube:
         rest = [i for i in range(len(objects)) if i not in first]
         for index in (*first, *rest):
             intend((self._intended(objects[index]),))
+            if live := self.get(*self._intended(objects[index]).address):
+                on_existing(objects[index], live)
             where = places[index] if places else ""
             refs[index] = self._apply(objects[index], owner, where)
         return tuple(refs[i] for i in range(len(objects)))
@@ -158,6 +168,8 @@ class FakeKube:
 
     def get(self, api_version: str, kind: str, namespace: str, name: str) -> Object | None:
         self._reach()
+        if (known := self.cluster.index.kind(api_version, kind)) and not known.namespaced:
+            namespace = ""
         return copy.deepcopy(self.cluster.objects.get((api_version, kind, namespace, name)))
 
     def find(self, resource: str, namespace: str | None, *, selector: str = "") -> tuple[Object, ...]:

@@ -18,9 +18,9 @@ KILLED_AT = """
 import os, signal, sys
 from forge.state.store import StateStore
 point, write, written = int(sys.argv[1]), StateStore.write, 0
-def counted(store, state):
+def counted(store, *arguments):
     global written
-    result = write(store, state)
+    result = write(store, *arguments)
     written += 1
     if written == point:
         os.kill(os.getpid(), signal.SIGKILL)

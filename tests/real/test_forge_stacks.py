@@ -1,15 +1,18 @@
 """Ownership, drift and recovery of stack steps, with a real API server, helm and kubectl."""
 
+import hashlib
 import json
+import re
 import secrets
-import threading
+import subprocess
 from dataclasses import dataclass
-from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
 from forge.stack.manifests import read
+from tests.kind import fetch
+from tests.kit.forked_forge import ForkedForge
+from tests.kit.host_contract import eventually
 from tests.kit.praxis_forge import Forge
 from tests.real.control_plane import ControlPlane
 
@@ -48,6 +51,13 @@ class StackLab:
         self.configure(*steps)
         return self.forge("up")
 
+    def use_context(self, namespace, **user):
+        config = json.loads(self.cluster.kubeconfig.read_text())
+        config["contexts"][0]["context"]["namespace"] = namespace
+        config["users"][0]["user"] |= user
+        (self.forge.folder / "kubeconfig").write_text(json.dumps(config))
+        self.forge.env |= {"KUBECONFIG": str(self.forge.folder / "kubeconfig")}
+
     def run(self, command):
         return self.cluster.run(*command.split(), "-n", self.namespace)
 
@@ -57,7 +67,9 @@ class StackLab:
 
 @pytest.fixture
 def lab(control_plane, tmp_path):
-    forge = Forge(tmp_path, control_plane.env | {"XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=180)
+    forge = ForkedForge(
+        tmp_path, control_plane.env | {"XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=180
+    )
     lab = StackLab(forge, control_plane, f"stack-{secrets.token_hex(3)}")
     lab.run(f"kubectl create namespace {lab.namespace}")
     lab.write("chart/Chart.yaml", "{apiVersion: v2, name: chart, version: 1.0.0}")
@@ -77,6 +89,7 @@ def test_foreign_objects_are_announced_protected_and_never_deleted(lab):
     assert "FG0776" in lab.forge("up", check=None).stderr
     assert lab.get("secret/db") == "dGhlaXJz"
     lab.up(MANIFEST, secret + ", overwrite: true")
+    lab.forge("up", "--replace", "step/east/app/01-manifest")
     lab.configure(MANIFEST, cluster="renamed")
     assert "cannot rename" in lab.forge("up", check=2).stderr
     lab.forge("down")
@@ -139,23 +152,153 @@ def test_objects_move_from_a_chart_to_a_manifest(lab):
     assert lab.get("cm/a cm/b", "..uid") == ""
 
 
-def test_a_repository_chart_gets_typed_values_and_values_files(lab):
+def test_a_repository_chart_gets_typed_values_and_values_files(lab, web):
     repository = lab.forge.folder / "repository"
     lab.run(f"helm package {lab.forge.folder}/chart -d {repository}")
     lab.run(f"helm repo index {repository}")
     lab.write("chart/templates/a.yaml", "")
     lab.write("values.yaml", "{file: 1, v: overridden}")
     values = {"v": ["012345678901", "4571e23", "y", "", "a\nb", "🔥", 3, 0.5, True], "n": "1_0"}
-    with ThreadingHTTPServer(
-        ("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=repository)
-    ) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        source = f"repo: 'http://127.0.0.1:{server.server_port}', valuesFiles: [values.yaml], wait: true"
-        try:
-            lab.up(f"{HELM}, {source}, values: {json.dumps(values, ensure_ascii=False)}")
-        finally:
-            server.shutdown()
+    source = f"repo: '{web.http}/repository', valuesFiles: [values.yaml], wait: true"
+    lab.up(f"{HELM}, {source}, values: {json.dumps(values, ensure_ascii=False)}")
     assert json.loads(lab.get("cm/a")) == {"file": 1, **values}
+
+
+def test_an_object_moves_into_a_chart_and_follows_a_renamed_release(lab):
+    lab.write("m.yaml", MAP % ("a", "manifest") + "  old: field\n")
+    lab.up(MANIFEST)
+    uid = lab.get("cm/a", "..uid")
+    lab.write("m.yaml", MAP % ("b", "manifest"))
+    for steps in ((MANIFEST, HELM), (HELM.replace("web", "renamed"),)):
+        lab.up(*steps)
+        assert (lab.get("cm/a", "..uid"), lab.get("cm/a", ".data")) == (uid, '{"v":"{}"}')
+        lab.forge("plan", "--detailed-exitcode")
+    assert lab.run("helm list -q").split() == ["renamed"]
+
+
+def test_a_chart_comes_from_an_oci_registry(lab):
+    folder = lab.forge.folder
+    lab.write("registry.yaml", "{version: 0.1, storage: {inmemory: {}}, http: {addr: '127.0.0.1:0'}}")
+    argv = [fetch.registry(), "serve", folder / "registry.yaml"]
+    with (folder / "log").open("w") as log, subprocess.Popen(argv, stdout=log, stderr=log) as registry:
+        try:
+            address = eventually(lambda: re.search(r'listening on ([\d.:]+)"', (folder / "log").read_text()))[
+                1
+            ]
+            lab.run(f"helm package {folder}/chart -d {folder}")
+            lab.run(f"helm push {folder}/chart-1.0.0.tgz oci://{address}/charts --plain-http")
+            step = HELM.replace("chart: chart", f"chart: 'oci://{address}/charts/chart', plainHttp: true")
+            lab.configure(step)
+            assert f"+ ConfigMap {lab.namespace}/a" in lab.forge("plan", "--diff").stdout
+            lab.forge("up")
+            lab.configure(step.replace("1.0.0", "9.9.9"))
+            assert "not found" in lab.forge("up", check=1).stderr
+        finally:
+            registry.kill()
+    assert lab.get("cm/a") == "{}"
+
+
+def test_plan_announces_a_foreign_object_in_a_downloaded_manifest(lab, web):
+    lab.run("kubectl create configmap a")
+    lab.write("m.yaml", MAP % ("a", "ours"))
+    digest = hashlib.sha256((lab.forge.folder / "m.yaml").read_bytes()).hexdigest()
+    lab.configure(f"type: url, url: '{web.https}/m.yaml', sha256: '{digest}'")
+    lab.forge.env |= web.env
+    assert f"ConfigMap {lab.namespace}/a in cluster east is not this lab's" in lab.forge("plan").stderr
+
+
+def test_new_objects_follow_the_context_namespace_and_recorded_ones_stay(lab):
+    lab.run(f"kubectl create namespace {lab.namespace}-new")
+    steps = (
+        HELM.removesuffix(", namespace: NS"),
+        "type: configmap, name: old",
+        "type: wait, resource: cm/old, condition: exists, timeout: 60s",
+    )
+    lab.use_context(lab.namespace)
+    lab.up(*steps)
+    uids = lab.get("cm/a cm/old", "..uid")
+    lab.use_context(f"{lab.namespace}-new")
+    lab.up("type: configmap, name: new", *steps)
+    assert lab.get("cm/a cm/old", "..uid") == uids != ""
+    lab.namespace += "-new"
+    assert (lab.get("cm/new cm/old", "..metadata.name"), lab.get("secrets", "..uid")) == ("new", "")
+
+
+def test_rights_to_one_namespace_are_enough(lab):
+    lab.run("kubectl create role dev --verb=* --resource=configmaps,secrets")
+    lab.run("kubectl create rolebinding dev --role=dev --user=dev")
+    eventually(
+        lambda: (
+            "yes"
+            in lab.cluster.run(*f"kubectl auth can-i get cm --as=dev -n {lab.namespace}".split(), check=False)
+        )
+    )
+    lab.use_context(lab.namespace, **{"as": "dev"})
+    lab.write("m.yaml", "---\n".join(MAP % (name, "x") for name in "bcdef"))
+    lab.configure(MANIFEST, HELM, "type: secret, name: s")
+    leaf = (
+        "{name: l, authority: ca, sans: {dns: [l.test]}, secrets: [{cluster: east, name: l, namespace: NS}]}"
+    )
+    config = (lab.forge.folder / "forge.yaml").read_text()
+    lab.write("forge.yaml", f"{config}  certificates: {{authorities: [{{name: ca}}], leaves: [{leaf}]}}\n")
+    lab.forge("up")
+    lab.forge("status")
+    lab.run("kubectl delete cm/b")
+    lab.use_context(lab.namespace)  # new credentials with more rights, for the same cluster
+    lab.forge("up")
+    assert lab.get("cm/b") == "x"
+    lab.use_context(lab.namespace, **{"as": "dev"})
+    lab.forge("up")
+    lab.forge("down")
+    assert lab.get("cm/a cm/b secret/s secret/l", "..uid") == ""
+
+
+def test_diff_shows_fields_masks_secrets_and_changes_nothing(lab):
+    secret = "type: secret, name: s, namespace: NS, data: {v: %s}"
+    lab.write("m.yaml", MAP % ("b", "one") + "  gone: x\n  url: db/canary-old\n---\n" + MAP % ("c", "x"))
+    lab.up(MANIFEST, secret % "canary-old", HELM)
+    lab.write("m.yaml", MAP % ("b", "two") + "  url: db/canary-new\n---\n" + MAP % ("d", "x") + "typo: 1\n")
+    lab.configure(MANIFEST, secret % "canary-new", HELM + ", values: {k: 1}")
+    output = lab.forge("plan", "--diff", "--detailed-exitcode", check=3).stdout.replace(lab.namespace, "NS")
+    assert output.split("\n\n", 1)[1] == DIFF
+    assert lab.get("cm/b") == "one"
+
+
+DIFF = r"""step/east/app/01-manifest
+  ~ ConfigMap NS/b
+      - data.gone: "x"
+      ~ data.url: "***" -> "***"
+      ~ data.v: "one" -> "two"
+  + ConfigMap NS/d (the API server rejects it; .typo: field not declared)
+      + data.v: "x"
+      + typo: 1
+  - ConfigMap NS/c
+
+step/east/app/02-secret
+  ~ Secret NS/s
+      ~ data.v: "***" -> "***"
+
+step/east/app/03-helm
+  ~ ConfigMap NS/a
+      ~ data.v: "{}" -> "{\"k\":1}"
+"""
+
+
+@pytest.mark.parametrize(
+    ("step", "path"), [(MANIFEST, "m.yaml"), (HELM, "chart/templates/a.yaml")], ids=["manifest", "helm"]
+)
+def test_replace_recreates_immutable_objects_but_no_volume_claim(lab, step, path):
+    spec = "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}"
+    claim = f"apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: p, namespace: NS}}\nspec: {spec}"
+    lab.write(path, MAP % ("a", "one") + f"immutable: true\n---\n{claim}")
+    lab.up(step)
+    uid = lab.get("pvc/p", "..uid")
+    lab.write(path, MAP % ("a", "two") + f"immutable: true\n---\n{claim}")
+    flag = re.search(r"needs (--replace [\w/-]+)", lab.forge("plan", "--diff").stdout)[1]
+    assert flag in lab.forge("up", check=1).stderr
+    lab.forge("up", *flag.split())
+    assert (lab.get("cm/a"), lab.get("pvc/p", "..uid")) == ("two", uid)
+    lab.forge("plan", "--detailed-exitcode")
 
 
 OBJECT = "apiVersion: a.test/v1\nkind: A\nmetadata: {name: a, namespace: ''}\nspec: %s\n"
@@ -165,7 +308,9 @@ JSON = '{"apiVersion": "a.test/v1", "kind": "A", "metadata": {"name": "%s"}, "sp
 @pytest.mark.parametrize(
     "data",
     [
-        (OBJECT % "[=, =~, <<, yes, Off, 0644, 0x1F, 1_000, 1e3, 12:30, 2024-01-01, ~]").encode(),
+        (
+            OBJECT % "[=, =~, <<, yes, Off, y, N, 'y', {n: Y}, 0644, 0x1F, 1_000, 1e3, 12:30, 2024-01-01, ~]"
+        ).encode(),
         (OBJECT % "[&a {k: 1}, *a, &a {k: 2}, {<<: *a, 80: x}]").encode(),
         (OBJECT % "é").encode("utf-16"),
         (JSON % "a" + JSON % "b").encode(),

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from forge import catalog
 from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.service_monitor import ServiceMonitor, last_log_lines
+from forge.app.reconcile.step_drift import check_drift
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.kinds import fault as faults
 from forge.kinds.steps.drift import observe_objects
+from forge.kinds.steps.kind import prune_leftovers
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
-from forge.plan.faults import Fault
+from forge.plan.faults import Fault, faulted_uids
 from forge.plan.health_gate import GateResult, GateState
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -68,6 +70,7 @@ class ExecutorContext:
 
     resolve: resolves a resource's late values; raises ForgeError if they are still unknown.
     is_outdated: whether a service's image or watched files changed.
+    forced: steps that run even if their fingerprint is unchanged. partial: only some resources are planned.
     """
 
     host: Host
@@ -75,6 +78,8 @@ class ExecutorContext:
     resolve: Callable[[Desired], Desired] = lambda desired: desired
     facts: Callable[[], RuntimeFacts] = RuntimeFacts
     is_outdated: Callable[[Desired], bool] = lambda _: False
+    forced: frozenset[Key] = frozenset()
+    partial: bool = False
 
 
 class StepExecutor:
@@ -96,6 +101,20 @@ class StepExecutor:
         self._observed = observed
         self._cancel = cancel
         self._limits = limits
+        self._cache: dict[str, Any] = {}
+        self._last_step: dict[str | None, Key] = {}
+        self._with_leftovers: dict[str | None, dict[Key, ApplyResult]] = {}
+
+    def begin(self, steps: Iterable[Step]) -> None:
+        """Prepare a run that applies these steps, which are in dependency order."""
+        keys = [
+            s.change.key for s in steps if s.change.key.kind == "step" and s.change.verb is not Verb.REMOVE
+        ]
+        self._last_step = {key.cluster: key for key in keys}
+        self._journal.mark_pending([key for key in keys if self._must_run(self.desired[key])])
+
+    def _must_run(self, desired: Desired) -> bool:
+        return desired.key in self._tools.forced or catalog.always_reruns(desired)
 
     def act(self, step: Step, progress: Progress) -> None:
         """Execute one step. Raises ForgeError, or Interrupted if the run was cancelled."""
@@ -107,6 +126,8 @@ class StepExecutor:
                 self._remove(key, progress, cancel)
             else:
                 self._create_or_update(step, progress, cancel)
+            if self._last_step.get(key.cluster) == key:
+                self._prune_leftovers(key, progress, cancel)
         except ForgeError as error:
             if self._cancel.is_set() and not isinstance(error, OperationFailed):
                 raise _interrupt_error(key) from error
@@ -119,6 +140,15 @@ class StepExecutor:
         apply_context = self._with_record(key, self._apply_context(progress, cancel))
         catalog.KINDS[key.kind].remove(self._observed[key], apply_context)
         self._journal.remove_record(key)
+
+    def _prune_leftovers(self, last: Key, progress: Progress, cancel: Cancel) -> None:
+        """After a cluster's last step, remove what its steps dropped and no later one adopted."""
+        resource = self.desired[last].resource
+        stopped_at = resource if self._tools.partial and isinstance(resource, StepResource) else None
+        for key, made in self._with_leftovers.pop(last.cluster, {}).items():
+            context = self._with_record(key, self._apply_context(progress, cancel))
+            if made.leftovers and prune_leftovers(key, made.leftovers, context, stopped_at):
+                self._journal.mark_pruned(key, made)
 
     def _restore(self, key: Key, progress: Progress, cancel: Cancel) -> None:
         """End a workload's fault."""
@@ -149,9 +179,11 @@ class StepExecutor:
         change = _effective_change(step.change, desired, self._observed.get(desired.key))
         made = self._retry(lambda: self._apply(change, desired, apply_context), progress, cancel)
         self._journal.mark_created(desired, made)
+        if made.leftovers:
+            self._with_leftovers.setdefault(desired.key.cluster, {})[desired.key] = made
 
     def _with_record(self, key: Key, apply_context: ApplyContext) -> ApplyContext:
-        """Add the resource's recorded objects, releases and file, unless another step writes that file."""
+        """Add the resource's recorded objects, releases and outputs."""
         records = self._journal.state.resources
         record = records.get(key)
         if key.cluster is not None:
@@ -161,16 +193,29 @@ class StepExecutor:
             )
         if record is None:
             return apply_context
-        others = {r.name for k, r in records.items() if k.kind == "step" and k != key}
-        wrote = record.name if key.kind == "step" and record.name not in others else ""
-        return replace(apply_context, previous=record.objects, previous_file=wrote, installed=record.releases)
+        return replace(
+            apply_context, previous=record.objects, outputs=record.all_outputs, installed=record.releases
+        )
 
     def _is_up_to_date(self, desired: Desired) -> bool:
         """Whether the live resource matches the desired one, now that its late values are resolved."""
         found = self._observed.get(desired.key)
-        if found is None or catalog.always_reruns(desired) or found.phase not in _HEALTHY_PHASES:
+        if found is None or self._must_run(desired) or found.phase not in _HEALTHY_PHASES:
+            return False
+        cluster = self._observed.get(Key("cluster", desired.key.cluster or ""))
+        is_unchecked = cluster is not None and cluster.phase is not Phase.RUNNING and not self._tools.partial
+        if is_unchecked and desired.key.kind == "step" and self._has_drifted(desired):
             return False
         return found.fingerprint == desired.fingerprint and not self._tools.is_outdated(desired)
+
+    def _has_drifted(self, desired: Desired) -> bool:
+        """Check a step that the plan could not, because its cluster was stopped or had new credentials."""
+        key, state = desired.key, self._journal.state
+        records = {key: state.resources[key]}
+        checked = check_drift(
+            str(key.cluster), records, self.desired, self._tools.lab, faulted_uids(state.faults)
+        )
+        return dict(checked) != records
 
     def _apply(self, change: Change, desired: Desired, apply_context: ApplyContext) -> ApplyResult:
         kind = catalog.KINDS[desired.key.kind]
@@ -191,7 +236,16 @@ class StepExecutor:
 
     def _apply_context(self, progress: Progress, cancel: Cancel) -> ApplyContext:
         owner = self._journal.state.owner
-        return ApplyContext(self._host, owner, progress, cancel, self._tools.lab, self._tools.facts)
+        return ApplyContext(
+            self._host,
+            owner,
+            progress,
+            cancel,
+            self._tools.lab,
+            self._tools.facts,
+            records=lambda: self._journal.state.resources,
+            cache=self._cache,
+        )
 
     def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
         """Block until a service meets *condition*.

@@ -7,7 +7,7 @@ live resource.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 
 from forge.errors import OperationFailed
@@ -63,6 +63,7 @@ class Journal:
             captures=before.captures,
             objects=before.objects,
             releases=before.releases,
+            outputs=before.all_outputs,
         )
         self._put(record)
 
@@ -76,15 +77,26 @@ class Journal:
             new = tuple(ref for ref in intent.objects if ref.identity not in named)
             releases = record.releases if same else ()
             more = tuple(r for r in intent.releases if r not in releases)
-            return replace(record, id=intent.cluster, objects=(*objects, *new), releases=(*releases, *more))
+            outputs = tuple(dict.fromkeys((*record.outputs, *intent.outputs)))
+            return replace(
+                record,
+                id=intent.cluster,
+                outputs=outputs,
+                objects=(*objects, *new),
+                releases=(*releases, *more),
+            )
 
         record = self.state.resources.get(key)
         if record is not None and extended(record) != record:
             self._write(
-                lambda s: _take_over_releases(s, key, intent.releases).with_record(extended(s.resources[key]))
+                lambda s: _take_over_releases(s, key, intent.releases).with_record(
+                    extended(s.resources[key])
+                ),
+                None if intent.releases else key,
             )
 
     def mark_created(self, desired: Desired, made: ApplyResult) -> None:
+        left = made.leftovers or ApplyIntent(made.id)
         record = Recorded(
             desired.key,
             RecordPhase.CREATED,
@@ -93,11 +105,32 @@ class Journal:
             made.id,
             self._now(),
             captures=made.captures,
-            objects=made.objects,
-            releases=made.releases,
+            objects=(*made.objects, *left.objects),
+            releases=(*made.releases, *left.releases),
+            outputs=(*made.outputs, *left.outputs),
+            pending=made.leftovers is not None,
             expires_at=made.expires_at,
         )
         self._put(record)
+
+    def mark_pruned(self, key: Key, made: ApplyResult) -> None:
+        """Forget a step's leftovers."""
+        self._change(
+            key,
+            lambda r: replace(
+                r,
+                objects=made.objects,
+                releases=tuple(x for x in r.releases if x in made.releases),
+                outputs=made.outputs,
+                pending=False,
+            ),
+        )
+
+    def mark_pending(self, keys: Collection[Key]) -> None:
+        """Remember that steps must run, in case this run ends after it has removed the reason."""
+        records = self.state.resources
+        if marked := {key: replace(records[key], pending=True) for key in keys if key in records}:
+            self._write(lambda state: replace(state, resources={**state.resources, **marked}))
 
     def mark_ready(self, key: Key) -> None:
         self._change(key, lambda record: replace(record, ready=True, at=self._now()))
@@ -116,7 +149,7 @@ class Journal:
     def refresh_objects(self, now: Mapping[ObjectRef, ObjectRef]) -> None:
         """Record expected changes to objects, so that they are not reported as drift."""
         for record in tuple(self.state.resources.values()):
-            objects = tuple(now.get(ref, ref) for ref in record.objects)
+            objects = tuple(replace(now.get(ref, ref), defaulted=ref.defaulted) for ref in record.objects)
             if objects != record.objects:
                 self._put(replace(record, objects=objects))
 
@@ -124,27 +157,27 @@ class Journal:
         self._change(key, lambda record: replace(record, phase=RecordPhase.REMOVING, at=self._now()))
 
     def remove_record(self, key: Key) -> None:
-        self._write(lambda state: state.without(key))
+        self._write(lambda state: state.without(key), key if key.cluster else None)
 
     def _put(self, record: Recorded) -> None:
-        self._write(lambda state: state.with_record(record))
+        self._write(lambda state: state.with_record(record), record.key)
 
     def _change(self, key: Key, change: Callable[[Recorded], Recorded]) -> None:
         """Update a record if it exists."""
         record = self.state.resources.get(key)
         if record is not None:
-            self._write(lambda state: state.with_record(change(state.resources[key])))
+            self._write(lambda state: state.with_record(change(state.resources[key])), key)
 
     def releases(self, cluster: str | None) -> frozenset[HelmRelease]:
         """Return the helm releases that Forge installed in a cluster."""
         records = self.state.resources.values()
-        return frozenset(r for record in records if record.key.cluster == cluster for r in record.releases)
+        return frozenset(r for record in records for r in record.releases if record.key.cluster == cluster)
 
-    def _write(self, change: Callable[[State], State]) -> None:
+    def _write(self, change: Callable[[State], State], only: Key | None = None) -> None:
         with self._lock:
             changed = change(self.state)
             try:
-                self.state = self._store.write(changed)
+                self.state = self._store.write(changed, only)
             except OperationFailed:
                 if self._required:
                     raise
@@ -153,7 +186,7 @@ class Journal:
 
 def _take_over_releases(state: State, key: Key, releases: tuple[HelmRelease, ...]) -> State:
     """Remove *releases* from other steps' records. Steps are keyed by position, which an insertion shifts."""
-    for other, record in state.resources.items():
+    for other, record in state.resources.items() if releases else ():
         if other != key and other.cluster == key.cluster and set(record.releases) & set(releases):
             left = tuple(r for r in record.releases if r not in releases)
             state = state.with_record(replace(record, releases=left))

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
+from forge.app.reconcile.step_drift import check_drift
 from forge.errors import ForgeError
-from forge.kinds.steps.drift import observe_objects
+from forge.kinds.steps.drift import PENDING
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.resources import ClusterResource
@@ -52,7 +53,7 @@ def observe_lab(
         lambda: live_state.host.observe(live_state.owner, names)
     ]
     if any(key.kind == "cluster" for key in keys):
-        calls.append(lambda: _observe_clusters(live_state, clusters, recorded, desired))
+        calls.append(lambda: _observe_clusters(live_state, clusters, recorded, desired, partial=partial))
     on_disk = [key for key in keys if key.kind in _ON_DISK]
     if on_disk:
         calls.append(lambda: live_state.lab.material.observe(live_state.owner, on_disk))
@@ -70,11 +71,15 @@ def _observe_clusters(
     wanted: Mapping[Key, ClusterResource],
     recorded: Mapping[Key, Recorded],
     desired: Mapping[Key, Desired],
+    *,
+    partial: bool,
 ) -> Mapping[Key, Observed]:
     own = {k: r for k, r in recorded.items() if k.kind == "cluster"}
     found = dict(live_state.lab.clusters.observe(live_state.owner, wanted, own))
     inside = [
-        lambda c=cluster: _observe_contents(live_state, c, wanted.get(c.key), recorded, desired)
+        lambda c=cluster: _observe_contents(
+            live_state, c, wanted.get(c.key), recorded, desired, partial=partial
+        )
         for cluster in tuple(found.values())
         if cluster.owner == live_state.owner
     ]
@@ -89,6 +94,8 @@ def _observe_contents(
     resource: ClusterResource | None,
     recorded: Mapping[Key, Recorded],
     desired: Mapping[Key, Desired],
+    *,
+    partial: bool,
 ) -> Mapping[Key, Observed]:
     """Observe one cluster's contents. For a cluster that is not running, trust the records."""
     name = cluster.key.name
@@ -98,7 +105,7 @@ def _observe_contents(
     if cluster.phase is Phase.RUNNING:
         records = {k: r for k, r in records.items() if r.id == cluster.id}
         seen |= _observe_node_images(live_state, resource, wanted)
-        records = dict(_check_drift(live_state, name, records))
+        records = dict(check_drift(name, records, desired, live_state.lab, live_state.held, partial=partial))
     for key, record in records.items():
         seen[key] = _from_record(live_state, key, record)
     return seen
@@ -118,27 +125,6 @@ def _observe_node_images(
     }
 
 
-def _check_drift(
-    live_state: ObservedState, cluster: str, records: Mapping[Key, Recorded]
-) -> Iterator[tuple[Key, Recorded]]:
-    """Yield the records that still have live objects, clearing the fingerprint of any that drifted."""
-    refs = {ref for record in records.values() for ref in record.objects}
-    now = observe_objects(live_state.lab.kube(cluster), refs) if refs else {}
-    for key, record in records.items():
-        alive = all(
-            ref in now and (ref.is_unchanged(now[ref]) or now[ref].uid == ref.uid in live_state.held)
-            for ref in record.objects
-        )
-        if alive and (not _writes_file(record) or live_state.lab.files.exists(record.name)):
-            yield key, record
-        elif alive or record.releases or any(ref in now for ref in record.objects):
-            yield key, replace(record, fingerprint="")
-
-
-def _writes_file(record: Recorded) -> bool:
-    return record.key.kind == "step" and bool(record.name)
-
-
 def _from_record(live_state: ObservedState, key: Key, record: Recorded) -> Observed:
     """Convert a record to an observation. An empty fingerprint marks drift."""
     phase = Phase.PRESENT
@@ -147,6 +133,8 @@ def _from_record(live_state: ObservedState, key: Key, record: Recorded) -> Obser
         phase, detail = Phase.BROKEN, "its last apply did not finish"
     elif record.expires_at is not None and record.expires_at <= live_state.now:
         phase, detail = Phase.BROKEN, "it is due for renewal"
+    elif record.pending:
+        phase, detail = Phase.BROKEN, PENDING
     elif not record.fingerprint:
         phase, detail = Phase.BROKEN, "it was modified outside Forge"
     return Observed(key, live_state.owner, record.fingerprint or None, phase, id=record.id, detail=detail)

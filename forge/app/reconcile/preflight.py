@@ -7,14 +7,16 @@ from contextlib import suppress
 from threading import Event
 
 from forge.errors import OperationFailed, UsageError
+from forge.kinds.steps.cluster_view import ClusterView
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import ObjectRef
 from forge.plan.ownership import is_owned
 from forge.plan.resources import ClusterResource, Driver, StepResource
 from forge.plan.values import Key, Observed, Phase, Plan, Verb
 from forge.spec.model import Environment
-from forge.spec.steps import KustomizeStep, SecretStep, UrlStep
-from forge.stack.inventory import build_inventory
+from forge.spec.steps import SecretStep
+from forge.stack.inventory import identities
 from forge.stack.lint import lint_steps
 from forge.state.model import State
 
@@ -83,23 +85,16 @@ def _foreign_objects(
     """Warn about each object that exists, is not the lab's, and will be modified for the first time."""
     if not steps:
         return
-    cluster, files = steps[0].cluster, adapters.files.within(steps[0].root)
-    records = state.resources.values() if state is not None else ()
-    recorded = {ref.identity for r in records if r.key.cluster == cluster for ref in r.objects if ref.uid}
-
-    def build(step: UrlStep | KustomizeStep) -> bytes:
-        if isinstance(step, UrlStep):
-            return b""  # planning downloads nothing
-        argv = ("kubectl", "kustomize", str(files.path(step.path)))
-        return adapters.tools.run(argv, progress=lambda _: None, cancel=Event()).output
-
+    cluster, records = steps[0].cluster, state.resources if state is not None else {}
+    view = ClusterView(steps[0], adapters, kube, records, Event())
+    recorded = {
+        ref.identity for k, r in records.items() if k.cluster == cluster for ref in r.objects if ref.uid
+    }
     for step in steps:
-        for ref in build_inventory([step], files, build).refs:
-            group, kind, namespace, name = ref.identity
-            if not recorded.isdisjoint((ref.identity, (group, kind, namespace or "default", name))):
+        for ref in view.inventory_of([step]).refs:
+            if not recorded.isdisjoint(identities([ref])):
                 continue
             if (live := kube.get(*ref.address)) and not (state is not None and is_owned(live, state.owner)):
                 refused = isinstance(step.step, SecretStep) and not step.step.overwrite
                 effect = "refuse it without `overwrite: true`" if refused else "modify it but never delete it"
-                shown = f"{namespace}/{name}" if namespace else name
-                yield f"{kind} {shown} in cluster {cluster} is not this lab's; `up` will {effect}"
+                yield f"{ObjectRef.of(live)} in cluster {cluster} is not this lab's; `up` will {effect}"

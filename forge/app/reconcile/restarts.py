@@ -71,8 +71,12 @@ class RestartTracker:
         cluster = self._clusters[key.cluster]
         if key.kind == "load":
             cluster.set_image(record.name, record.id)
-        keys = [k for k in self._desired if k.cluster == key.cluster] if _writes_inputs(record) else [key]
-        steps = [records[k] for k in keys if k.kind == "step" and k in records and k not in self._pending]
+        keys = dict.fromkeys([*cluster.readers_of(record), key])
+        steps = [
+            records[k]
+            for k in keys
+            if k.kind == "step" and k in records and k in self._desired and k not in self._pending
+        ]
         if steps:
             cluster.restart_changed(self._live_state.lab.kube(key.cluster), steps, progress)
 
@@ -98,10 +102,3 @@ class RestartTracker:
         for path in desired.watched:
             changed = found.started_at is not None and changed_since(Path(path), found.started_at)
             yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
-
-
-def _writes_inputs(record: Recorded) -> bool:
-    """Whether the resource may have written an image, a ConfigMap or a Secret."""
-    runs_commands = bool(record.releases) or record.key.name.endswith(("-exec", "-for-each"))
-    applies = any(ref.kind in ("ConfigMap", "Secret") for ref in record.objects)
-    return record.key.kind == "load" or runs_commands or applies

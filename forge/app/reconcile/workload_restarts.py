@@ -54,6 +54,8 @@ class WorkloadRestarts:
         self._store = store
         self._image_ids: dict[str, str] = {}
         self._observed: list[_Workload] = []
+        self._readers: dict[tuple[str, str], dict[Key, None]] = {}
+        """By kind and name of an input, the steps whose workloads were seen to read it."""
         self._lock = threading.Lock()
 
     def set_image(self, reference: str, image_id: str) -> None:
@@ -82,6 +84,14 @@ class WorkloadRestarts:
         for workload in self._observed:
             self._store.put(workload.uid, {**workload.digests, **workload.started})
 
+    def readers_of(self, record: Recorded) -> list[Key]:
+        """Return the steps whose workloads read an input that the resource may have written."""
+        runs_commands = bool(record.releases) or record.key.name.endswith(("-exec", "-for-each"))
+        with self._lock:
+            anything = runs_commands or record.key.kind == "load"
+            written = self._readers if anything else [(ref.kind, ref.name) for ref in record.objects]
+            return [key for one in written for key in self._readers.get(one, ())]
+
     def restart_changed(self, kube: Kube, records: Iterable[Recorded], progress: Progress) -> None:
         """Digests are saved after the restart, so an interrupted run can repeat one but never lose it."""
         with self._lock:
@@ -109,6 +119,8 @@ class WorkloadRestarts:
             for found in workloads_of(kube, record) if record.key.kind == "step" else ():
                 namespace, name, uid = (found["metadata"][field] for field in ("namespace", "name", "uid"))
                 started = self._store.get(uid)
+                for one in pod_inputs(found):
+                    self._readers.setdefault((one.kind, one.name), {})[record.key] = None
                 # A required input that is missing keeps its digest: new pods could not start without it.
                 current = {
                     one: value

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated, Literal
 
@@ -14,6 +15,11 @@ from forge.cli.session import session
 
 app = typer.Typer()
 
+Replace = Annotated[
+    list[str] | None,
+    Option("--replace", metavar="KEY", help="Recreate a service, a cluster or a step's objects. Repeatable."),
+]
+
 
 @app.command()
 @global_flags(*LAB, "runtime", "output", read_only=True)
@@ -23,20 +29,25 @@ def plan(
     detailed_exitcode: Annotated[
         bool, Option("--detailed-exitcode", help="Exit with 3 if there are changes.")
     ] = False,
+    diff: Annotated[
+        bool, Option("--diff", help="Also show the changed fields of Kubernetes objects.")
+    ] = False,
+    replacements: Replace = None,
 ) -> None:
     """Show what `up` would change, and why."""
-    if _show_plan(flags) and detailed_exitcode:
+    if _show_plan(flags, replacements or (), diff=diff) and detailed_exitcode:
         raise typer.Exit(3)
 
 
-def _show_plan(flags: GlobalFlags) -> bool:
+def _show_plan(flags: GlobalFlags, replacements: Sequence[str], *, diff: bool = False) -> bool:
     """Print the plan and return whether it has changes."""
     from forge.app import up as use_case
+    from forge.app.plan_diff import plan_diff
     from forge.cli.runner import show_plan
 
     with session(flags) as (lab, console):
-        prepared = use_case.plan(lab, console.note)
-        show_plan(prepared.plan, console)
+        prepared = use_case.plan(lab, console.note, use_case.RunOptions(replace=tuple(replacements)))
+        show_plan(prepared.plan, console, plan_diff(prepared) if diff else None)
     return not prepared.plan.is_empty
 
 
@@ -50,14 +61,15 @@ def up(
     watch: Annotated[
         bool, Option("-w", "--watch", help="Apply again whenever an input file is saved.")
     ] = False,
+    replacements: Replace = None,
 ) -> None:
     """Create or update the lab described in forge.yaml.
 
     Safe to interrupt and to repeat.
     """
-    if watch and flags.dry_run:
-        raise typer.BadParameter("--watch cannot be combined with --dry-run")
-    _up(flags, watch=watch, parallel=parallel, timeout=timeout)
+    if watch and (flags.dry_run or replacements):
+        raise typer.BadParameter("--watch cannot be combined with --dry-run or --replace")
+    _up(flags, replacements or (), watch=watch, parallel=parallel, timeout=timeout)
 
 
 @app.command()
@@ -77,16 +89,23 @@ def apply(
         apply_stacks(flags, cluster, stack, parallel, timeout)
 
 
-def _up(flags: GlobalFlags, *, parallel: int, timeout: float, watch: bool = False) -> None:
+def _up(
+    flags: GlobalFlags,
+    replacements: Sequence[str] = (),
+    *,
+    parallel: int,
+    timeout: float,
+    watch: bool = False,
+) -> None:
     from forge.app import up as use_case
     from forge.cli.runner import run_plan
     from forge.cli.watch import watch_up
 
     if flags.dry_run:
-        _show_plan(flags)
+        _show_plan(flags, replacements)
         return
     with session(flags) as (lab, console):
-        request = use_case.RunOptions(parallel=parallel, timeout_s=timeout)
+        request = use_case.RunOptions(parallel=parallel, timeout_s=timeout, replace=tuple(replacements))
         if watch:
             watch_up(lab, console, request)
         run_plan("up", console, lambda listener, cancel: use_case.up(lab, listener, cancel, request))

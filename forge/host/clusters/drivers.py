@@ -155,7 +155,7 @@ class ClusterDrivers:
             config = kubeconfig.read(folder.kubeconfig)
         except kubeconfig.InvalidKubeconfig as error:
             raise _no_access(name, str(error)) from error
-        return existing.access_of(folder, config, metadata.network_server or config.server)
+        return existing.access_of(folder, config, metadata.network_server or config.server, metadata.id)
 
     def driver(self, name: str) -> Driver:
         return self._by_name(name).driver

@@ -23,7 +23,7 @@ from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 Identify = Callable[[ClusterAccess], str]
-"""Returns the uid of a cluster's kube-system namespace. Raises ForgeError."""
+"""Returns a cluster's id. Raises ForgeError."""
 
 
 class ExistingClusters:
@@ -50,7 +50,7 @@ class ExistingClusters:
                 return _as_external(
                     target.as_stopped(metadata.owner, f"context {metadata.context!r} has changed")
                 )
-            identity = self._identify(access_of(target.folder, now, now.server))
+            identity = self._identify(access_of(target.folder, now, now.server, metadata.id))
         except InvalidKubeconfig as error:
             return _as_external(target.as_stopped(metadata.owner, str(error)))
         except ForgeError as error:
@@ -96,7 +96,7 @@ class ExistingClusters:
             raise _unusable_context(context, str(error)) from error
         trial = folder.write_file("kubeconfig.trial", config.text())
         try:
-            access = replace(access_of(folder, config, config.server), kubeconfig=trial)
+            access = replace(access_of(folder, config, config.server, known), kubeconfig=trial)
             identity = self._identify(access)
             if known and identity != known:
                 raise _different_cluster(wanted.name, context)
@@ -120,8 +120,12 @@ class ExistingClusters:
         target.folder.remove()
 
 
-def access_of(folder: ClusterDirectory, config: KubeContext, network_server: str) -> ClusterAccess:
-    return ClusterAccess(folder.kubeconfig, config.context, config.server, network_server, config.ca)
+def access_of(
+    folder: ClusterDirectory, config: KubeContext, network_server: str, identity: str = ""
+) -> ClusterAccess:
+    return ClusterAccess(
+        folder.kubeconfig, config.context, config.server, network_server, config.ca, identity
+    )
 
 
 def _describe_failure(error: ForgeError) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from kubernetes.dynamic.client import DynamicClient
@@ -24,7 +25,7 @@ from forge.host.kube.labels import label_for_apply
 from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
 from forge.host.kube.session import MAX_SINGLE_GETS, METADATA, METADATA_LIST, ApiSession
 from forge.host.kube.threads import parallel_map
-from forge.plan.interfaces.kube import IntentCallback
+from forge.plan.interfaces.kube import ExistingCallback, IntentCallback
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.plan.values import Owner
@@ -67,7 +68,7 @@ class ApplyOperation:
         self._new_kinds = defined_kinds(objects)
         self._live: dict[_ObjectKey, Object] = {}
 
-    def run(self, record_intent: IntentCallback) -> tuple[ObjectRef, ...]:
+    def run(self, record_intent: IntentCallback, on_existing: ExistingCallback) -> tuple[ObjectRef, ...]:
         self._check_kinds()
         for indices in group_by_rank(self._objects):
             keys = [self._key(index) for index in indices]
@@ -75,6 +76,9 @@ class ApplyOperation:
             record_intent(
                 tuple(ObjectRef(r.api_version, r.kind, namespace, name) for r, namespace, name in keys)
             )
+            for index, key in zip(indices, keys, strict=True):
+                if (live := self._live.pop(key, None)) and (live := on_existing(self._objects[index], live)):
+                    self._live[key] = live
             if failures := [error for error in parallel_map(self._try_apply, indices, _WORKERS) if error]:
                 raise errors.combine(failures, len(self._objects), changed=bool(self._applied))
             if crds := [index for index in indices if self._objects[index].get("kind") == CRD]:
@@ -98,7 +102,11 @@ class ApplyOperation:
         resource = self._discovery.kind(*_kind_of(manifest))
         if resource is None:
             raise errors.unknown_kind(*_kind_of(manifest), self._sources[index])
-        namespace = str(manifest["metadata"].get("namespace") or "default") if resource.namespaced else ""
+        namespace = (
+            str(manifest["metadata"].get("namespace") or self._session.namespace)
+            if resource.namespaced
+            else ""
+        )
         return resource, namespace, str(manifest["metadata"]["name"])
 
     def _read_live(self, keys: Sequence[_ObjectKey]) -> dict[_ObjectKey, Object]:
@@ -136,23 +144,11 @@ class ApplyOperation:
         if live is not None and live["metadata"].get("deletionTimestamp"):
             # Changes to a terminating object would be lost with it.
             live = wait_until_deleted(self._session, resource, object_ref(live, resource), self._budget)
-        body = _patch_body(label_for_apply(self._objects[index], self._owner, live), namespace)
+        body = patch_body(label_for_apply(self._objects[index], self._owner, live), namespace)
         return object_ref(self._send(resource, body, self._sources[index]), resource)
 
     def _send(self, resource: ApiResource, body: Object, source: str) -> Object:
-        def send(client: DynamicClient) -> Object:
-            response = client.server_side_apply(
-                resource,
-                body,
-                name=str(body["metadata"]["name"]),
-                field_manager=FIELD_MANAGER,
-                force_conflicts=True,
-                query_params=[("fieldValidation", "Strict")],
-                serialize=False,
-                _request_timeout=(CONNECT_TIMEOUT_S, _APPLY_TIMEOUT_S),
-            )
-            return self._session.parse(response)
-
+        send = partial(send_apply, self._session, resource, body)
         action = f"apply {errors.describe(body)}"
         propagation, attempt = RetryBudget(_CRD_PROPAGATION_S, self._cancel), 0
         while True:
@@ -186,11 +182,33 @@ class ApplyOperation:
         raise errors.unknown_kind(*missing[0], "a CRD that was just applied")
 
 
+def send_apply(
+    session: ApiSession,
+    resource: ApiResource,
+    body: Object,
+    client: DynamicClient,
+    *,
+    manager: str = FIELD_MANAGER,
+    dry_run: bool = False,
+) -> Object:
+    response = client.server_side_apply(
+        resource,
+        body,
+        name=str(body["metadata"]["name"]),
+        field_manager=manager,
+        force_conflicts=True,
+        query_params=[("fieldValidation", "Strict"), *([("dryRun", "All")] if dry_run else [])],
+        serialize=False,
+        _request_timeout=(CONNECT_TIMEOUT_S, _APPLY_TIMEOUT_S),
+    )
+    return session.parse(response)
+
+
 def _kind_of(manifest: Object) -> tuple[str, str]:
     return str(manifest.get("apiVersion")), str(manifest.get("kind"))
 
 
-def _patch_body(manifest: Object, namespace: str) -> dict[str, Any]:
+def patch_body(manifest: Object, namespace: str) -> dict[str, Any]:
     """Set the namespace, and drop the server-written metadata that an exported object carries."""
     metadata = {k: v for k, v in manifest["metadata"].items() if k not in (*_SERVER_METADATA, "namespace")}
     return {**manifest, "metadata": {**metadata, **({"namespace": namespace} if namespace else {})}}

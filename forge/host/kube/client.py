@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from kubernetes.dynamic.client import DynamicClient
@@ -10,7 +12,7 @@ from kubernetes.dynamic.client import DynamicClient
 from forge.errors import OperationFailed
 from forge.host.kube import errors
 from forge.host.kube.api_resources import ApiResource, split
-from forge.host.kube.apply import ApplyOperation, object_ref
+from forge.host.kube.apply import ApplyOperation, object_ref, patch_body, send_apply
 from forge.host.kube.delete import DeleteOperation
 from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.namespace_contents import list_user_objects
@@ -19,12 +21,13 @@ from forge.host.kube.session import MAX_SINGLE_GETS, METADATA, METADATA_LIST, Ap
 from forge.host.kube.threads import parallel_map
 from forge.host.kube.watch import ObjectWatch
 from forge.plan.interfaces.clusters import ClusterAccess
-from forge.plan.interfaces.kube import IntentCallback
+from forge.plan.interfaces.kube import ExistingCallback, IntentCallback
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
 from forge.plan.ownership import MANAGED
 from forge.plan.values import Owner
 
+_ENDPOINT_ID = "endpoint-"
 _IDENTITY_BUDGET_S = 0.5
 """Short, because `status` waits for it."""
 
@@ -34,13 +37,16 @@ def open_kube(access: ClusterAccess, name: str = "") -> KubernetesClient:
 
     Raises FG0751 for an unusable kubeconfig, and FG0741 or FG0753 for its credential plugin.
     """
-    return KubernetesClient(ApiSession(name or access.context, access.kubeconfig, access.context))
+    return KubernetesClient(
+        ApiSession(name or access.context, access.kubeconfig, access.context), access.identity
+    )
 
 
 class KubernetesClient:
     """Thread-safe client for the API of one cluster."""
 
-    def __init__(self, session: ApiSession) -> None:
+    def __init__(self, session: ApiSession, known_identity: str = "") -> None:
+        self._known_identity = known_identity
         self._session = session
         self._discovery = ResourceDiscovery(session)
 
@@ -48,12 +54,39 @@ class KubernetesClient:
         """Close idle connections. The client stays usable."""
         self._session.close()
 
+    @property
+    def namespace(self) -> str:
+        return self._session.namespace
+
     def identity(self) -> str:
+        """A lab keeps the kind of id that it began with, so a change of rights is not a change of cluster."""
         path, budget = "/api/v1/namespaces/kube-system", RetryBudget(_IDENTITY_BUDGET_S)
-        found = self._session.request("GET", path, "read Namespace kube-system", budget, _request_timeout=5.0)
+        by_endpoint = self._known_identity.startswith(_ENDPOINT_ID)
+        ignore = (403,) if by_endpoint or not self._known_identity else ()
+        found = self._session.request(
+            "GET", path, "read Namespace kube-system", budget, ignore=ignore, _request_timeout=5.0
+        )
         if found is None:
-            raise errors.rejected("read", "Namespace kube-system", "it does not exist")
+            self._session.request("GET", "/api", "use its API", budget, ignore=())  # refused if anonymous
+        if found is None or by_endpoint:
+            return _ENDPOINT_ID + hashlib.sha256(self._session.endpoint).hexdigest()[:32]
         return str(found["metadata"]["uid"])
+
+    def resolve(self, resource: str, namespace: str) -> ObjectRef | None:
+        type_name, name = split(resource)
+        found = self._discovery.resolve(type_name)
+        if found is None:
+            return None
+        return ObjectRef(found.api_version, found.kind, namespace if found.namespaced else "", name)
+
+    def dry_run(self, manifest: Object, manager: str) -> Object:
+        ref = ObjectRef.of(manifest, self.namespace)
+        resource = self._discovery.kind(ref.api_version, ref.kind)
+        if resource is None:
+            raise errors.unknown_kind(ref.api_version, ref.kind)
+        body = patch_body(manifest, ref.namespace if resource.namespaced else "")
+        send = partial(send_apply, self._session, resource, body, manager=manager, dry_run=True)
+        return self._session.call(f"apply {ref}", send) or {}
 
     def apply(
         self,
@@ -62,18 +95,19 @@ class KubernetesClient:
         owner: Owner,
         places: Sequence[str] = (),
         intend: IntentCallback = lambda _: None,
+        on_existing: ExistingCallback = lambda _, live: live,
         progress: Progress,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:
         return ApplyOperation(self._session, self._discovery, objects, owner, places, progress, cancel).run(
-            intend
+            intend, on_existing
         )
 
     def get(self, api_version: str, kind: str, namespace: str, name: str) -> Object | None:
         resource = self._discovery.kind(api_version, kind)
         if resource is None:
             return None
-        where = resource.path(namespace or "default", name)
+        where = resource.path(namespace or self.namespace, name)
         return self._session.request("GET", where, f"read {errors.format_name(kind, namespace, name)}")
 
     def find(self, resource: str, namespace: str | None, *, selector: str = "") -> tuple[Object, ...]:
@@ -81,7 +115,7 @@ class KubernetesClient:
         api_resource = self._discovery.resolve(type_name)
         if api_resource is None:
             return ()
-        where = (namespace or "default") if api_resource.namespaced else ""
+        where = (namespace or self.namespace) if api_resource.namespaced else ""
         if name:
             found = self._session.request("GET", api_resource.path(where, name), f"read {resource}")
             return () if found is None else (_with_type(found, api_resource),)
@@ -91,17 +125,17 @@ class KubernetesClient:
         return tuple(_with_type(item, api_resource) for item in items)
 
     def observe(self, refs: Collection[ObjectRef]) -> Mapping[ObjectRef, ObjectRef]:
-        kinds: dict[tuple[str, str], list[ObjectRef]] = {}
+        kinds: dict[tuple[str, str, str], list[ObjectRef]] = {}
         for ref in refs:
-            kinds.setdefault((ref.api_version, ref.kind), []).append(ref)
+            kinds.setdefault((ref.api_version, ref.kind, ref.namespace), []).append(ref)
         group = [(kind, tuple(members)) for kind, members in kinds.items()]
         found = parallel_map(self._observe_kind, group, 4)
         return {ref: live for part in found for ref, live in part.items()}
 
     def _observe_kind(
-        self, group: tuple[tuple[str, str], tuple[ObjectRef, ...]]
+        self, group: tuple[tuple[str, str, str], tuple[ObjectRef, ...]]
     ) -> dict[ObjectRef, ObjectRef]:
-        (api_version, kind), refs = group
+        (api_version, kind, namespace), refs = group
         resource = self._discovery.kind(api_version, kind)
         if resource is None:
             return {}
@@ -109,7 +143,7 @@ class KubernetesClient:
         if len(refs) > MAX_SINGLE_GETS:
             action, selector = f"list {kind}", f"{MANAGED}=true"
             for item in self._session.list(
-                resource.path(), action, accept=METADATA_LIST, label_selector=selector
+                resource.path(namespace), action, accept=METADATA_LIST, label_selector=selector
             ):
                 live_ref = object_ref(item, resource)
                 live[live_ref.namespace, live_ref.name] = live_ref
@@ -171,7 +205,7 @@ class KubernetesClient:
             raise errors.unknown_kind(api_version, kind)
         patched = self._session.request(
             "PATCH",
-            resource.path(namespace or "default", name, sub),
+            resource.path(namespace or self.namespace, name, sub),
             action,
             RetryBudget(WRITE_BUDGET_S),
             ignore=(),

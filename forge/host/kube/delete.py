@@ -72,7 +72,10 @@ class DeleteOperation:
             "preconditions": {"uid": uid},
             **self._grace,
         }
-        path, action = resource.path(ref.namespace or "default", ref.name), f"delete {errors.describe(ref)}"
+        path, action = (
+            resource.path(ref.namespace or self._session.namespace, ref.name),
+            f"delete {errors.describe(ref)}",
+        )
         # 409: the name belongs to another object by now.
         self._session.request("DELETE", path, action, self._budget, body=options, ignore=(404, 409))
         return resource, replace(ref, uid=uid)
@@ -93,7 +96,7 @@ def wait_until_deleted(
 def _read_metadata(
     session: ApiSession, resource: ApiResource, ref: ObjectRef, budget: RetryBudget
 ) -> Object | None:
-    path = resource.path(ref.namespace or "default", ref.name)
+    path = resource.path(ref.namespace or session.namespace, ref.name)
     return session.request("GET", path, f"read {errors.describe(ref)}", budget, accept=METADATA)
 
 

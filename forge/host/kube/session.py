@@ -60,6 +60,8 @@ class ApiSession:
             self._client = DynamicClient(ContextApiClient(context), discoverer=_UncachedDiscoverer)
         except kubeconfig.InvalidKubeconfig as error:
             raise errors.unusable_kubeconfig(self._path, str(error)) from None
+        self.namespace = context.namespace or "default"
+        self.endpoint = context.server.encode() + context.ca
         self._version, self._credential = version, credential
         self._is_renewable = bool(credential or context.user.get("tokenFile"))
 

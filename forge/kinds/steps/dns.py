@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import threading
+
 from forge.errors import OperationFailed
 from forge.kinds.steps.task import StepResult, StepTask
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
+from forge.plan.objects import StepOutput
 from forge.spec.steps import CoreDnsForwardStep
 from forge.stack.conditions import WaitState, evaluate_condition, parse_condition
-from forge.stack.corefile import with_forward_zone
+from forge.stack.corefile import with_forward_zone, without_zone
 
 _KEY = "Corefile"
 _RESTART_ANNOTATION = "dev.praxis.forge/corefile"
+_REMOVAL = threading.Lock()
+"""Removed steps are cleaned up in parallel, and their zones share one Corefile."""
 
 
 def core_dns_forward(task: StepTask, step: CoreDnsForwardStep) -> StepResult:
@@ -17,8 +25,8 @@ def core_dns_forward(task: StepTask, step: CoreDnsForwardStep) -> StepResult:
 
     Skipped on embedded clusters, which have no DNS. Raises OperationFailed FG0746 if CoreDNS is missing.
     """
-    found = task.kube.get("v1", "ConfigMap", "kube-system", "coredns")
-    if found is None:
+    before = read_corefile(task.kube)
+    if before is None:
         if task.resource.embedded:
             task.context.progress("the embedded cluster has no DNS of its own: nothing to forward")
             return StepResult()
@@ -29,24 +37,39 @@ def core_dns_forward(task: StepTask, step: CoreDnsForwardStep) -> StepResult:
             hint="if CoreDNS is still starting, add a `wait` step; other DNS servers are not supported",
             changed=False,
         )
-    before = str((found.get("data") or {}).get(_KEY, ""))
-    after = with_forward_zone(before, step.zone, step.upstreams)
-    if after != before:
-        task.kube.patch("v1", "ConfigMap", "kube-system", "coredns", {"data": {_KEY: after}})
-        _restart(task)
-    return StepResult()
+    zone = StepOutput("zone", step.zone)
+    is_new = without_zone(before, step.zone) == before
+    records = (r for r in task.context.records().values() if r.key.cluster == task.cluster)
+    outputs = (zone,) if is_new or any(zone in record.outputs for record in records) else ()
+    task.context.intend(ApplyIntent(task.identity, outputs=outputs))
+    if (after := with_forward_zone(before, step.zone, step.upstreams)) != before:
+        _write(after, task.kube, task.context.tools.now(), task.deadline)
+    return StepResult(outputs=outputs)
 
 
-def _restart(task: StepTask) -> None:
-    """Roll CoreDNS and wait up to a minute. The old pod serves until the new one is ready."""
-    if task.kube.get("apps/v1", "Deployment", "kube-system", "coredns") is None:
+def remove_zone(zone: str, kube: Kube, context: ApplyContext) -> None:
+    with _REMOVAL:
+        before = read_corefile(kube) or ""
+        if (after := without_zone(before, zone)) != before:
+            _write(after, kube, context.tools.now(), context.cancel)
+
+
+def read_corefile(kube: Kube) -> str | None:
+    found = kube.get("v1", "ConfigMap", "kube-system", "coredns")
+    return None if found is None else str((found.get("data") or {}).get(_KEY, ""))
+
+
+def _write(corefile: str, kube: Kube, time_s: float, cancel: Cancel) -> None:
+    """Save the Corefile, roll CoreDNS and wait up to a minute. The old pod serves meanwhile."""
+    kube.patch("v1", "ConfigMap", "kube-system", "coredns", {"data": {_KEY: corefile}})
+    if kube.get("apps/v1", "Deployment", "kube-system", "coredns") is None:
         return
-    stamp = {_RESTART_ANNOTATION: f"{task.context.tools.now():.0f}"}
+    stamp = {_RESTART_ANNOTATION: f"{time_s:.0f}"}
     change = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
-    task.kube.patch("apps/v1", "Deployment", "kube-system", "coredns", change)
+    kube.patch("apps/v1", "Deployment", "kube-system", "coredns", change)
     condition, left = parse_condition("available"), 60.0
-    while left > 0 and not task.deadline.wait(0.2):
-        now = task.kube.get("apps/v1", "Deployment", "kube-system", "coredns")
+    while left > 0 and not cancel.wait(0.2):
+        now = kube.get("apps/v1", "Deployment", "kube-system", "coredns")
         if now is not None and evaluate_condition(condition, [now]).state is WaitState.MET:
             return
         left -= 0.2

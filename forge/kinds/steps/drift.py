@@ -11,6 +11,8 @@ from dataclasses import replace
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
 
+PENDING = "an earlier run left it unfinished"
+"""Why a step whose record is `pending` runs again."""
 _HELM = "helm:"
 """Prefix of `ObjectRef.fields` for an object of a Helm release."""
 _WORKERS = 8

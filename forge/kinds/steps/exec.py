@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
-from collections.abc import Iterator, Mapping
-
-from forge.errors import ForgeError, OperationFailed
-from forge.kinds.steps.manifests import command_failed
+from forge.kinds.steps.commands import command_failed, kube_contexts, secrets_to_mask
 from forge.kinds.steps.task import StepResult, StepTask
-from forge.plan.interfaces.clusters import ClusterAccess
 from forge.spec.steps import ExecStep
 
 
@@ -22,8 +17,8 @@ def exec_(task: StepTask, step: ExecStep) -> StepResult:
     result = task.context.tools.run(
         argv,
         env=env,
-        contexts=kube_contexts(task),
-        secrets=(*step.env.values(), *secrets_to_mask(task)),
+        contexts=kube_contexts(task.resource, task.context.lab),
+        secrets=(*step.env.values(), *secrets_to_mask(task.resource, task.context.lab)),
         progress=task.context.progress,
         cancel=task.deadline,
     )
@@ -39,28 +34,3 @@ def _resolve_argument(task: StepTask, word: str, index: int) -> str:
     if index == 0 and "/" in word and not word.startswith("/"):
         return str(task.files.path(word))
     return word
-
-
-def kube_contexts(task: StepTask) -> Mapping[str, ClusterAccess]:
-    """Map context names to the clusters that are up, with the step's cluster first."""
-    found: dict[str, ClusterAccess] = {}
-    for cluster, context in task.resource.contexts.items():
-        try:
-            found[context] = task.context.clusters.access(cluster)
-        except OperationFailed:
-            if cluster == task.cluster:
-                raise
-    return found
-
-
-def secrets_to_mask(task: StepTask) -> Iterator[str]:
-    """Yield every generated secret in plain, base64 and hex form."""
-    known = task.rendered.scope.get("secrets")
-    for name in known if isinstance(known, Mapping) else ():
-        try:
-            value = task.context.material.read_secret(str(name))
-        except ForgeError:
-            continue
-        yield value.decode("utf-8", "replace").strip()
-        yield b64encode(value).decode()
-        yield value.hex()

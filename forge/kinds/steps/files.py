@@ -8,6 +8,8 @@ import json
 from forge.errors import ForgeError
 from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.resource_kind import ApplyIntent
+from forge.plan.objects import StepOutput
 from forge.spec.fields import seconds
 from forge.spec.steps import KubeconfigStep, TemplateFileStep
 from forge.stack.fingerprint import render_file
@@ -16,13 +18,14 @@ from forge.stack.fingerprint import render_file
 def template_file(task: StepTask, step: TemplateFileStep) -> StepResult:
     """Render a template to its target. An identical file is left untouched so that watchers do not fire."""
     data = render_file(step.source, task.rendered.scope, task.files).encode()
+    outputs = _intend(task, step.target)
     try:
         if task.files.exists(step.target) and task.files.read(step.target) == data:
-            return StepResult()
+            return StepResult(outputs=outputs)
     except ForgeError:
         pass  # overwrite an unreadable file; the write reports its own error
     task.files.write(step.target, data)
-    return StepResult()
+    return StepResult(outputs=outputs)
 
 
 def kubeconfig(task: StepTask, step: KubeconfigStep) -> StepResult:
@@ -31,8 +34,18 @@ def kubeconfig(task: StepTask, step: KubeconfigStep) -> StepResult:
     token = task.kube.token(step.namespace, step.service_account, seconds(step.lifetime))
     access = task.context.clusters.access(task.cluster)
     text = _kubeconfig(access, token, step, task.cluster)
+    outputs = _intend(task, step.target)
     task.files.write(step.target, text.encode(), 0o600)
-    return StepResult(expires_at=now + max(0.0, _token_expiry(token, now + seconds(step.lifetime)) - now) / 2)
+    return StepResult(
+        outputs=outputs,
+        expires_at=now + max(0.0, _token_expiry(token, now + seconds(step.lifetime)) - now) / 2,
+    )
+
+
+def _intend(task: StepTask, path: str) -> tuple[StepOutput, ...]:
+    outputs = (StepOutput("file", path),)
+    task.context.intend(ApplyIntent(task.identity, outputs=outputs))
+    return outputs
 
 
 def _kubeconfig(access: ClusterAccess, token: str, step: KubeconfigStep, cluster: str) -> str:

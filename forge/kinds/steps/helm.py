@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
-
-import yaml
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 
 from forge.errors import ToolMissing
-from forge.kinds.steps import helm_handover
+from forge.kinds.namespace import read_namespace
+from forge.kinds.steps.commands import command_failed, kube_contexts, secrets_to_mask
 from forge.kinds.steps.drift import helm_ref
-from forge.kinds.steps.exec import kube_contexts, secrets_to_mask
-from forge.kinds.steps.manifests import command_failed, other_steps_inventory
+from forge.kinds.steps.helm_chart import chart_arguments, values_file
+from forge.kinds.steps.helm_handover import ReleaseObjects, is_known, take_into_chart
+from forge.kinds.steps.recreate import delete_for_recreation
 from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
@@ -20,20 +20,21 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object, ObjectRef
+from forge.plan.ownership import is_owned
 from forge.spec.steps import HelmStep
-from forge.stack.helm_storage import record_ref, release_objects
-from forge.stack.inventory import StepInventory
-
-_VALUES = "{values}"
-
+from forge.stack.handover import has_forge_fields, without_forge_marks
+from forge.stack.helm_storage import record_ref, release_objects, with_status
 
 _RECOVERY = {
-    "pending-install": "uninstall",
-    "uninstalling": "uninstall",
-    "pending-upgrade": "rollback",
-    "pending-rollback": "rollback",
+    "pending-install": "uninstalled",
+    "uninstalling": "uninstalled",
+    "pending-upgrade": "failed",
+    "pending-rollback": "failed",
 }
-"""Statuses that a killed helm leaves, which block upgrades, and the command that clears each."""
+"""Statuses that a killed helm leaves, which block upgrades, and those from which it starts over.
+
+Unlike `helm uninstall` or `rollback`, a change of status deletes no object that the release had adopted.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,7 @@ class _HelmClient:
 
     def run(self, verb: str, *flags: str) -> bytes | None:
         """Return the command's output, or None if the release does not exist. Raises FG0740."""
-        argv = ("helm", verb, self.release.name, *_namespace_flag(self.release), *flags)
+        argv = ("helm", verb, self.release.name, "--namespace", self.release.namespace, *flags)
         result = self.context.tools.run(
             argv, contexts=self.clusters, progress=lambda _: None, cancel=self.cancel
         )
@@ -66,91 +67,103 @@ def helm(task: StepTask, step: HelmStep) -> StepResult:
 
     A release that predates Forge is upgraded but never adopted, repaired or tracked.
     """
-    release = HelmRelease(step.namespace or "", step.release)
-    client = _HelmClient(release, task.name, task.context, kube_contexts(task), task.deadline)
+    release, context = task.view.namespaces.release(step), task.context
+    client = _HelmClient(
+        release, task.name, context, kube_contexts(task.resource, context.lab), task.deadline
+    )
     before = client.status()
-    owned = before is None or release in task.context.known
-    task.context.intend(ApplyIntent(task.identity, releases=(release,) if owned else ()))
-    if not owned:
-        _upgrade(task, step, owned=False)
+    if before is not None and not is_known(task, release):
+        context.intend(ApplyIntent(task.identity))
+        _upgrade(task, step, release, owned=False)
         return StepResult()
-    if before and (verb := _RECOVERY.get(before["info"]["status"])):
-        task.context.progress(f"release {release.name} was interrupted; running helm {verb}")
-        client.run(verb, "--no-hooks", *(["--wait"] if verb == "uninstall" else []))
-    declared = other_steps_inventory(task.resource, task.context, task.files)
-    claimed = helm_handover.claimed_objects(before or {}, task.kube, declared)
-    with helm_handover.protect(claimed, task.kube):
-        _upgrade(task, step, owned=True)
-    after = client.status() or {}
-    for ref in claimed.keys() - set(release_objects(after)):
-        helm_handover.adopt(ref, task.kube, task.context.owner)
-    return StepResult(_tracked_objects(after, declared, task.kube) if after else (), releases=(release,))
+    aliases = [known for known in context.known if task.view.namespaces.recorded(known) == release != known]
+    context.intend(ApplyIntent(task.identity, releases=(release, *aliases)))
+    objects = ReleaseObjects(release, task.kube)
+    detached = objects.offer(task.view, task.resource, task.key, context)
+    objects.detach_moved(context.owner)
+    objects.reclaim_fields(task.view)
+    if before and (status := _RECOVERY.get(before["info"]["status"])):
+        context.progress(f"release {release.name} was interrupted; running helm again")
+        _set_status(before, status, task.kube)
+    for ref in objects.strays(()):
+        delete_for_recreation(task, ref)
+    _upgrade(task, step, release, owned=True)
+    after = client.status()
+    tracked = tuple(_track(task, after)) if after else ()
+    task.kube.delete(objects.strays(tracked) if after else (), cancel=task.deadline)
+    return StepResult(tracked, releases=(release,), detached=tuple(detached))
 
 
-def _upgrade(task: StepTask, step: HelmStep, *, owned: bool) -> None:
-    """Run `helm upgrade --install`, passing values in a private file to keep secrets out of argv."""
-    chart = [step.chart, "--repo", step.repo] if step.repo else [_chart(task, step.chart)]
-    argv = ["helm", "upgrade", "--install", step.release, *chart, "--version", step.version]
-    if step.namespace:
-        argv += ["--namespace", step.namespace, "--create-namespace"]
+def _set_status(release: Object, status: str, kube: Kube) -> None:
+    address = record_ref(release).address
+    if secret := kube.get(*address):
+        data = {"release": with_status(secret["data"]["release"], status)}
+        kube.patch(*address, {"metadata": {"labels": {"status": status}}, "data": data})
+
+
+def _upgrade(task: StepTask, step: HelmStep, release: HelmRelease, *, owned: bool) -> None:
+    argv = ["helm", "upgrade", "--install", *chart_arguments(step, release, task.files)]
+    if step.namespace and read_namespace(task.kube, step.namespace) is None:
+        argv.append("--create-namespace")  # needs cluster-wide rights even if the namespace exists
     if owned:
         argv.append("--reset-values")  # with empty values, helm would reuse the previous ones
     if step.wait:
         argv += ["--wait", "--timeout", f"{task.deadline.left + 1:.0f}s"]
-    for path in step.values_files:
-        argv += ["--values", str(task.files.path(path))]
 
-    def run(flags: Sequence[str]) -> CommandResult:
+    def run(*flags: str) -> CommandResult:
         return task.context.tools.run(
-            [*argv, *flags, "--values", _VALUES],
-            files={_VALUES: yaml.dump(_plain(step.values), Dumper=_ValuesDumper).encode()},
-            contexts=kube_contexts(task),
-            secrets=tuple(secrets_to_mask(task)),
+            [*argv, *flags],
+            files=values_file(step),
+            contexts=kube_contexts(task.resource, task.context.lab),
+            secrets=tuple(secrets_to_mask(task.resource, task.context.lab)),
             progress=task.context.progress,
             cancel=task.deadline,
         )
 
-    result = run(())
+    result = run()
+    if owned and _failed_with(result, "cannot be imported") and take_into_chart(task, release):
+        result = run()
     # Only a release that uses server-side apply has conflicts, and only it accepts the flag.
-    if owned and result.exit_code and any("Apply failed with" in line for line in result.lines):
+    if owned and _failed_with(result, "Apply failed with"):
         task.context.progress("reverting fields that were changed outside helm")
-        result = run(["--force-conflicts"])
+        result = run("--force-conflicts")
     if result.exit_code:
         raise command_failed(task.name, f"helm upgrade {step.release}", result.exit_code, result.lines)
 
 
-def _tracked_objects(release: Object, declared: StepInventory, kube: Kube) -> tuple[ObjectRef, ...]:
-    """Return live refs of the release's record and objects, except those that another step also writes."""
-    objects = [kube.get(*record_ref(release).address), *helm_handover.live_objects(release, kube).values()]
-    return tuple(ref for live in objects if live and not declared.has(ref := helm_ref(live)))
+def _failed_with(result: CommandResult, text: str) -> bool:
+    return bool(result.exit_code) and any(text in line for line in result.lines)
 
 
-def uninstall(
-    releases: Iterable[HelmRelease],
-    cluster: str,
-    context: ApplyContext,
-    declared: StepInventory | None = None,
-) -> None:
-    """Uninstall the releases that exist, sparing objects that other steps applied or have `declared`.
+def _track(task: StepTask, status: Object) -> Iterator[ObjectRef]:
+    """Yield live refs of the release's record and objects, and complete the adoption of Forge's objects."""
+    owner = task.context.owner
+    for ref in (record_ref(status), *release_objects(status)):
+        if live := task.kube.get(*ref.address):
+            if is_owned(live, owner) and not has_forge_fields(live):
+                live = task.kube.patch(*ref.address, without_forge_marks(owner))
+            yield helm_ref(live)
+
+
+def uninstall(release: HelmRelease, cluster: str, context: ApplyContext) -> None:
+    """Uninstall the release if it exists, sparing objects that have moved to other steps.
 
     Raises ToolMissing FG0741 without helm, or OperationFailed FG0740 with helm's output.
     """
-    for release in releases:
-        where = f"{release.namespace}/{release.name}" if release.namespace else release.name
-        if context.tools.find("helm") is None:
-            raise _no_helm(where, cluster)
-        context.progress(f"uninstalling helm release {where}")
-        clusters = {"lab": context.clusters.access(cluster)}
-        client = _HelmClient(
-            release, f"release {where} of cluster {cluster}", context, clusters, context.cancel
-        )
-        if status := client.status():
-            helm_handover.detach(status, context.kube(cluster), context.owner, declared)
-            client.run("uninstall", "--wait")
-
-
-def _namespace_flag(release: HelmRelease) -> tuple[str, ...]:
-    return ("--namespace", release.namespace) if release.namespace else ()
+    kube = context.kube(cluster)
+    release = replace(release, namespace=release.namespace or kube.namespace)
+    where = f"{release.namespace}/{release.name}"
+    if context.tools.find("helm") is None:
+        raise _no_helm(where, cluster)
+    context.progress(f"uninstalling helm release {where}")
+    clusters = {"lab": context.clusters.access(cluster)}
+    client = _HelmClient(release, f"release {where} of cluster {cluster}", context, clusters, context.cancel)
+    if status := client.status():
+        objects = ReleaseObjects(release, kube)
+        objects.detach_moved(context.owner)
+        current = [] if status["info"]["status"] == "uninstalled" else list(release_objects(status))
+        kube.delete(objects.strays(current), cancel=context.cancel)
+        client.run("uninstall", "--wait")
 
 
 def _is_not_found(result: CommandResult) -> bool:
@@ -166,26 +179,3 @@ def _no_helm(where: str, cluster: str) -> ToolMissing:
         hint="install helm, then run it again",
         changed=False,
     )
-
-
-def _chart(task: StepTask, chart: str) -> str:
-    """Resolve a local chart to its absolute path. Other references are passed to helm unchanged."""
-    if "://" not in chart and not chart.startswith("/") and task.files.exists(chart):
-        return str(task.files.path(chart))
-    return chart
-
-
-def _plain(value: object) -> object:
-    """Convert mappings and tuples to the dicts and lists that the YAML dumper accepts."""
-    if isinstance(value, Mapping):
-        return {str(key): _plain(inner) for key, inner in value.items()}
-    return [_plain(inner) for inner in value] if isinstance(value, (list, tuple)) else value
-
-
-class _ValuesDumper(yaml.SafeDumper):
-    """Quote every string, since helm reads `y`, `4571e23` and `0189` as other types than PyYAML does."""
-
-
-_ValuesDumper.add_representer(
-    str, lambda dumper, text: dumper.represent_scalar("tag:yaml.org,2002:str", text, style='"')
-)

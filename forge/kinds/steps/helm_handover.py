@@ -1,64 +1,113 @@
-"""Keep an object that moves from a chart to another step, where helm would delete it."""
+"""Keep an object that moves into or out of a chart, where helm would refuse or delete it."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Collection
 
-from forge.kinds.steps.task import APPLIED_BY
+from forge.kinds.steps.cluster_view import ClusterView
+from forge.kinds.steps.task import StepTask
 from forge.plan.interfaces.kube import Kube
-from forge.plan.objects import Object, ObjectRef
-from forge.plan.ownership import owner_labels
+from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
+from forge.plan.objects import HelmRelease, Object, ObjectRef
+from forge.plan.ownership import annotation, is_owned
+from forge.plan.resources import StepResource
 from forge.plan.values import Owner
-from forge.stack.helm_storage import record_ref, release_objects, without_objects
-from forge.stack.inventory import StepInventory
-
-_POLICY = "helm.sh/resource-policy"
-
-
-def live_objects(release: Object, kube: Kube) -> dict[ObjectRef, Object]:
-    found = {ref: kube.get(*ref.address) for ref in release_objects(release)}
-    return {ref: live for ref, live in found.items() if live is not None}
+from forge.stack.handover import has_forge_fields, release_of, to_forge, to_helm
+from forge.stack.helm_storage import decode, release_objects, without_objects
+from forge.stack.inventory import identities
 
 
-def claimed_objects(release: Object, kube: Kube, declared: StepInventory | None) -> dict[ObjectRef, Object]:
-    """Return the release's objects that another step has applied or is about to apply."""
-    return {
-        ref: live
-        for ref, live in live_objects(release, kube).items()
-        if APPLIED_BY in _annotations(live) or (declared is not None and declared.has(ObjectRef.of(live)))
-    }
+class ReleaseObjects:
+    """The live objects of a release's latest revisions, back to the last one that was superseded."""
+
+    def __init__(self, release: HelmRelease, kube: Kube) -> None:
+        self.release = release
+        self._kube = kube
+        secrets = kube.find("secrets", release.namespace, selector=f"owner=helm,name={release.name}")
+        self._revisions = []
+        for secret in sorted(secrets, key=lambda s: -int(s["metadata"]["labels"]["version"])):
+            self._revisions.append(secret)
+            if secret["metadata"]["labels"]["status"] == "superseded":
+                break
+        refs = {ref for s in self._revisions for ref in release_objects(decode(s["data"]["release"]))}
+        self.live = {ref: live for ref in refs if (live := kube.get(*ref.address))}
+
+    def offer(
+        self, view: ClusterView, step: StepResource, key: str, context: ApplyContext
+    ) -> list[ObjectRef]:
+        """Make step *key* the owner of objects that leave the chart for another step, until that one runs."""
+        later, offered = view.releases_after(step), []
+        for stored, live in self.live.items():
+            ref = ObjectRef.of(live)
+            declared = view.inventory.has(ref)
+            leaves = (
+                release_of(live) == self.release and (declared or later) and view.has_left(ref, self.release)
+            )
+            if leaves and (declared or ref.identity in view.charted(later)):
+                context.intend(ApplyIntent(self._kube.identity(), (ref,)))
+                self.live[stored] = self._kube.patch(*ref.address, to_forge(live, context.owner, key))
+                offered.append(ref)
+        return offered
+
+    def detach_moved(self, owner: Owner) -> None:
+        """Drop objects that have a new owner from helm's stored manifests, which decide what it deletes."""
+        moved = [
+            ref
+            for ref, live in self.live.items()
+            if release_of(live) != self.release and (release_of(live) or is_owned(live, owner))
+        ]
+        for secret in self._revisions if moved else ():
+            change = {"data": {"release": without_objects(secret["data"]["release"], moved)}}
+            self._kube.patch(*ObjectRef.of(secret).address, change)
+
+    def reclaim_fields(self, view: ClusterView) -> None:
+        """Give helm the fields of a step that modified the chart's objects and no longer does."""
+        for ref, live in self.live.items():
+            is_modified = release_of(live) == self.release and has_forge_fields(live)
+            if is_modified and not view.inventory.has(ObjectRef.of(live)):
+                self._kube.patch(*ref.address, to_helm(live, self.release))
+
+    def strays(self, current: Collection[ObjectRef]) -> list[ObjectRef]:
+        """Return the objects outside *current*. Helm overlooks those of a revision that failed."""
+        kept = identities(current)
+        return [
+            ref
+            for live in self.live.values()
+            if (ref := ObjectRef.of(live)).identity not in kept
+            and release_of(live) == self.release
+            and annotation(live, "helm.sh/resource-policy") != "keep"
+        ]
 
 
-@contextmanager
-def protect(claimed: Mapping[ObjectRef, Object], kube: Kube) -> Iterator[None]:
-    """Stop `helm upgrade` from deleting the objects if the chart no longer has them."""
-    unprotected = [ref for ref, live in claimed.items() if _POLICY not in _annotations(live)]
-    for ref in unprotected:
-        kube.patch(*ref.address, {"metadata": {"annotations": {_POLICY: "keep"}}})
-    try:
-        yield
-    finally:
-        for ref in unprotected:
-            kube.patch(*ref.address, {"metadata": {"annotations": {_POLICY: None}}})
+def take_from_chart(task: StepTask, ref: ObjectRef, manifest: Object, live: Object) -> Object:
+    """Adopt an object that one of the lab's charts no longer has, and return it."""
+    release = release_of(live)
+    if release is None or release_of(manifest):
+        return live
+    was_offered = is_owned(live, task.context.owner) and not has_forge_fields(live)
+    if (was_offered or is_known(task, release)) and task.view.has_left(ref, release):
+        return task.kube.patch(*ref.address, to_forge(live, task.context.owner, task.key))
+    return live
 
 
-def adopt(ref: ObjectRef, kube: Kube, owner: Owner) -> None:
-    """Label the object as the lab's, so that its new step may prune it."""
-    kube.patch(*ref.address, {"metadata": {"labels": owner_labels(owner)}})
+def take_into_chart(task: StepTask, release: HelmRelease) -> bool:
+    """Let the release adopt the lab's objects that its chart now has. Return whether there were any."""
+    adopted, earlier = False, task.view.inventory_before(task.resource)
+    for manifest in task.view.chart(release) or ():
+        live = task.kube.get(*ObjectRef.of(manifest).address)
+        if live is None or (holder := release_of(live)) == release:
+            continue
+        ref = ObjectRef.of(live)
+        if holder is not None:
+            task.context.intend(ApplyIntent(task.identity, (ref,)))
+            live = take_from_chart(task, ref, {}, live)
+        if release_of(live) is None and is_owned(live, task.context.owner) and not earlier.has(ref):
+            task.context.progress(f"moving {ref} into release {release.name}")
+            task.kube.patch(*ref.address, to_helm(live, release))
+            adopted = True
+    return adopted
 
 
-def detach(release: Object, kube: Kube, owner: Owner, declared: StepInventory | None) -> None:
-    """Take claimed objects out of a release before it is uninstalled.
-
-    `helm uninstall` reads the resource policy from its stored manifest only, so that manifest is edited.
-    """
-    claimed, address = claimed_objects(release, kube, declared), record_ref(release).address
-    if claimed and (secret := kube.get(*address)):
-        for ref in claimed:
-            adopt(ref, kube, owner)
-        kube.patch(*address, {"data": {"release": without_objects(secret["data"]["release"], claimed)}})
-
-
-def _annotations(live: Object) -> Mapping[str, str]:
-    return live["metadata"].get("annotations") or {}
+def is_known(task: StepTask, release: HelmRelease) -> bool:
+    """Whether the lab installed the release."""
+    return release in map(task.view.namespaces.recorded, task.context.known)

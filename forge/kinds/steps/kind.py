@@ -11,13 +11,14 @@ from dataclasses import replace
 from typing import Final
 
 from forge.errors import ForgeError, ToolMissing
-from forge.kinds.steps.helm import uninstall
-from forge.kinds.steps.run import delete_applied, run
+from forge.kinds.steps.cluster_view import ClusterView
+from forge.kinds.steps.drift import PENDING
+from forge.kinds.steps.prune import prune, remove_all
+from forge.kinds.steps.run import run
 from forge.kinds.steps.wait import awaits_deleted_job
-from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent, ApplyResult, PlanContext
 from forge.plan.resources import StepResource
-from forge.plan.values import Change, Desired, Key, Observed, Phase
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
 from forge.spec.expression import evaluate_when
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
@@ -30,7 +31,7 @@ from forge.spec.steps import (
     Step,
     TemplateFileStep,
 )
-from forge.stack.expand import expand_step
+from forge.stack.expand import expand_step, leaf_steps
 from forge.stack.fingerprint import fingerprint
 from forge.stack.flatten import flatten
 from forge.stack.template import scope
@@ -44,12 +45,11 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     )
 
 
-def resolve(spec: Environment, context: PlanContext, key: Key) -> Desired:
+def resolve(
+    spec: Environment, context: PlanContext, key: Key, planned: StepResource | None = None
+) -> Desired:
     """Compute the step's final fingerprint. Raises ForgeError if an input cannot be rendered or read."""
-    for found, step in flatten(spec, context.files):
-        if found == key:
-            return _desired(key, step, spec, context, strict=True)
-    raise KeyError(str(key))
+    return _desired(key, planned or dict(flatten(spec, context.files))[key], spec, context, strict=True)
 
 
 def _desired(
@@ -79,17 +79,13 @@ def _with_scope(step: StepResource, spec: Environment, context: PlanContext) -> 
         root=spec.spec.root,
         contexts={name: f"kind-{prefix}-{name}" for name in names},
         embedded=_is_embedded(cluster, context),
-        others=lambda: _others(step, spec, context),
+        cluster_steps=lambda: _cluster_steps(step, spec, context),
     )
 
 
-def _others(step: StepResource, spec: Environment, context: PlanContext) -> tuple[StepResource, ...]:
-    """Return the other steps of the same cluster."""
+def _cluster_steps(step: StepResource, spec: Environment, context: PlanContext) -> tuple[StepResource, ...]:
     found = (other for _, other in flatten(spec, context.files) if other.cluster == step.cluster)
-    places = ((other, (other.stack, other.index)) for other in found)
-    return tuple(
-        _with_scope(other, spec, context) for other, place in places if place != (step.stack, step.index)
-    )
+    return tuple(_with_scope(other, spec, context) for other in found)
 
 
 def _is_embedded(cluster: Cluster, context: PlanContext) -> bool:
@@ -110,32 +106,73 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     resource = desired.resource
     if not isinstance(resource, StepResource):
         raise TypeError(f"{desired.key} is not a step")
-    identity = context.kube(resource.cluster).identity()
-    passed = observed is not None and (observed.phase, observed.fingerprint) == (
-        Phase.PRESENT,
-        desired.fingerprint,
-    )
-    if passed and awaits_deleted_job(resource, context.kube(resource.cluster)):
+    view = _view(resource, context)
+    identity = view.kube.identity()
+    if _has_passed(desired, observed) and awaits_deleted_job(resource, view):
         return ApplyResult(identity)
-    files = context.files.within(resource.root)
     if desired.name:
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
-    done = run(str(desired.key), resource, context, files, identity)
-    if context.previous_file not in ("", desired.name):
-        files.remove(context.previous_file)
-    return ApplyResult(
-        identity, desired.fingerprint, done.captures, done.objects, done.releases, done.expires_at
+    done = run(
+        str(desired.key), resource, replace(context, recreate=change.verb is Verb.REPLACE), view, identity
     )
+    wanted = {ref.identity for ref in done.objects}
+    dropped = ApplyIntent(
+        identity,
+        tuple(ref for ref in (*context.previous, *done.detached) if ref.identity not in wanted),
+        tuple(r for r in context.installed if view.namespaces.recorded(r) not in done.releases),
+        tuple(output for output in context.outputs if output not in done.outputs),
+    )
+    left = prune(desired.key, dropped, resource, view, context)
+    if done.captures or done.outputs or any(leaf.type == "exec" for leaf in leaf_steps(resource.step)):
+        del context.cache[resource.cluster]  # later steps may now render differently
+    return ApplyResult(
+        identity,
+        desired.fingerprint,
+        done.captures,
+        done.objects,
+        done.releases,
+        done.expires_at,
+        done.outputs,
+        left,
+    )
+
+
+def _has_passed(desired: Desired, observed: Observed | None) -> bool:
+    if observed is None or observed.fingerprint != desired.fingerprint:
+        return False
+    return observed.phase is Phase.PRESENT or observed.detail == PENDING
+
+
+def _view(resource: StepResource, context: ApplyContext) -> ClusterView:
+    """Return the cluster's view. A step that reads captures gets a new one: any cluster may have set them."""
+    if resource.cluster not in context.cache or resource.reads:
+        kube = context.kube(resource.cluster)
+        context.cache[resource.cluster] = ClusterView(
+            resource, context.lab, kube, context.records(), context.cancel
+        )
+    view: ClusterView = context.cache[resource.cluster]
+    return view
+
+
+def prune_leftovers(
+    key: Key, left: ApplyIntent, context: ApplyContext, stopped_at: StepResource | None
+) -> bool:
+    """Prune what no later step adopted, and return whether nothing remains.
+
+    `stopped_at` is the last step of a run that leaves out later ones, which may still adopt something.
+    """
+    left = replace(left, releases=tuple(r for r in left.releases if r in context.installed))
+    if stopped_at is not None:
+        return prune(key, left, stopped_at, _view(stopped_at, context), context) is None
+    remove_all(key, left, context)
+    return True
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    """Remove the step's Helm releases, its output file and the objects that it was the last to apply."""
-    cluster = str(observed.key.cluster)
-    uninstall(context.installed, cluster, context)
-    delete_applied(str(observed.key), context.previous, cluster, context)
-    if context.previous_file:
-        # The original spec.root is unknown, but the path was checked when it was written.
-        context.files.within(ANY_ROOT).remove(context.previous_file)
+    """Remove the step's Helm releases, its outputs and the objects that it was the last to apply."""
+    remove_all(
+        observed.key, ApplyIntent(observed.id, context.previous, context.installed, context.outputs), context
+    )
 
 
 def missing_tool(

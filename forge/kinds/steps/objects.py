@@ -1,18 +1,21 @@
-"""Steps that generate objects: `deployment`, `service`, `configmap`, `secret` and `metallb-auto-pool`."""
+"""The steps that apply or delete Kubernetes objects."""
 
 from __future__ import annotations
 
-from base64 import b64encode
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from functools import partial
 
 from forge.errors import NotOurs, OperationFailed
+from forge.kinds.steps.documents import step_documents
+from forge.kinds.steps.helm_handover import take_from_chart
+from forge.kinds.steps.recreate import delete_for_recreation
 from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan import metallb
-from forge.plan.objects import Object
-from forge.plan.ownership import is_owned
-from forge.spec.steps import ConfigMapStep, DeploymentStep, MetallbAutoPoolStep, SecretStep, ServiceStep
-from forge.stack.fingerprint import pool
+from forge.plan.interfaces.resource_kind import ApplyIntent
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.ownership import APPLIED_BY, is_owned
+from forge.spec.steps import DeleteStep, MetallbAutoPoolStep, SecretStep, Step, UrlStep
 from forge.stack.manifests import ManifestDocument
 
 _UNKNOWN_KIND = "FG0733"
@@ -20,89 +23,62 @@ _CRDS_S = 60.0
 """Seconds to wait for MetalLB's CRDs to be served after its installation."""
 
 
-def deployment(task: StepTask, step: DeploymentStep) -> StepResult:
-    labels = {"app": step.name}
-    container: dict[str, Any] = {"name": step.name, "image": step.image}
-    if step.args:
-        container["args"] = list(step.args)
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
-    spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template}
-    return _apply_object(task, "apps/v1", "Deployment", step.name, step.namespace, {"spec": spec})
+def apply_objects(task: StepTask, step: Step) -> StepResult:
+    if isinstance(step, UrlStep):
+        task.context.progress(f"downloading {step.url}")
+    documents = step_documents(task.rendered, task.context.lab, task.files, task.deadline, task.name)
+    if isinstance(step, MetallbAutoPoolStep):
+        if not task.resource.embedded:
+            return _apply_when_crds_exist(task, documents)
+        _apply(task, [ManifestDocument(one, "MetalLB's CRDs") for one in metallb.definitions()])
+    return _apply(task, documents)
 
 
-def service(task: StepTask, step: ServiceStep) -> StepResult:
-    port = {"port": step.port, "targetPort": step.port, "protocol": "TCP"}
-    spec = {"selector": {"app": step.name}, "ports": [port]}
-    return _apply_object(task, "v1", "Service", step.name, step.namespace, {"spec": spec})
+def _apply(task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
+    """Apply the documents, annotated with this step's key."""
+    namespaces = task.view.namespaces
+    defaulted = {ref.identity for d in documents if (ref := namespaces.ref(ObjectRef.of(d.object))).defaulted}
 
+    def marked(refs: Iterable[ObjectRef]) -> tuple[ObjectRef, ...]:
+        return tuple(replace(ref, defaulted=ref.identity in defaulted) for ref in refs)
 
-def config_map(task: StepTask, step: ConfigMapStep) -> StepResult:
-    """Apply a ConfigMap. Files that are not UTF-8 go into binaryData, as with kubectl."""
-    data, binary = dict(step.data), {}
-    for key, path in step.files.items():
-        content = task.files.read(path)
-        try:
-            data[key] = content.decode()
-        except UnicodeDecodeError:
-            binary[key] = b64encode(content).decode()
-    content_ = {"data": data, **({"binaryData": binary} if binary else {})}
-    return _apply_object(task, "v1", "ConfigMap", step.name, step.namespace, content_)
-
-
-def secret(task: StepTask, step: SecretStep) -> StepResult:
-    """Apply a Secret. Its values are sent only to the API server. Raises NotOurs FG0776."""
-    _refuse_foreign_secret(task, step)
-    data = {key: value.encode() for key, value in step.data.items()}
-    data |= {key: task.files.read(path) for key, path in step.files.items()}
-    data |= {key: task.context.material.read_secret(name) for key, name in step.secrets.items()}
-    encoded = {key: b64encode(value).decode() for key, value in data.items()}
-    return _apply_object(
-        task, "v1", "Secret", step.name, step.namespace, {"type": step.secret_type, "data": encoded}
+    refs = task.kube.apply(
+        [_annotate(namespaces.manifest(d.object), task.key) for d in documents],
+        owner=task.context.owner,
+        places=[d.place for d in documents],
+        intend=lambda refs: task.context.intend(ApplyIntent(task.identity, marked(refs))),
+        on_existing=partial(_prepare_existing, task),
+        progress=task.context.progress,
+        cancel=task.deadline,
     )
+    return StepResult(marked(ref.with_ttl_of(d.object) for ref, d in zip(refs, documents, strict=True)))
 
 
-def _refuse_foreign_secret(task: StepTask, step: SecretStep) -> None:
-    namespace = step.namespace or "default"
-    live = None if step.overwrite else task.kube.get("v1", "Secret", namespace, step.name)
-    if live is None or is_owned(live, task.context.owner):
-        return
-    if all(ref.uid != live["metadata"]["uid"] for ref in task.context.previous):
+def _annotate(manifest: Object, key: str) -> Object:
+    meta = manifest["metadata"]
+    return {
+        **manifest,
+        "metadata": {**meta, "annotations": {**(meta.get("annotations") or {}), APPLIED_BY: key}},
+    }
+
+
+def _prepare_existing(task: StepTask, manifest: Object, live: Object) -> Object | None:
+    """Take over or delete an object that is about to be applied. Raises FG0776 for a foreign Secret."""
+    meta = live["metadata"]
+    ref = replace(ObjectRef.of(manifest), namespace=meta.get("namespace", ""), uid=meta["uid"])
+    live = take_from_chart(task, ref, manifest, live)
+    if is_owned(live, task.context.owner):
+        return None if delete_for_recreation(task, ref) else live
+    is_protected = isinstance(task.step, SecretStep) and not task.step.overwrite
+    if is_protected and all(recorded.uid != ref.uid for recorded in task.context.previous):
         raise NotOurs(
             "FG0776",
-            f"{task.name}: Secret {namespace}/{step.name} does not belong to this lab",
+            f"{task.name}: {ref} does not belong to this lab",
             why="it already exists, and `down` could not restore its values",
             hint="choose another name, or set `overwrite: true` on the step",
             changed=False,
         )
-
-
-def metallb_pool(task: StepTask, step: MetallbAutoPoolStep) -> StepResult:
-    """Apply the address pool and L2 advertisement once MetalLB's CRDs and webhook are ready."""
-    addresses = pool(task.rendered.scope)
-    if addresses is None:
-        raise OperationFailed(
-            "FG0752",
-            f"{task.name}: the cluster has no load-balancer addresses",
-            why="Forge allocates no pool for an existing cluster, or when loadBalancer is `none`",
-            hint="define the IPAddressPool in a manifest instead",
-            changed=False,
-        )
-    spec = {"addresses": [addresses]}
-    objects: tuple[Object, ...] = (
-        _object(metallb.VERSION, "IPAddressPool", step.name, metallb.NAMESPACE, {"spec": spec}),
-        _object(
-            metallb.VERSION,
-            "L2Advertisement",
-            f"{step.name}-l2",
-            metallb.NAMESPACE,
-            {"spec": {"ipAddressPools": [step.name]}},
-        ),
-    )
-    documents = [ManifestDocument(one, f"the pool of {task.cluster}") for one in objects]
-    if task.resource.embedded:
-        task.apply([ManifestDocument(one, "MetalLB's CRDs") for one in metallb.definitions()])
-        return task.apply(documents)
-    return _apply_when_crds_exist(task, documents)
+    return live
 
 
 def _apply_when_crds_exist(task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
@@ -110,7 +86,7 @@ def _apply_when_crds_exist(task: StepTask, documents: Sequence[ManifestDocument]
     waited, pause = 0.0, 0.2
     while True:
         try:
-            return task.apply(documents)
+            return _apply(task, documents)
         except OperationFailed as error:
             if error.code != _UNKNOWN_KIND or waited > _CRDS_S:
                 raise
@@ -120,15 +96,13 @@ def _apply_when_crds_exist(task: StepTask, documents: Sequence[ManifestDocument]
         waited, pause = waited + pause, min(pause * 2, 2.0)
 
 
-def _apply_object(
-    task: StepTask, api_version: str, kind: str, name: str, namespace: str | None, content: Mapping[str, Any]
-) -> StepResult:
-    obj = _object(api_version, kind, name, namespace or "default", content)
-    return task.apply([ManifestDocument(obj, task.name)])
-
-
-def _object(
-    api_version: str, kind: str, name: str, namespace: str | None, content: Mapping[str, Any]
-) -> Object:
-    meta = {"name": name, **({"namespace": namespace} if namespace else {})}
-    return {"apiVersion": api_version, "kind": kind, "metadata": meta, **content}
+def delete(task: StepTask, step: DeleteStep) -> StepResult:
+    """Delete the named objects. Missing objects and kinds are not errors."""
+    if step.resource is None:
+        refs = task.view.targets(step)
+    else:
+        found = task.kube.find(step.resource, task.view.namespace_for(step.resource, step.namespace))
+        refs = [replace(ObjectRef.of(one), uid=one["metadata"]["uid"]) for one in found]
+    gone = task.kube.delete(refs, cancel=task.deadline)
+    task.context.progress(f"deleted {len(gone)} of {len(refs)} objects" if refs else "nothing to delete")
+    return StepResult()

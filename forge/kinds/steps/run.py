@@ -1,21 +1,20 @@
-"""Execute one stack step: expand for-each, apply retries and timeouts, and prune dropped objects."""
+"""Execute one stack step: expand for-each, and apply retries and timeouts."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
-from forge.kinds.steps import dns, helm, manifests, objects, wait
+from forge.kinds.steps import dns, helm, objects, wait
+from forge.kinds.steps.cluster_view import ClusterView
 from forge.kinds.steps.exec import exec_
 from forge.kinds.steps.files import kubeconfig, template_file
-from forge.kinds.steps.task import APPLIED_BY, StepDeadline, StepResult, StepTask, is_applied_by
-from forge.plan.interfaces.files import Files
+from forge.kinds.steps.recreate import is_immutable_error
+from forge.kinds.steps.task import StepDeadline, StepResult, StepTask
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
-from forge.plan.objects import HelmRelease, ObjectRef
-from forge.plan.ownership import is_owned
 from forge.plan.resources import StepResource
 from forge.spec import steps
 from forge.spec.fields import seconds
@@ -25,8 +24,10 @@ from forge.stack.template import Scope
 _LONGEST_PAUSE_S = 10.0
 
 
-def run(key: str, resource: StepResource, context: ApplyContext, files: Files, identity: str) -> StepResult:
-    """Run the step, then prune objects and releases it no longer declares. `identity` is the cluster id."""
+def run(
+    key: str, resource: StepResource, context: ApplyContext, view: ClusterView, identity: str
+) -> StepResult:
+    """Run the step. `identity` is the cluster id."""
     context = _tracking_releases(context)
     captured: dict[str, str] = {}
     done = StepResult()
@@ -34,12 +35,11 @@ def run(key: str, resource: StepResource, context: ApplyContext, files: Files, i
         context.cancel, _timeout_s(resource.step) if isinstance(resource.step, steps.ForEachStep) else None
     )
     for rendered in expand_step(resource.step, lambda: _scope(resource, captured)):
-        whole = partial(StepTask, rendered, resource, key, context, files, identity)
+        whole = partial(StepTask, rendered, resource, key, context, view, identity)
         result = _run_with_retries(rendered, whole, deadline)
         captured.update(result.captures)
         done += result
-    refs, releases = _prune(key, done, resource, context, files)
-    return replace(done, objects=refs, releases=releases)
+    return done
 
 
 def _tracking_releases(context: ApplyContext) -> ApplyContext:
@@ -83,6 +83,8 @@ def _run_with_retries(
             return _dispatch(now)
         except (OperationFailed, Unhealthy) as error:
             if attempt > rendered.step.retries or outer.is_set():
+                if is_immutable_error(error) and not now.context.recreate:
+                    error.hint = f"recreate the step's objects with `praxis-forge up --replace {now.key}`"
                 raise
             now.context.progress(
                 f"{error.why or error.what}; trying again ({attempt} of {rendered.step.retries})"
@@ -112,16 +114,16 @@ def _dispatch(task: StepTask) -> StepResult:
 
 
 HANDLERS: Mapping[type[steps.BaseStep], Callable[[StepTask, Any], StepResult]] = {
-    steps.ManifestStep: manifests.manifest,
-    steps.TemplateManifestStep: manifests.template_manifest,
-    steps.KustomizeStep: manifests.kustomize,
-    steps.UrlStep: manifests.url,
-    steps.DeleteStep: manifests.delete,
-    steps.DeploymentStep: objects.deployment,
-    steps.ServiceStep: objects.service,
-    steps.ConfigMapStep: objects.config_map,
-    steps.SecretStep: objects.secret,
-    steps.MetallbAutoPoolStep: objects.metallb_pool,
+    steps.ManifestStep: objects.apply_objects,
+    steps.TemplateManifestStep: objects.apply_objects,
+    steps.KustomizeStep: objects.apply_objects,
+    steps.UrlStep: objects.apply_objects,
+    steps.DeleteStep: objects.delete,
+    steps.DeploymentStep: objects.apply_objects,
+    steps.ServiceStep: objects.apply_objects,
+    steps.ConfigMapStep: objects.apply_objects,
+    steps.SecretStep: objects.apply_objects,
+    steps.MetallbAutoPoolStep: objects.apply_objects,
     steps.WaitStep: wait.wait,
     steps.CaptureStep: wait.capture,
     steps.HttpWaitStep: wait.http_wait,
@@ -132,42 +134,3 @@ HANDLERS: Mapping[type[steps.BaseStep], Callable[[StepTask, Any], StepResult]] =
     steps.CoreDnsForwardStep: dns.core_dns_forward,
 }
 """Handler for each step type. A for-each is expanded beforehand (forge/stack/expand.py)."""
-
-
-def _prune(
-    key: str, done: StepResult, resource: StepResource, context: ApplyContext, files: Files
-) -> tuple[tuple[ObjectRef, ...], tuple[HelmRelease, ...]]:
-    """Delete what the step no longer declares, unless another step of the cluster now declares it.
-
-    Returns the objects and releases to record. Dropped ones stay recorded while another step of the same
-    type cannot be rendered yet, since that step may adopt them.
-    """
-    wanted = {ref.identity for ref in done.objects}
-    dropped = [ref for ref in context.previous if ref.identity not in wanted]
-    releases = tuple(r for r in context.installed if r not in done.releases)
-    if not (dropped or releases):
-        return done.objects, done.releases
-    elsewhere = manifests.other_steps_inventory(resource, context, files)
-    left = [ref for ref in dropped if not elsewhere.has(ref)]
-    if resource.step.type in elsewhere.unknown:
-        return (*done.objects, *left), (*done.releases, *releases)
-    delete_applied(key, left, resource.cluster, context)
-    kept = tuple(r for r in releases if r in elsewhere.releases)
-    helm.uninstall([r for r in releases if r not in kept], resource.cluster, context, elsewhere)
-    return done.objects, (*done.releases, *kept)
-
-
-def delete_applied(key: str, refs: Iterable[ObjectRef], cluster: str, context: ApplyContext) -> None:
-    """Delete the objects that this step was the last to apply. Foreign ones only lose its annotation."""
-    owned = []
-    for ref in refs:
-        found = context.kube(cluster).get(ref.api_version, ref.kind, ref.namespace, ref.name)
-        if found is not None and is_applied_by(found, key):
-            if is_owned(found, context.owner):
-                owned.append(ref)
-            else:
-                context.kube(cluster).patch(*ref.address, {"metadata": {"annotations": {APPLIED_BY: None}}})
-    if owned:
-        count = "an object that is" if len(owned) == 1 else f"{len(owned)} objects that are"
-        context.progress(f"removing {count} no longer declared")
-        context.kube(cluster).delete(owned, owner=context.owner, cancel=context.cancel)

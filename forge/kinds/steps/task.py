@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from forge.errors import Interrupted
+from forge.kinds.steps.cluster_view import ClusterView
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
-from forge.plan.objects import HelmRelease, Object, ObjectRef
+from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.spec.steps import Step
 from forge.stack.expand import RenderedStep
-from forge.stack.manifests import ManifestDocument
-
-APPLIED_BY = "dev.praxis.forge/resource"
-"""Annotation with the key of the step that last applied an object. Only that step may delete it."""
 
 
 class StepDeadline:
@@ -57,7 +54,7 @@ class StepTask:
     resource: StepResource
     key: str
     context: ApplyContext
-    files: Files
+    view: ClusterView
     identity: str
     deadline: StepDeadline
 
@@ -71,7 +68,11 @@ class StepTask:
 
     @property
     def kube(self) -> Kube:
-        return self.context.kube(self.cluster)
+        return self.view.kube
+
+    @property
+    def files(self) -> Files:
+        return self.view.files
 
     @property
     def name(self) -> str:
@@ -81,42 +82,24 @@ class StepTask:
     def stopped(self) -> Interrupted:
         return Interrupted("FG0757", f"{self.name} was interrupted", signal_number=2)
 
-    def apply(self, documents: Sequence[ManifestDocument]) -> StepResult:
-        """Apply the documents, annotated with this step's key."""
-        refs = self.kube.apply(
-            [_annotate(d.object, self.key) for d in documents],
-            owner=self.context.owner,
-            places=[d.place for d in documents],
-            intend=lambda refs: self.context.intend(ApplyIntent(self.identity, refs)),
-            progress=self.context.progress,
-            cancel=self.deadline,
-        )
-        return StepResult(tuple(ref.with_ttl_of(d.object) for ref, d in zip(refs, documents, strict=True)))
-
 
 @dataclass(frozen=True, slots=True)
 class StepResult:
-    """The objects, captures and releases that a step produced. expires_at: Unix seconds of its next rerun."""
+    """What a step produced.
+
+    expires_at: Unix seconds of its next rerun. detached: objects that left its chart for another step.
+    """
 
     objects: tuple[ObjectRef, ...] = ()
     captures: Mapping[str, str] = field(default_factory=dict)
     expires_at: float | None = None
     releases: tuple[HelmRelease, ...] = ()
+    outputs: tuple[StepOutput, ...] = ()
+    detached: tuple[ObjectRef, ...] = ()
 
     def __add__(self, other: StepResult) -> StepResult:
         expiries = [e for e in (self.expires_at, other.expires_at) if e is not None]
         captures = {**self.captures, **other.captures}
         objects, releases = (*self.objects, *other.objects), (*self.releases, *other.releases)
-        return StepResult(objects, captures, min(expiries, default=None), releases)
-
-
-def _annotate(obj: Object, key: str) -> Object:
-    meta = dict(obj.get("metadata") or {})
-    meta["annotations"] = {**(meta.get("annotations") or {}), APPLIED_BY: key}
-    return {**obj, "metadata": meta}
-
-
-def is_applied_by(obj: Object, key: str) -> bool:
-    """Whether the step with this key was the last to apply the object."""
-    annotations = (obj.get("metadata") or {}).get("annotations") or {}
-    return bool(annotations.get(APPLIED_BY) == key)
+        outputs, detached = (*self.outputs, *other.outputs), (*self.detached, *other.detached)
+        return StepResult(objects, captures, min(expiries, default=None), releases, outputs, detached)

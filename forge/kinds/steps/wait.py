@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.jsonpath import InvalidJsonPath, parse
+from forge.kinds.steps.cluster_view import ClusterView
 from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object
@@ -53,7 +54,7 @@ def wait(task: StepTask, step: WaitStep) -> StepResult:
     seen: list[tuple[WaitResult, tuple[Object, ...]]] = []
 
     def check() -> tuple[WaitState, str]:
-        verdict, pods = _check_condition(task.kube, step, condition)
+        verdict, pods = _check_condition(task.view, step, condition)
         seen[:] = [(verdict, pods)]
         return verdict.state, verdict.reason
 
@@ -72,12 +73,12 @@ def wait(task: StepTask, step: WaitStep) -> StepResult:
     )
 
 
-def awaits_deleted_job(resource: StepResource, kube: Kube) -> bool:
+def awaits_deleted_job(resource: StepResource, view: ClusterView) -> bool:
     """Whether the step waits for a Job that is gone, as a finished one with a TTL is."""
     return isinstance(resource.step, WaitStep) and any(
         isinstance(step := rendered.step, WaitStep)
         and re.match(r"jobs?(\.batch)?/", step.resource, re.IGNORECASE)
-        and not kube.find(step.resource, step.namespace)
+        and not view.find(step.resource, step.namespace)
         for rendered in expand_step(resource.step, lambda: resource.scope)
     )
 
@@ -87,13 +88,13 @@ def _kubectl_target(step: WaitStep) -> str:
 
 
 def _check_condition(
-    kube: Kube, step: WaitStep, condition: WaitCondition
+    view: ClusterView, step: WaitStep, condition: WaitCondition
 ) -> tuple[WaitResult, tuple[Object, ...]]:
-    objects = kube.find(step.resource, step.namespace)
+    objects = view.find(step.resource, step.namespace)
     verdict = evaluate_condition(condition, objects)
     if verdict.state is WaitState.MET or not condition.is_workload:
         return verdict, ()
-    pods = tuple(pod for one in objects if one.get("kind") in _WORKLOADS for pod in _pods(kube, one))
+    pods = tuple(pod for one in objects if one.get("kind") in _WORKLOADS for pod in _pods(view.kube, one))
     return evaluate_condition(condition, objects, pods), pods
 
 
@@ -150,7 +151,7 @@ def capture(task: StepTask, step: CaptureStep) -> StepResult:
     found: list[str] = []
 
     def check() -> tuple[WaitState, str]:
-        objects = task.kube.find(step.resource, step.namespace)
+        objects = task.view.find(step.resource, step.namespace)
         if not objects:
             return WaitState.WAITING, f"{step.resource} does not exist yet"
         whole: Object = objects[0] if "/" in step.resource else {"kind": "List", "items": list(objects)}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
@@ -24,7 +24,7 @@ class ClusterAccess:
     """Connection details of a cluster.
 
     kubeconfig, context: Forge's private file (0600) and the context in it. server: API URL from the host.
-    network_server: API URL from the lab network. ca: PEM.
+    network_server: API URL from the lab network. ca: PEM. identity: its recorded id, if any.
     """
 
     kubeconfig: Path
@@ -32,6 +32,7 @@ class ClusterAccess:
     server: str
     network_server: str
     ca: bytes
+    identity: str = field(default="", compare=False)
 
 
 class Clusters(Protocol):

@@ -12,6 +12,12 @@ from forge.plan.values import Owner
 IntentCallback: TypeAlias = Callable[[tuple[ObjectRef, ...]], None]
 """Called with objects before they are created. If it raises, they are not sent."""
 
+ExistingCallback: TypeAlias = Callable[[Object, Object], Object | None]
+"""Called with a manifest and its live metadata before it is sent. Returns the object as it is afterwards."""
+
+FORBIDDEN = "FG0755"
+"""The error code of a request that the cluster does not authorize."""
+
 
 class Kube(Protocol):
     """The Kubernetes API of one cluster.
@@ -20,8 +26,21 @@ class Kube(Protocol):
     server or webhook, 429, 5xx) are marked as retryable.
     """
 
+    @property
+    def namespace(self) -> str:
+        """The namespace of the kubeconfig context, or `default`."""
+        ...
+
+    def resolve(self, resource: str, namespace: str) -> ObjectRef | None:
+        """Turn `deploy/web` into a reference, which has no name for a bare type. None for an unknown type."""
+        ...
+
+    def dry_run(self, manifest: Object, manager: str) -> Object:
+        """Return the object that a server-side apply by this field manager would store."""
+        ...
+
     def identity(self) -> str:
-        """Return the UID of kube-system, which identifies the cluster whatever its name or address."""
+        """Return the UID of kube-system or, without the right to read it, a hash of the API's URL and CA."""
         ...
 
     def apply(
@@ -31,6 +50,7 @@ class Kube(Protocol):
         owner: Owner,
         places: Sequence[str] = (),
         intend: IntentCallback = lambda _: None,
+        on_existing: ExistingCallback = lambda _, live: live,
         progress: Progress,
         cancel: Cancel,
     ) -> tuple[ObjectRef, ...]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
@@ -19,8 +19,8 @@ from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.interfaces.kube import Kube, KubeOpener
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import Tools
-from forge.plan.objects import HelmRelease, ObjectRef
-from forge.plan.values import Allocation, Change, Desired, Observed, Owner
+from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
+from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Recorded
 
 if TYPE_CHECKING:  # importing the pydantic models is slow
     from forge.spec.model import Environment
@@ -47,6 +47,7 @@ class ApplyResult:
     """The result of applying a resource, to be stored as `Recorded`.
 
     id: the engine's id, or that of the containing cluster. fingerprint: None if it equals the desired one.
+    leftovers: what a step no longer declares but could not prune yet, because another step may adopt it.
     """
 
     id: str
@@ -55,24 +56,28 @@ class ApplyResult:
     objects: tuple[ObjectRef, ...] = ()
     releases: tuple[HelmRelease, ...] = ()
     expires_at: float | None = None
+    outputs: tuple[StepOutput, ...] = ()
+    leftovers: ApplyIntent | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ApplyIntent:
-    """Objects and releases about to be created in the cluster whose id is `cluster`."""
+    """Objects, releases and outputs that may exist in the cluster whose id is `cluster`."""
 
     cluster: str
     objects: tuple[ObjectRef, ...] = ()
     releases: tuple[HelmRelease, ...] = ()
+    outputs: tuple[StepOutput, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class ApplyContext:
     """Adapters, callbacks and recorded state for applying or removing one resource.
 
-    facts: returns the current runtime values. previous, installed: the objects and Helm releases that this
-    resource created earlier. previous_file: the file that only it wrote, if any. known: releases recorded
-    for the whole cluster. intend: records objects before they are created, so a partial failure leaks none.
+    facts, records: return the current runtime values and state records. previous, installed, outputs: the
+    objects, Helm releases and outputs that this resource created earlier. known: releases recorded for the
+    whole cluster. intend: records objects before they are created, so a partial failure leaks none. cache:
+    lives as long as the run. recreate: a step deletes its objects before applying them.
     """
 
     host: Host
@@ -82,10 +87,13 @@ class ApplyContext:
     lab: LabAdapters
     facts: Callable[[], RuntimeFacts]
     previous: tuple[ObjectRef, ...] = ()
-    previous_file: str = ""
+    outputs: tuple[StepOutput, ...] = ()
     installed: tuple[HelmRelease, ...] = ()
     known: Collection[HelmRelease] = frozenset()
     intend: Callable[[ApplyIntent], None] = lambda _: None
+    records: Callable[[], Mapping[Key, Recorded]] = dict
+    cache: dict[str, Any] = field(default_factory=dict)
+    recreate: bool = False
 
     @property
     def clusters(self) -> Clusters:

@@ -305,5 +305,5 @@ class TestAHelmRelease:
         assert outcome is not None
         (error,) = outcome.failed.values()
         assert error.code == "FG0741"
-        assert error.what == "helm release op of cluster east cannot be uninstalled"
+        assert error.what == "helm release default/op of cluster east cannot be uninstalled"
         assert (lab.folder / ".forge" / "state.json").exists()

@@ -14,6 +14,7 @@ from forge.plan.objects import ObjectRef
 from forge.plan.resources import StepResource
 from forge.spec.steps import KustomizeStep, UrlStep
 from forge.stack.inventory import StepInventory, build_inventory
+from forge.stack.namespaces import DefaultNamespaces
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
 from tests.kit.step_lab import StepLab
 
@@ -39,7 +40,7 @@ def built(step: UrlStep | KustomizeStep) -> bytes:
 def found(lab: StepLab, *steps: str) -> StepInventory:
     desired = kind.desire(lab.spec(*steps), replace(lab.context(), facts=RuntimeFacts(pools={"east": "a-b"})))
     resources = [d.resource for d in desired if isinstance(d.resource, StepResource)]
-    return build_inventory(resources, lab.files, built)
+    return build_inventory(resources, lab.files, built, DefaultNamespaces())
 
 
 CAPTURE = '{type: capture, resource: svc/a, jsonpath: "{.x}", key: x, timeout: 1s, interval: 1s}'
@@ -72,7 +73,9 @@ CAPTURE = '{type: capture, resource: svc/a, jsonpath: "{.x}", key: x, timeout: 1
     ids=lambda value: value.split(",")[0].removeprefix("{type: ") if isinstance(value, str) else "",
 )
 def test_objects_declared_by_a_step(lab: StepLab, step: str, objects: set[tuple[str, str, str, str]]) -> None:
-    assert found(lab, step) == StepInventory(frozenset(objects), frozenset())
+    inventory = found(lab, step)
+    assert objects <= inventory.objects
+    assert (len(set(inventory.refs)), inventory.unknown) == (len(objects), set())
 
 
 def test_unresolvable_steps_are_reported_by_type(lab: StepLab) -> None:

@@ -18,6 +18,7 @@ from forge.kinds.steps import kind
 from forge.plan import metallb
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.tools import CommandResult, HttpResponse
+from forge.plan.objects import StepOutput
 from forge.plan.values import Change, Observed, Phase, Verb
 from forge.stack.flatten import flatten
 from tests.kit.fake_kube_api import FakeCluster, FakeKube
@@ -346,10 +347,15 @@ def test_a_file_is_deleted_when_its_step_is_removed_or_its_target_changes(fake: 
     (key,) = lab.made
     spec = lab.spec(step.format("b"))
     change = Change(Verb.UPDATE, key, "a test")
-    kind.apply(change, lab.settled(spec, key), None, replace(lab.site(), previous_file=".forge/runtime/a/f"))
+    kind.apply(
+        change,
+        lab.settled(spec, key),
+        None,
+        replace(lab.site(), outputs=(StepOutput("file", ".forge/runtime/a/f"),)),
+    )
     assert [p.name for p in (lab.state_dir / "runtime").iterdir()] == ["b"]
     seen = Observed(key, None, None, Phase.PRESENT)
-    kind.remove(seen, replace(lab.site(), previous_file=".forge/runtime/b/f"))
+    kind.remove(seen, replace(lab.site(), outputs=(StepOutput("file", ".forge/runtime/b/f"),)))
     assert list((lab.state_dir / "runtime").iterdir()) == []
 
 

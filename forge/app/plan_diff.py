@@ -1,0 +1,200 @@
+"""`plan --diff`: preview each step's objects with a server-side dry run."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from threading import Event
+
+from forge.app.reconcile.step_drift import steps_of
+from forge.app.up import PreparedPlan
+from forge.errors import ForgeError, OperationFailed
+from forge.kinds.steps.cluster_view import ClusterView
+from forge.kinds.steps.helm_handover import ReleaseObjects
+from forge.kinds.steps.recreate import is_immutable_error, is_recreatable
+from forge.plan.interfaces.kube import FORBIDDEN, Kube
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
+from forge.plan.ownership import is_owned
+from forge.plan.reports.object_diff import ObjectDiff, field_changes, secret_values
+from forge.plan.resources import Driver, StepResource
+from forge.plan.values import Key, Owner, Phase, Verb
+from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of
+from forge.stack.inventory import Identity, identities
+
+
+def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
+    """Preview the planned steps of every reachable cluster. Changes nothing."""
+    lab = prepared.factories.adapters(prepared.plan.runtime)
+    verbs = {step.change.key: step.change.verb for step in prepared.plan.steps}
+    found: list[ObjectDiff] = []
+    for name in dict.fromkeys(str(key.cluster) for key in verbs if key.kind == "step"):
+        key = Key("cluster", name)
+        cluster, live = prepared.desired_state.clusters.get(key), prepared.observed.get(key)
+        with ExitStack() as stack:
+            if live and live.phase is Phase.RUNNING and verbs.get(key) is not Verb.REPLACE:
+                kube = lab.kube(name)
+            elif cluster and cluster.driver is Driver.EXISTING:
+                kube = stack.enter_context(lab.open_context(cluster.context or ""))
+            else:
+                found.append(ObjectDiff(key, Verb.UPDATE, None, note="no preview until the cluster runs"))
+                continue
+            found += _ClusterPreview(prepared, name, kube, verbs).diffs(set(_known_secrets(prepared, lab)))
+    return found
+
+
+def _known_secrets(prepared: PreparedPlan, lab: LabAdapters) -> Iterator[str]:
+    spec = prepared.desired_state.spec.spec
+    yield from prepared.lab.load().inputs.values()
+    for secret in spec.secrets:
+        with suppress(ForgeError):
+            yield lab.material.read_secret(secret.name).decode("utf-8", "replace").strip()
+
+
+@dataclass(frozen=True, slots=True)
+class _Write:
+    """A manifest that step `key` applies, through `release` if it is a helm step."""
+
+    key: Key
+    manifest: Object
+    release: HelmRelease | None
+    live: Object
+
+
+class _ClusterPreview:
+    def __init__(self, prepared: PreparedPlan, cluster: str, kube: Kube, verbs: Mapping[Key, Verb]) -> None:
+        self._desired = prepared.plan.desired
+        self._kube = kube
+        self._verbs = verbs
+        self._steps = steps_of(cluster, self._desired)
+        self._owner = prepared.state.owner if prepared.state else Owner("", "")
+        records = prepared.state.resources if prepared.state else {}
+        self._records = {k: r for k, r in records.items() if (k.kind, k.cluster) == ("step", cluster)}
+        lab, first = (
+            prepared.factories.adapters(prepared.plan.runtime),
+            next(iter(self._steps.values()), None),
+        )
+        self._view = first and ClusterView(first, lab, kube, self._records, Event())
+        self._writes: dict[tuple[Identity, bool], _Write] = {}
+        """The last write to each object by Forge, and the last by helm."""
+        self._is_complete = True
+
+    def diffs(self, secrets: set[str]) -> Iterator[ObjectDiff]:
+        kept: set[Identity] = set()
+        if view := self._view:
+            for key, step in self._steps.items():
+                if key in self._verbs:
+                    yield from self._collect(key, step, view)
+                else:
+                    kept |= {ref.identity for ref in self._records[key].objects}
+            secrets |= set(secret_values(self._secret_objects()))
+            yield from filter(None, (self._preview(write, view, secrets) for write in self._writes.values()))
+        yield from self._removals(kept | identities(ObjectRef.of(w.manifest) for w in self._writes.values()))
+
+    def _secret_objects(self) -> Iterator[Object]:
+        yield from (side for write in self._writes.values() for side in (write.manifest, write.live))
+        refs = {
+            ref.address for record in self._records.values() for ref in record.objects if ref.kind == "Secret"
+        }
+        yield from filter(None, (self._kube.get(*address) for address in refs))
+
+    def _collect(self, key: Key, step: StepResource, view: ClusterView) -> Iterator[ObjectDiff]:
+        """Note the step's writes, and yield its deletions and what cannot be known yet."""
+        sources: dict[HelmRelease | None, list[Object] | None] = {None: None}
+        with suppress(OperationFailed):
+            sources[None] = view.manifests(step)
+        sources |= {release: view.chart(release) for release in view.inventory_of([step]).releases}
+        if None in sources.values():
+            self._is_complete = False
+            yield ObjectDiff(key, Verb.UPDATE, None, note="no preview: it cannot be rendered yet")
+        elif any(sources.values()) and (inputs := self._changing_inputs(key, step)):
+            yield ObjectDiff(key, Verb.UPDATE, None, note=f"may differ after {inputs[0]} has run")
+        for release, manifests in sources.items():
+            for manifest in manifests or ():
+                ref = ObjectRef.of(manifest)
+                live = self._kube.get(*ref.address) or {}
+                self._writes[ref.identity, release is None] = _Write(key, manifest, release, live)
+        for target in view.targets_of(step, "delete"):
+            for by_forge in (True, False):
+                self._writes.pop((target.identity, by_forge), None)
+            if not target.name or self._kube.get(*target.address):
+                yield ObjectDiff(key, Verb.REMOVE, target, note="" if target.name else "all of them")
+
+    def _changing_inputs(self, key: Key, step: StepResource) -> list[Key]:
+        """Return the planned resources that may write a value or file that the step reads."""
+        writers = ("exec", "template-file", "kubeconfig", *(("capture", "for-each") if step.reads else ()))
+        return [
+            source
+            for source in self._desired[key].follows
+            if source in self._verbs
+            and (source.kind in ("secret", "certificate") or source.name.endswith(writers))
+        ]
+
+    def _preview(self, write: _Write, view: ClusterView, secrets: Collection[str]) -> ObjectDiff | None:
+        live, ref = write.live, ObjectRef.of(write.live or write.manifest)
+        is_ours = is_owned(live, self._owner) or any(
+            write.release in r.releases for r in self._records.values()
+        )
+        replaced = live and is_ours and self._verbs[write.key] is Verb.REPLACE and is_recreatable(ref)
+        verb, note = Verb.REPLACE if replaced else Verb.UPDATE if live else Verb.CREATE, ""
+        try:
+            result = self._kube.dry_run(write.manifest, _manager(write, view))
+        except OperationFailed as error:
+            if error.may_pass:
+                raise
+            fields = tuple(f for f in field_changes(live, write.manifest, secrets) if f.after is not None)
+            note = "" if replaced else _rejection(error, write.key)
+        else:  # a new object is shown without the server's defaults
+            ref, fields = (
+                ObjectRef.of(result),
+                field_changes(live, result if live else write.manifest, secrets),
+            )
+        return (
+            ObjectDiff(write.key, verb, ref, fields, note)
+            if fields or note or verb is not Verb.UPDATE
+            else None
+        )
+
+    def _removals(self, kept: set[Identity]) -> Iterator[ObjectDiff]:
+        note = "" if self._is_complete else "unless a step without a preview declares it"
+        for key, record in self._records.items():
+            if key not in self._verbs:
+                continue
+            refs = [
+                ref
+                for ref in record.objects
+                if ref.identity not in kept and is_owned(self._kube.get(*ref.address) or {}, self._owner)
+            ]
+            for release in record.releases:
+                located = HelmRelease(release.namespace or self._kube.namespace, release.name)
+                refs += ReleaseObjects(located, self._kube).strays(())
+            for ref in sorted(refs, key=str):
+                if ref.identity not in kept:
+                    kept.add(ref.identity)
+                    yield ObjectDiff(key, Verb.REMOVE, ref, note=note)
+
+
+def _manager(write: _Write, view: ClusterView) -> str:
+    """Choose the field manager. That of a moving object's old owner shows the fields that will be dropped."""
+    ref, holder = ObjectRef.of(write.manifest), release_of(write.live)
+    if write.release is not None:
+        moves_in = write.live and has_forge_fields(write.live) and not (holder and view.inventory.has(ref))
+        return FIELD_MANAGER if moves_in else HELM_MANAGER
+    moves_out = holder is not None and holder in view.namespaces.releases and view.has_left(ref, holder)
+    return HELM_MANAGER if moves_out else FIELD_MANAGER
+
+
+def _rejection(error: OperationFailed, key: Key) -> str:
+    """Describe a failed dry run without the server's message, which may quote values."""
+    if is_immutable_error(error):
+        return f"an immutable field changes: needs --replace {key}"
+    if error.code == "FG0733" or "not found" in error.why:
+        return "not validated: its namespace or kind does not exist yet"
+    if error.code == FORBIDDEN:
+        return "the cluster does not allow this"
+    fields = re.findall(
+        r"([\w.\[\]-]+): (Invalid value|Required value|Unsupported value|field not declared)", error.why
+    )
+    return "; ".join(["the API server rejects it", *(f"{path}: {reason}" for path, reason in fields)])

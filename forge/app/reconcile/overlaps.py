@@ -1,0 +1,82 @@
+"""Find the unchanged steps that must run because a changing step touches what they write, delete or read."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from forge.errors import ForgeError
+from forge.kinds.steps.cluster_view import ClusterView
+from forge.kinds.steps.drift import is_helm_ref
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.resources import StepResource
+from forge.plan.values import Key, Recorded
+from forge.stack.inventory import identities
+
+
+class StepOverlaps:
+    """Indexes the steps of one running cluster by the objects, outputs and capture keys they touch."""
+
+    def __init__(
+        self, view: ClusterView, steps: Mapping[Key, StepResource], records: Mapping[Key, Recorded]
+    ) -> None:
+        self._view = view
+        self._steps = steps
+        self._records = records
+        self._position = {key: index for index, key in enumerate(steps)}
+        self._manifests: dict[Key, dict[Hashable, Object]] = {}
+        self._writers: dict[Hashable, list[Key]] = defaultdict(list)
+        self._followers: dict[Hashable, list[Key]] = defaultdict(list)
+        for key, step in steps.items():
+            for item in self._recorded(key):
+                self._writers[item].append(key)
+            for ref in (*view.targets_of(step, "delete"), *view.targets_of(step, "capture")):
+                self._followers[view.namespaces.ref(ref).identity].append(key)
+
+    def affected_by(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
+        """Yield the steps that must run if step *key* runs or is removed. Only edited charts are rendered."""
+        step, declared = self._steps.get(key), set[Hashable]()
+        if step is not None:
+            inventory = self._view.inventory_of([step])
+            declared = {*inventory.objects, *inventory.outputs, *inventory.releases, *step.writes}
+            is_last = self._position[key] == len(self._steps) - 1
+            releases = inventory.releases if is_edited and not is_last else ()
+            charted = [ObjectRef.of(one) for release in releases for one in self._view.chart(release) or ()]
+            deleted = self._view.targets_of(step, "delete")
+            for item in declared | identities((*charted, *deleted)):
+                later = (other for other in self._writers.get(item, ()) if self._is_later(other, key))
+                yield from (other for other in later if not self._is_identical(item, key, other))
+            yield from self._later_followers(key, (*inventory.refs, *charted))
+        for item in self._recorded(key) - declared:
+            yield from (other for other in self._writers.get(item, ()) if other != key)
+
+    def _later_followers(self, key: Key, declared: tuple[ObjectRef, ...]) -> Iterator[Key]:
+        charted = filter(is_helm_ref, self._records[key].objects) if key in self._records else ()
+        for ref in map(self._view.namespaces.ref, (*declared, *charted)):
+            for item in (ref.identity, replace(ref, name="").identity):
+                yield from (other for other in self._followers.get(item, ()) if self._is_later(other, key))
+
+    def _recorded(self, key: Key) -> set[Hashable]:
+        if (record := self._records.get(key)) is None:
+            return set()
+        return {
+            *(ref.identity for ref in record.objects),
+            *record.all_outputs,
+            *record.releases,
+            *record.captures,
+        }
+
+    def _is_later(self, key: Key, than: Key) -> bool:
+        return self._position[key] > self._position[than]
+
+    def _is_identical(self, item: Hashable, *keys: Key) -> bool:
+        """Whether both steps apply the same manifest, as is common for a Namespace."""
+        for key in (key for key in keys if key not in self._manifests):
+            self._manifests[key] = {}
+            with suppress(ForgeError):
+                for manifest in () if self._steps[key].reads else self._view.manifests(self._steps[key]):
+                    self._manifests[key] |= dict.fromkeys(identities([ObjectRef.of(manifest)]), manifest)
+        first, second = (self._manifests[key].get(item) for key in keys)
+        return first is not None and first == second

@@ -1,0 +1,100 @@
+"""Decide which recorded resources of a running cluster were modified outside Forge."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache
+from threading import Event
+
+from forge.errors import ForgeError
+from forge.kinds.steps.cluster_view import ClusterView, rendered_steps
+from forge.kinds.steps.dns import read_corefile
+from forge.kinds.steps.drift import observe_objects
+from forge.plan.interfaces.files import ANY_ROOT
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import ObjectRef
+from forge.plan.resources import StepResource
+from forge.plan.values import Desired, Key, Recorded
+from forge.spec.steps import CoreDnsForwardStep, TemplateFileStep
+from forge.stack.corefile import with_forward_zone
+from forge.stack.fingerprint import render_file
+from forge.stack.inventory import Identity, identities
+
+
+def steps_of(cluster: str, desired: Mapping[Key, Desired]) -> dict[Key, StepResource]:
+    """Return the cluster's steps in apply order."""
+    return {
+        k: d.resource
+        for k, d in desired.items()
+        if isinstance(d.resource, StepResource) and k.cluster == cluster
+    }
+
+
+def check_drift(
+    cluster: str,
+    records: Mapping[Key, Recorded],
+    desired: Mapping[Key, Desired],
+    lab: LabAdapters,
+    held: Collection[str],
+    *,
+    partial: bool = False,
+) -> Iterator[tuple[Key, Recorded]]:
+    """Yield the records that still have something live, clearing the fingerprint of any that drifted.
+
+    What a later step overwrites or deletes is not drift, nor is a change to a workload whose UID is `held`.
+    A `partial` run, such as `service start`, leaves manual edits to files and zones alone.
+    """
+    refs = {ref for record in records.values() for ref in record.objects}
+    now = observe_objects(lab.kube(cluster), refs) if refs else {}
+    steps = steps_of(cluster, desired)
+    position = {key: index for index, key in enumerate(steps)}
+    last_writer = {ref.identity: key for key in steps if key in records for ref in records[key].objects}
+
+    @cache
+    def deletions() -> dict[Identity, int]:
+        view = ClusterView(next(iter(steps.values())), lab, lab.kube(cluster), records, Event())
+        return {
+            one: position[k] for k, s in steps.items() for one in identities(view.targets_of(s, "delete"))
+        }
+
+    def is_intact(key: Key, ref: ObjectRef) -> bool:
+        if live := now.get(ref):
+            overwritten = key in steps and last_writer[ref.identity] != key
+            return overwritten or ref.is_unchanged(live) or live.uid == ref.uid in held
+        names = (ref.identity, replace(ref, name="").identity)
+        return key in steps and any(deletions().get(name, -1) >= position[key] for name in names)
+
+    files = lab.files.within(ANY_ROOT)
+    for key, record in records.items():
+        intact = all(is_intact(key, ref) for ref in {ref.identity: ref for ref in record.objects}.values())
+        written = all(files.exists(name) for kind, name in record.all_outputs if kind == "file")
+        edited = (
+            not partial
+            and key in steps
+            and desired[key].fingerprint == record.fingerprint
+            and _is_edited(steps[key], lab)
+        )
+        if intact and written and not edited:
+            yield key, record
+        elif intact or record.releases or record.outputs or any(ref in now for ref in record.objects):
+            yield key, replace(record, fingerprint="")
+
+
+def _is_edited(resource: StepResource, lab: LabAdapters) -> bool:
+    """Whether a file or DNS zone differs from what the step writes."""
+    files = lab.files.within(resource.root)
+    with suppress(ForgeError):
+        for rendered in rendered_steps(resource, "template-file", "core-dns-forward"):
+            if isinstance(step := rendered.step, TemplateFileStep):
+                if files.read(step.target) != render_file(step.source, rendered.scope, files).encode():
+                    return True
+            elif isinstance(step, CoreDnsForwardStep):
+                corefile = read_corefile(lab.kube(resource.cluster))
+                if (
+                    corefile is not None
+                    and with_forward_zone(corefile, step.zone, step.upstreams) != corefile
+                ):
+                    return True
+    return False

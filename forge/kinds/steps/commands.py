@@ -1,0 +1,48 @@
+"""What the steps that run a command share: kubeconfig contexts, masking and errors."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Iterator, Mapping
+
+from forge.errors import ForgeError, OperationFailed
+from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.resources import StepResource
+
+
+def kube_contexts(resource: StepResource, lab: LabAdapters) -> Mapping[str, ClusterAccess]:
+    """Map context names to the clusters that are up, with the step's cluster first."""
+    found: dict[str, ClusterAccess] = {}
+    for cluster, context in resource.contexts.items():
+        try:
+            found[context] = lab.clusters.access(cluster)
+        except OperationFailed:
+            if cluster == resource.cluster:
+                raise
+    return found
+
+
+def secrets_to_mask(resource: StepResource, lab: LabAdapters) -> Iterator[str]:
+    """Yield every generated secret in plain, base64 and hex form."""
+    known = resource.scope.get("secrets")
+    for name in known if isinstance(known, Mapping) else ():
+        try:
+            value = lab.material.read_secret(str(name))
+        except ForgeError:
+            continue
+        yield value.decode("utf-8", "replace").strip()
+        yield b64encode(value).decode()
+        yield value.hex()
+
+
+def command_failed(name: str, command: str, code: int, lines: tuple[str, ...]) -> OperationFailed:
+    """Build the error for a command of step *name* that exited with a non-zero code."""
+    return OperationFailed(
+        "FG0740",
+        f"{name}: {command} failed",
+        why=f"it exited with code {code}",
+        hint="see the command's output above; its changes were not rolled back",
+        changed=None,
+        detail=lines[-20:],
+    )

@@ -1,0 +1,33 @@
+"""Delete a step's objects for `up --replace`, and recognize the errors that call for it."""
+
+from __future__ import annotations
+
+import re
+
+from forge.errors import ForgeError
+from forge.kinds.steps.task import StepTask
+from forge.plan.objects import ObjectRef
+
+_NEVER_RECREATED = ("Namespace", "CustomResourceDefinition", "PersistentVolumeClaim", "PersistentVolume")
+"""Deleting one of these would destroy more than the step can restore."""
+_IMMUTABLE = re.compile(r"is immutable|may not change|cannot change roleRef|updates to statefulset spec")
+
+
+def is_recreatable(ref: ObjectRef) -> bool:
+    return ref.kind not in _NEVER_RECREATED
+
+
+def delete_for_recreation(task: StepTask, ref: ObjectRef) -> bool:
+    """Delete one of the lab's objects if the step is being replaced, and return whether it is gone."""
+    if not task.context.recreate:
+        return False
+    if not is_recreatable(ref):
+        task.context.progress(f"keeping {ref}: to recreate it, delete it yourself")
+        return False
+    task.context.progress(f"recreating {ref}")
+    task.kube.delete([ref], cancel=task.deadline)
+    return True
+
+
+def is_immutable_error(error: ForgeError) -> bool:
+    return any(map(_IMMUTABLE.search, (error.why, *error.detail)))

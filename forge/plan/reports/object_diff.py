@@ -1,0 +1,105 @@
+"""Field-level differences between Kubernetes objects, with possible secrets masked."""
+
+from __future__ import annotations
+
+import json
+import re
+from base64 import b64decode, b64encode
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.values import Key, Verb
+from forge.spec.redaction.excerpts import MASK
+from forge.spec.redaction.values import without_secrets
+
+_BOOKKEEPING = (
+    "dev.praxis.forge/managed",
+    "dev.praxis.forge/environment",
+    "dev.praxis.forge/resource",
+    "meta.helm.sh/",
+    "app.kubernetes.io/managed-by",
+    "kubectl.kubernetes.io/last-applied-configuration",
+)
+_CREDENTIAL = re.compile(r"PRIVATE KEY|(passw\w+|token|secret|api[-_]?key)[\"']?\s*[:=]", re.IGNORECASE)
+_SHORTEST_SUBSTRING = 4
+
+
+@dataclass(frozen=True, slots=True)
+class FieldChange:
+    """`before` and `after` are None where the field is absent."""
+
+    path: str
+    before: object
+    after: object
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectDiff:
+    """What step `key` would do to an object. Without `ref`, `note` says what cannot be previewed."""
+
+    key: Key
+    verb: Verb
+    ref: ObjectRef | None
+    fields: tuple[FieldChange, ...] = ()
+    note: str = ""
+
+
+def field_changes(before: Object, after: Object, secrets: Collection[str]) -> tuple[FieldChange, ...]:
+    """Compare two objects. If either value of a field may be a secret, both are masked."""
+    sides = [_content(before), _content(after)]
+    old, new = (dict(_leaves(side, side)) for side in sides)
+    redacted = [dict(_leaves(side, without_secrets(side, ("object",)))) for side in sides]
+    opaque = (
+        ("data", "stringData") if "Secret" in (before.get("kind"), after.get("kind")) else ("binaryData",)
+    )
+    changes = []
+    for path in sorted(old.keys() | new.keys()):
+        values = [old.get(path), new.get(path)]
+        if values[0] == values[1]:
+            continue
+        is_secret = path.startswith(opaque) or values != [side.get(path) for side in redacted]
+        if is_secret or any(contains_secret(str(v), secrets) for v in values if v is not None):
+            values = [None if value is None else MASK for value in values]
+        changes.append(FieldChange(path, *values))
+    return tuple(changes)
+
+
+def contains_secret(text: str, secrets: Collection[str]) -> bool:
+    found = (s == text or (len(s) >= _SHORTEST_SUBSTRING and s in text) for s in secrets if s)
+    return bool(_CREDENTIAL.search(text)) or any(found)
+
+
+def secret_values(objects: Iterable[Object]) -> Iterator[str]:
+    """Yield the values of the Secrets among the objects, in plain text and base64."""
+    for secret in (one for one in objects if one.get("kind") == "Secret"):
+        for _, value in _leaves(data := [secret.get("data"), secret.get("stringData")], data):
+            if value:
+                yield from (str(value), b64encode(str(value).encode(errors="replace")).decode())
+                with suppress(ValueError):
+                    yield b64decode(str(value), validate=True).decode().strip()
+
+
+def _content(whole: Object) -> Object:
+    meta = whole.get("metadata") or {}
+    kept = {name: meta.get(name) for name in ("labels", "annotations", "finalizers", "ownerReferences")}
+    for name, entries in kept.items():
+        if isinstance(entries, dict):
+            kept[name] = {k: v for k, v in entries.items() if not k.startswith(_BOOKKEEPING)} or None
+    return {k: v for k, v in whole.items() if k not in ("apiVersion", "kind", "status")} | {"metadata": kept}
+
+
+def _leaves(shape: object, value: object, path: str = "") -> Iterator[tuple[str, object]]:
+    """Yield (path, leaf) for *value*, which is *shape* or a masked copy. Named list items go by name."""
+    if isinstance(shape, dict) and isinstance(value, dict) and shape:
+        for key, inner in shape.items():
+            step = f".{key}" if re.fullmatch(r"[\w-]+", key) else f"[{json.dumps(key)}]"
+            yield from _leaves(inner, value[key], f"{path}{step}".removeprefix("."))
+    elif isinstance(shape, list) and isinstance(value, list) and shape:
+        names = [str(item["name"]) for item in shape if isinstance(item, dict) and "name" in item]
+        labels = names if len(set(names)) == len(shape) else range(len(shape))
+        for label, inner, item in zip(labels, shape, value, strict=True):
+            yield from _leaves(inner, item, f"{path}[{label}]")
+    else:
+        yield path, value

@@ -1,0 +1,67 @@
+"""Merge patches that move an object between Forge and a Helm release without recreating it.
+
+The new owner also inherits the old one's managed fields, so its next apply drops those that it does not set.
+"""
+
+from __future__ import annotations
+
+from functools import reduce
+
+from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object
+from forge.plan.ownership import APPLIED_BY, annotation, owner_labels
+from forge.plan.values import Owner
+
+HELM_MANAGER = "helm"
+_NAME = "meta.helm.sh/release-name"
+_NAMESPACE = "meta.helm.sh/release-namespace"
+_MANAGED_BY = "app.kubernetes.io/managed-by"
+
+
+def release_of(live: Object) -> HelmRelease | None:
+    name = annotation(live, _NAME)
+    return HelmRelease(annotation(live, _NAMESPACE), name) if name else None
+
+
+def has_forge_fields(live: Object) -> bool:
+    return any(map(_is_forge_apply, live["metadata"].get("managedFields") or ()))
+
+
+def helm_marks(release: HelmRelease) -> dict[str, dict[str, str]]:
+    """The metadata by which helm recognizes an object of the release."""
+    return {
+        "labels": {_MANAGED_BY: "Helm"},
+        "annotations": {_NAME: release.name, _NAMESPACE: release.namespace},
+    }
+
+
+def to_helm(live: Object, release: HelmRelease) -> Object:
+    """Forge's marks stay, so the object is still pruned if helm never gets to it."""
+    return {"metadata": {**helm_marks(release), **_managed_by(live, HELM_MANAGER)}}
+
+
+def without_forge_marks(owner: Owner) -> Object:
+    return {"metadata": {"labels": dict.fromkeys(owner_labels(owner)), "annotations": {APPLIED_BY: None}}}
+
+
+def to_forge(live: Object, owner: Owner, key: str) -> Object:
+    labels = {**owner_labels(owner), _MANAGED_BY: None}
+    annotations = {APPLIED_BY: key, _NAME: None, _NAMESPACE: None}
+    return {"metadata": {"labels": labels, "annotations": annotations, **_managed_by(live, FIELD_MANAGER)}}
+
+
+def _managed_by(live: Object, manager: str) -> Object:
+    entries = live["metadata"].get("managedFields") or ()
+    moved = [e for e in entries if _is_forge_apply(e) or e.get("manager") == HELM_MANAGER]
+    if not moved:
+        return {}
+    fields = reduce(_union, (entry.get("fieldsV1") or {} for entry in moved))
+    merged = {**moved[0], "manager": manager, "operation": "Apply", "fieldsV1": fields}
+    return {"managedFields": [merged, *(entry for entry in entries if entry not in moved)]}
+
+
+def _is_forge_apply(entry: Object) -> bool:
+    return (entry.get("manager"), entry.get("operation")) == (FIELD_MANAGER, "Apply")
+
+
+def _union(left: Object, right: Object) -> Object:
+    return {key: _union(left.get(key, {}), right.get(key, {})) for key in left | right}

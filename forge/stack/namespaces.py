@@ -1,0 +1,45 @@
+"""Choose the namespace of an object or release whose step names none."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from forge.plan.objects import HelmRelease, Object, ObjectRef
+from forge.plan.values import Recorded
+from forge.spec.steps import HelmStep
+
+
+class DefaultNamespaces:
+    """New ones go to the context's namespace, and recorded ones stay where they are."""
+
+    def __init__(self, current: str = "default", records: Iterable[Recorded] = ()) -> None:
+        self.current = current
+        self._objects: dict[tuple[str, ...], str] = {}
+        self._releases: dict[str, str] = {}
+        self.releases: set[HelmRelease] = set()
+        for record in records:
+            self.releases.update(map(self.recorded, record.releases))
+            for ref in record.objects:
+                if ref.defaulted and ref.namespace:
+                    self._objects[replace(ref, namespace="").identity] = ref.namespace
+            self._releases |= {r.name: r.namespace for r in record.releases if r.defaulted}
+        self.in_use = tuple(dict.fromkeys((current, *self._objects.values(), *self._releases.values())))
+
+    def ref(self, ref: ObjectRef) -> ObjectRef:
+        """Fill in a missing namespace. API calls ignore it if the kind is cluster-scoped."""
+        if ref.namespace:
+            return ref
+        return replace(ref, namespace=self._objects.get(ref.identity, self.current), defaulted=True)
+
+    def manifest(self, manifest: Object) -> Object:
+        namespace = self.ref(ObjectRef.of(manifest)).namespace
+        return {**manifest, "metadata": {**manifest["metadata"], "namespace": namespace}}
+
+    def release(self, step: HelmStep) -> HelmRelease:
+        namespace = step.namespace or self._releases.get(step.release, self.current)
+        return HelmRelease(namespace, step.release, defaulted=not step.namespace)
+
+    def recorded(self, release: HelmRelease) -> HelmRelease:
+        """Fill in the namespace that an older Forge left to helm."""
+        return replace(release, namespace=release.namespace or self.current)

@@ -1,0 +1,81 @@
+"""Run `praxis-forge` in processes forked from a server that has imported it, to save the start-up time."""
+
+import itertools
+import multiprocessing
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+from pathlib import Path
+
+from forge.cli.main import run
+from forge.host.kube.session import ApiSession
+from forge.host.tools.adapter import LabTools
+from forge.state.store import StateStore
+from tests.kit.praxis_forge import Forge
+
+_PROCESSES = multiprocessing.get_context("forkserver")
+_PROCESSES.set_forkserver_preload(
+    [
+        __name__,
+        "pytest",
+        "forge.app.down",
+        "forge.cli.runner",
+        "forge.host.clusters.drivers",
+        "forge.host.embedded.host",
+        "forge.host.key_material",
+    ]
+)
+
+
+class ForkedForge(Forge):
+    def __call__(self, *arguments, check=0, kill=None):
+        """kill: (n, seconds) sends SIGKILL that long after the start of the n-th write, API call or command.
+
+        Counting starts at the first write of the state.
+        """
+        with tempfile.TemporaryDirectory() as folder:
+            streams = [Path(folder, name) for name in ("stdout", "stderr")]
+            process = _PROCESSES.Process(
+                target=_main, args=(arguments, self.folder, self.environ, streams, kill)
+            )
+            process.start()
+            process.join(self.timeout_s)
+            if process.is_alive():
+                process.kill()
+                raise subprocess.TimeoutExpired(arguments, self.timeout_s)
+            done = subprocess.CompletedProcess(arguments, process.exitcode, *(s.read_text() for s in streams))
+        assert check in (None, done.returncode), f"exit {done.returncode}\n{done.stdout}\n{done.stderr}"
+        return done
+
+
+def _main(arguments, folder, environ, streams, kill):
+    os.chdir(folder)
+    os.environ.clear()
+    os.environ.update(environ)
+    for descriptor, path in enumerate(streams, 1):
+        os.dup2(os.open(path, os.O_WRONLY | os.O_CREAT), descriptor)
+    if kill:
+        _arm(*kill)
+    sys.exit(run(list(arguments)))
+
+
+def _arm(point, delay_s):
+    calls, writing = itertools.count(1), threading.Event()
+
+    def counted(method):
+        def call(self, *args, **kwargs):
+            if isinstance(self, StateStore):
+                writing.set()
+            if writing.is_set() and next(calls) == point:
+                timer = threading.Timer(delay_s, os.kill, (os.getpid(), signal.SIGKILL))
+                timer.start() if delay_s else timer.run()
+            return method(self, *args, **kwargs)
+
+        return call
+
+    StateStore.write, ApiSession.call, LabTools.run = map(
+        counted, (StateStore.write, ApiSession.call, LabTools.run)
+    )
