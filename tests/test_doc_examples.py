@@ -59,6 +59,8 @@ def check(example):
             load_text(yaml.safe_dump(example))
         case {"kind": kind}:
             check_resource(example, CRDS[kind])
+        case {"metricsConfig": _}:
+            check({"kind": "InferenceProvider", "spec": example})
         case {"type": _}:
             Stack.model_validate({"steps": [example]})
         case {"filter": name}:

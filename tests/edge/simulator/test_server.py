@@ -209,7 +209,9 @@ async def test_repeated_prefixes_hit_the_cache(sim: SimulatorProcess) -> None:
 async def test_by_default_only_vllm_metrics_are_published() -> None:
     async with simulators.running() as plain, client(plain) as api:
         for _ in range(2):
-            await api.completions.create(model="shared-model", prompt="word " * 64, max_tokens=1)
+            await api.chat.completions.create(
+                model="shared-model", messages=[{"role": "user", "content": "word " * 64}]
+            )
         shown = await samples(plain)
     assert all(name.startswith("vllm:") for name in shown)
     assert 0 < shown["vllm:prefix_cache_hits_total"] < shown["vllm:prefix_cache_queries_total"]

@@ -334,9 +334,9 @@ def _killed(lab: FakeLab, command: str, point: int) -> bool:
     writes = 0
     write = StateStore.write
 
-    def counted(store: StateStore, state: object) -> object:
+    def counted(store: StateStore, *arguments) -> object:
         nonlocal writes
-        written = write(store, state)  # type: ignore[arg-type]
+        written = write(store, *arguments)
         writes += 1
         if writes == point:
             raise Killed

@@ -78,7 +78,7 @@ spec:
         - {type: url, url: "https://x/{{ cluster.properties.region }}", sha256: "@SHA@", retries: 2, timeout: 1m, when: "{{ cluster.name }} == east"}
         - {type: manifest, path: .forge/a.yaml}
         - {type: kustomize, path: .forge/k}
-        - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, valuesFiles: [v.yaml], version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
+        - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, plainHttp: true, valuesFiles: [v.yaml], version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
         - {type: deployment, name: d, image: i, namespace: n, args: [x]}
         - {type: service, name: d, port: 80, namespace: n}
         - {type: wait, resource: deployment/d, condition: available, timeout: 2m, namespace: n}

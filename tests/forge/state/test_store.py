@@ -14,7 +14,7 @@ import pytest
 
 from forge.errors import ForgeError
 from forge.plan.values import Key, Owner, Recorded, RecordPhase
-from forge.state.model import State
+from forge.state.model import Operation, State
 from forge.state.store import StateStore
 
 STATE = State(Owner("lab", "1"))
@@ -125,3 +125,23 @@ def test_a_permission_error_is_reported(store: StateStore) -> None:
     with pytest.raises(ForgeError) as raised:
         store.write(STATE)
     assert raised.value.code == "FG0203"
+
+
+def test_logged_records_survive_a_crash_at_any_byte(store: StateStore) -> None:
+    records = [Recorded(Key("service", f"s{n}"), RecordPhase.CREATED) for n in range(20)]
+    states = [
+        store.write(
+            replace(STATE, resources={r.key: r for r in records[1:]}, last_operation=Operation("up", 0))
+        )
+    ]
+    states.append(store.write(states[-1].with_record(records[0]), records[0].key))
+    states.append(store.write(states[-1].without(records[1].key), records[1].key))
+    log = store.log.read_bytes()
+    assert log.count(b"\n") == 2
+    for size in range(len(log) + 1):
+        store.log.write_bytes(log[:size])
+        assert StateStore(store.directory).read() == states[log[:size].count(b"\n")]
+    last = store.write(states[-1].with_record(records[1]))
+    assert not store.log.exists()
+    store.log.write_bytes(log)  # as after a crash between the rewrite and the log's removal
+    assert store.read() == last

@@ -82,9 +82,9 @@ def test_helm_gets_its_values_by_a_private_file(fake: Fake, helm: Path, tmp_path
         "0.1.0",
         "--namespace",
         "sys",
+        "--values",
         "--create-namespace",
         "--reset-values",
-        "--values",
     ]
     assert lab.said[1] == "mode 0o600"
     end = lab.said.index("{")

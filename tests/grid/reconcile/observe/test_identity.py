@@ -10,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from grid.crd.provider import EndpointTls
 from grid.crd.site import GridSite, read_site
 from grid.reconcile.observe.identity import SiteIdentity
+from grid.reconcile.observe.probe_credentials import ProbeCredentials
 from grid.reconcile.observed_state import TlsResult
 from tests.kit.certs import Authority, Leaf
 from tests.kit.operators import identity
@@ -212,5 +214,7 @@ def test_no_tls_context_is_built_from_incomplete_files(mine: Mine) -> None:
 
 def test_a_context_that_only_verifies_needs_no_certificate_of_ours(mine: Mine) -> None:
     (mine.folder / "tls.crt").unlink()
-    made = SiteIdentity(mine.folder).context(check_name=True, client_certificate=False)
+    made = ProbeCredentials(mine.folder).context(
+        EndpointTls(caSecretRef={"namespace": "a", "name": "site-tls"})
+    )
     assert (made.verify_mode, made.check_hostname) == (ssl.CERT_REQUIRED, True)
