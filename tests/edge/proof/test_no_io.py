@@ -98,12 +98,14 @@ filter_chains:
       - {{filter: forwarded_headers, trusted_proxies: ["192.0.2.0/24"], use_standard_header: true}}
       - {{filter: ip_acl, allow: ["10.0.0.0/8"]}}
       - {{filter: cors, allow_origins: ["*"]}}
+      - {{filter: jwt_auth, issuer: "https://issuer.test", audiences: [grid], allow_api_keys: true}}
       - filter: api_key_auth
         keys: [{{sha256: {digest}, tenant: acme}}]
       - {{filter: rate_limit, mode: per_tenant, rate: 10, burst: 10}}
       - {{filter: rate_limit, mode: per_ip, rate: 10, burst: 10}}
       - {{filter: concurrency_limit, max_requests: 10}}
       - {{filter: body_limit, max_bytes: 1000}}
+      - {{filter: mcp}}
       - {{filter: json_body_field, field: model, header: X-Model}}
       - filter: model_authorization
         tenants: {{acme: ["*"]}}

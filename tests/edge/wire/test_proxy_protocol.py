@@ -14,8 +14,9 @@ from hypothesis import strategies as st
 from edge.wire.handler import Peer
 from edge.wire.limits import Limits
 from edge.wire.proxy_protocol import ProxyHeader, parse_header
+from tests.kit.eventually import eventually
 from tests.kit.gateways import cluster, gateway
-from tests.kit.ports import dead_port
+from tests.kit.ports import dead_port, free_port
 from tests.kit.raw_http import client, get
 from tests.kit.two_hops import BODY, TwoHops, key_pair
 
@@ -89,6 +90,11 @@ async def test_other_peers_cannot_claim_an_address():
     assert [each.peer.address for each in edge.service.exchanges] == ["127.0.0.1"]
 
 
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 @pytest.mark.skipif(not shutil.which("haproxy"), reason="haproxy is not installed")
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("version", ["send-proxy", "send-proxy-v2 proxy-v2-options crc32c"])
@@ -99,21 +105,20 @@ async def test_the_client_address_survives_haproxy(tmp_path, scheme, version):
         if scheme == "https":
             listener["tls"] = {"certificates": [key_pair(hops.authority.leaf("127.0.0.1"))]}
         await hops.start_edge(first=[{"filter": "forwarded_headers"}], listener=listener)
-        front, config = hops.enter_context(socket.create_server(("127.0.0.1", 0))), tmp_path / "haproxy.cfg"
+        front, config = free_port(), tmp_path / "haproxy.cfg"
         config.write_text(
-            f"global\n maxconn 10\nlisten front\n bind fd@{front.fileno()}\n"
+            f"global\n maxconn 10\nlisten front\n bind 127.0.0.1:{front}\n"
             f" server edge 127.0.0.1:{hops.edge.port()} {version}\n"
         )
-        haproxy = await asyncio.create_subprocess_exec(
-            "haproxy", "-q", "-f", str(config), pass_fds=[front.fileno()]
-        )
+        haproxy = await asyncio.create_subprocess_exec("haproxy", "-q", "-f", str(config))
         hops.push_async_callback(haproxy.wait)
         hops.callback(haproxy.kill)
+        await eventually(lambda: is_listening(front), "haproxy listens")
         trust = ssl.create_default_context(cafile=hops.authority.path)
         transport = httpx.AsyncHTTPTransport(verify=trust, local_address="127.0.0.9")
         async with httpx.AsyncClient(
             transport=transport, headers={"x-api-key": "key-of-acme"}, timeout=60
         ) as http:
-            for port in (front.getsockname()[1], hops.edge.port()):
+            for port in (front, hops.edge.port()):
                 await http.post(f"{scheme}://127.0.0.1:{port}/", content=BODY + b" " * 300_000)
     assert [each.fields[b"x-forwarded-for"] for each in backend.received] == [b"127.0.0.9"] * 2
