@@ -133,6 +133,9 @@ def test_watch_applies_saved_files_and_survives_a_mistake(forge):
             (forge.folder / "forge.yaml").read_text().replace("{name: key}", "{name: key, bytes: 8}"),
         )
         assert len(ask(endpoint)["KEY"]) == 16
+    forge("evidence", "mark")
+    forge("up", "--replace", "service/echo")
+    assert "echo: id was" in forge("evidence", "diff", check=3).stdout
     with watching(forge, "status") as status:
         read_until(status.stdout, "running")
         forge("service", "stop", "echo")

@@ -8,6 +8,7 @@ from threading import Event
 
 from forge.errors import OperationFailed, UsageError
 from forge.kinds.steps.cluster_view import ClusterView
+from forge.kinds.steps.embedded_limits import embedded_limit
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
@@ -41,6 +42,9 @@ def preflight(
         if not isinstance(cluster := desired.resource, ClusterResource):
             continue
         own = [step for step in steps if step.cluster == cluster.name]
+        for step in own if cluster.driver is Driver.EMBEDDED else ():
+            if advice := embedded_limit(step, adapters, Event()):
+                yield f"{step.step.type} in stack {step.stack} of cluster {cluster.name}: {advice}"
         with suppress(OperationFailed):  # `up` reports an unreachable cluster
             if key in verbs and cluster.driver is Driver.EXISTING:
                 with adapters.open_context(cluster.context or "") as kube:

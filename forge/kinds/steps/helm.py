@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from forge.errors import ToolMissing
-from forge.kinds.namespace import read_namespace
 from forge.kinds.steps.commands import command_failed, kube_contexts, secrets_to_mask
 from forge.kinds.steps.drift import helm_ref
 from forge.kinds.steps.helm_chart import chart_arguments, values_file
@@ -24,6 +23,7 @@ from forge.plan.ownership import is_owned
 from forge.spec.steps import HelmStep
 from forge.stack.handover import has_forge_fields, without_forge_marks
 from forge.stack.helm_storage import record_ref, release_objects, with_status
+from forge.stack.namespace_lookup import read_namespace
 
 _RECOVERY = {
     "pending-install": "uninstalled",

@@ -10,12 +10,13 @@ from typing import Any
 from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.kinds.steps import dns, helm, objects, wait
 from forge.kinds.steps.cluster_view import ClusterView
+from forge.kinds.steps.embedded_limits import embedded_limit
 from forge.kinds.steps.exec import exec_
 from forge.kinds.steps.files import kubeconfig, template_file
 from forge.kinds.steps.recreate import is_immutable_error
 from forge.kinds.steps.task import StepDeadline, StepResult, StepTask
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
-from forge.plan.resources import StepResource
+from forge.plan.resources import Driver, StepResource
 from forge.spec import steps
 from forge.spec.fields import seconds
 from forge.stack.expand import RenderedStep, expand_step
@@ -85,6 +86,9 @@ def _run_with_retries(
             if attempt > rendered.step.retries or outer.is_set():
                 if is_immutable_error(error) and not now.context.recreate:
                     error.hint = f"recreate the step's objects with `praxis-forge up --replace {now.key}`"
+                elif error.code == "FG0733" and now.view.lab.clusters.driver(now.cluster) is Driver.EMBEDDED:
+                    general = f"{error.hint}; the embedded runtime also lacks some built-in kinds"
+                    error.hint = embedded_limit(now.resource, now.view.lab, outer) or general
                 raise
             now.context.progress(
                 f"{error.why or error.what}; trying again ({attempt} of {rendered.step.retries})"

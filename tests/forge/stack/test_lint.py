@@ -47,3 +47,28 @@ def test_validate_and_plan_report_it(lab, tmp_path):
     output = forge("plan", check=1).stderr
     for text in ("east/bad.yaml", "ignores network.subnet", "ignores ports of cluster east"):
         assert text in output
+
+
+def test_plan_and_up_name_what_the_embedded_runtime_lacks(lab, tmp_path):
+    kinds = {
+        "IngressClass": "networking.k8s.io/v1",
+        "Job": "batch/v1",
+        "Secret": "v1",
+        "Gateway": "gateway.networking.k8s.io/v1",
+    }
+    lab.write(
+        "m.yaml",
+        "".join(f"---\n{{apiVersion: {v}, kind: {k}, metadata: {{name: a}}}}\n" for k, v in kinds.items()),
+    )
+    step = "        - {type: manifest, path: m.yaml}\n"
+    forge = Forge(tmp_path / "lab", {"XDG_STATE_HOME": str(tmp_path / "xdg"), "FORGE_NAME": "unserved"})
+    advice = "the embedded runtime has no IngressClass, Job: use KIND"
+    lab.write("forge.yaml", HEAD + step + "        - {type: exec, command: [kubectl, -n, a, exec, pod]}")
+    warnings = forge("plan").stderr
+    assert advice in warnings
+    assert "has no `kubectl exec`" in warnings
+    lab.write("forge.yaml", HEAD + step)
+    try:
+        assert f"help: {advice}" in forge("up", check=1).stderr
+    finally:
+        forge("down")
