@@ -214,12 +214,19 @@ async def test_a_restart_rewrites_nothing(grid: Grid) -> None:
             )
             await soon(lambda: phase(grid, GRID_NETWORK, "production"), "Active")
             await quiet(grid)
+            await soon(lambda: status_names_the_stored_version(grid), True)
             await first.kill()
         before = await versions(grid)
         async with operator(grid.api, grid.tls, EAST) as second:
             await soon(second.is_leader, True)
             await soon(lambda: turned(second, 3), True)
             assert await versions(grid) == before
+
+
+async def status_names_the_stored_version(grid: Grid) -> bool:
+    stored = await grid.api.client.get(CONFIG_MAP, f"grid-overlay-production-{EDGES[0]}", SYSTEM)
+    statuses = (await grid.api.client.get(GRID_NETWORK, "production"))["status"]["overlayStatus"]
+    return stored["metadata"]["resourceVersion"] in [s.get("configMapResourceVersion") for s in statuses]
 
 
 async def turned(running: Any, times: int) -> bool:

@@ -189,3 +189,19 @@ def test_an_unpinned_discovered_site_is_deleted_with_its_member(
 def test_an_isolated_operator_deletes_no_sites(changes: dict[str, Any]) -> None:
     made = read_site(site("new", **MADE))
     assert list(site_removals(dataclasses.replace(NOBODY, sites=(made,), **changes), TOMBSTONE_TTL_S)) == []
+
+
+@pytest.mark.parametrize(
+    ("manager", "pinned", "zone"),
+    [("kubectl", False, "eu"), ("grid-operator", True, "eu"), ("grid-operator", False, "us")],
+)
+def test_gossip_cannot_change_a_manual_or_pinned_sovereignty_zone(manager, pinned, zone):
+    spec = {**FOUND, "sovereigntyZone": "eu", "zone": "old"} | (
+        {"trust": {"canonicalFingerprints": ["a" * 64]}} if pinned else {}
+    )
+    found = resource("GridSite", "new", spec, labels={LABEL_AUTO_DISCOVERED: "true"})
+    found["metadata"]["managedFields"] = [
+        {"manager": manager, "fieldsV1": {"f:spec": {"f:sovereigntyZone": {}}}}
+    ]
+    (write,) = site_writes(world(found, labels=OPEN))
+    assert (write.spec["zone"], (spec | write.spec)["sovereigntyZone"]) == ("1a", zone)
