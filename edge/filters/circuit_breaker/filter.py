@@ -22,6 +22,7 @@ from grid.telemetry.metrics import Counter
 log = logging.getLogger("edge.circuit_breaker")
 
 _STATE: Final = ((b"x-circuit-state", b"open"),)
+_IDLE_WINDOWS: Final = 3  # recovery windows without a request, after which an open circuit is out of date
 
 
 @dataclass(slots=True)
@@ -30,6 +31,7 @@ class Circuit:
 
     breaker: BreakerState = field(default_factory=BreakerState)
     tenant: str | None = None
+    asked_at: float = 0.0  # when a request last met it open
 
     def exempts(self, tenant: str | None) -> bool:
         return self.tenant is not None and tenant != self.tenant
@@ -110,7 +112,14 @@ class CircuitBreaker(_FilterMetadata):
         """Admit a request to an open circuit and return None, or return the seconds to wait."""
         if rule.circuit.exempts(exchange.tenant):
             return None
-        admission = admit(rule.circuit.breaker, rule.settings, self.now())
+        circuit, now = rule.circuit, self.now()
+        idle_s = now - max(circuit.asked_at, circuit.breaker.opened_at or 0.0)
+        circuit.asked_at = now
+        if circuit.breaker.probe_at is None and idle_s >= _IDLE_WINDOWS * rule.settings.window_s:
+            # A standby that recovered unseen must take a whole failover, not one probe.
+            self._update(rule, BreakerState(rule.settings.failures - 1), circuit.tenant)
+            return None
+        admission = admit(circuit.breaker, rule.settings, now)
         self._update(rule, admission.after, rule.circuit.tenant)
         if not admission.allowed:
             return admission.retry_after_s

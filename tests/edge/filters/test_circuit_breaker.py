@@ -167,3 +167,14 @@ def test_a_streaming_probe_closes_the_circuit_at_its_head() -> None:
     bench.clock.at += 10
     run_reply(begin(bench, made)[0], 200)
     assert ask(bench, made, 200) is None
+
+
+def test_an_idle_open_circuit_takes_a_burst_and_reopens_at_one_failure() -> None:
+    bench = FilterHarness()
+    made = breaker(bench)
+    ask(bench, made, 500)
+    ask(bench, made, 500)
+    bench.clock.at += 30
+    assert [begin(bench, made)[1] for _ in range(3)] == [None] * 3
+    ask(bench, made, 500)
+    assert ask(bench, made, 200) == 503
