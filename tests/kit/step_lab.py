@@ -17,7 +17,7 @@ from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanContext
 from forge.plan.interfaces.tools import Tools
-from forge.plan.resources import SecretResource
+from forge.plan.resources import Driver, SecretResource
 from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Phase, Verb
 from forge.spec.load import load_text
 from forge.spec.model import Environment
@@ -56,6 +56,9 @@ class StubClusters:
         if name not in self._accesses:
             raise OperationFailed("FG0401", f"cluster {name} does not stand")
         return self._accesses[name]
+
+    def driver(self, name: str) -> Driver:
+        return Driver.EMBEDDED
 
 
 @dataclass

@@ -42,6 +42,7 @@ def llama_cpp(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LlamaCpp]:
         unavailable(f"{error}; `make test-real` installs it")
     server, log = LlamaCpp(free_port()), tmp_path_factory.mktemp("llama-cpp") / "server.log"
     flags = f"--port {server.port} --alias {server.model} --metrics --parallel 1 --threads 1 --ctx-size 2048"
+    flags += " --threads-http 16"  # each queued request holds one, and /metrics needs another
     env = {"LLAMA_API_KEY": server.token, "HOME": str(log.parent), "MKL_NUM_THREADS": "1"}
     with (
         log.open("wb") as out,

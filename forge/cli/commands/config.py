@@ -70,7 +70,7 @@ def init(
         str | None, Option(metavar="NAME", help="Copy an example environment, such as two-clusters.")
     ] = None,
 ) -> None:
-    """Write a starter forge.yaml with two working services, or a template."""
+    """Write a starter forge.yaml or a template."""
     from forge.app.templates import template_files, write_new_files
     from forge.spec.init import name_from, starter
 

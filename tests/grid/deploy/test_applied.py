@@ -68,8 +68,8 @@ def node(tmp_path_factory: pytest.TempPathFactory, authority: Authority) -> Iter
     """A cluster with two running operators, whose base manifests were applied before their dependencies."""
     with running_node(tmp_path_factory.mktemp("node")) as started:
         started.map_images({"praxis-grid/praxis:dev": []})
-        for file in sorted(DEPLOY.rglob("*.yaml")):
-            if file.name != "kustomization.yaml":
+        for file in sorted(DEPLOY.glob("*/*.yaml")):
+            if file.parent.name != "templates":
                 started.kubectl(f"apply --server-side --field-manager=lab -f {file}")
         leaf = authority.leaf("edge-control")
         put_identity(started, authority, leaf)

@@ -317,7 +317,8 @@ def sort_key(placed: ScoredOffer, order: RoutingOrder) -> tuple[object, ...]:
     """Build the documented sort key; smaller values rank first."""
     admission, tier = ADMISSION_ORDER[placed.admission], TIER_ORDER[placed.tier]
     if order is RoutingOrder.GEOGRAPHY_FIRST:
-        return (admission, tier, -placed.score, not placed.fresh, placed.offer.stable_id)
+        is_api = placed.offer.category is BackendKind.API_PROVIDER
+        return (admission, (tier, is_api), -placed.score, not placed.fresh, placed.offer.stable_id)
     return (admission, not placed.fresh, -placed.score, tier, placed.offer.stable_id)
 
 

@@ -107,6 +107,7 @@ async def test_llama_cpp_is_open_when_idle_and_scores_lower_with_a_queue(llama_c
         body = {"prompt": "Once", "max_tokens": 2000, "ignore_eos": True, "stream": True}
         headers = {"Authorization": f"Bearer {llama_cpp.token}"}
         async with scraper.http.post(f"{llama_cpp.url}/v1/completions", json=body, headers=headers) as reply:
+            reply.raise_for_status()
             await reply.read()
 
     async with scraping(tmp_path, document, anonymous) as scraper:
