@@ -21,13 +21,9 @@ from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey
 from grid.reconcile.decide.overlays import OverlayResult, orphaned_overlays, render_overlays
 from grid.reconcile.decide.providers import evaluate_providers
 from grid.reconcile.decide.sites import evaluate_sites
-from grid.reconcile.decide.statuses import (
-    SiteStatusCache,
-    network_status,
-    provider_statuses,
-    site_statuses,
-    summarise,
-)
+from grid.reconcile.decide.statuses.network import network_status, summarise
+from grid.reconcile.decide.statuses.provider import provider_statuses
+from grid.reconcile.decide.statuses.site import SiteStatusCache, site_statuses
 from grid.reconcile.decide.topology.configmaps import orphaned_topologies, render_topologies
 from grid.reconcile.observed_state import ObservedState
 

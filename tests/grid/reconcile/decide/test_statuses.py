@@ -11,14 +11,9 @@ from grid.mesh.model import Membership, SiteMember
 from grid.reconcile.actions import Emit, WriteStatus
 from grid.reconcile.decide.providers import ProviderState
 from grid.reconcile.decide.sites import SiteState
-from grid.reconcile.decide.statuses import (
-    NetworkSummary,
-    SiteGossip,
-    network_phase,
-    network_status,
-    provider_status,
-    site_status,
-)
+from grid.reconcile.decide.statuses.network import NetworkSummary, network_phase, network_status
+from grid.reconcile.decide.statuses.provider import provider_status
+from grid.reconcile.decide.statuses.site import SiteGossip, site_status
 from grid.scoring.admission import initial_admission
 from grid.scoring.health import ProviderPhase
 from tests.kit.resources import network, provider, site

@@ -1,0 +1,212 @@
+"""Build a GridNetwork's status and Events."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from grid.contract.instants import write_instant
+from grid.contract.names import OVERLAY_V1ALPHA2
+from grid.crd.conditions import ConditionUpdate, conditions
+from grid.crd.network import GridNetwork, NetworkStatus
+from grid.mesh.model import MeshStatus
+from grid.reconcile.actions import Emit, WriteStatus
+from grid.reconcile.decide import policy
+from grid.reconcile.decide.networks import NetworkContext
+from grid.reconcile.decide.overlays import OverlayResult
+from grid.reconcile.decide.sites import SiteState
+from grid.reconcile.decide.statuses.reporting import carry_over, event, join_names
+
+_MESH_TYPES = frozenset({"MeshRunning", "SiteNameUnique"})
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkSummary:
+    """The inputs to a GridNetwork's status, apart from its overlays.
+
+    site_states: the states of its provider sites.
+    remote: the number of providers at other sites.
+    unserved: a message for each gateway that gets no overlay.
+    problems: spec warnings and parse errors.
+    mesh: None if the mesh is starting or not configured.
+    topologies: the entries of `consumerConfigStatus`.
+    """
+
+    site_states: Mapping[str, SiteState] = field(default_factory=dict)
+    remote: int = 0
+    unserved: Sequence[str] = ()
+    problems: Sequence[str] = ()
+    mesh: MeshStatus | None = None
+    topologies: Sequence[Mapping[str, Any]] = ()
+
+
+def summarise(context: NetworkContext, topologies: Sequence[Mapping[str, Any]]) -> NetworkSummary:
+    """Collect a network's site states and warnings for its status."""
+    observed, network = context.observed, context.network
+    problems = list(policy.spec_warnings(network, observed.namespace))
+    if observed.site not in context.site_states:
+        problems.append(f"the operator's own GridSite {observed.site} does not exist")
+    problems += [f"{name}: {'; '.join(errors)}" for name, errors in observed.unreadable.items()]
+    problems += [f"{each['gatewayName']}: {each['message']}" for each in topologies if each["message"]]
+    states = {name: context.site_states[name] for name, s in context.sites.items() if s.spec.role != "edge"}
+    mesh = observed.meshes.get(network.metadata.name)
+    return NetworkSummary(states, len(context.remote), context.unserved, problems, mesh, topologies)
+
+
+def network_status(
+    network: GridNetwork,
+    outcomes: Sequence[OverlayResult],
+    summary: NetworkSummary,
+    now: float,
+) -> Iterator[WriteStatus | Emit]:
+    """Yield a changed GridNetwork status, and Events for phase changes and restored overlays."""
+    before = network.status or NetworkStatus()
+    site_states = summary.site_states
+    phase = network_phase(site_states)
+    status: dict[str, Any] = {
+        "gridId": network.grid_id,
+        "phase": phase,
+        "connectedSites": sum(site_state.verified for site_state in site_states.values()),
+        "distributedProviderCount": summary.remote,
+        "overlayStatus": [_overlay_status(outcome) for outcome in outcomes],
+        "consumerConfigStatus": list(summary.topologies),
+        "budgetStatus": _budgets(network),
+        "conditions": conditions(
+            [*network_conditions(phase, outcomes, summary), *mesh_conditions(network, before, summary.mesh)],
+            before.conditions,
+            network.metadata.generation,
+            now,
+        ),
+        "observedGeneration": network.metadata.generation,
+    }
+    if network.status is None or NetworkStatus.model_validate(status) != network.status:
+        yield WriteStatus("GridNetwork", network.metadata.name, status)
+        if before.phase != phase:
+            note = f"{before.phase} to {phase}"
+            yield event(network, "GridNetwork", phase, note, warning=phase == "Degraded")
+    for outcome in outcomes:
+        if outcome.write is not None and outcome.write.restored:
+            note = f"restored {outcome.write.namespace}/{outcome.write.name} after an external change"
+            yield event(network, "GridNetwork", "OverlayRestored", note, warning=True)
+
+
+def network_phase(site_states: Mapping[str, SiteState]) -> str:
+    """Derive the phase: Pending without sites, Initializing until one is Active, Degraded if one is lost."""
+    phases = {site_state.phase for site_state in site_states.values()}
+    if not phases:
+        return "Pending"
+    if "Unreachable" in phases:
+        return "Degraded"
+    return "Active" if "Active" in phases else "Initializing"
+
+
+def network_conditions(
+    phase: str, outcomes: Sequence[OverlayResult], summary: NetworkSummary
+) -> Iterator[ConditionUpdate]:
+    """Yield a GridNetwork's conditions for readiness, gateways, candidates and spec warnings."""
+    waiting = [
+        outcome.gateway.ref.name + (f": {outcome.failed}" if outcome.failed else "")
+        for outcome in outcomes
+        if outcome.phase == "Rendered"
+    ]
+    unserved, problems = summary.unserved, summary.problems
+    ready = phase in {"Active", "Degraded"} and not waiting and not unserved
+    reason = "GatewaysNotServed" if unserved else "OverlaysWaiting" if waiting else phase
+    yield ConditionUpdate(
+        "Ready",
+        ready,
+        reason,
+        join_names([*unserved, *waiting]) or _phase_message(phase, summary.site_states),
+    )
+    yield ConditionUpdate(
+        "GatewaysServed", not unserved, "GatewaysNotServed" if unserved else "AllServed", join_names(unserved)
+    )
+    gateways = [outcome.gateway for outcome in outcomes if not outcome.gateway.site_known]
+    lost = [f"{gateway.ref.name}: GridSite {gateway.target.site} does not exist" for gateway in gateways]
+    yield ConditionUpdate(
+        "ConsumerSitesKnown", not lost, "GridSiteMissing" if lost else "AllKnown", join_names(lost)
+    )
+    full = [
+        f"{o.gateway.ref.name}: {o.rendered.dropped} candidates dropped"
+        for o in outcomes
+        if o.rendered.dropped
+    ]
+    yield ConditionUpdate(
+        "CandidatesBounded", not full, "TooManyCandidates" if full else "WithinBounds", join_names(full)
+    )
+    duplicates = sorted({name for outcome in outcomes for name in outcome.rendered.duplicates})
+    same = "omitted as duplicates of the same model, site and routingClusterRef: " if duplicates else ""
+    reason = "DuplicateProviders" if duplicates else "AllDistinct"
+    yield ConditionUpdate("CandidatesDistinct", not duplicates, reason, same + join_names(duplicates))
+    yield ConditionUpdate(
+        "SpecHonoured", not problems, "SpecInvalid" if problems else "AllHonoured", join_names(problems)
+    )
+
+
+def _phase_message(phase: str, site_states: Mapping[str, SiteState]) -> str:
+    """Explain why a network is not Active."""
+    if phase == "Pending":
+        return "no provider GridSite references this network in gridNetworkRef"
+    if phase == "Initializing":
+        return f"no provider site is Active yet: see GridSite {join_names(site_states)}"
+    lost = join_names(name for name, site_state in site_states.items() if site_state.phase == "Unreachable")
+    return f"unreachable sites: {lost}" if lost else ""
+
+
+def mesh_conditions(
+    network: GridNetwork, before: NetworkStatus, mesh: MeshStatus | None
+) -> Iterator[ConditionUpdate]:
+    """Yield MeshRunning and SiteNameUnique, keeping the stored conditions while the mesh starts."""
+    if mesh is None:
+        if network.spec.tls.swim_key_ref is not None:
+            yield from (carry_over(each) for each in before.conditions if each.type in _MESH_TYPES)
+        return
+    yield ConditionUpdate("MeshRunning", mesh.running, mesh.reason, mesh.message)
+    if mesh.running:
+        conflict = f"another node uses this site name at {mesh.taken_by}" if mesh.taken_by else ""
+        yield ConditionUpdate(
+            "SiteNameUnique", not conflict, "NameTaken" if conflict else "OnlyOne", conflict
+        )
+
+
+def _overlay_status(outcome: OverlayResult) -> dict[str, Any]:
+    overlay, gateway = outcome.rendered.overlay, outcome.gateway
+    namespace, name = gateway.configmap
+    reason, message = "" if gateway.site_known else "GridSiteMissing", ""
+    if outcome.unroutable:
+        reason = "ClustersNotConfigured"
+        message = f"the gateway has no upstream cluster for candidates of {join_names(outcome.unroutable)}"
+    if outcome.refused:
+        reason, message = "RefusedByGateway", f"the gateway rejected the last overlay: {outcome.refused}"
+    if outcome.failed:
+        reason, message = "OverlayApplyFailed", outcome.failed
+    return {
+        "gatewayName": gateway.ref.name,
+        "namespace": namespace,
+        "configMapName": name,
+        "schemaVersion": OVERLAY_V1ALPHA2,
+        "renderedRevision": overlay.label,
+        "distributedRevision": outcome.overlay_state.distributed,
+        "acceptedRevision": outcome.accepted,
+        "servingRevision": outcome.serving,
+        "renderedAt": write_instant(int(overlay.generated_at or 0)),
+        "configMapResourceVersion": outcome.resource_version,
+        "contentDigest": overlay.digest,
+        "candidateCount": len(overlay.candidates),
+        "droppedCandidates": outcome.rendered.dropped,
+        "phase": outcome.phase,
+        "reason": reason,
+        "message": message,
+        "observedGeneration": gateway.network.metadata.generation,
+    }
+
+
+def _budgets(network: GridNetwork) -> list[dict[str, Any]]:
+    """List the tenants' caps. Spend is zero because this version does not track it."""
+    policy = network.spec.budget_policy
+    tenants = sorted(policy.tenants, key=lambda tenant: tenant.tenant_id) if policy else []
+    return [
+        {"tenantId": tenant.tenant_id, "capUsd": tenant.cap_usd, "spendUsd": 0.0, "spendRatio": 0.0}
+        for tenant in tenants
+    ]

@@ -1,0 +1,86 @@
+"""Build an InferenceProvider's status and Events."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from grid.crd.conditions import ConditionUpdate, conditions
+from grid.crd.provider import ProviderStatus
+from grid.reconcile.actions import Emit, WriteStatus
+from grid.reconcile.decide import messages
+from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
+from grid.reconcile.decide.providers import ProviderState, spec_warnings
+from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending, join_names
+from grid.scoring.admission import AdmissionReason, AdmissionState
+from grid.scoring.health import ProviderPhase
+
+
+def provider_statuses(
+    providers: Iterable[ProviderState], admissions: Mapping[ProviderKey, ProviderAdmission], now: float
+) -> Iterator[WriteStatus | Emit]:
+    """Yield the status actions for local providers. One at several sites shows its first site's admission."""
+    for provider in providers:
+        first = admissions.get(key_of(provider.capacities[0])) if provider.capacities else None
+        yield from provider_status(provider, first.admitted if first else None, now)
+
+
+def provider_status(
+    state: ProviderState, admitted: AdmissionState | None, now: float
+) -> Iterator[WriteStatus | Emit]:
+    """Yield a changed InferenceProvider status, and an Event if its phase or reason changed."""
+    provider, before = state.provider, state.provider.status or ProviderStatus()
+    generation = provider.metadata.generation
+    updates = [
+        ConditionUpdate(
+            "Ready", state.phase is ProviderPhase.AVAILABLE, state.reason or "Available", state.message
+        )
+    ]
+    problems = [*spec_warnings(provider), *state.warnings]
+    updates.append(
+        ConditionUpdate(
+            "SpecHonoured", not problems, "SpecInvalid" if problems else "AllHonoured", join_names(problems)
+        )
+    )
+    if provider.spec.metrics_config is not None and state.capacities:
+        updates.append(_metrics_read(state, before))
+    if admitted is not None:
+        known = (
+            None
+            if admitted.reason is AdmissionReason.AWAITING_SAMPLE
+            else admitted.state == "new_and_existing"
+        )
+        updates.append(
+            ConditionUpdate(
+                "OpenToNewWork", known, _camel(admitted.reason), messages.ADMISSION[admitted.reason]
+            )
+        )
+    status: dict[str, Any] = {
+        "phase": state.phase.value,
+        "reason": state.reason,
+        "matchingSites": list(state.sites),
+        "conditions": conditions(updates, before.conditions, generation, now),
+        "observedGeneration": generation,
+    }
+    if admitted is not None:
+        status["admission"] = {"state": admitted.state.value, "reason": admitted.reason.value}
+    if provider.status is not None and ProviderStatus.model_validate(status) == provider.status:
+        return
+    yield WriteStatus("InferenceProvider", provider.metadata.name, status)
+    if before.phase != state.phase or (before.reason or "") != state.reason:
+        warning = bool(state.reason) and not is_pending(state.reason)
+        note = state.message or f"{before.phase} to {state.phase}"
+        yield event(provider, "InferenceProvider", state.reason or "Available", note, warning=warning)
+
+
+def _metrics_read(state: ProviderState, before: ProviderStatus) -> ConditionUpdate:
+    """Build the MetricsRead condition, keeping the stored one until the first scrape."""
+    if state.read is not None:
+        why = messages.SCRAPE_ERRORS.get(state.scrape_error, "")
+        return ConditionUpdate("MetricsRead", state.read, _camel(state.scrape_error) or "Read", why)
+    known = [carry_over(each) for each in before.conditions if each.type == "MetricsRead"]
+    return known[0] if known else ConditionUpdate("MetricsRead", None, "AwaitingScrape")
+
+
+def _camel(reason: str) -> str:
+    return "".join(part.capitalize() for part in reason.split("_"))

@@ -1,0 +1,163 @@
+"""Build a GridSite's status and Events."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from grid.contract.instants import write_instant
+from grid.crd.conditions import ConditionUpdate, are_current, conditions
+from grid.crd.site import GridSite, SiteStatus
+from grid.mesh.model import Membership, ProviderCapacity, SignatureResult, SiteMember
+from grid.mesh.signed_state import SIGNED_CONDITION
+from grid.reconcile.actions import Emit, WriteStatus
+from grid.reconcile.decide import messages
+from grid.reconcile.decide.sites import SiteState
+from grid.reconcile.decide.statuses.reporting import carry_over, event, is_pending
+from grid.reconcile.observed_state import ObservedState
+
+_PROBE_TIME_REFRESH_S = 600
+
+
+@dataclass(frozen=True, slots=True)
+class SiteGossip:
+    """The gossip-derived inputs to a GridSite's status.
+
+    member: None if the site is not in the mesh.
+    synced: the mesh has synced; until then the stored MemberAlive condition is kept.
+    certificate: the gossiped PEM, or empty.
+    offers, tools, agents: the site offers models, MCP tools, agents. `offers=None` keeps the stored values.
+    """
+
+    member: SiteMember | None = None
+    synced: bool = True
+    certificate: bytes = b""
+    offers: bool | None = None
+    tools: bool = False
+    agents: bool = False
+
+
+# The inputs for which each site's stored status is known to be current.
+SiteStatusCache = Mapping[str, tuple[GridSite, SiteState, SiteGossip]]
+
+
+def site_statuses(
+    observed: ObservedState,
+    states: Mapping[str, SiteState],
+    local: Iterable[ProviderCapacity],
+    cache: SiteStatusCache,
+    now: float,
+) -> tuple[list[WriteStatus | Emit], SiteStatusCache]:
+    """Return the status actions for all sites and the next cache, skipping sites with unchanged inputs."""
+    actions: list[WriteStatus | Emit] = []
+    current = {}
+    offering = _offered_kinds((*local, *observed.capacities))
+    refresh_before = write_instant(int(now) - _PROBE_TIME_REFRESH_S)
+    for site in observed.sites:
+        name = site.metadata.name
+        key = observed.mesh_key(site)
+        offers = offering.get(name, (False if observed.settled else None, False, False))
+        certificate = observed.certificates.get(key, b"")
+        gossip = SiteGossip(observed.members.get(key), observed.settled, certificate, *offers)
+        inputs, cached = (site, states[name], gossip), cache.get(name)
+        unchanged = cached is not None and cached[0] is site and cached[1:] == inputs[1:]
+        probe = observed.site_probes.get(name)
+        probed_at = probe.at + observed.clock_offset_s if probe and probe.at else None
+        refresh = probed_at is not None and _needs_refresh(site, probed_at, refresh_before)
+        if (refresh or not unchanged) and (
+            needed := list(site_status(*inputs, now, probed_at, force=refresh))
+        ):
+            actions += needed
+        else:
+            current[name] = inputs
+    return actions, current
+
+
+def _offered_kinds(capacities: Iterable[ProviderCapacity]) -> dict[str, tuple[bool, bool, bool]]:
+    """Return whether each site with a provider offers models, tools and agents."""
+    found: dict[str, tuple[bool, bool, bool]] = {}
+    for each in capacities:
+        models, tools, agents = found.get(each.site, (False, False, False))
+        found[each.site] = (
+            models or bool(each.models),
+            tools or bool(each.tools),
+            agents or bool(each.agents),
+        )
+    return found
+
+
+def _needs_refresh(site: GridSite, probed_at: float, refresh_before: str) -> bool:
+    """Check whether lastProbeTime is old and there is a newer probe. UTC timestamps sort as text."""
+    stored = (site.status.last_probe_time if site.status else None) or ""
+    return stored < refresh_before and stored < write_instant(int(probed_at))
+
+
+def site_status(
+    site: GridSite,
+    site_state: SiteState,
+    gossip: SiteGossip,
+    now: float,
+    probed_at: float | None = None,
+    *,
+    force: bool = False,
+) -> Iterator[WriteStatus | Emit]:
+    """Yield a changed GridSite status, and an Event if its phase or reason changed."""
+    before = site.status or SiteStatus()
+    pem = gossip.certificate.decode("ascii", "replace") or before.public_cert_pem
+    ready = site_state.verified and not site_state.message
+    updates = [ConditionUpdate("Ready", ready, site_state.reason, site_state.message)]
+    updates += _membership(site_state, gossip, before)
+    if site.spec.trust is not None:
+        updates += _signature(gossip.member, before)
+    shown = (
+        before.capabilities.inference,
+        before.capabilities.agent_tools,
+        before.capabilities.agent_to_agent,
+    )
+    offers = shown if gossip.offers is None else (gossip.offers, gossip.tools, gossip.agents)
+    stored = (before.phase, before.public_cert_pem, shown)
+    unchanged = not force and stored == (site_state.phase, pem, offers)
+    if unchanged and are_current(updates, before.conditions, site.metadata.generation):
+        return
+    moved = before.phase != site_state.phase
+    status: dict[str, Any] = {
+        **(before.model_dump(by_alias=True, exclude_none=True) if site.status else {}),
+        "phase": site_state.phase,
+        "reason": site_state.reason,
+        "message": site_state.message,
+        "conditions": conditions(updates, before.conditions, site.metadata.generation, now),
+        "observedGeneration": site.metadata.generation,
+    }
+    status["capabilities"] = dict(zip(("inference", "agentTools", "agentToAgent"), offers, strict=True))
+    if pem:
+        status["publicCertPem"] = pem
+    if probed_at is not None:
+        status["lastProbeTime"] = write_instant(int(probed_at))
+    if moved:
+        status["lastTransitionTime"] = write_instant(int(now))
+    yield WriteStatus("GridSite", site.metadata.name, status)
+    if moved or before.reason != site_state.reason:
+        note = f"{before.phase} to {site_state.phase}" if moved else site_state.phase
+        warning = not ready and not is_pending(site_state.reason)
+        yield event(site, "GridSite", site_state.reason, site_state.message or note, warning=warning)
+
+
+def _membership(site_state: SiteState, gossip: SiteGossip, before: SiteStatus) -> Iterator[ConditionUpdate]:
+    """Yield the MemberAlive condition. Keep the stored one until the mesh syncs, or if the site has left."""
+    if gossip.member is not None:
+        alive = gossip.member.state in {Membership.ALIVE, Membership.SUSPECT}
+        why = messages.MEMBER_DEAD if gossip.member.state is Membership.DEAD else ""
+        yield ConditionUpdate("MemberAlive", alive, gossip.member.state.capitalize(), why)
+    elif not gossip.synced or site_state.phase == "Left":
+        yield from (carry_over(each) for each in before.conditions if each.type == "MemberAlive")
+
+
+def _signature(member: SiteMember | None, before: SiteStatus) -> Iterator[ConditionUpdate]:
+    """Yield the StateSigned condition. Keep the stored one while no state from the site is known."""
+    if member is None or (result := member.signature) is None:
+        yield from (carry_over(each) for each in before.conditions if each.type == SIGNED_CONDITION)
+    else:
+        yield ConditionUpdate(
+            SIGNED_CONDITION, result is SignatureResult.VERIFIED, result.value, messages.SIGNATURES[result]
+        )
