@@ -14,7 +14,7 @@ from forge.kinds.steps.helm_handover import ReleaseObjects, is_known, take_into_
 from forge.kinds.steps.recreate import delete_for_recreation
 from forge.kinds.steps.task import StepResult, StepTask
 from forge.plan.interfaces.clusters import ClusterAccess
-from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.kube import Kube, read_namespace
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.interfaces.tools import CommandResult
@@ -23,7 +23,6 @@ from forge.plan.ownership import is_owned
 from forge.spec.steps import HelmStep
 from forge.stack.handover import has_forge_fields, without_forge_marks
 from forge.stack.helm_storage import record_ref, release_objects, with_status
-from forge.stack.namespace_lookup import read_namespace
 
 _RECOVERY = {
     "pending-install": "uninstalled",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Protocol, TypeAlias
 
+from forge.errors import OperationFailed
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
@@ -132,3 +133,13 @@ class Kube(Protocol):
 
 KubeOpener: TypeAlias = Callable[[str], Kube]
 """Returns a cluster's API client by cluster name, connecting on first use."""
+
+
+def read_namespace(kube: Kube, name: str) -> Object | None:
+    """Return the Namespace, or None if it is missing. One that may not be read is assumed to exist."""
+    try:
+        return kube.get("v1", "Namespace", "", name)
+    except OperationFailed as error:
+        if error.code != FORBIDDEN:
+            raise
+        return {"metadata": {"name": name}}
