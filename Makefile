@@ -45,7 +45,7 @@ LOCK := $(BIN)/uv pip compile pyproject.toml --quiet --universal --python-versio
 lock: ## rewrite requirements/ from pyproject.toml; LOCK_FLAGS=--upgrade takes newer versions
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@$(PIP) uv
-	$(LOCK) $(LOCK_FLAGS) --extra dev -o requirements/dev.txt
+	$(LOCK) $(LOCK_FLAGS) --extra dev --extra otlp -o requirements/dev.txt
 	$(LOCK) -c requirements/dev.txt -o requirements/runtime.txt
 
 WHEEL := $(BIN)/python -m pip wheel --quiet --disable-pip-version-check
