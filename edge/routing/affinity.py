@@ -21,7 +21,7 @@ from typing import Final
 from grid.contract.overlay import Candidate
 
 VERSION: Final = b"praxis-affinity-v1"
-# Reserved, so that route classes can be added without a new key version.
+# Always empty: a route class belongs to a logical model, whose name is already in the key.
 ROUTE_CLASS: Final = b""
 # A UUID is 36 bytes, a conversation id of the known APIs under 70.
 MAX_SESSION_BYTES: Final = 128

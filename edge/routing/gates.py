@@ -86,5 +86,7 @@ def ramped(candidates: Candidates, draw: int) -> Candidates:
 
 
 def best_tier(candidates: Candidates) -> Candidates:
-    """Keep the candidates in the same tier as the top-ranked one."""
-    return tuple(candidate for candidate in candidates if candidate.tier is candidates[0].tier)
+    """Keep the candidates with the top-ranked one's tier and, for a logical model, its model."""
+    return tuple(
+        each for each in candidates if each.tier is candidates[0].tier and each.name == candidates[0].name
+    )

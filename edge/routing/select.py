@@ -2,9 +2,9 @@
 
     1  tenant and model authorization    is_authorized
     2  capability and trust              capability: in the snapshot, with a configured cluster
-    3  residency                         gates.resident
+    3  residency                         gates.resident; the tenant's regions, in restrictions
     4  health, freshness, admission      gates.untried, open_to_existing, open_to_new, fresh_first
-    5  route class                       unused: no overlay carries one
+    5  route class                       restrictions, for logical models
     6  established binding               bound_decision
     7  best tier                         gates.ramped, best_tier
     8  rank                              Grid's order, preserved by every step
@@ -156,7 +156,7 @@ def _hashed(key: bytes, open_: Choices) -> Candidate:
 def _refusal(route: Route, asked: RouteQuery, policy: SelectionPolicy) -> Reason:
     """Return the reason of the first gate that left no candidate."""
     if not route.candidates:
-        return Reason.UNCONFIGURED
+        return route.if_empty
     allowed = resident(route.candidates, policy.sites)
     if not allowed:
         return Reason.NOT_RESIDENT

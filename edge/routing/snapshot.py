@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass
 
+from edge.routing.decision import Reason
 from edge.routing.gates import Candidates, Choices, choices
 from grid.contract.overlay import FULL_PERCENT, TIER_ORDER, Candidate, Overlay
 
@@ -29,6 +30,7 @@ class Route:
     choices: precomputed for requests without restrictions.
     unconfigured: the number of candidates skipped for lack of a cluster.
     ramping: a candidate is ramping up, so the choice varies per request.
+    if_empty: the reason for refusing when there is no candidate at all.
     """
 
     kind: str
@@ -38,6 +40,7 @@ class Route:
     choices: Choices
     unconfigured: int = 0
     ramping: bool = False
+    if_empty: Reason = Reason.UNCONFIGURED
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +48,7 @@ class Snapshot:
     """An indexed overlay. `accepted_at` is Unix seconds; `unconfigured` is summed over all routes.
 
     prior_age_s: how old the process's first overlay already was when accepted; counts towards expiry.
+    is_derived: made for some requests only, by `edge.routing.restrictions`.
     """
 
     overlay: Overlay
@@ -52,6 +56,7 @@ class Snapshot:
     routes: Mapping[Capability, Route]
     unconfigured: int
     prior_age_s: float = 0.0
+    is_derived: bool = False
 
 
 def index(overlay: Overlay, clusters: Container[str], accepted_at: float) -> Snapshot:
@@ -68,12 +73,18 @@ def in_order(candidates: Iterable[Candidate]) -> Candidates:
     return tuple(sorted(candidates, key=_sort_key))
 
 
+def build_route(
+    kind: str, name: str, candidates: Candidates, *, tiered: bool, unconfigured: int = 0
+) -> Route:
+    """Precompute the route for *candidates*, which are best first."""
+    ramping = any(candidate.ramp_percent < FULL_PERCENT for candidate in candidates)
+    return Route(kind, name, candidates, tiered, choices(candidates, tiered=tiered), unconfigured, ramping)
+
+
 def _route(capability: Capability, offered: list[Candidate], clusters: Container[str]) -> Route:
     configured = in_order(candidate for candidate in offered if candidate.cluster in clusters)
     tiered = all(candidate.tier is not None for candidate in offered)
-    unconfigured = len(offered) - len(configured)
-    ramping = any(candidate.ramp_percent < FULL_PERCENT for candidate in configured)
-    return Route(*capability, configured, tiered, choices(configured, tiered=tiered), unconfigured, ramping)
+    return build_route(*capability, configured, tiered=tiered, unconfigured=len(offered) - len(configured))
 
 
 def _sort_key(candidate: Candidate) -> tuple[int, int, str]:

@@ -45,6 +45,7 @@ def strict(item: fields.Json, _place: int) -> Candidate:
         credential=fields.credential(item),
         weight=fields.bounded(item, "traffic_weight", 1, MAX_WEIGHT),
         ramp_percent=fields.bounded(item, "ramp_percent", FULL_PERCENT, FULL_PERCENT),
+        region=fields.optional_identifier(item, "region"),
     )
     if found.stable_id != stable_id(*found.identity):
         raise OverlayRejected(RejectReason.STABLE_ID_MISMATCH)

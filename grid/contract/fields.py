@@ -45,6 +45,12 @@ def identifier(owner: Json, field: str) -> str:
     return value
 
 
+def optional_identifier(owner: Json, field: str) -> str:
+    """Read an identifier, or return "" for anything else, as a reader that does not know the field would."""
+    value = owner.get(field)
+    return value if isinstance(value, str) and is_identifier(value) else ""
+
+
 def instant(owner: Json, field: str) -> float:
     try:
         return read_instant(text(required(owner, field), field))

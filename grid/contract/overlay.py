@@ -81,6 +81,7 @@ class Candidate:
     score: informational only.
     weight: its share of new work relative to equal candidates.
     ramp_percent: the percentage of new work for which it is eligible while it ramps up.
+    region: the site's region; empty if unknown.
     """
 
     kind: str
@@ -96,6 +97,7 @@ class Candidate:
     credential: Credential | None = None
     weight: int = 1
     ramp_percent: int = FULL_PERCENT
+    region: str = ""
 
     @property
     def identity(self) -> tuple[str, str, str, str]:

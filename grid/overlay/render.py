@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from operator import attrgetter, is_
 
 from grid.contract.names import INFERENCE_MODEL
-from grid.contract.overlay import MAX_CANDIDATES, Candidate, Format, Overlay
+from grid.contract.overlay import MAX_CANDIDATES, Candidate, Format, Overlay, is_identifier
 from grid.contract.write import digest_of, routed_text
 from grid.overlay.target import OverlayTarget, RenderedOverlay
 from grid.scoring.distance import TierCache
@@ -232,6 +232,7 @@ def _candidate(scored: ScoredOffer, place: int) -> Candidate:
         credential=offer.credential,
         weight=offer.weight,
         ramp_percent=offer.ramp_percent,
+        region=offer.place.region if is_identifier(offer.place.region) else "",
     )
 
 

@@ -8,6 +8,7 @@ from edge.chain import Exchange
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.targets import CANDIDATE, REQUEST_ID, REVISION, ModelTargets, RouteTarget
+from edge.filters.model_field import replace_model
 from edge.routing.attempts import AttemptBudget
 from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
@@ -31,6 +32,7 @@ class RequestFailover:
         "_attempts",
         "_began_at",
         "_exchange",
+        "_is_renamed",
         "_model",
         "_outcome",
         "_routing",
@@ -58,6 +60,7 @@ class RequestFailover:
         self._target: RouteTarget | None = None
         self._outcome = _NO_SESSION
         self._turn = -1
+        self._is_renamed = False
 
     def begin(self) -> Reason | None:
         """Route to the first candidate, or return the reason why there is none."""
@@ -167,6 +170,15 @@ class RequestFailover:
             query.spread_key = (self._exchange.request_id or "").encode()
         return query
 
+    def _name_model(self, model: str) -> None:
+        """Put the candidate's model in place of a logical one, or of an earlier attempt's."""
+        exchange, header = self._exchange, self._routing.model_header
+        if model != self._model or self._is_renamed:
+            self._is_renamed, exchange.model = True, model
+            replace_model(exchange.request, model)
+            if header in exchange.request.fields:
+                exchange.request.fields[header] = model.encode()
+
     def _send_to(self, target: RouteTarget, now: float) -> None:
         """Set the exchange fields and routing headers for *target*, replacing an earlier attempt's."""
         routing, exchange = self._routing, self._exchange
@@ -177,6 +189,8 @@ class RequestFailover:
         if routing.ejections.until:
             routing.ejections.start_probe(target.cluster, now)
             routing.ejections.start_probe(target.stable_id, now)
+        if self._snapshot.is_derived and exchange.model is not None:
+            self._name_model(target.candidate.name)
         self._target = target
         exchange.cluster = target.cluster
         exchange.candidate = target.stable_id

@@ -21,6 +21,7 @@ from edge.filters.grid_route.options import AffinityOptions, Options, StoredResp
 from edge.filters.grid_route.sources import overlay_file, read_secrets, static_snapshot
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.stored_responses import StoredResponses
+from edge.filters.model_field import replace_model_or_refuse
 from edge.overlay_reload import OverlayFile
 from edge.routing.affinity import InvalidSessionId, read_session
 from edge.routing.attempts import RetryBudget
@@ -31,6 +32,7 @@ from edge.routing.ejection import Ejections
 from edge.routing.overlay_store import OverlayView
 from edge.routing.placement import PlacementRules, Session
 from edge.routing.response_ids import ResponseIdCodec
+from edge.routing.restrictions import Restrictions
 from edge.routing.select import SelectionPolicy, Spread
 from edge.routing.snapshot import Snapshot
 from grid.contract.names import MCP_TOOL
@@ -68,6 +70,7 @@ class GridRoute(_FilterMetadata):
     header: bytes
     traits: Traits
     responses: StoredResponses | None = None
+    restrictions: Restrictions | None = None
     safe_names: set[bytes] = field(default_factory=set)
 
     @classmethod
@@ -83,8 +86,9 @@ class GridRoute(_FilterMetadata):
             if file
             else OverlayView(context.clusters, static_snapshot(options, context))
         )
+        needs_tenant = options.tenant_regions or (affinity and affinity.secret_file)
         traits = Traits(
-            reads=frozenset({"model", "tenant"} if affinity and affinity.secret_file else {"model"}),
+            reads=frozenset({"model", "tenant"} if needs_tenant else {"model"}),
             writes=frozenset({"cluster", "candidate", "session", "decision", "credential"}),
         )
         header = affinity.session_header.lower().encode() if affinity else b""
@@ -94,7 +98,7 @@ class GridRoute(_FilterMetadata):
             responses = StoredResponses(
                 routing, ResponseIdCodec(routing.rules.secrets), stored.allow_provider_ids
             )
-        return cls(options, file, view, routing, affinity, header, traits, responses)
+        return cls(options, file, view, routing, affinity, header, traits, responses, options.restrictions())
 
     def on_body(self, exchange: Exchange) -> Response | None:
         if exchange.next_upstream is not None:
@@ -113,6 +117,14 @@ class GridRoute(_FilterMetadata):
         snapshot = self.view.snapshot
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
+        if self.restrictions is not None:
+            model = exchange.model
+            snapshot = self.restrictions.snapshot_for(snapshot, exchange.tenant, model)
+            # Each attempt rewrites the body, so reject one that cannot be rewritten before the first.
+            if model is not None and model in self.restrictions.logical_models:
+                invalid = replace_model_or_refuse(exchange, model)
+                if invalid is not None:
+                    return invalid
         if exchange.mcp is not None:
             return self._route_mcp(exchange, exchange.mcp, snapshot, session)
         responses = self.responses
@@ -233,6 +245,7 @@ def _build_state(options: Options, affinity: AffinityOptions | None, context: Fi
         context.new_id,
         options.overlay_file is not None and options.overlay_age.hard_expiry == "reject",
         RetryBudget(budget.percent, budget.min_retries_per_second) if budget else None,
+        options.model_header.lower().encode(),
     )
 
 

@@ -14,8 +14,11 @@ from edge.routing.attempts import MAX_ATTEMPTS
 from edge.routing.binding_rate import BindingRate
 from edge.routing.bindings import BindingLimits
 from edge.routing.freshness import AgePolicy, HardExpiry
+from edge.routing.restrictions import LogicalModel, Regions, Restrictions, RouteClass
+from grid.contract.overlay import Tier
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
+ModelName = Annotated[str, Field(pattern=r"^[!-~]{1,256}$")]
 Seconds = Annotated[float, Field(gt=0, le=1e9)]
 
 
@@ -25,6 +28,7 @@ class StaticCandidate(StrictModel):
     site: Text
     cluster: Text
     fresh: bool = True
+    region: str = ""
 
 
 class OverlayScope(StrictModel):
@@ -112,6 +116,28 @@ class StoredResponseOptions(StrictModel):
     allow_provider_ids: bool = True
 
 
+class RouteClassOptions(StrictModel):
+    """Where a logical model may be served. Every field that is set must match.
+
+    max_tier: the farthest locality tier, as seen from this gateway.
+    """
+
+    regions: list[Text] | None = None
+    sites: list[Text] | None = None
+    max_tier: Literal["same_site", "same_zone", "same_region", "cross_region", "unknown"] = "unknown"
+
+    @property
+    def route_class(self) -> RouteClass:
+        return RouteClass(_as_set(self.regions), _as_set(self.sites), Tier(self.max_tier))
+
+
+class LogicalModelOptions(StrictModel):
+    """A name for `models`, in order of preference. `route_class` is a key of `route_classes`."""
+
+    models: Annotated[list[ModelName], Field(min_length=1, max_length=32)]
+    route_class: Text | None = None
+
+
 class Options(StrictModel):
     """Routing settings.
 
@@ -122,7 +148,10 @@ class Options(StrictModel):
     sites: restricts the sites that may serve requests.
     spread: how requests without a session are distributed among equal candidates.
     max_attempts, attempts_secs: failover limits per request.
-    model_header: informational; the model is read from the exchange.
+    model_header: json_body_field's header, which is updated when a logical model is resolved.
+    tenant_regions: the regions that may serve each tenant.
+    default_regions: the regions for all other tenants; any if unset.
+    logical_models, route_classes: names that clients may use in place of a model, and where each is served.
     """
 
     candidates: Annotated[list[StaticCandidate], Field(max_length=1024)] = Field(default_factory=list)
@@ -144,6 +173,26 @@ class Options(StrictModel):
     attempts_secs: Seconds = 10
     retry_budget: RetryBudgetOptions | None = None
     stored_responses: StoredResponseOptions | None = None
+    tenant_regions: dict[Text, list[Text]] = Field(default_factory=dict)
+    default_regions: list[Text] | None = None
+    logical_models: dict[ModelName, LogicalModelOptions] = Field(default_factory=dict, max_length=1024)
+    route_classes: dict[Text, RouteClassOptions] = Field(default_factory=dict)
+
+    def restrictions(self) -> Restrictions | None:
+        """Build the region gate and the logical models; None if neither is configured."""
+        if not self.tenant_regions and self.default_regions is None and not self.logical_models:
+            return None
+        classes = {name: given.route_class for name, given in self.route_classes.items()}
+        return Restrictions(
+            {tenant: frozenset(regions) for tenant, regions in self.tenant_regions.items()},
+            _as_set(self.default_regions),
+            {
+                name: LogicalModel(
+                    tuple(dict.fromkeys(given.models)), classes.get(given.route_class or "", RouteClass())
+                )
+                for name, given in self.logical_models.items()
+            },
+        )
 
     @property
     def enabled_affinity(self) -> AffinityOptions | None:
@@ -158,6 +207,18 @@ class Options(StrictModel):
     @property
     def debounce_ms(self) -> int:
         return (self.reload or Reload()).debounce_ms
+
+    @model_validator(mode="after")
+    def _logical_models_resolve(self) -> Options:
+        for name, logical in self.logical_models.items():
+            if logical.route_class is not None and logical.route_class not in self.route_classes:
+                raise ValueError(f"logical model {name!r}: add {logical.route_class!r} to route_classes")
+            if name in self.required_models and name not in logical.models:
+                raise ValueError(f"required_models: replace the logical model {name!r} with its models")
+            for model in logical.models:
+                if model in self.logical_models and model not in self.logical_models[model].models:
+                    raise ValueError(f"logical model {name!r}: replace the alias {model!r} with its models")
+        return self
 
     @model_validator(mode="after")
     def _one_source(self) -> Options:
@@ -176,3 +237,7 @@ class Options(StrictModel):
         if self.overlay_file is None and (self.affinity or self.expected_overlay_scope or self.reload):
             raise ValueError("affinity, expected_overlay_scope and reload need overlay_file")
         return self
+
+
+def _as_set(names: list[str] | None) -> Regions:
+    return None if names is None else frozenset(names)

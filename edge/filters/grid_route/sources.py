@@ -73,6 +73,7 @@ def static_snapshot(options: Options, context: FilterContext) -> Snapshot:
             stable_id(given.kind, given.name, given.site, given.cluster),
             rank=rank,
             fresh=given.fresh,
+            region=given.region,
         )
         for rank, given in enumerate(options.candidates)
     )

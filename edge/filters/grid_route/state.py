@@ -33,6 +33,7 @@ class RoutingState:
     max_attempts, within_s: failover limits per request.
     now, wall: monotonic and Unix seconds.
     rejects: an expired overlay rejects requests.
+    model_header: the header in which json_body_field repeats the model.
     turns: the round-robin counter per model.
     """
 
@@ -51,6 +52,7 @@ class RoutingState:
     new_id: Callable[[], str]
     rejects: bool = False
     retry_budget: RetryBudget | None = None
+    model_header: bytes = b"x-model"
     turns: dict[str, int] = field(default_factory=dict)
     is_round_robin: bool = field(init=False)
     spreads_by_key: bool = field(init=False)
@@ -121,6 +123,8 @@ class RoutingState:
 
     def remember(self, snapshot: Snapshot, query: RouteQuery, chosen: RouteTarget, reason: Reason) -> None:
         """Cache a first attempt's decision, unless a cluster is ejected or the choice varies per request."""
+        if snapshot.is_derived:
+            return
         if self._cache.snapshot is not snapshot:
             self._cache = TargetCache(snapshot)
         if chosen.selected is None or self.ejections.until or query.kind != INFERENCE_MODEL:

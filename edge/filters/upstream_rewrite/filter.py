@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-import msgspec
-
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.config.conditions import has_path_prefix
 from edge.config.paths import normalise
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.json_object import read_members
-from edge.filters.multipart import find_field, is_multipart
+from edge.filters.model_field import replace_model_or_refuse
 from edge.filters.upstream_rewrite.options import Options
 
 
@@ -45,18 +42,4 @@ class UpstreamRewrite:
             target = rule.add_prefix.encode() + request.target[len(prefix) :]
             request.set_target(b"/" + target.removeprefix(b"/"))
         model = rule.models.get(exchange.model or "")
-        if model is not None:
-            content_type = request.fields.get(b"content-type", b"")
-            try:
-                request.body = _replace_model(content_type, bytes(request.body), model)
-            except (ValueError, RecursionError):  # json_body_field does not look inside long strings
-                return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
-        return None
-
-
-def _replace_model(content_type: bytes, body: bytes, model: str) -> bytes:
-    """Replace the model in a body that json_body_field has validated."""
-    position = find_field(content_type, body, "model") if is_multipart(content_type) else None
-    if position is not None:
-        return body[: position.start] + model.encode() + body[position.stop :]
-    return msgspec.json.encode({**read_members(body), "model": model})
+        return None if model is None else replace_model_or_refuse(exchange, model)

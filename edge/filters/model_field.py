@@ -1,0 +1,28 @@
+"""Replace the model in a request body that json_body_field has validated."""
+
+from __future__ import annotations
+
+import msgspec
+
+from edge.chain import Exchange, Request, Response, refuse
+from edge.filters.json_object import read_members
+from edge.filters.multipart import find_field, is_multipart
+
+
+def replace_model(request: Request, model: str) -> None:
+    """Give *request* a new body that names *model*. Raises ValueError or RecursionError."""
+    content_type, body = request.fields.get(b"content-type", b""), bytes(request.body)
+    position = find_field(content_type, body, "model") if is_multipart(content_type) else None
+    if position is None:
+        request.body = msgspec.json.encode({**read_members(body), "model": model})
+    else:
+        request.body = body[: position.start] + model.encode() + body[position.stop :]
+
+
+def replace_model_or_refuse(exchange: Exchange, model: str) -> Response | None:
+    """Replace the model, or return 400: json_body_field does not look inside long strings."""
+    try:
+        replace_model(exchange.request, model)
+    except (ValueError, RecursionError):
+        return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
+    return None

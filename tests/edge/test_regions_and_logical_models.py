@@ -1,0 +1,162 @@
+"""Tenant regions are a hard gate, and logical models resolve to real ones for each attempt."""
+
+import json
+import random
+
+import httpx
+import pytest
+from pydantic import ValidationError
+
+from edge.filters.grid_route.options import Options
+from edge.routing.restrictions import LogicalModel, RouteClass, restrict
+from edge.routing.select import RouteQuery, select
+from edge.routing.snapshot import index
+from grid.contract.parse import parse
+from tests.edge.test_stored_responses import PATH, cancel, create, store
+from tests.kit.capabilities import announce
+from tests.kit.overlays import GENERATED_AT_S, candidate, document, encoded
+from tests.kit.ports import dead_port
+from tests.kit.two_hops import TwoHops
+
+EU_ONLY = {"tenant_regions": {"acme": ["eu"]}}
+CHAT = {"logical_models": {"chat": {"models": ["big", "small"]}}}
+ASK_CHAT = b'{"model":"chat","messages":[]}'
+
+
+def site(number, **changes):
+    return candidate(f"site-{number}", cluster=f"site-{number}", **{"rank": number} | changes)
+
+
+def models_seen(backend):
+    return [json.loads(request.body)["model"] for request in backend.received]
+
+
+async def listed(hops, tenant):
+    async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
+        reply = await client.get(f"{hops.edge.url()}/v1/models", headers={"x-api-key": f"key-of-{tenant}"})
+    return [model["id"] for model in reply.json()["data"]]
+
+
+async def test_a_tenant_stays_in_its_region_whatever_others_use_or_it_claims(tmp_path):
+    async with TwoHops(tmp_path) as hops:
+        us, unknown, eu = [await hops.add_provider() for _ in range(3)]
+        candidates = [
+            site(0, region="us"),
+            site(1),
+            site(2, region="eu"),
+            site(0, name="us-only", region="us"),
+        ]
+        await hops.start_edge(route=EU_ONLY, candidates=candidates)
+        for _ in range(3):
+            assert (await hops.post(tenant=b"other")).status == 200
+            assert (await hops.post(b"X-Region: us")).status == 200
+        assert [len(each.received) for each in (us, unknown, eu)] == [3, 0, 3]
+        assert await listed(hops, "acme") == ["shared-model"]
+        assert await listed(hops, "other") == ["shared-model", "us-only"]
+        assert (await hops.post(body=b'{"model":"us-only"}')).status == 503
+
+
+async def test_a_failover_never_leaves_the_region(tmp_path):
+    async with TwoHops(tmp_path) as hops:
+        await hops.add_gateway(dead_port())
+        us = await hops.add_provider()
+        await hops.start_edge(route=EU_ONLY, candidates=[site(0, region="eu"), site(1, region="us")])
+        assert await hops.statuses(3) == [503] * 3
+        assert us.received == []
+        assert (await hops.post(tenant=b"other")).status == 200
+
+
+async def test_a_new_restriction_applies_to_stored_responses(tmp_path):
+    async with TwoHops(tmp_path) as hops:
+        us = await hops.add_provider(store("resp_a"), paths=[PATH.decode()])
+        await hops.start_edge(route=hops.affinity(), candidates=[site(0, region="us")])
+        _, created = await create(hops)
+        await hops.start_edge(route=hops.affinity() | EU_ONLY, candidates=[site(0, region="us")])
+        assert (await cancel(hops, created["id"])).status == 503
+        assert len(us.received) == 1
+
+
+def test_the_operator_writes_the_region_of_the_site():
+    _, _, control = announce()
+    regions = {each.site: each.region for each in parse(control.stored[0].text.encode()).candidates}
+    assert regions == {"provider-east": "us-east"}
+
+
+async def test_a_failover_to_the_next_model_renames_the_request(tmp_path):
+    async with TwoHops(tmp_path) as hops:
+        await hops.add_gateway(dead_port(), model="big")
+        await hops.add_gateway(dead_port(), model="small")
+        small = await hops.add_provider(model="small")
+        candidates = [site(0, name="big"), site(1, name="small"), site(2, name="small")]
+        grants = [{"filter": "model_authorization", "default": ["chat"]}]
+        await hops.start_edge(route=CHAT, candidates=candidates, before_route=grants)
+        assert (await hops.post(body=ASK_CHAT)).status == 200
+        assert json.loads(small.received[0].body) == {"model": "small", "messages": []}
+        assert await listed(hops, "acme") == ["chat"]
+        assert (await hops.post(body=b'{"model":"small"}')).status == 403
+
+
+async def test_sessions_use_the_first_open_model_in_the_route_class(tmp_path):
+    async with TwoHops(tmp_path) as hops:
+        big, small = await hops.add_provider(model="big"), await hops.add_provider(model="small")
+        far = await hops.add_provider(model="far")
+        route = {
+            "logical_models": {"chat": {"models": ["far", "big", "small"], "route_class": "near"}},
+            "route_classes": {"near": {"max_tier": "same_region"}},
+        }
+        candidates = [
+            site(0, name="big"),
+            site(1, name="small"),
+            site(2, name="far", selection_tier="cross_region"),
+        ]
+        await hops.start_edge(route=route | hops.affinity(), candidates=candidates)
+        for session in range(12):
+            await hops.post(b"X-Praxis-Session-ID: %d" % session, body=ASK_CHAT)
+        assert [models_seen(each) for each in (big, small, far)] == [["big"] * 12, [], []]
+
+
+async def test_a_logical_model_without_providers_is_unavailable_not_unknown(tmp_path):
+    async with TwoHops(tmp_path) as hops:
+        await hops.add_backend()
+        await hops.start_edge(route=CHAT)
+        assert (await hops.post(body=ASK_CHAT)).status == 503
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"logical_models": {"a": {"models": ["m"], "route_class": "x"}}}, "add 'x' to route_classes"),
+        ({"logical_models": {"a": {"models": ["b"]}, "b": {"models": ["m"]}}}, "replace the alias 'b'"),
+        ({"logical_models": {"a": {"models": ["m"]}}, "required_models": ["a"]}, "required_models"),
+    ],
+)
+def test_a_logical_model_that_cannot_resolve_is_rejected(options, message):
+    with pytest.raises(ValidationError, match=message):
+        Options.model_validate({"overlay_file": "/overlay.json", **options})
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_every_attempt_passes_both_gates_and_none_is_left_out(seed):
+    rng = random.Random(seed)
+    regions = ["eu", "us", "ap", None]
+    given = [
+        site(
+            n,
+            name=rng.choice(["big", "small", "other"]),
+            region=rng.choice(regions),
+            fresh=rng.random() < 0.8,
+        )
+        for n in range(12)
+    ]
+    overlay = parse(encoded(document(given)))
+    snapshot = index(overlay, {each["cluster"] for each in given}, GENERATED_AT_S)
+    tenant, route_class = (frozenset(rng.sample(regions[:3], 2)) for _ in range(2))
+    derived = restrict(snapshot, tenant, {"chat": LogicalModel(("big", "small"), RouteClass(route_class))})
+    tried = []
+    while chosen := select(derived, RouteQuery("inference_model", "chat", tried=tuple(tried))).candidate:
+        tried.append(chosen.stable_id)
+    expected = [
+        each for each in given if each["name"] != "other" and each.get("region") in tenant & route_class
+    ]
+    expected.sort(key=lambda each: (not each["fresh"], each["name"] != "big", each["rank"]))
+    assert tried == [each["stable_id"] for each in expected]
