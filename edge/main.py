@@ -17,35 +17,41 @@ import secrets
 import signal
 import sys
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from edge.admin import status_metrics
 from edge.admin.certificate_expiry import read_expiry
-from edge.admin.readiness import Readiness, routes
+from edge.admin.readiness import Readiness, overlay_files
 from edge.admin.secret_check import find_missing_secrets
-from edge.chain import Chain
 from edge.config.load import load_partial
 from edge.config.problems import ConfigRejected
-from edge.overlay_reload import OverlayFile, count_reload, watch_overlays
+from edge.overlay_reload import count_reload, watch_overlays
 from edge.server.build import build
 from edge.server.config_dump import dump
 from edge.server.config_reload import ConfigReloader
 from edge.server.jwks_refresh import refresh_signing_keys
-from edge.server.lifecycle import Server
+from edge.server.lifecycle import Server, reload_certificates
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
+from edge.shared_memory import SharedMemory
 from edge.telemetry.log_writer import LogWriter
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.request_ids import RequestIdGenerator
-from edge.tls import ListenerTls, TlsConfigError
+from edge.tls import ListenerTls
 from edge.version import BUILD, version, why_interpreted
 from edge.wire.engine import Engine
 from grid.telemetry import logs
 from grid.telemetry.log_writer import raw_stdout
 
+if TYPE_CHECKING:
+    from edge.workers.worker import WorkerStart
+
 log = logging.getLogger("edge.main")
+
+__all__ = ["config_activator", "main", "monitor_readiness", "overlay_files"]
 
 _SWITCH_INTERVAL_S = 0.00005
 _DNS_THREADS = 16
@@ -90,21 +96,25 @@ def main(argv: Sequence[str] | None = None) -> int:
         parser.error(f"{file} not found: specify the configuration with -c FILE")
     metrics = EdgeMetrics()
     log_writer = LogWriter(raw_stdout(), metrics.access_dropped)
+    ids = RequestIdGenerator(secrets.token_hex(8))
     process = ProcessContext(
         time.monotonic,
         time.time,
-        RequestIdGenerator(secrets.token_hex(8)).new,
+        ids.new,
         log_writer.take,
         metrics=metrics,
     )
     try:
-        config = build(load_partial(file, os.environ), process)
+        loaded = load_partial(file, os.environ)
+        if loaded.gateway.runtime.workers > 1:
+            process.state.shared = SharedMemory(loaded.gateway.runtime.workers)
+        config = build(loaded, process)
     except ConfigRejected as rejected:
         sys.stderr.write("".join(f"praxis-edge: {problem}\n" for problem in rejected.problems))
         return 1
     if args.dump:
         return _print(dump(config))
-    return 0 if args.validate else _serve(file, config, process, log_writer)
+    return 0 if args.validate else _serve(file, config, process, log_writer, ids)
 
 
 def _print(text: str) -> int:
@@ -121,7 +131,9 @@ def _print(text: str) -> int:
     return 0
 
 
-def _serve(file: Path, config: RuntimeConfig, process: ProcessContext, log_writer: LogWriter) -> int:
+def _serve(
+    file: Path, config: RuntimeConfig, process: ProcessContext, log_writer: LogWriter, ids: RequestIdGenerator
+) -> int:
     logs.configure(log_writer, config.loaded.gateway.runtime.log_level)
     log.info("starting", extra={"version": version(), "build": BUILD})
     if why := why_interpreted():
@@ -133,14 +145,79 @@ def _serve(file: Path, config: RuntimeConfig, process: ProcessContext, log_write
     # longer adds 0.5 ms to tail latency.
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     gc.set_threshold(50_000, 20, 50)
-    try:
-        with asyncio.Runner(loop_factory=_loop) as runner:
-            error = runner.run(_run(file, config, process, log_writer))
-    finally:
-        log_writer.finish()
+    _warn(config)
+    if process.state.shared is None:
+        error = _run_server(file, config, process, log_writer, None)
+    else:
+        error = _supervise(file, config, process, log_writer, ids, process.state.shared)
     if error is not None:
         sys.stderr.write(f"praxis-edge: cannot listen: {error.strerror or error}\n")
     return 0 if error is None else 1
+
+
+def _run_server(
+    file: Path,
+    config: RuntimeConfig,
+    process: ProcessContext,
+    log_writer: LogWriter,
+    worker: WorkerStart | None,
+) -> OSError | None:
+    try:
+        with asyncio.Runner(loop_factory=_loop) as runner:
+            return runner.run(_run(file, config, process, log_writer, worker))
+    finally:
+        log_writer.finish()
+
+
+def _supervise(
+    file: Path,
+    config: RuntimeConfig,
+    process: ProcessContext,
+    log_writer: LogWriter,
+    ids: RequestIdGenerator,
+    shared: SharedMemory,
+) -> OSError | None:
+    """Run several workers until a stop signal. Return the error if an address cannot be bound."""
+    from edge.workers.log_relay import LogRelay
+    from edge.workers.supervisor import Supervisor
+
+    level = config.loaded.gateway.runtime.log_level
+
+    def run_worker(start: WorkerStart) -> None:
+        ids.restart(secrets.token_hex(8))
+        log_writer.restart(raw_stdout())
+        process.metrics.access_dropped.cell().value = 0
+        logs.configure(log_writer, level).addFilter(_add_pid)
+        if error := _run_server(file, start.config, process, log_writer, start):
+            raise error
+
+    async def run() -> OSError | None:
+        async with asyncio.TaskGroup() as group:
+            writing = group.create_task(log_writer.run())
+            error = await Supervisor(
+                config, process, shared, partial(_rebuild, file, process), run_worker, relay
+            ).run()
+            writing.cancel()
+        return error
+
+    relay = LogRelay(raw_stdout())
+    log_writer.output = relay
+    try:
+        return asyncio.run(
+            run()
+        )  # not uvloop, whose thread pool and signal state a forked worker would inherit
+    finally:
+        relay.finish()
+        log_writer.finish()
+
+
+def _add_pid(record: logging.LogRecord) -> bool:
+    record.pid = os.getpid()
+    return True
+
+
+def _rebuild(file: Path, process: ProcessContext, before: RuntimeConfig) -> RuntimeConfig:
+    return build(load_partial(file, os.environ), process, before)
 
 
 def _loop() -> asyncio.AbstractEventLoop:
@@ -151,29 +228,36 @@ def _loop() -> asyncio.AbstractEventLoop:
 
 
 async def _run(
-    file: Path, config: RuntimeConfig, process: ProcessContext, log_writer: LogWriter
+    file: Path,
+    config: RuntimeConfig,
+    process: ProcessContext,
+    log_writer: LogWriter,
+    worker: WorkerStart | None,
 ) -> OSError | None:
-    """Serve until a stop signal. Return the error if an address cannot be bound."""
+    """Serve until stopped, alone or as a *worker*. Return the error if an address cannot be bound."""
     stop = asyncio.Event()
     async with Engine() as engine, AsyncExitStack() as stack:
         server = Server(engine, process)
         readiness = Readiness(server, time.time)
         status_metrics.register_gauges(process.metrics, readiness)
-        apply = config_activator(server, readiness, config.status_tls)
+        rebuild = partial(_rebuild, file, process)
+        apply = config_activator(server, readiness, None if worker else config.status_tls)
         reloader = ConfigReloader(
             config,
-            lambda before: build(load_partial(file, os.environ), process, before),
+            rebuild,
             apply,
             process.metrics.reloads,
             time.time,
             loaded_at=time.time(),
         )
-        _on_signals(stop, server.cut_drain_short, reloader.request_reload)
-        _warn(config)
+        if worker is None:
+            _on_signals(stop, server.cut_drain_short, reloader.request_reload)
+        else:
+            server.inherited, server.draining = worker.sockets, worker.draining
         try:
             await server.start(config)
             readiness.certificates = await asyncio.to_thread(read_expiry, config)
-            if config.loaded.gateway.admin is not None:
+            if config.loaded.gateway.admin is not None and worker is None:
                 from edge.admin import endpoints  # a third of start-up time, and `-t` does not need it
 
                 pages = endpoints.AdminEndpoints(server, reloader, readiness, process.metrics)
@@ -182,21 +266,27 @@ async def _run(
             await server.stop(0)
             return error
         async with asyncio.TaskGroup() as group:
-            reloading = group.create_task(reloader.run())
             tasks = [
                 group.create_task(log_writer.run()),
-                group.create_task(
-                    watch_overlays(
-                        lambda: overlay_files((server.config or config).chains),
-                        time.time,
-                        partial(count_reload, process.metrics),
-                    )
-                ),
                 group.create_task(monitor_readiness(readiness)),
                 group.create_task(refresh_signing_keys(lambda: server.config)),
             ]
-            await stop.wait()
-            reloading.cancel()  # a reload must not open listeners during shutdown
+            if worker is None:
+                reloading = group.create_task(reloader.run())
+                overlays = watch_overlays(
+                    lambda: overlay_files((server.config or config).chains),
+                    time.time,
+                    partial(count_reload, process.metrics),
+                )
+                tasks.append(group.create_task(overlays))
+                await stop.wait()
+                reloading.cancel()  # a reload must not open listeners during shutdown
+            else:
+                from edge.workers.worker import SupervisorLink
+
+                link = SupervisorLink(worker.end, server, readiness, rebuild, apply, stop)
+                tasks.append(group.create_task(link.run()))
+                await stop.wait()
             now = server.config or config
             await server.stop(now.loaded.gateway.shutdown_timeout_secs)
             for task in tasks:
@@ -214,10 +304,7 @@ def config_activator(
         await server.apply(config)
         readiness.certificates = found
         if status_tls is not None:
-            try:
-                await asyncio.to_thread(status_tls.reload)
-            except TlsConfigError as unusable:  # changed since validation; another reload follows
-                log.warning("certificate kept", extra={"listener": "status", "file": unusable.what})
+            await asyncio.to_thread(reload_certificates, status_tls, "status")
 
     return apply
 
@@ -232,16 +319,6 @@ async def monitor_readiness(readiness: Readiness) -> None:
         )
         readiness.log_changes()
         await asyncio.sleep(READINESS_INTERVAL_S)
-
-
-def overlay_files(chains: Mapping[str, Chain]) -> dict[OverlayFile, int]:
-    """Return the overlay files to watch, each with its shortest configured debounce in ms."""
-    found: dict[OverlayFile, int] = {}
-    for route in routes(chains):
-        if route.watched_file is not None:
-            file, debounce_ms = route.watched_file, route.debounce_ms
-            found[file] = min(debounce_ms, found.get(file, debounce_ms))
-    return found
 
 
 def _warn(config: RuntimeConfig) -> None:

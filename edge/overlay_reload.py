@@ -55,7 +55,15 @@ class OverlayFile:
 
     def reload(self, now: float) -> ReloadOutcome:
         """Read the file and accept it if valid. *now* is Unix seconds. Blocks."""
-        content, modified_at = read(self.path), _modified_at(self.path)
+        content, modified_at = self.read()
+        return self.offer(content, now, modified_at)
+
+    def read(self) -> tuple[bytes | None, float | None]:
+        """Return the file's content and modification time. Blocks."""
+        return read(self.path), _modified_at(self.path)
+
+    def offer(self, content: bytes | None, now: float, modified_at: float | None) -> ReloadOutcome:
+        """Accept *content* if valid. Blocks."""
         with self._lock:
             return self.accepted.offer(content, now, modified_at)
 
@@ -88,6 +96,7 @@ def read(path: Path) -> bytes | None:
 
 ReloadCallback = Callable[[OverlayFile, ReloadOutcome], None]
 """Called with the outcome of each reload."""
+Reload = Callable[[OverlayFile, float], ReloadOutcome]
 
 
 def count_reload(metrics: EdgeMetrics, file: OverlayFile, outcome: ReloadOutcome) -> None:
@@ -117,7 +126,10 @@ def _add_label_values(label: Label, names: list[str]) -> None:
 
 
 async def watch_overlays(
-    current: Callable[[], Mapping[OverlayFile, int]], wall: Callable[[], float], on_reload: ReloadCallback
+    current: Callable[[], Mapping[OverlayFile, int]],
+    wall: Callable[[], float],
+    on_reload: ReloadCallback,
+    reload: Reload = OverlayFile.reload,
 ) -> None:
     """Watch the files that *current* returns (file -> debounce in ms), until cancelled."""
     async with asyncio.TaskGroup() as group:
@@ -127,12 +139,16 @@ async def watch_overlays(
             for key in tasks.keys() - wanted:
                 tasks.pop(key).cancel()
             for key in wanted - tasks.keys():
-                tasks[key] = group.create_task(watch_overlay(key[0], wall, on_reload, key[1]))
+                tasks[key] = group.create_task(watch_overlay(key[0], wall, on_reload, key[1], reload))
             await asyncio.sleep(_RESCAN_S)
 
 
 async def watch_overlay(
-    file: OverlayFile, wall: Callable[[], float], on_reload: ReloadCallback, debounce_ms: int = 25
+    file: OverlayFile,
+    wall: Callable[[], float],
+    on_reload: ReloadCallback,
+    debounce_ms: int = 25,
+    reload: Reload = OverlayFile.reload,
 ) -> None:
     """Reload *file* after every change, until cancelled. *wall* returns Unix seconds."""
     signal, step_ms = _ChangeSignal(), min(debounce_ms, _STEP_MS)
@@ -145,7 +161,8 @@ async def watch_overlay(
             await signal.debounce((debounce_ms - step_ms) / 1000)
             signal.event.clear()
             try:
-                await _reload(file, wall, on_reload)
+                on_reload(file, await asyncio.to_thread(reload, file, wall()))
+                _log_changes(file)
             except Exception:  # a bug triggered by a file must not stop the gateway
                 log.exception("looking at the overlay failed")
 
@@ -202,12 +219,6 @@ async def _watch_one(folder: Path, signal: _ChangeSignal, step_ms: int) -> None:
 def _inode(folder: Path) -> int:
     """Identify the directory, to notice when it is recreated under the same name."""
     return folder.stat().st_ino
-
-
-async def _reload(file: OverlayFile, wall: Callable[[], float], on_reload: ReloadCallback) -> None:
-    """Reload in a thread and report the outcome."""
-    on_reload(file, await asyncio.to_thread(file.reload, wall()))
-    _log_changes(file)
 
 
 def _log_changes(file: OverlayFile) -> None:

@@ -47,6 +47,14 @@ class ReloaderView(Protocol):
     last_rejection: str | None
 
 
+class Endpoints(Protocol):
+    """The routes of the admin address, and the two that can have addresses of their own."""
+
+    def pages(self) -> Iterator[AdminRoute]: ...
+    def readyz(self) -> AdminRoute: ...
+    def status(self) -> AdminRoute: ...
+
+
 @dataclass(frozen=True, slots=True)
 class AdminPorts:
     """Bound admin ports; 0 where no address is configured."""
@@ -91,7 +99,21 @@ class AdminEndpoints:
 
 
 def details(server: ServerView, reloader: ReloaderView) -> dict[str, object]:
-    """Build the `/details` document. Endpoint addresses appear only with `admin.verbose`."""
+    """Build the `/details` document."""
+    return server_details(server) | {"config": config_details(server.config, reloader)}
+
+
+def config_details(config: RuntimeConfig | None, reloader: ReloaderView) -> dict[str, object]:
+    return {
+        "digest": config.digest if config else None,
+        "loaded_at": reloader.loaded_at,
+        "rejections": reloader.rejections,
+        "last_rejection": reloader.last_rejection,
+    }
+
+
+def server_details(server: ServerView) -> dict[str, object]:
+    """Describe listeners and clusters. Endpoint addresses appear only with `admin.verbose`."""
     config = server.config
     gateway = config.loaded.gateway if config else None
     verbose = gateway is not None and gateway.admin is not None and gateway.admin.verbose
@@ -106,12 +128,6 @@ def details(server: ServerView, reloader: ReloaderView) -> dict[str, object]:
         "version": version(),
         "build": BUILD,
         "overload": server.overload_reason,
-        "config": {
-            "digest": config.digest if config else None,
-            "loaded_at": reloader.loaded_at,
-            "rejections": reloader.rejections,
-            "last_rejection": reloader.last_rejection,
-        },
         "listeners": {
             listener.name: {"address": listener.address, "connections": connections.get(listener.name, 0)}
             for listener in (gateway.listeners if gateway else [])
@@ -125,7 +141,7 @@ def redacted_config(server: ServerView) -> object:
     return redact(server.config.effective()) if server.config else {}
 
 
-async def serve(stack: AsyncExitStack, config: RuntimeConfig, endpoints: AdminEndpoints) -> AdminPorts:
+async def serve(stack: AsyncExitStack, config: RuntimeConfig, endpoints: Endpoints) -> AdminPorts:
     """Serve the configured admin addresses until *stack* closes. Raises OSError."""
     model = config.loaded.gateway.admin
     if model is None:

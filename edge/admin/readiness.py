@@ -15,6 +15,7 @@ from typing import Protocol
 from edge.admin.certificate_expiry import CertificateExpiry
 from edge.chain import Chain
 from edge.filters.grid_route.filter import GridRoute
+from edge.overlay_reload import OverlayFile
 from edge.routing.coverage import coverage, is_covered
 from edge.routing.freshness import Freshness, OverlayAge, check_freshness
 from edge.server.jwks_refresh import jwt_filters
@@ -63,6 +64,16 @@ def routes(chains: Mapping[str, Chain]) -> tuple[GridRoute, ...]:
     """Return the distinct grid_route filters of *chains*, in order."""
     found = (step.filter for chain in chains.values() for step in chain.steps)
     return tuple({id(route): route for route in found if isinstance(route, GridRoute)}.values())
+
+
+def overlay_files(chains: Mapping[str, Chain]) -> dict[OverlayFile, int]:
+    """Return the overlay files to watch, each with its shortest configured debounce in ms."""
+    found: dict[OverlayFile, int] = {}
+    for route in routes(chains):
+        if route.watched_file is not None:
+            file, debounce_ms = route.watched_file, route.debounce_ms
+            found[file] = min(debounce_ms, found.get(file, debounce_ms))
+    return found
 
 
 def not_ready_reasons(

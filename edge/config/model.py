@@ -335,13 +335,13 @@ class BodyLimits(StrictModel):
 class Runtime(StrictModel):
     """Process-wide settings.
 
-    threads: 0 or 1, since the engine has one event loop; more is rejected rather than ignored.
+    threads: the number of worker processes; 0 and 1 both mean a single process.
     max_connections: across all listeners.
-    max_memory_bytes: resident memory above which new requests get 503.
+    max_memory_bytes: resident memory of one worker above which new requests get 503.
     busy_polling: spend a whole core while there is traffic, to cut latency.
     """
 
-    threads: Annotated[int, Field(ge=0, le=1)] = 0
+    threads: Annotated[int, Field(ge=0, le=64)] = 0
     work_stealing: bool = True
     upstream_keepalive_pool_size: Annotated[int, Field(ge=1)] = 64
     max_connections: Annotated[int, Field(ge=1)] | None = None
@@ -350,6 +350,10 @@ class Runtime(StrictModel):
     shed_on_fd_pressure: bool = True
     busy_polling: bool = False
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
+
+    @property
+    def workers(self) -> int:
+        return max(1, self.threads)
 
 
 class InsecureOptions(StrictModel):

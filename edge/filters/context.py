@@ -14,6 +14,7 @@ from typing import Any, Protocol, TypeVar
 from pydantic import BaseModel
 
 from edge.chain import Filter
+from edge.shared_memory import SharedMemory
 from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster
@@ -34,8 +35,12 @@ class FilterConfigError(Exception):
 
 @dataclass(slots=True)
 class FilterStateStore:
-    """Filter state that survives reloads. `end` drops the entries that were not used since `begin`."""
+    """Filter state that survives reloads. `end` drops the entries that were not used since `begin`.
 
+    shared: memory for limits that hold across workers; None in a single process.
+    """
+
+    shared: SharedMemory | None = None
     _state: dict[tuple[str, type], object] = field(default_factory=dict)
     _used: set[tuple[str, type]] = field(default_factory=set)
 

@@ -7,8 +7,11 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from edge.config.networks import parse
+from edge.filters.context import FilterContext
+from edge.shared_memory import SharedTable
 
 _SWEEP_S: Final = 1.0
+_ROUNDING: Final = 0.01  # tokens; a clock reading times a rate keeps few decimal places
 
 
 @dataclass(slots=True)
@@ -40,6 +43,11 @@ class TokenBuckets:
         row = self.rows.get(key)
         return row is not None and row[0] + (now - row[1]) * rate < 1
 
+    def level(self, key: str, rate: float, burst: float, now: float) -> float | None:  # noqa: ARG002
+        """Return the tokens that *key* had after its last request, or None if it has no bucket."""
+        row = self.rows.get(key)
+        return None if row is None else row[0]
+
     def _make_room(self, rate: float, burst: float, max_entries: int, now: float) -> bool:
         """Evict full buckets, at most once a second, and return whether there is room."""
         if now - self.swept_at >= _SWEEP_S:
@@ -48,6 +56,52 @@ class TokenBuckets:
             for key in full:
                 del self.rows[key]
         return len(self.rows) < max_entries
+
+
+class SharedTokenBuckets(TokenBuckets):
+    """Buckets that all workers take from.
+
+    A bucket is one number, the time at which it is full again (GCRA), multiplied by the rate. Each worker
+    stores the value after its own last request, and the highest counts.
+    """
+
+    def __init__(self, table: SharedTable, burst: float) -> None:
+        super().__init__({}, 0.0)
+        self._table = table
+        self._burst = burst
+
+    def take(self, key: str, rate: float, burst: float, max_entries: int, now: float) -> float:  # noqa: ARG002
+        table, clock = self._table, now * rate
+        row = table.row(key, clock)
+        if row < 0:
+            return -math.inf
+        full_at = table.highest(row)
+        full_at = (full_at if full_at > clock else clock) + 1  # noqa: FURB136 - max() costs three times as much
+        left = burst - (full_at - clock)
+        if left < -_ROUNDING:
+            return left
+        table.set(row, full_at)
+        return left if left > 0 else 0.0
+
+    def is_empty(self, key: str, rate: float, now: float) -> bool:
+        level = self.level(key, rate, self._burst, now)
+        return level is not None and level < 1
+
+    def level(self, key: str, rate: float, burst: float, now: float) -> float | None:
+        """Return the tokens that *key* has at *now*, or None if it has no bucket."""
+        row = self._table.find(key)
+        if row < 0:
+            return None
+        used = self._table.highest(row) - now * rate
+        return burst - used + _ROUNDING if used > 0 else burst
+
+
+def token_buckets(context: FilterContext, name: str, rate: float, burst: float, keys: int) -> TokenBuckets:
+    """Return the buckets *name*, which survive reloads and are shared if there are several workers."""
+    shared = context.state.shared
+    if shared is None:
+        return context.state.get_or_create(name, TokenBuckets, TokenBuckets)
+    return SharedTokenBuckets(shared.table(f"{name}/{rate}", keys), burst)
 
 
 def address_key(text: str, bits: int) -> str:

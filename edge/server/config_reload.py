@@ -27,6 +27,10 @@ _DEBOUNCE_MS = 100
 _POLL_MS = 5000  # network file systems and single-file mounts produce no events
 
 
+class WorkersDisagree(Exception):
+    """A worker could not build the configuration, or read other files than the supervisor."""
+
+
 @dataclass(frozen=True, slots=True)
 class RejectedReload:
     """The last rejected configuration.
@@ -47,9 +51,10 @@ class ConfigReloader:
     """Rebuild and activate the configuration when its files change.
 
     build: builds the next configuration, in a thread; raises ConfigRejected.
-    apply: activates it; raises OSError.
+    apply: activates it; raises OSError or WorkersDisagree.
     loaded_at: when the active configuration was loaded, in Unix seconds.
     last_rejection: the first problem of the last rejected configuration.
+    on_revoke: receives the API key digests that a rejected reload revokes, by filter ID.
     """
 
     config: RuntimeConfig
@@ -61,6 +66,7 @@ class ConfigReloader:
     rejections: int = 0
     last_rejection: str | None = None
     requested: asyncio.Event = field(default_factory=asyncio.Event)
+    on_revoke: Callable[[dict[str, set[bytes]]], None] | None = None
     _rejected: RejectedReload = RejectedReload()
     _has_revoked: bool = False  # then even the original files need a rebuild, to restore their keys
 
@@ -105,6 +111,14 @@ class ConfigReloader:
         except OSError as error:  # retry, since no event signals that an address is free
             await self._reject(RejectedReload(frozenset(), active_digest, "", (f"cannot bind: {error}",)))
             return False
+        except WorkersDisagree:
+            if await self._read_digests() == (active_digest, watched_digest):
+                await self._reject(
+                    RejectedReload(frozenset(), active_digest, "", ("a worker cannot build it",))
+                )
+            else:
+                self.requested.set()
+            return False
         except Exception as error:  # a bug triggered by a file must not stop the gateway
             log.exception("reload failed")
             await self._reject(
@@ -127,6 +141,8 @@ class ConfigReloader:
         except Exception:  # as in reload: no file may stop the gateway
             log.exception("checking for revoked API keys failed")
             return
+        if removed and self.on_revoke is not None:
+            self.on_revoke({auth.filter_id: digests for auth, digests in removed})
         for auth, digests in removed:
             auth.revoke(digests)
             self._has_revoked = True

@@ -24,6 +24,16 @@ _SHA256 = re.compile(r"[0-9a-f]{64}", re.IGNORECASE)
 _FILE_PATH: TypeAdapter[str] = TypeAdapter(FilePath)
 
 
+def api_key_filters(config: RuntimeConfig) -> dict[str, ApiKeyAuth]:
+    """Return the `api_key_auth` filters by ID."""
+    return {
+        step.filter.filter_id: step.filter
+        for chain in config.chains.values()
+        for step in chain.steps
+        if isinstance(step.filter, ApiKeyAuth)
+    }
+
+
 def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:
     """Return each active filter with the digests it accepts that are no longer listed on disk. Blocks."""
     active = config.loaded
@@ -31,14 +41,8 @@ def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:
         edited = load_partial(Path(active.document.file), active.load_context.environ)
     except ConfigRejected:
         edited = active
-    filters = {
-        step.filter.filter_id: step.filter
-        for chain in config.chains.values()
-        for step in chain.steps
-        if isinstance(step.filter, ApiKeyAuth)
-    }
     removed = []
-    for filter_id, auth in filters.items():
+    for filter_id, auth in api_key_filters(config).items():
         old = _options(active, filter_id)
         new = _options(edited, filter_id)
         inline = _digests(new.get("keys", old.get("keys")))

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import socket
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -23,6 +24,7 @@ from edge.config.networks import CidrSet
 from edge.server import overload
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.service import ChainService, OverloadState
+from edge.shared_memory import SharedMemory, SharedTable
 from edge.tls import ListenerTls, TlsConfigError
 from edge.wire.engine import Engine
 from edge.wire.limits import Limits
@@ -33,6 +35,7 @@ from edge.wire.pool import Cluster, Endpoint
 log = logging.getLogger("edge.server")
 
 _MEASURE_S = 0.25
+_MAX_LISTENERS = 1000
 
 
 @dataclass(slots=True)
@@ -47,7 +50,10 @@ class ActiveListener:
 
 @dataclass(slots=True)
 class Server:
-    """The running gateway. While `draining`, readiness fails but requests are served until `stop`."""
+    """The running gateway. While `draining`, readiness fails but requests are served until `stop`.
+
+    inherited: in a worker, the supervisor's socket for each listener of the next configuration.
+    """
 
     engine: Engine
     process: ProcessContext
@@ -55,6 +61,7 @@ class Server:
     draining: bool = False
     gate: OverloadState = field(default_factory=OverloadState)
     open: dict[str, ActiveListener] = field(default_factory=dict)
+    inherited: dict[str, socket.socket] = field(default_factory=dict)
     _checks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _group: asyncio.TaskGroup = field(default_factory=asyncio.TaskGroup)
     _watch: asyncio.Task[None] | None = None
@@ -90,11 +97,13 @@ class Server:
                 self._refresh(self.open[model.name], model, config)
         for name in [name for name in self.open if name not in config.chains]:
             self._retire(self.open.pop(name))
+        while self.inherited:  # those of listeners that stayed open
+            self.inherited.popitem()[1].close()
         self._swap_clusters(config)
         self.engine.busy_polling = config.loaded.gateway.runtime.busy_polling
         self.process.state.end()
-        if self.config is not None and self.config.loaded.gateway.admin != config.loaded.gateway.admin:
-            log.warning("needs a restart", extra={"option": "admin"})
+        if self.config is not None and self.process.state.shared is None:
+            warn_of_restart(self.config, config)
         self.config = config
 
     async def stop(self, within_s: float) -> None:
@@ -178,7 +187,10 @@ class Server:
             verify_session=tls.verify_session if tls else None,
             max_connections=model.max_connections,
             share_with=self._listener_at(model),
+            sock=self.inherited.pop(model.name, None),
         )
+        if process.state.shared is not None:
+            listener.count_all = partial(self._count_all, f"listener/{model.name}")
         log.info("listening", extra={"listener": model.name, "address": host, "port": listener.port})
         return ActiveListener(model, listener, service, tls)
 
@@ -189,12 +201,24 @@ class Server:
         kept.listener.max_connections = model.max_connections
         kept.model = model
         if kept.tls is not None and model.tls is not None and model.tls.hot_reload:
-            try:
-                kept.tls.reload()
-            except TlsConfigError as unusable:  # changed since validation; another reload follows
-                log.warning("certificate kept", extra={"listener": model.name, "file": unusable.what})
+            reload_certificates(kept.tls, model.name)
+
+    def _count_all(self, key: str, own: int) -> int:
+        """Publish this worker's connection count under *key*, and return that of all workers."""
+        shared = self.process.state.shared
+        if shared is None:
+            return own
+        table = connection_counts(shared)
+        row = table.row(key, 0.0)
+        if row < 0:
+            return own
+        table.set(row, own)
+        return int(table.total(row))
 
     def _retire(self, old: ActiveListener) -> None:
+        if old.listener.count_all is not None:
+            old.listener.count_all(0)
+            old.listener.count_all = None
         within_s = self.config.loaded.gateway.shutdown_timeout_secs if self.config else 0
         self._group.create_task(_drain(old.listener, within_s))
 
@@ -239,7 +263,7 @@ class Server:
         """Sample resource usage and update the overload state, until cancelled."""
         while True:
             if self.config is not None:
-                connections = sum(self.connections().values())
+                connections = self._count_all("all", sum(self.connections().values()))
                 load = overload.measure(connections)
                 self.process.metrics.open_fds.set(load.descriptors)
                 self.process.metrics.resident_bytes.set(load.memory)
@@ -251,6 +275,27 @@ class Server:
                     log.warning("overload", extra={"state": overload_reason or "over"})
                 self.gate.overload_reason = overload_reason
             await asyncio.sleep(_MEASURE_S)
+
+
+def connection_counts(shared: SharedMemory) -> SharedTable:
+    """Return the workers' client connections per listener, and in total."""
+    return shared.table("connections", _MAX_LISTENERS + 1, held=True)
+
+
+def reload_certificates(tls: ListenerTls, listener: str) -> None:
+    try:
+        tls.reload()
+    except TlsConfigError as unusable:  # changed since validation; another reload follows
+        log.warning("certificate kept", extra={"listener": listener, "file": unusable.what})
+
+
+def warn_of_restart(before: RuntimeConfig, after: RuntimeConfig) -> None:
+    """Log the changes that a reload cannot apply."""
+    old, new = before.loaded.gateway, after.loaded.gateway
+    if old.admin != new.admin:
+        log.warning("needs a restart", extra={"option": "admin"})
+    if old.runtime.workers != new.runtime.workers:
+        log.warning("needs a restart", extra={"option": "runtime.threads"})
 
 
 async def _drain(listener: Listener, within_s: float) -> None:

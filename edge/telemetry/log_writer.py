@@ -49,8 +49,12 @@ class LogWriter:
     """A bounded, non-blocking log buffer. *dropped* counts the lost lines."""
 
     def __init__(self, output: Output, dropped: Counter) -> None:
-        self._output = output
         self._dropped = dropped
+        self.restart(output)
+
+    def restart(self, output: Output) -> None:
+        """Begin with empty buffers and no thread, as each forked worker must."""
+        self.output = output
         self._rows: list[AccessRecord] = []
         self._buffer = bytearray()  # one buffer avoids an allocation per line
         self._log_lines: deque[str] = deque()
@@ -127,7 +131,7 @@ class LogWriter:
         """Write a batch, counting lines as dropped if the output is closed or full."""
         left = memoryview(batch)
         with suppress(OSError, ValueError):
-            while left and (taken := self._output.write(left)):
+            while left and (taken := self.output.write(left)):
                 left = left[taken:]
         if left:
             self._dropped.add(by=bytes(left).count(b"\n"))

@@ -13,6 +13,10 @@ class RequestIdGenerator:
     __slots__ = ("_count", "_high_digits", "_prefix")
 
     def __init__(self, prefix: str) -> None:
+        self.restart(prefix)
+
+    def restart(self, prefix: str) -> None:
+        """Begin a new sequence, as each forked worker must."""
         self._prefix = prefix
         self._count = 0
         self._high_digits = f"{prefix}{0:014x}"

@@ -11,6 +11,7 @@ Leaving the block closes everything that is still open.
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 from collections.abc import Callable
 from types import TracebackType
@@ -23,7 +24,7 @@ from edge.wire.limits import Limits
 from edge.wire.listener import Listener
 from edge.wire.transports import duplicate_sockets
 
-_BACKLOG: Final = 4096
+BACKLOG: Final = 4096
 
 
 class Engine(Dispatcher):
@@ -51,7 +52,7 @@ class Engine(Dispatcher):
         await self._group.__aexit__(None, None, None)
         await asyncio.sleep(0)  # aborted transports notify their protocols in the next loop iteration
 
-    async def listen(
+    async def listen(  # noqa: PLR0913 - all but three are options
         self,
         service: Service,
         host: str,
@@ -62,24 +63,23 @@ class Engine(Dispatcher):
         verify_session: Callable[[ssl.SSLObject], bool] | None = None,
         max_connections: int | None = None,
         share_with: Listener | None = None,
+        sock: socket.socket | None = None,
     ) -> Listener:
         """Open a listener. Raises OSError if the address cannot be bound.
 
         verify_session: called after each TLS handshake; False closes the connection.
         share_with: a listener whose socket is shared, so that replacing it refuses no connection.
+        sock: a bound socket to use instead, which the listener then owns.
         """
         listener = Listener(
             self, self.connector, self.listeners, service, limits or Limits(), max_connections, verify_session
         )
         listener.tls = tls
-        shared = (
-            duplicate_sockets(share_with.server)
-            if share_with is not None and share_with.server is not None
-            else ()
-        )
-        if shared:
-            listener.server = await self.loop.create_server(listener.accept, sock=shared[0], backlog=_BACKLOG)
+        if sock is None and share_with is not None and share_with.server is not None:
+            sock = next(iter(duplicate_sockets(share_with.server)), None)
+        if sock is not None:
+            listener.server = await self.loop.create_server(listener.accept, sock=sock, backlog=BACKLOG)
         else:
-            listener.server = await self.loop.create_server(listener.accept, host, port, backlog=_BACKLOG)
+            listener.server = await self.loop.create_server(listener.accept, host, port, backlog=BACKLOG)
         self.listeners.add(listener)
         return listener

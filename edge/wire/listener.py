@@ -28,7 +28,10 @@ _MAX_EXCESS_CONNECTIONS: Final = 64
 
 
 class Listener(ListenerContext):
-    """Accept and track the client connections of one address. `close` removes it from *registry*."""
+    """Accept and track the client connections of one address. `close` removes it from *registry*.
+
+    count_all: publishes this process's connection count, and returns that of all workers.
+    """
 
     def __init__(
         self,
@@ -43,6 +46,7 @@ class Listener(ListenerContext):
         super().__init__(dispatcher, connector, service, limits)
         self._registry = registry
         self.max_connections = max_connections
+        self.count_all: Callable[[int], int] | None = None
         self._verify_session = verify_session
         self._next_warning_at = 0.0
         self.tls: ssl.SSLContext | None = None
@@ -95,15 +99,20 @@ class Listener(ListenerContext):
     def add_connection(self, connection: DownstreamConnection, tls: ssl.SSLObject | None) -> bool:
         """Register a connection. Return False if it is far over the limit or fails TLS session checks."""
         self.connections.add(connection)
+        count = self._count()
         if tls is not None and self._verify_session is not None and not self._verify_session(tls):
             return False
-        over = len(self.connections) - (self.max_connections or len(self.connections))
+        over = count - (self.max_connections or count)
         connection.is_over_limit = over > 0
         return over <= _MAX_EXCESS_CONNECTIONS
 
     def remove_connection(self, connection: DownstreamConnection) -> None:
         self.connections.discard(connection)
+        self._count()
         self._check_drained()
+
+    def _count(self) -> int:
+        return len(self.connections) if self.count_all is None else self.count_all(len(self.connections))
 
     def _check_drained(self) -> None:
         if not self.connections and not self._handshaking:

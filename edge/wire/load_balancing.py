@@ -261,7 +261,7 @@ def build_strategy(
         case "least_connections":
             return LeastConnections() if even else WeightedLeastConnections(endpoints)
         case "p2c":
-            source = draw or random.Random().random  # noqa: S311 - not security-sensitive
+            source = draw or random.random  # the module's generator is reseeded in each forked worker
             return TwoChoices(source) if even else WeightedTwoChoices(source)
         case "consistent_hash":
             return Rendezvous(endpoints) if even else WeightedRendezvous(endpoints)

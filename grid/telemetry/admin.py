@@ -33,11 +33,15 @@ class AdminResponse:
 
 @dataclass(frozen=True, slots=True)
 class AdminRoute:
-    """An admin endpoint. `answer` receives the request body, which is empty for GET, and must do no I/O."""
+    """An admin endpoint. `answer` receives the request body, which is empty for GET, and must do no I/O.
+
+    refresh: awaited before each answer, to fetch state from another process.
+    """
 
     path: str
     answer: Callable[[bytes], AdminResponse]
     method: str = "GET"
+    refresh: Callable[[], Awaitable[None]] | None = None
 
 
 def text(body: str, status: int = 200) -> AdminResponse:
@@ -126,6 +130,8 @@ async def serve(
 def _handler(route: AdminRoute) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
     async def handle(request: web.Request) -> web.StreamResponse:
         body = await request.read() if request.can_read_body else b""
+        if route.refresh is not None:
+            await route.refresh()
         response = route.answer(body)
         headers = {"Content-Type": response.content_type, "Cache-Control": "no-store"}
         return web.Response(status=response.status, body=response.body, headers=headers)

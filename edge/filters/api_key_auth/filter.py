@@ -20,7 +20,7 @@ from pydantic import ValidationError
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.filters.api_key_auth.options import ApiKey, FailureLimit, KeyFile, Options
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.token_bucket import TokenBuckets, address_key
+from edge.filters.token_bucket import TokenBuckets, address_key, token_buckets
 
 _AUTHORIZATION: Final = b"authorization"
 _BEARER: Final = b"Bearer "  # the usual spelling
@@ -70,6 +70,7 @@ class ApiKeyAuth(_FilterMetadata):
         in_file = _read(context, options.file) if options.file else []
         tenants, header = _by_digest([*options.keys, *in_file]), options.header.lower().encode()
         file_digests = frozenset(_by_digest(in_file))
+        limit = options.failure_limit
         return cls(
             tenants,
             header,
@@ -77,9 +78,9 @@ class ApiKeyAuth(_FilterMetadata):
             options.demo_tenant,
             context.filter_id,
             file_digests,
-            options.failure_limit,
-            options.failure_limit.block_address,
-            context.state.get_or_create(context.filter_id, TokenBuckets, TokenBuckets),
+            limit,
+            limit.block_address,
+            token_buckets(context, context.filter_id, limit.rate, limit.burst, _MAX_ADDRESSES),
         )
 
     def revoke(self, digests: Iterable[bytes]) -> None:

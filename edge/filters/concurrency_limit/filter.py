@@ -7,11 +7,15 @@ from __future__ import annotations
 
 import sys
 from dataclasses import dataclass, field
-from typing import ClassVar
+from typing import ClassVar, Final
 
 from edge.chain import Exchange, Response, Traits, refuse
 from edge.filters.concurrency_limit.options import Options
 from edge.filters.context import FilterContext
+from edge.shared_memory import SharedTable
+
+_ALL: Final = ""
+_MAX_TENANTS: Final = 100_000  # with requests in flight
 
 
 @dataclass(slots=True)
@@ -41,8 +45,18 @@ class ConcurrencyLimit(_FilterMetadata):
     traits: Traits
 
     @classmethod
-    def build(cls, options: Options, context: FilterContext) -> ConcurrencyLimit:
+    def build(cls, options: Options, context: FilterContext) -> ConcurrencyLimit | SharedConcurrencyLimit:
         reads = frozenset({"tenant"}) if options.max_per_tenant is not None else frozenset[str]()
+        if context.state.shared is not None:
+            return SharedConcurrencyLimit(
+                options.max_requests or sys.maxsize,
+                options.max_per_tenant or sys.maxsize,
+                options.retry_after_secs,
+                context.state.shared.table(f"{context.filter_id}/all", 1, held=True),
+                context.state.shared.table(f"{context.filter_id}/tenants", _MAX_TENANTS, held=True),
+                {},
+                Traits(reads=reads),
+            )
         return cls(
             options.max_requests or sys.maxsize,
             options.max_per_tenant or sys.maxsize,
@@ -71,3 +85,36 @@ class ConcurrencyLimit(_FilterMetadata):
             by_tenant[tenant] = left
         else:
             del by_tenant[tenant]
+
+
+@dataclass(frozen=True, slots=True)
+class SharedConcurrencyLimit:
+    """The same limit across workers. held: the rows that each of this filter's requests is counted in."""
+
+    max_requests: int
+    max_per_tenant: int
+    retry_after_s: int
+    everyone: SharedTable
+    tenants: SharedTable
+    held: dict[Exchange, tuple[int, int]]
+    traits: Traits
+
+    def on_head(self, exchange: Exchange) -> Response | None:
+        everyone, tenants = self.everyone, self.tenants
+        all_row, row = everyone.row(_ALL, 0.0), tenants.row(exchange.tenant or "", 0.0)
+        if (
+            row < 0
+            or tenants.total(row) >= self.max_per_tenant
+            or everyone.total(all_row) >= self.max_requests
+        ):
+            return refuse(exchange, 429, "concurrency_limit_exceeded", retry_after_s=self.retry_after_s)
+        everyone.add(all_row, 1.0)
+        tenants.add(row, 1.0)
+        self.held[exchange] = all_row, row
+        return None
+
+    def on_end(self, exchange: Exchange) -> None:
+        rows = self.held.pop(exchange, None)
+        if rows is not None:
+            self.everyone.add(rows[0], -1.0)
+            self.tenants.add(rows[1], -1.0)

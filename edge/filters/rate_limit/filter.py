@@ -14,7 +14,7 @@ from typing import ClassVar, Final
 from edge.chain import Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterContext
 from edge.filters.rate_limit.options import Options
-from edge.filters.token_bucket import TokenBuckets, address_key
+from edge.filters.token_bucket import TokenBuckets, address_key, token_buckets
 from edge.wire.messages import HeaderPrefixCache
 
 _REFUSED: Final = "rate_limit_exceeded"
@@ -60,11 +60,12 @@ class RateLimit(_FilterMetadata):
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> RateLimit:
+        name = f"{context.filter_id}/{options.mode}"
         return cls(
             options.rate,
             options.burst,
             options.max_entries,
-            context.state.get_or_create(f"{context.filter_id}/{options.mode}", TokenBuckets, TokenBuckets),
+            token_buckets(context, name, options.rate, options.burst, options.max_entries),
             options.mode == "per_tenant",
             options.mode == "per_ip",
             128 - options.ipv6_prefix_len,
@@ -84,13 +85,13 @@ class RateLimit(_FilterMetadata):
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Report the current bucket level in `x-ratelimit-*`. Of several limiters, the lowest wins."""
         key = (exchange.tenant or "") if self.per_tenant else self._key(exchange)
-        row = self.buckets.rows.get(key)
+        level = self.buckets.level(key, self.rate, self.burst, exchange.reply_at or exchange.started_at)
         upstream_headers = _UPSTREAM_HEADERS[reply.received]
         if upstream_headers:
             reply.fields = [pair for pair in reply.fields if pair[0] not in upstream_headers]
-        if row is None and exchange.refusal != _REFUSED:
+        if level is None and exchange.refusal != _REFUSED:
             return  # the request never reached this filter
-        left = 0.0 if row is None or row[0] < 0 else row[0]
+        left = 0.0 if level is None or level < 0 else level
         remaining = int(left)
         for name, value in reply.fields:
             if name == _REMAINING:  # set by another limiter in this chain

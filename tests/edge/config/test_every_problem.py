@@ -90,7 +90,7 @@ FAULTS = (
     Fault("type: http", "type: htp", "health_check.type: 'htp' is not 'http' or 'tcp' (did you mean 'http'?)"),
     Fault("timeout_ms: 500", "timeout_ms: 5000", "health_check: timeout_ms must be shorter than interval_ms"),
     Fault("strategy: p2c", "strategy: p2cc", "load_balancer_strategy: 'p2cc' is not"),
-    Fault("threads: 1", "threads: 4", "runtime.threads: should be less than or equal to 1"),
+    Fault("threads: 1", "threads: 65", "runtime.threads: should be less than or equal to 64"),
     Fault("DEBUG", "debug", "runtime.log_level: 'debug' is not"),
 )  # fmt: skip
 

@@ -1,0 +1,87 @@
+"""The supervisor's admin endpoints. Each request first asks the workers for their current state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import reduce
+from typing import Any
+
+from prometheus_client import generate_latest
+from prometheus_client.metrics_core import Metric
+
+from edge.admin.endpoints import config_details
+from edge.config.redact import redact
+from edge.server.config_reload import ConfigReloader
+from edge.workers.merge import merge_details, merge_families, merge_status, to_metric
+from edge.workers.messages import Family, GetMetrics, GetState, State
+from edge.workers.pool import WorkerPool
+from grid.contract.status import NotReady, write_status
+from grid.telemetry import admin
+from grid.telemetry.admin import AdminResponse, AdminRoute
+from grid.telemetry.metrics import CONTENT_TYPE
+
+_STATE_WAIT_S = 0.5  # one stuck worker must not time out a readiness probe
+_METRICS_WAIT_S = 2.0
+
+
+@dataclass(slots=True)
+class SupervisorEndpoints:
+    """The routes of `AdminEndpoints`, for all workers. families: the metrics of every process."""
+
+    pool: WorkerPool
+    reloader: ConfigReloader
+    families: Callable[[], list[Family]]
+    set_draining: Callable[[bool], None]
+    _states: list[State] = field(default_factory=list)
+
+    def pages(self) -> Iterator[AdminRoute]:
+        yield admin.livez()
+        yield self.readyz()
+        yield AdminRoute("/metrics", lambda _: self._scrape(), refresh=self._refresh_metrics)
+        yield self.status()
+        yield AdminRoute("/details", lambda _: admin.as_json(self._details()), refresh=self._refresh_states)
+        yield AdminRoute("/config", lambda _: admin.as_json(redact(self.reloader.config.effective())))
+        yield AdminRoute("/drain", lambda _: self._drain(enabled=True), "POST")
+        yield AdminRoute("/drain", lambda _: self._drain(enabled=False), "DELETE")
+
+    def readyz(self) -> AdminRoute:
+        return AdminRoute("/readyz", admin.readyz(self._reasons).answer, refresh=self._refresh_states)
+
+    def status(self) -> AdminRoute:
+        return AdminRoute("/status", lambda _: self._status(), refresh=self._refresh_states)
+
+    def collect(self) -> Iterator[Metric]:
+        return map(to_metric, merge_families(self.families()))
+
+    def _scrape(self) -> AdminResponse:
+        return AdminResponse(200, generate_latest(self), CONTENT_TYPE)
+
+    def _reasons(self) -> list[str]:
+        if not self._states:
+            return [str(NotReady.NO_LISTENER)]
+        return list(map(str, merge_status([state.status for state in self._states]).not_ready))
+
+    def _status(self) -> AdminResponse:
+        if not self._states:
+            return admin.text("no worker responds", 503)
+        status = merge_status([state.status for state in self._states])
+        return AdminResponse(200, write_status(status) + b"\n", "application/json")
+
+    def _details(self) -> dict[str, Any]:
+        details: dict[str, Any] = reduce(merge_details, (state.details for state in self._states), {})
+        return details | {
+            "config": config_details(self.reloader.config, self.reloader),
+            "workers": [worker.pid for worker in self.pool.workers],
+        }
+
+    def _drain(self, *, enabled: bool) -> AdminResponse:
+        self.set_draining(enabled)
+        return admin.text("draining" if enabled else "serving", 202)
+
+    async def _refresh_states(self) -> None:
+        results = await self.pool.poll(GetState(), _STATE_WAIT_S)
+        self._states = [result for result in results if isinstance(result, State)]
+
+    async def _refresh_metrics(self) -> None:
+        await self.pool.poll(GetMetrics(), _METRICS_WAIT_S)

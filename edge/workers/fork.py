@@ -1,0 +1,76 @@
+"""Fork a worker from the running supervisor.
+
+A forked worker inherits the active configuration, certificates and overlay, so it can replace a dead one even
+while the files on disk are invalid. A lock that another thread holds would stay locked in the child. So the
+supervisor builds configurations on its main thread, and its other threads only watch files and write logs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import stat
+import traceback
+import warnings
+from collections.abc import Callable, Collection
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any, NoReturn, TypeVar
+
+T = TypeVar("T")
+
+_SUPERVISOR_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+
+
+class InlineExecutor(ThreadPoolExecutor):
+    """Make `asyncio.to_thread` run on the calling thread."""
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        future: Future[T] = Future()
+        try:
+            future.set_result(fn(*args, **kwargs))
+        except Exception as error:  # noqa: BLE001 - raised again by the future
+            future.set_exception(error)
+        return future
+
+
+def fork(run: Callable[[], None], keep: Collection[int], stdout: int) -> int:
+    """Call *run* in a child process and return its pid. Of the sockets and pipes, it inherits only *keep*."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SUPERVISOR_SIGNALS)
+    try:
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # about threads
+            pid = os.fork()
+        if pid == 0:
+            _run_child(run, keep, stdout, mask)
+        return pid
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _run_child(run: Callable[[], None], keep: Collection[int], stdout: int, mask: set[Any]) -> NoReturn:
+    code = 1
+    try:
+        signal.set_wakeup_fd(-1)
+        for number in _SUPERVISOR_SIGNALS:  # a terminal or systemd sends them to every process
+            signal.signal(number, signal.SIG_IGN)
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        asyncio._set_running_loop(None)
+        os.dup2(stdout, 1)
+        _disconnect(keep)
+        run()
+        code = 0
+    except BaseException:  # noqa: BLE001 - the child must never return into the supervisor's code
+        traceback.print_exc()
+    finally:
+        os._exit(code)
+
+
+def _disconnect(keep: Collection[int]) -> None:
+    """Point the supervisor's descriptors at /dev/null. Closed, their numbers could be closed twice."""
+    null = os.open(os.devnull, os.O_RDWR)
+    for fd in map(int, os.listdir("/dev/fd")):  # noqa: PTH208 - only the names are needed
+        with suppress(OSError):  # the descriptor of the listing itself
+            if fd > 2 and fd not in keep and not stat.S_ISREG(os.fstat(fd).st_mode):
+                os.dup2(null, fd)
+    os.close(null)

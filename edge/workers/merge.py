@@ -1,0 +1,83 @@
+"""Combine the workers' metrics, `/status` and `/details` into those of one gateway."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from operator import add
+from typing import Any
+
+from msgspec.structs import replace
+from prometheus_client.metrics_core import Metric
+
+from edge.workers.messages import Family
+from grid.contract.status import GatewayStatus, NotReady
+
+_SUMMED_GAUGES = frozenset(
+    (
+        "praxis_affinity_bindings",
+        "praxis_http_active_requests",
+        "praxis_process_open_fds",
+        "praxis_process_resident_bytes",
+    )
+)
+_LOWEST_GAUGES = ("_ready", "_up", "_healthy_endpoints")  # name endings; for other gauges, high is bad
+
+
+def to_families(metrics: Iterable[Metric]) -> list[Family]:
+    return [
+        Family(
+            metric.name,
+            metric.documentation,
+            metric.type,
+            [(sample.name, tuple(sample.labels.items()), sample.value) for sample in metric.samples],
+        )
+        for metric in metrics
+    ]
+
+
+def to_metric(family: Family) -> Metric:
+    metric = Metric(family.name, family.help, family.type)
+    for name, labels, value in family.samples:
+        metric.add_sample(name, dict(labels), value)
+    return metric
+
+
+def merge_families(families: Iterable[Family]) -> list[Family]:
+    """Sum counters, histograms and gauges of amounts. Other gauges take the worst worker's value."""
+    merged: dict[str, tuple[Family, dict[Any, float]]] = {}
+    for family in families:
+        _, values = merged.setdefault(family.name, (family, {}))
+        combine = _combiner(family)
+        for name, labels, value in family.samples:
+            key = name, labels
+            values[key] = combine(values[key], value) if key in values else value
+    return [
+        replace(family, samples=[(*key, value) for key, value in values.items()])
+        for family, values in merged.values()
+    ]
+
+
+def _combiner(family: Family) -> Callable[[float, float], float]:
+    if family.type != "gauge" or family.name in _SUMMED_GAUGES:
+        return add
+    return min if family.name.endswith(_LOWEST_GAUGES) else max
+
+
+def merge_status(statuses: Sequence[GatewayStatus]) -> GatewayStatus:
+    """Report the overlay of the worker that is furthest behind, and every reason for not being ready."""
+    behind = min(statuses, key=lambda status: status.accepted.accepted_at if status.accepted else 0)
+    reasons = tuple(reason for reason in NotReady if any(reason in status.not_ready for status in statuses))
+    return replace(
+        behind, ready=not reasons, not_ready=reasons, bindings=sum(status.bindings for status in statuses)
+    )
+
+
+def merge_details(first: Any, second: Any, key: str = "") -> Any:
+    """Sum connections and requests in flight, and keep the worse health."""
+    if isinstance(first, dict) and isinstance(second, dict):
+        return first | {name: merge_details(first.get(name), value, name) for name, value in second.items()}
+    if first is None or second is None:
+        return second if first is None else first
+    if key in ("connections", "in_flight"):
+        return first + second
+    return min(first, second) if key == "healthy" else first

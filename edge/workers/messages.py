@@ -1,0 +1,87 @@
+"""The commands that the supervisor sends to a worker, and the worker's results."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import Struct
+
+from edge.shared_memory import Region
+from grid.contract.status import GatewayStatus
+
+
+class Prepare(Struct, tag=True):
+    """Build the configuration on disk, but do not activate it."""
+
+    regions: dict[str, Region]
+
+
+class Commit(Struct, tag=True):
+    """Activate the prepared configuration. The sockets of these listeners have been sent, in order."""
+
+    listeners: list[str]
+
+
+class Revoke(Struct, tag=True):
+    """Stop accepting these API key digests, by filter ID."""
+
+    keys: dict[str, set[bytes]]
+
+
+class OfferOverlay(Struct, tag=True):
+    """The content of an overlay file, as the supervisor read it."""
+
+    path: str
+    content: bytes | None
+    now: float
+    modified_at: float | None
+
+
+class SetDraining(Struct, tag=True):
+    enabled: bool
+
+
+class Stop(Struct, tag=True):
+    """Drain and exit. A second Stop ends the drain."""
+
+
+class GetState(Struct, tag=True):
+    pass
+
+
+class GetMetrics(Struct, tag=True):
+    pass
+
+
+Change = Prepare | Commit | Revoke | OfferOverlay | Stop
+"""Commands that take time. A worker runs them in order, and answers the others meanwhile."""
+Command = Change | SetDraining | GetState | GetMetrics
+
+
+class Prepared(Struct, tag=True):
+    """digest: of the files that the worker read; empty if they changed meanwhile or were invalid."""
+
+    digest: str
+
+
+class State(Struct, tag=True):
+    """A worker's `/status` and `/details`."""
+
+    status: GatewayStatus
+    details: dict[str, Any]
+
+
+class Family(Struct):
+    """A metric and its samples, each as (name, labels, value)."""
+
+    name: str
+    help: str
+    type: str
+    samples: list[tuple[str, tuple[tuple[str, str], ...], float]]
+
+
+class Families(Struct, tag=True):
+    families: list[Family]
+
+
+Result = Prepared | State | Families | None

@@ -1,0 +1,46 @@
+"""The listening sockets, which the supervisor binds and all workers accept from."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable, Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+
+from edge.config.model import Listener, split_address
+from edge.wire.engine import BACKLOG
+
+
+@dataclass(frozen=True, slots=True)
+class BoundSocket:
+    """A socket and its configured address, whose port may be 0."""
+
+    address: str
+    socket: socket.socket
+
+
+def bind(listeners: Iterable[Listener], before: Mapping[str, BoundSocket]) -> dict[str, BoundSocket]:
+    """Return a socket per listener name, duplicated from *before* if possible. Raises OSError."""
+    bound: dict[str, BoundSocket] = {}
+    with ExitStack() as opened:
+        for listener in listeners:
+            sock = opened.enter_context(_socket(listener, before))
+            bound[listener.name] = BoundSocket(listener.address, sock)
+        opened.pop_all()
+    return bound
+
+
+def close(sockets: Mapping[str, BoundSocket]) -> None:
+    for bound in sockets.values():
+        bound.socket.close()
+
+
+def _socket(listener: Listener, before: Mapping[str, BoundSocket]) -> socket.socket:
+    host, port = split_address(listener.address)
+    for name, bound in before.items():
+        if bound.address == listener.address and (port or name == listener.name):
+            return bound.socket.dup()
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    sock = socket.create_server((host, port), family=family, backlog=BACKLOG)
+    sock.settimeout(0)
+    return sock
