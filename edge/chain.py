@@ -12,6 +12,7 @@ from the first two ends the request. Each Exchange field has one writer and is N
 
 The body phase has two parts. Filters up to the one that sets `next_upstream` run once per request. The
 filters after it run once per attempt, each time on the request as it was before any of them changed it.
+A filter in the first part may return WAIT, and must then call `Exchange.resume` within a deadline.
 """
 
 from __future__ import annotations
@@ -19,18 +20,20 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
-from typing import Any, Protocol
+from typing import Any
 
+from edge.filter_traits import Filter, Traits
 from edge.routing.mcp_message import McpMessage
 from edge.telemetry.token_usage import Tokens, parse_usage
 from edge.wire.errors import error_response
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
-from edge.wire.handler import Handler, Peer
+from edge.wire.handler import WAIT, Handler, Peer
 from edge.wire.load_balancing import KeyFrom
 from edge.wire.messages import Reply, Request, Response
 from edge.wire.pool import Cluster
 
 __all__ = [
+    "WAIT",
     "Chain",
     "Exchange",
     "Filter",
@@ -44,41 +47,6 @@ __all__ = [
 ]
 
 log = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True, slots=True)
-class Traits:
-    """A filter's ordering constraints, exposed as its `traits` attribute.
-
-    reads, writes: names of the Exchange fields that it requires and sets.
-    heeds: fields that it uses if another filter sets them.
-    security: must be unconditional, fail closed and precede routing.
-    ends: responds to every request that reaches it.
-    first: must be first in its chain.
-    guard: a filter type that must be first in the chain and unconditional.
-    needs_client_certificate: its listeners must require a client certificate.
-    """
-
-    reads: frozenset[str] = frozenset()
-    writes: frozenset[str] = frozenset()
-    heeds: frozenset[str] = frozenset()
-    security: bool = False
-    ends: bool = False
-    first: bool = False
-    guard: str | None = None
-    needs_client_certificate: bool = False
-
-
-class Filter(Protocol):
-    """An object with `traits` and at least one hook.
-
-    `on_head(exchange)` and `on_body(exchange)` return a Response or None. `on_reply(exchange, reply)` and
-    `on_end(exchange)` return None.
-    """
-
-    @property
-    def traits(self) -> Traits:
-        """Ordering constraints, usually shared by the class."""
 
 
 NextUpstream = Callable[[RemoteFault], Cluster | None]
@@ -122,6 +90,8 @@ class Exchange(Handler):
     __slots__ = (
         "_chain",
         "_checkpoint",
+        "_proceed",
+        "_resume_at",
         "_skip_cause",
         "allowed_models",
         "attempts",
@@ -161,6 +131,8 @@ class Exchange(Handler):
         self._chain = chain
         self._checkpoint: _Checkpoint | None = None
         self._skip_cause: Cause | None = None
+        self._proceed: Callable[[Response | Cluster], None] | None = None
+        self._resume_at = 0
         self.request = request
         self.peer = peer
         self.clock = clock
@@ -233,6 +205,22 @@ class Exchange(Handler):
             log.exception("filter failed")
             return refuse(self, 500, "internal_error")
 
+    def on_wait(self, proceed: Callable[[Response | Cluster], None]) -> None:
+        self._proceed = proceed
+
+    def resume(self, rest: Callable[[], Response | None]) -> None:
+        """Run the *rest* of the filter that returned WAIT, then the later ones, unless the client left."""
+        proceed, self._proceed = self._proceed, None
+        if proceed is None or self.end is not None:
+            return
+        outcome: Response | Cluster
+        try:
+            outcome = rest() or self._run_body(self._resume_at)
+        except Exception:
+            log.exception("filter failed")
+            outcome = refuse(self, 500, "internal_error")
+        proceed(outcome)
+
     def skip_candidate(self, cause: Cause) -> None:
         """Fail over from a per-attempt filter. The response it returns is used if no candidate is left."""
         self._skip_cause = cause
@@ -254,6 +242,7 @@ class Exchange(Handler):
             if response is not None:
                 cause, self._skip_cause = self._skip_cause, None
                 if cause is None:
+                    self._resume_at = index + 1
                     return response
                 return self._next_attempt(RemoteFault(cause, unsent=True)) or response
         return self.upstream or refuse(self, 404, "no_route")

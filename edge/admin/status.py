@@ -5,12 +5,16 @@ A gateway with several overlays reports the first, but its readiness covers all 
 
 from __future__ import annotations
 
+from msgspec import UNSET
+
 from edge.admin.readiness import Readiness, route_health
 from edge.filters.grid_route.filter import GridRoute
+from edge.filters.quota.filter import Quota
 from edge.routing.coverage import coverage_by_model
 from edge.routing.snapshot import Snapshot
+from edge.server.runtime_config import RuntimeConfig
 from grid.contract.overlay import Scope
-from grid.contract.status import Coverage, GatewayStatus, Loaded
+from grid.contract.status import Coverage, GatewayStatus, Loaded, SpendReport
 
 _NO_COVERAGE = Coverage(routes=0, open=0, missing=0)
 
@@ -25,6 +29,7 @@ def status(readiness: Readiness) -> GatewayStatus:
     found = route_health(route, readiness.wall()) if route else None
     freshness = found.freshness if found else None
     loaded = _overlay_status(snapshot) if snapshot else None
+    config = readiness.server.config
     serves = not readiness.server.draining and (freshness is None or freshness.serves)
     return GatewayStatus(
         network=scope.network or "",
@@ -41,7 +46,18 @@ def status(readiness: Readiness) -> GatewayStatus:
         coverage=found.coverage if found else _NO_COVERAGE,
         covered=coverage_by_model(snapshot, route.routing.rules.policy) if route and snapshot else (),
         bindings=sum(len(each.routing.bindings) for each in routes),
+        store=config.store[0].status() if config and config.store else UNSET,
+        spend=_spend(config) or UNSET,
     )
+
+
+def _spend(config: RuntimeConfig | None) -> tuple[SpendReport, ...]:
+    """Return this process's report if a quota has prices. All quotas share one counter."""
+    for chain in config.chains.values() if config else ():
+        for step in chain.steps:
+            if isinstance(step.filter, Quota) and step.filter.spend is not None:
+                return (step.filter.spend.report(),)
+    return ()
 
 
 def _scope(route: GridRoute | None, snapshot: Snapshot | None) -> Scope:

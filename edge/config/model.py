@@ -15,6 +15,7 @@ from pydantic import ConfigDict, Field, field_validator, model_validator
 from edge.config.conditions import Condition, ReplyCondition
 from edge.config.expand import Address, FilePath
 from edge.config.networks import Cidr
+from edge.config.store import StoreOptions
 from edge.config.strict import StrictModel, rule
 
 Name = Annotated[str, Field(min_length=1, max_length=256, pattern=r"^[A-Za-z0-9._-]+$")]
@@ -379,6 +380,7 @@ class Gateway(StrictModel):
     filter_chains: list[FilterChain] = Field(default_factory=list, max_length=1000)
     clusters: list[Cluster] = Field(default_factory=list, max_length=10_000)
     topology: TopologyOptions | None = None
+    store: StoreOptions | None = None
     admin: Admin | None = None
     body_limits: BodyLimits = BodyLimits()
     runtime: Runtime = Runtime()

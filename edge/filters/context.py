@@ -15,6 +15,8 @@ from pydantic import BaseModel
 
 from edge.chain import Filter
 from edge.shared_memory import SharedMemory
+from edge.store.client import Store
+from edge.store.settings import StorePlan
 from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster
@@ -111,6 +113,7 @@ class FilterContext:
     new_id: generates a unique ID.
     access: receives access log records.
     topology: None if the configuration has no `topology`.
+    store: the client and this configuration's plan for it; None if the configuration has no `store`.
     """
 
     filter_id: str
@@ -123,6 +126,7 @@ class FilterContext:
     new_id: Callable[[], str]
     access: AccessLogSink
     topology: GeneratedRouting | None = None
+    store: tuple[Store, StorePlan] | None = None
 
     def may_have_cluster(self, name: str) -> bool:
         """Check a cluster name in per-cluster settings. A topology can add or remove any name later."""

@@ -34,6 +34,7 @@ from edge.filters.order import PlaceholderFilter, check_order
 from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.filters.provider_boundary import CLIENT_HEADERS, ProviderResponseSanitizer
 from edge.filters.provider_route.filter import ProviderRoute
+from edge.filters.quota.filter import Quota
 from edge.filters.rate_limit.filter import RateLimit
 from edge.filters.request_id.filter import RequestId
 from edge.filters.request_metrics import RequestMetrics
@@ -62,6 +63,7 @@ FILTERS: Mapping[str, FilterType] = {
     "model_authorization": ModelAuthorization,
     "peer_identity_trust": PeerIdentityTrust,
     "provider_route": ProviderRoute,
+    "quota": Quota,
     "rate_limit": RateLimit,
     "request_id": RequestId,
     "router": Router,

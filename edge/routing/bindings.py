@@ -30,6 +30,7 @@ class BindingOutcome(StrEnum):
 
 
 _REUSED: Final = BindingOutcome.REUSED
+NEVER_SHARED: Final = -1e18
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,11 +44,12 @@ class BindingLimits:
 
 @dataclass(slots=True)
 class Binding:
-    """An affinity key, its candidate and the time of its last use."""
+    """An affinity key, its candidate and the time of its last use, and of its last write to a store."""
 
     key: bytes
     stable_id: str
     used_at: float
+    shared_at: float = NEVER_SHARED
 
 
 @dataclass(slots=True)
@@ -70,7 +72,7 @@ class SessionBindings:
         """Renew a binding for the chosen candidate, re-keying it if it was made with the previous secret."""
         if found.key != key:
             del self._rows[found.key]
-            found.key = key
+            found.key, found.shared_at = key, NEVER_SHARED
             self._rows[key] = found
         self._rows.move_to_end(key)
         found.used_at = now
@@ -90,6 +92,12 @@ class SessionBindings:
             return BindingOutcome.LIMITED
         self._rows[key] = Binding(key, stable_id, now)
         return BindingOutcome.CREATED
+
+    def adopt(self, key: bytes, stable_id: str, limits: BindingLimits, now: float) -> None:
+        """Add a binding that another edge created, unless the session is bound here or the table is full."""
+        self.sweep(limits, now)
+        if key not in self._rows and len(self._rows) < limits.max_entries:
+            self._rows[key] = Binding(key, stable_id, now)
 
     def sweep(self, limits: BindingLimits, now: float) -> int:
         """Remove expired bindings and return their number."""

@@ -16,10 +16,12 @@ from edge.clusters.topology import TopologyFiles, read_topologies
 from edge.config.load import LoadedConfig
 from edge.config.model import ListenerTls as TlsModel
 from edge.config.problems import ConfigProblem, ConfigRejected, Path
-from edge.filters.context import FilterContext, SecretReader
+from edge.filters.context import FilterConfigError, FilterContext, SecretReader
 from edge.filters.registry import build_chains
 from edge.server.effective_config import effective_config
 from edge.server.runtime_config import ProcessContext, RuntimeConfig, digest
+from edge.store.plan import StoreConfigError, plan_store
+from edge.store.settings import StorePlan, StoreSettings
 from edge.tls import CertificateFiles, ListenerFiles, ListenerTls, TlsConfigError
 from edge.wire.pool import Cluster, Endpoint
 
@@ -40,6 +42,8 @@ def build(
     found = build_clusters(loaded, previous.clusters if previous else {}, pool, topology.upstreams().values())
     routing = topology.routing(options, found.generated) if options else None
     problems, clusters = [*loaded.problems, *topology.problems, *found.problems], found.live
+    plan = _store_plan(loaded, files, problems)
+    store = (process.store, plan) if plan else None
     process.state.begin()
     context = FilterContext(
         "",
@@ -52,6 +56,7 @@ def build(
         process.new_id,
         process.access,
         topology=routing,
+        store=store,
     )
     try:
         chains = build_chains(loaded, context)
@@ -74,7 +79,20 @@ def build(
         status_tls,
         frozenset(files.seen),
         topologies=topology.parsed,
+        store=store,
     )
+
+
+def _store_plan(loaded: LoadedConfig, files: SecretReader, problems: list[ConfigProblem]) -> StorePlan | None:
+    options = loaded.gateway.store
+    if options is None:
+        return None
+    try:
+        return plan_store(options, files.read)
+    except (FilterConfigError, StoreConfigError) as unusable:
+        at = unusable.path if isinstance(unusable, FilterConfigError) else (unusable.option,)
+        problems.append(loaded.document.problem(("store", *at), unusable.why))
+        return StorePlan(StoreSettings(options))
 
 
 def _placeholder_clusters(found: ClusterSet) -> dict[str, Cluster]:

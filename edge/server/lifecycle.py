@@ -100,6 +100,7 @@ class Server:
         while self.inherited:  # those of listeners that stayed open
             self.inherited.popitem()[1].close()
         self._swap_clusters(config)
+        self.process.store.activate(config.store[1] if config.store else None, self._group)
         self.engine.busy_polling = config.loaded.gateway.runtime.busy_polling
         self.process.state.end()
         if self.config is not None and self.process.state.shared is None:
@@ -119,6 +120,7 @@ class Server:
         if self.open:
             log.info("drained", extra={"count": cut})
         self.open.clear()
+        await self.process.store.stop()
         for task in (*self._checks.values(), self._watch):
             task.cancel()
         self._watch = None

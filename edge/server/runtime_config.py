@@ -12,6 +12,8 @@ from edge.chain import Chain
 from edge.clusters.build import ManagedCluster
 from edge.config.load import LoadedConfig
 from edge.filters.context import FilterStateStore
+from edge.store.client import Store
+from edge.store.settings import StorePlan
 from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.tls import ListenerTls
@@ -34,6 +36,10 @@ class ProcessContext:
     access: AccessLogSink
     state: FilterStateStore = field(default_factory=FilterStateStore)
     metrics: EdgeMetrics = field(default_factory=EdgeMetrics)
+    store: Store = field(init=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "store", Store(self.metrics))
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +52,7 @@ class RuntimeConfig:
     status_tls: for the admin status endpoint, if any.
     secrets: the files read by filters, such as API keys and backend credentials.
     topologies: the content of the topology files.
+    store: the process's store client and this configuration's plan for it, if it has a `store`.
     """
 
     loaded: LoadedConfig
@@ -58,6 +65,7 @@ class RuntimeConfig:
     status_tls: ListenerTls | None = None
     secrets: frozenset[Path] = frozenset()
     topologies: dict[Path, Topology] = field(default_factory=dict)
+    store: tuple[Store, StorePlan] | None = None
 
 
 def digest(files: frozenset[Path]) -> str:

@@ -26,6 +26,7 @@ REFUSALS = (
     "bad_host",
     "bad_request",
     "bad_target",
+    "budget_exhausted",
     "candidate_not_served",
     "circuit_open",
     "concurrency_limit_exceeded",
@@ -50,6 +51,8 @@ REFUSALS = (
     "overlay_expired",
     "overloaded",
     "peer_not_trusted",
+    "quota_exceeded",
+    "quota_unavailable",
     "rate_limit_exceeded",
     "request_timeout",
     "request_too_large",
@@ -194,6 +197,39 @@ class EdgeMetrics:
             "praxis_config_reloads_total",
             "Configuration reloads by outcome.",
             Label("outcome", {"applied", "unchanged", "rejected"}),
+        )
+        self.store_up: dict[tuple[str, ...], float] = {}
+        registry.gauge(
+            "praxis_store_up", "1 if the shared store is up; absent without one.", read=lambda: self.store_up
+        )
+        self.store_failures = registry.counter(
+            "praxis_store_failures_total",
+            "Failed attempts to reach the shared store.",
+            Label("reason", {"timeout", "connection", "authentication", "write_refused", "protocol"}),
+        )
+        self.store_commands = registry.counter(
+            "praxis_store_commands_total",
+            "Quota and binding commands sent to the shared store.",
+            Label("outcome", {"ok", "failed"}),
+        )
+        self.store_round_trip = registry.histogram(
+            "praxis_store_round_trip_seconds",
+            "Time to exchange one batch with the shared store.",
+            bounds=(0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0),
+        )
+        self.store_waits = registry.counter(
+            "praxis_store_waits_total",
+            "Requests that waited for the shared store.",
+            Label("outcome", {"answered", "timeout", "failed"}),
+        )
+        self.quota_tokens = registry.counter(
+            "praxis_quota_tokens_total",
+            "Tokens charged to tenants, by whether the provider reported them.",
+            Label("source", {"reported", "estimated"}),
+        )
+        self.unpriced_tokens = registry.counter(
+            "praxis_quota_unpriced_tokens_total",
+            "Tokens missing from spend: the model has no price, or too many tenants have spent.",
         )
         self.open_fds = registry.gauge("praxis_process_open_fds", "Open file descriptors.")
         self.resident_bytes = registry.gauge("praxis_process_resident_bytes", "Resident memory.")

@@ -10,6 +10,7 @@ import re
 from typing import Final
 
 _NAME: Final = b'"usage"'
+_IS_TEXT: Final = re.compile(rb'"usage"\s*(?::\s*"|[,}\]])')
 _IN: Final = re.compile(rb'"(?:prompt|input)_tokens"\s*:\s*([0-9]{1,9})')
 _OUT: Final = re.compile(rb'"(?:completion|output)_tokens"\s*:\s*([0-9]{1,9})')
 
@@ -39,6 +40,9 @@ def parse_usage(tail: bytes) -> Tokens | None:
             completion, end = _number(usage, begin)
             if prompt >= 0 and completion >= 0:
                 return prompt, completion
+    while at > 0 and _IS_TEXT.match(tail, at):  # the client's own metadata, echoed after the usage
+        at = max(0, tail.rfind(_NAME, 0, at))
+        usage = tail[at:]
     found = _IN.search(usage) or _IN.search(tail, tail.find(_NAME))
     if found is None:
         return None

@@ -12,7 +12,9 @@ from typing import Final
 from edge.wire.encoder import CONTINUE
 from edge.wire.faults import LocalFault
 from edge.wire.forwarder import Forwarder
+from edge.wire.handler import WAIT
 from edge.wire.messages import Response
+from edge.wire.pool import Cluster
 from edge.wire.response_writer import ResponseWriter
 from edge.wire.timer_wheel import NEVER
 
@@ -33,7 +35,7 @@ class ActiveRequest(ResponseWriter):
             return
         self._limit = handler.body_limit = limit = min(handler.body_limit, limits.body_bytes)
         if request.complete and request.received <= limit:
-            self._proceed()
+            self._proceed(handler.on_body())
             return
         self.wants_body = True
         if request.expects_continue and not request.received and request.declared_length <= limit:
@@ -49,16 +51,18 @@ class ActiveRequest(ResponseWriter):
             self.respond(self.handler.refuse(TOO_LARGE))
         elif request.complete:
             self.wants_body = False
-            self._proceed()
+            self._proceed(self.handler.on_body())
 
     def refuse(self, fault: LocalFault) -> None:
         """Reject the request while its body is being read."""
         self.respond(self.handler.refuse(fault))
 
-    def _proceed(self) -> None:
-        outcome = self.handler.on_body()
+    def _proceed(self, outcome: Response | Cluster) -> None:
         if isinstance(outcome, Response):
-            self.respond(outcome)
+            if outcome is WAIT:
+                self.handler.on_wait(self._proceed)
+            else:
+                self.respond(outcome)
             return
         downstream = self._downstream
         downstream.deadline = NEVER  # upstream timeouts apply from here

@@ -8,13 +8,17 @@ A Response from `on_head` or `on_body` skips ahead to `on_reply`. Every call is 
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Final, Protocol
 
 from edge.wire.faults import End, LocalFault, RemoteFault
 from edge.wire.load_balancing import KeyFrom
 from edge.wire.messages import Reply, Request, Response
 from edge.wire.pool import Cluster
+
+WAIT: Final = Response(0)
+"""Returned by `on_body` when the outcome comes later; see `Handler.on_wait`. Never written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +63,10 @@ class Handler:
 
     def on_body(self) -> Response | Cluster:
         """Return the upstream cluster or a local response, once `request.body` is complete."""
+        raise NotImplementedError
+
+    def on_wait(self, proceed: Callable[[Response | Cluster], None]) -> None:
+        """Take the callback for the outcome after WAIT. It must not be called after `on_end`."""
         raise NotImplementedError
 
     def balance_key(self, key_from: KeyFrom) -> bytes:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from operator import add
 from typing import Any
 
+from msgspec import UNSET
 from msgspec.structs import replace
 from prometheus_client.metrics_core import Metric
 
@@ -67,8 +68,14 @@ def merge_status(statuses: Sequence[GatewayStatus]) -> GatewayStatus:
     """Report the overlay of the worker that is furthest behind, and every reason for not being ready."""
     behind = min(statuses, key=lambda status: status.accepted.accepted_at if status.accepted else 0)
     reasons = tuple(reason for reason in NotReady if any(reason in status.not_ready for status in statuses))
+    stores = [status.store for status in statuses if status.store is not UNSET]
     return replace(
-        behind, ready=not reasons, not_ready=reasons, bindings=sum(status.bindings for status in statuses)
+        behind,
+        ready=not reasons,
+        not_ready=reasons,
+        bindings=sum(status.bindings for status in statuses),
+        store=min(stores, key=lambda store: (store.up, -store.failures)) if stores else UNSET,
+        spend=tuple(report for status in statuses for report in status.spend or ()) or UNSET,
     )
 
 

@@ -9,7 +9,7 @@ The body does not authenticate the gateway: the operator pins the connection's c
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -17,6 +17,8 @@ from grid.contract.reasons import RejectReason
 
 # 1,024 capabilities with 256-byte names, doubled by JSON escaping, need about 600 KiB.
 MAX_STATUS_BYTES = 1024 * 1024
+# The largest integer that every JSON parser keeps exact: nine billion dollars.
+MAX_MICRO_USD = 2**53 - 1
 
 
 class NotReady(StrEnum):
@@ -77,12 +79,34 @@ class Covered(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     open: int
 
 
+class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a gateway's shared store, with the count and last reason of failures to reach it."""
+
+    up: bool
+    failures: int
+    last_failure: str | None
+
+
+class SpendReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What tenants have spent through one gateway process since it started. Amounts only grow.
+
+    source: random, and new after each restart.
+    started_at: Unix seconds on the gateway's clock.
+    micro_usd: millionths of a dollar by tenant.
+    """
+
+    source: Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
+    started_at: Annotated[int, msgspec.Meta(ge=0, le=MAX_MICRO_USD)]
+    micro_usd: dict[str, Annotated[int, msgspec.Meta(ge=0, le=MAX_MICRO_USD)]]
+
+
 class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The body of a gateway's `/status` response.
 
     age_s: seconds since an overlay was accepted or refreshed; None before the first.
     covered: the overlay's capabilities, in document order.
     bindings: the number of sessions bound to a candidate.
+    store, spend: omitted unless configured, because older operators reject unknown fields.
     """
 
     api_version: Literal["grid.praxis.fast/status/v1alpha1"] = "grid.praxis.fast/status/v1alpha1"
@@ -100,6 +124,8 @@ class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     coverage: Coverage
     covered: tuple[Covered, ...] = ()
     bindings: int = 0
+    store: StoreStatus | msgspec.UnsetType = msgspec.UNSET
+    spend: tuple[SpendReport, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class StatusRejected(Exception):

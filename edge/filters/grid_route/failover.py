@@ -106,6 +106,8 @@ class RequestFailover:
         exchange.decision, exchange.session = _BOUND, key
         routing.decision_counts[_BOUND].value += 1
         routing.binding_counts[self._outcome].value += 1
+        if routing.shared is not None:
+            routing.shared.note(key, self._outcome, self._began_at)
         self._send_to(target, self._began_at)
         return None
 
@@ -146,6 +148,8 @@ class RequestFailover:
         routing.decision_counts[reason].value += 1
         if self._session is not None:
             routing.binding_counts[placed.outcome].value += 1
+            if routing.shared is not None and placed.key is not None:
+                routing.shared.note(placed.key, placed.outcome, now)
         candidate = placed.decision.candidate
         if candidate is None:
             return reason

@@ -8,16 +8,18 @@ never during a request.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import partial
 from typing import ClassVar, Final
 from urllib.parse import unquote_to_bytes
 
-from edge.chain import Exchange, McpMessage, Reply, Response, Traits, refuse
+from edge.chain import WAIT, Exchange, McpMessage, Reply, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.grid_route import mcp_endpoint
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.failover import RequestFailover
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
 from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
+from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
 from edge.filters.grid_route.sources import overlay_file, read_secrets, static_snapshot
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.stored_responses import StoredResponses
@@ -35,7 +37,7 @@ from edge.routing.response_ids import ResponseIdCodec
 from edge.routing.restrictions import Restrictions
 from edge.routing.select import SelectionPolicy, Spread
 from edge.routing.snapshot import Snapshot
-from grid.contract.names import MCP_TOOL
+from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-grid-peer-")
 _CHAT: Final = b"/v1/chat/completions"  # the busiest path skips the Responses API check
@@ -93,6 +95,8 @@ class GridRoute(_FilterMetadata):
         )
         header = affinity.session_header.lower().encode() if affinity else b""
         routing = _build_state(options, affinity, context)
+        if affinity and affinity.shared:
+            routing.shared = _share_bindings(routing, context)
         stored, responses = options.stored_responses or StoredResponseOptions(), None
         if stored.enabled and affinity and affinity.secret_file:
             responses = StoredResponses(
@@ -114,6 +118,21 @@ class GridRoute(_FilterMetadata):
             except InvalidSessionId as bad:
                 header = self.affinity.session_header
                 return refuse(exchange, 400, "invalid_session", f"The header {header} {bad}.", param=header)
+        shared = self.routing.shared
+        if shared is not None and session is not None and self._asks_store(exchange, shared, session):
+            return WAIT
+        return self._route(exchange, session)
+
+    def _asks_store(self, exchange: Exchange, shared: SharedBindings, session: Session) -> bool:
+        """Start a lookup if the session is not bound here, after which routing continues."""
+        mcp = exchange.mcp
+        kind, name = (INFERENCE_MODEL, exchange.model) if mcp is None else (MCP_TOOL, mcp.tool)
+        keys = None if name is None else shared.missing_keys(session, kind, name)
+        if keys is not None:
+            shared.look_up(keys, partial(exchange.resume, partial(self._route, exchange, session)))
+        return keys is not None
+
+    def _route(self, exchange: Exchange, session: Session | None) -> Response | None:
         snapshot = self.view.snapshot
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
@@ -247,6 +266,17 @@ def _build_state(options: Options, affinity: AffinityOptions | None, context: Fi
         RetryBudget(budget.percent, budget.min_retries_per_second) if budget else None,
         options.model_header.lower().encode(),
     )
+
+
+def _share_bindings(routing: RoutingState, context: FilterContext) -> SharedBindings:
+    if context.store is None:
+        raise FilterConfigError("needs the top-level `store`", "affinity", "shared")
+    store, plan = context.store
+    backlog = context.state.get_or_create(context.filter_id, BindingBacklog, BindingBacklog)
+    shared = SharedBindings(store, plan, routing.rules, routing.bindings, backlog, context.now)
+    plan.users.append(shared)
+    plan.followers.append(shared.follow)
+    return shared
 
 
 def _refusal(exchange: Exchange, reason: Reason) -> Response:

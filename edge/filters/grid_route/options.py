@@ -53,6 +53,7 @@ class AffinityOptions(StrictModel):
 
     secret_file: at least 16 bytes, used verbatim including any newline.
     previous_secret_file: keeps existing bindings valid during a rotation.
+    shared: share bindings with other gateways through the top-level `store`.
     """
 
     enabled: bool = True
@@ -65,6 +66,7 @@ class AffinityOptions(StrictModel):
     max_entries: Annotated[int, Field(ge=1, le=1_000_000)] = 20_000
     creations_per_second: Annotated[float, Field(gt=0, le=1e6)] = 50
     creation_burst: Annotated[int, Field(ge=1, le=1_000_000)] = 1_000
+    shared: bool = False
 
     @property
     def limits(self) -> BindingLimits:

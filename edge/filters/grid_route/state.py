@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from edge.chain import Exchange, Reply
 from edge.filters.failure_policy import BY_CAUSE, FailurePolicy, parse_retry_after, policy_for_status
 from edge.filters.grid_route.decision_log import DecisionFormatter
+from edge.filters.grid_route.shared_bindings import SharedBindings
 from edge.filters.grid_route.targets import ModelTargets, RouteTarget, TargetCache, build_target
 from edge.routing.attempts import RetryBudget
 from edge.routing.bindings import BindingOutcome, SessionBindings
@@ -34,6 +35,7 @@ class RoutingState:
     now, wall: monotonic and Unix seconds.
     rejects: an expired overlay rejects requests.
     model_header: the header in which json_body_field repeats the model.
+    shared: set if bindings are shared through a store.
     turns: the round-robin counter per model.
     """
 
@@ -53,6 +55,7 @@ class RoutingState:
     rejects: bool = False
     retry_budget: RetryBudget | None = None
     model_header: bytes = b"x-model"
+    shared: SharedBindings | None = None
     turns: dict[str, int] = field(default_factory=dict)
     is_round_robin: bool = field(init=False)
     spreads_by_key: bool = field(init=False)

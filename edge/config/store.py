@@ -1,0 +1,75 @@
+"""The top-level `store` options: a Redis or Valkey server that gateways share."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated
+from urllib.parse import urlsplit
+
+from pydantic import Field, field_validator, model_validator
+
+from edge.config.expand import Address, FilePath
+from edge.config.strict import StrictModel, rule
+
+_FORMS = "must be redis://HOST:PORT/DB, rediss://HOST:PORT/DB or unix:///PATH?db=DB"
+
+
+class StoreOptions(StrictModel):
+    """Shared store settings.
+
+    url: may name an ACL user, but never a password.
+    ca_file, cert_file, key_file: for `rediss://`; without `ca_file`, the system's CAs are trusted.
+    timeout_ms: the longest that a request waits for one answer.
+    down_after_ms: a store that is silent for this long is down, and no request waits for it.
+    sync_interval_ms: the period of background writes.
+    key_prefix: gateways share state only if theirs are equal.
+    """
+
+    url: Address
+    password_file: FilePath | None = None
+    ca_file: FilePath | None = None
+    cert_file: FilePath | None = None
+    key_file: FilePath | None = None
+    timeout_ms: Annotated[int, Field(ge=1, le=60_000)] = 50
+    down_after_ms: Annotated[int, Field(ge=10, le=600_000)] = 1_000
+    sync_interval_ms: Annotated[int, Field(ge=1, le=10_000)] = 100
+    key_prefix: Annotated[str, Field(pattern=r"^[A-Za-z0-9._:-]{1,64}$")] = "praxis"
+
+    @model_validator(mode="before")
+    @classmethod
+    def _refuse_inline_password(cls, given: object) -> object:
+        """Otherwise it would be taken for a misspelt `password_file`, and quoted as a missing file."""
+        if isinstance(given, dict) and any(
+            "pass" in str(key).lower() for key in given.keys() - {"password_file"}
+        ):
+            raise ValueError("must not contain a password: put it in a file and set password_file")
+        return given
+
+    @field_validator("url")
+    @classmethod
+    def _check_url(cls, url: str) -> str:
+        """No message quotes the URL, which may hold a password by mistake."""
+        try:
+            parts = urlsplit(url)
+            port = parts.port
+        except ValueError:
+            raise ValueError(_FORMS) from None
+        if parts.password is not None or "password" in parts.query:
+            raise ValueError("must not contain a password: put it in a file and set password_file")
+        is_valid: object
+        if parts.scheme == "unix":
+            is_valid = parts.path and not parts.hostname and re.fullmatch(r"(db=[0-9]{1,5})?", parts.query)
+        else:
+            has_server = parts.scheme in ("redis", "rediss") and parts.hostname and port != 0
+            is_valid = has_server and re.fullmatch(r"(/[0-9]{0,5})?", parts.path) and not parts.query
+        if not is_valid or parts.fragment or not url.startswith(f"{parts.scheme}://"):
+            raise ValueError(_FORMS)
+        return url
+
+    def _check_tls(self) -> None:
+        if (self.ca_file or self.cert_file) and not self.url.startswith("rediss://"):
+            raise ValueError("ca_file and cert_file need a rediss:// URL")
+        if bool(self.cert_file) != bool(self.key_file):
+            raise ValueError("cert_file and key_file must be set together")
+
+    _tls = rule(_check_tls)

@@ -1,0 +1,41 @@
+"""What a filter is, and the ordering constraints that it declares."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol
+
+
+@dataclass(frozen=True, slots=True)
+class Traits:
+    """A filter's ordering constraints, exposed as its `traits` attribute.
+
+    reads, writes: names of the Exchange fields that it requires and sets.
+    heeds: fields that it uses if another filter sets them.
+    security: must be unconditional, fail closed and precede routing.
+    ends: responds to every request that reaches it.
+    first: must be first in its chain.
+    guard: a filter type that must be first in the chain and unconditional.
+    needs_client_certificate: its listeners must require a client certificate.
+    """
+
+    reads: frozenset[str] = frozenset()
+    writes: frozenset[str] = frozenset()
+    heeds: frozenset[str] = frozenset()
+    security: bool = False
+    ends: bool = False
+    first: bool = False
+    guard: str | None = None
+    needs_client_certificate: bool = False
+
+
+class Filter(Protocol):
+    """An object with `traits` and at least one hook.
+
+    `on_head(exchange)` and `on_body(exchange)` return a Response or None. `on_reply(exchange, reply)` and
+    `on_end(exchange)` return None.
+    """
+
+    @property
+    def traits(self) -> Traits:
+        """Ordering constraints, usually shared by the class."""

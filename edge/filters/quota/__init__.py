@@ -1,0 +1,1 @@
+"""The `quota` filter: limit and price what each tenant uses."""

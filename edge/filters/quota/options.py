@@ -1,0 +1,56 @@
+"""Options of the `quota` filter."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from edge.config.strict import StrictModel, rule
+
+Amount = Annotated[int, Field(ge=0, le=10**13)]
+Text = Annotated[str, Field(min_length=1, max_length=256)]
+Usd = Annotated[float, Field(ge=0, le=1e6, allow_inf_nan=False)]
+
+
+class Limits(StrictModel):
+    """What a tenant may use per window. An omitted limit is inherited from `default`; null is unlimited."""
+
+    requests: Amount | None = None
+    tokens: Amount | None = None
+
+
+class Price(StrictModel):
+    """USD per million tokens."""
+
+    input: Usd
+    output: Usd = 0.0
+
+
+class Options(StrictModel):
+    """Quota settings.
+
+    window_secs: windows are fixed and aligned to Unix time.
+    overshoot_percent: the share of a limit that one process may admit before the store has counted it.
+    on_store_failure: `local` goes on counting in each process; `reject` responds with 503.
+    reserve_output_tokens: held for a running request that sets no output limit.
+    bytes_per_token: for estimates, when a provider reports no usage.
+    request_usage: ask providers for the usage of streams, and hide it from clients that did not ask.
+    prices: by model, or `*` for all others; spend is reported to the operator for budgets.
+    """
+
+    window_secs: Annotated[int, Field(ge=1, le=31 * 86_400)] = 60
+    default: Limits = Limits()
+    tenants: dict[Text, Limits] = Field(default_factory=dict, max_length=100_000)
+    overshoot_percent: Annotated[float, Field(ge=0, le=100)] = 5.0
+    on_store_failure: Literal["local", "reject"] = "local"
+    reserve_output_tokens: Annotated[int, Field(ge=0, le=1_000_000)] = 256
+    bytes_per_token: Annotated[int, Field(ge=1, le=16)] = 4
+    request_usage: bool = True
+    prices: dict[Text, Price] = Field(default_factory=dict, max_length=10_000)
+
+    def _check_effect(self) -> None:
+        if self.model_fields_set.isdisjoint(("default", "tenants", "prices")):
+            raise ValueError("needs a limit in default or tenants, or prices")
+
+    _effect = rule(_check_effect)

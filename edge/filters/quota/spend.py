@@ -1,0 +1,39 @@
+"""What each tenant has spent through this process, for the operator to collect from `/status`."""
+
+from __future__ import annotations
+
+import secrets
+from typing import Final
+
+from edge.filters.quota.options import Price
+from edge.telemetry.token_usage import Tokens
+from grid.contract.status import MAX_MICRO_USD, SpendReport
+
+# For all workers together: about 10,000 tenants, which keeps a status within its size limit.
+_MAX_REPORT_BYTES: Final = 384 * 1024
+_ENTRY_BYTES: Final = 20
+
+
+class SpendCounter:
+    """Growing totals under a random source ID, so that the operator can tell a restart from a repeat."""
+
+    def __init__(self, started_at: float, workers: int = 1) -> None:
+        self._started_at = int(started_at)
+        self._source: str | None = None
+        self._micro_usd: dict[str, float] = {}
+        self._room = _MAX_REPORT_BYTES // workers
+
+    def add(self, tenant: str, tokens: Tokens, price: Price) -> bool:
+        """Add a request's cost. Return False if there is no room for a new tenant."""
+        if tenant not in self._micro_usd:
+            if self._room <= 0 or not tenant.isprintable():
+                return False
+            self._room -= len(tenant.encode()) + _ENTRY_BYTES
+        cost = tokens[0] * price.input + tokens[1] * price.output
+        self._micro_usd[tenant] = self._micro_usd.get(tenant, 0.0) + cost
+        return True
+
+    def report(self) -> SpendReport:
+        self._source = self._source or secrets.token_hex(8)  # chosen late: forked workers need their own
+        totals = {tenant: min(MAX_MICRO_USD, int(amount)) for tenant, amount in self._micro_usd.items()}
+        return SpendReport(source=self._source, started_at=self._started_at, micro_usd=totals)

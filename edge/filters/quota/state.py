@@ -1,0 +1,102 @@
+"""Per-tenant counts for the current window, and each request's charge against them."""
+
+from __future__ import annotations
+
+from typing import Final
+
+UNLIMITED: Final = 10**18
+MAX_TENANTS: Final = 100_000
+
+
+class Allowance:
+    """A tenant's limits, and how much of each a process may admit ahead of the store."""
+
+    __slots__ = ("request_batch", "requests", "token_batch", "tokens")
+
+    def __init__(self, requests: int | None, tokens: int | None, overshoot_percent: float) -> None:
+        self.requests = UNLIMITED if requests is None else requests
+        self.tokens = UNLIMITED if tokens is None else tokens
+        self.request_batch = _batch(requests, overshoot_percent)
+        self.token_batch = _batch(tokens, overshoot_percent)
+
+
+def _batch(limit: int | None, percent: float) -> int:
+    return UNLIMITED if limit is None else int(limit * percent / 100)
+
+
+class Usage:
+    """One tenant's use of one window.
+
+    requests, tokens: through this process, including the reservations of running requests.
+    other_*: through all other processes, as of the store's last answer.
+    unsynced_*: charged here since the counts that the store last confirmed.
+    is_synced: the store has answered at least once.
+    """
+
+    __slots__ = (
+        "is_synced",
+        "other_requests",
+        "other_tokens",
+        "requests",
+        "tenant",
+        "tokens",
+        "unsynced_requests",
+        "unsynced_tokens",
+        "window",
+    )
+
+    def __init__(self, tenant: str, window: int) -> None:
+        self.tenant, self.window = tenant, window
+        self.requests = self.tokens = self.other_requests = self.other_tokens = 0
+        self.unsynced_requests = self.unsynced_tokens = 0
+        self.is_synced = False
+
+    def add(self, requests: int, tokens: int) -> None:
+        """Charge, or refund with negative amounts."""
+        self.requests += requests
+        self.tokens += tokens
+        if requests > 0:
+            self.unsynced_requests += requests
+        if tokens > 0:
+            self.unsynced_tokens += tokens
+
+    def is_ahead(self, allowance: Allowance, times: int = 1) -> bool:
+        """Return whether *times* the unsynced amounts exceed what may be admitted without the store."""
+        return (
+            not self.is_synced
+            or self.unsynced_requests * times > allowance.request_batch
+            or self.unsynced_tokens * times > allowance.token_batch
+        )
+
+
+class WindowCounts:
+    """The usage of each tenant in the current window. Kept across reloads.
+
+    writer: names these counts in a store; chosen on first use, so that each worker has its own.
+    """
+
+    __slots__ = ("rows", "window", "window_s", "writer")
+
+    def __init__(self, window_s: int) -> None:
+        self.window_s = window_s
+        self.window = -1
+        self.writer = ""
+        self.rows: dict[str, Usage] = {}
+
+    def advance(self, wall: float) -> None:
+        """Start a new window if one is due. A clock that steps back by under a window grants nothing."""
+        window = int(wall) // self.window_s
+        if window > self.window or window < self.window - 1:
+            self.window, self.rows = window, {}
+
+    def usage(self, tenant: str, wall: float) -> Usage | None:
+        """Return the tenant's usage, or None if the table is full; evicting would reset a quota."""
+        self.advance(wall)
+        usage = self.rows.get(tenant)
+        if usage is None and len(self.rows) < MAX_TENANTS:
+            usage = self.rows[tenant] = Usage(tenant, self.window)
+        return usage
+
+    def reset_s(self, wall: float) -> int:
+        """Return the seconds until the next window, rounded up."""
+        return max(1, (self.window + 1) * self.window_s - int(wall))

@@ -1,0 +1,208 @@
+"""Exchange batches with the store in the background, and track whether it is up.
+
+One batch is in flight at a time, so work that arrives meanwhile joins the next and nothing queues without
+bound. A request that needs an answer waits under a deadline. While the store is down, none waits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from edge.store.settings import Command, StorePlan
+from edge.telemetry.metrics import EdgeMetrics
+from grid.contract.status import StoreStatus
+
+if TYPE_CHECKING:
+    from edge.store.connection import StoreConnection
+
+log = logging.getLogger("edge.store")
+
+_PROBE_S: Final = 0.5
+_RETRY_S: Final = 0.25
+_FEED_BLOCK_MS: Final = 2_000
+_FEED_BATCH: Final = 512
+# A scripted write, because a replica, a full server or a narrow ACL still answers PING.
+_PROBE: Final = "return redis.call('SET', KEYS[1], 1, 'PX', 10000)"
+
+
+class Waiter:
+    """A waiting request. `then` is called once, with whether the store answered in time."""
+
+    __slots__ = ("_store", "_then", "_timer")
+
+    def __init__(self, store: Store, timeout_s: float, then: Callable[[bool], None]) -> None:
+        self._store = store
+        self._then: Callable[[bool], None] | None = then
+        self._timer = asyncio.get_running_loop().call_later(timeout_s, self.finish, "timeout")
+
+    def finish(self, outcome: str) -> None:
+        """End the wait as `answered`, `timeout` or `failed`, unless it has ended."""
+        then, self._then = self._then, None
+        if then is not None:
+            self._timer.cancel()
+            self._store.waiters.discard(self)
+            self._store.metrics.store_waits.add(outcome)
+            asyncio.get_running_loop().call_soon(then, outcome == "answered")
+
+
+class Store:
+    """The process's store client, which outlives reloads.
+
+    is_usable: the store is up, or the first attempt to reach it has not failed yet.
+    """
+
+    def __init__(self, metrics: EdgeMetrics) -> None:
+        self.metrics = metrics
+        self.is_usable = False
+        self.waiters: set[Waiter] = set()
+        self._plan: StorePlan | None = None
+        self._is_up = False
+        self._failures = 0
+        self._last_failure: str | None = None
+        self._is_stopping = False
+        self._woken = asyncio.Event()
+        self._exchanging: asyncio.Task[None] | None = None
+        self._following: asyncio.Task[None] | None = None
+
+    def activate(self, plan: StorePlan | None, group: asyncio.TaskGroup) -> None:
+        """Switch to a configuration's plan, keeping the connections if the settings are the same."""
+        before, self._plan = self._plan, plan
+        if plan is None or before is None or plan.settings != before.settings:
+            self._disconnect()
+            self.metrics.store_up.clear()
+            if plan is not None:
+                self.is_usable, self.metrics.store_up[()] = True, 0.0
+                self._exchanging = group.create_task(self._exchange(plan))
+        if plan is not None and plan.followers and self._following is None:
+            self._following = group.create_task(self._follow(plan))
+
+    async def stop(self) -> None:
+        """Send what is pending, if the store is up, and disconnect."""
+        if self._exchanging is not None and self._is_up:
+            self._is_stopping = True
+            self.wake()
+            await asyncio.wait([self._exchanging])
+        self._disconnect()
+
+    def wake(self) -> None:
+        """Send the next batch now."""
+        self._woken.set()
+
+    def wait(self, then: Callable[[bool], None]) -> Waiter:
+        """Start a request's deadline. The caller finishes the Waiter when its command is done."""
+        waiter = Waiter(self, self._plan.settings.options.timeout_ms / 1000 if self._plan else 0, then)
+        self.waiters.add(waiter)
+        self.wake()
+        return waiter
+
+    def status(self) -> StoreStatus:
+        return StoreStatus(up=self._is_up, failures=self._failures, last_failure=self._last_failure)
+
+    def _disconnect(self) -> None:
+        for task in (self._exchanging, self._following):
+            if task is not None:
+                task.cancel()
+        self._exchanging = self._following = None
+        self._release_waiters()
+
+    def _release_waiters(self) -> None:
+        self._is_up = self.is_usable = False
+        for waiter in tuple(self.waiters):
+            waiter.finish("failed")
+
+    async def _exchange(self, plan: StorePlan) -> None:
+        from edge.store.connection import StoreConnection, StoreFailure
+
+        connection, probed_at = StoreConnection(plan.settings), 0.0
+        interval_s = min(_PROBE_S, plan.settings.options.sync_interval_ms / 1000)
+        try:
+            while True:
+                is_last = self._is_stopping
+                self._woken.clear()
+                try:
+                    if not self._is_up or time.monotonic() - probed_at >= _PROBE_S:
+                        if await connection.execute([("EVAL", _PROBE, 1, plan.key("probe"))]) == [None]:
+                            raise StoreFailure("write_refused")
+                        probed_at = time.monotonic()
+                        self._mark_up()
+                    await self._send_batch(connection)
+                except Exception as error:  # neither a reply nor a bug may stop the gateway
+                    reason = str(error)
+                    if not isinstance(error, StoreFailure):
+                        reason = "protocol"
+                        log.exception("store exchange failed")
+                    self._mark_down(reason)
+                    if self._is_stopping:
+                        return
+                    await asyncio.sleep(_RETRY_S)
+                    continue
+                if is_last:
+                    return
+                timer = asyncio.get_running_loop().call_later(interval_s, self.wake)
+                await self._woken.wait()
+                timer.cancel()
+        finally:
+            await connection.close()
+
+    async def _send_batch(self, connection: StoreConnection) -> None:
+        users = self._plan.users if self._plan else ()
+        commands: list[Command] = [command for user in users for command in user.commands()]
+        if not commands:
+            return
+        began = time.monotonic()
+        replies: list[object] = [None] * len(commands)
+        try:
+            replies = await connection.execute([command.arguments for command in commands])
+            self.metrics.store_round_trip.observe(time.monotonic() - began)
+        finally:
+            for command, reply in zip(commands, replies, strict=True):
+                self.metrics.store_commands.add("failed" if reply is None else "ok")
+                command.done(reply)
+
+    async def _follow(self, plan: StorePlan) -> None:
+        """Read the change feed on a second connection, resuming after an outage where it left off."""
+        from edge.store.connection import StoreConnection, StoreFailure
+
+        connection, key = StoreConnection(plan.settings), plan.feed_key
+        cursor: bytes | None = None
+        read = ("XREAD", "COUNT", _FEED_BATCH, "BLOCK", _FEED_BLOCK_MS, "STREAMS", key)
+        try:
+            while True:
+                try:
+                    if cursor is None:
+                        (newest,) = await connection.execute([("XREVRANGE", key, "+", "-", "COUNT", 1)])
+                        cursor = newest[0][0] if newest else b"0"
+                    began = time.monotonic()
+                    (streams,) = await connection.execute([(*read, cursor)], _FEED_BLOCK_MS / 1000)
+                    for entry_id, fields in streams[0][1] if streams else ():
+                        cursor = entry_id
+                        for follower in self._plan.followers if self._plan else ():
+                            follower(fields[0], fields[1])
+                    if streams or time.monotonic() - began > _RETRY_S:  # otherwise XREAD was rejected
+                        continue
+                except StoreFailure:
+                    pass  # the other connection reports outages
+                except Exception:
+                    log.exception("reading the store's change feed failed")
+                await asyncio.sleep(_RETRY_S)
+        finally:
+            await connection.close()
+
+    def _mark_up(self) -> None:
+        if not self._is_up:
+            log.info("store", extra={"state": "up"})
+        self._is_up = self.is_usable = True
+        self.metrics.store_up[()] = 1.0
+
+    def _mark_down(self, reason: str) -> None:
+        if self.is_usable or reason != self._last_failure:
+            log.warning("store", extra={"state": "down", "reason": reason})
+        self._failures += 1
+        self._last_failure = reason
+        self.metrics.store_up[()] = 0.0
+        self.metrics.store_failures.add(reason)
+        self._release_waiters()

@@ -1,0 +1,41 @@
+"""Read and check the files that the `store` options name."""
+
+from __future__ import annotations
+
+import importlib
+import ssl
+from collections.abc import Callable
+
+from edge.config.store import StoreOptions
+from edge.store.settings import StorePlan, StoreSettings
+
+
+class StoreConfigError(Exception):
+    """The file of the store option `option` is unusable."""
+
+    def __init__(self, why: str, option: str) -> None:
+        super().__init__(why)
+        self.why, self.option = why, option
+
+
+def plan_store(options: StoreOptions, read: Callable[[str, str], bytes]) -> StorePlan:
+    """Return a plan without users. *read* takes a path and its option. Blocks; raises StoreConfigError."""
+    importlib.import_module("edge.store.connection")  # slow, so keep it off the event loop
+    password = None
+    if options.password_file is not None:
+        password = read(options.password_file, "password_file").rstrip(b"\r\n")
+        if not password:
+            raise StoreConfigError(f"{options.password_file} is empty", "password_file")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    try:
+        if options.ca_file is not None:
+            context.load_verify_locations(options.ca_file)
+    except OSError:
+        raise StoreConfigError(f"{options.ca_file} is not a readable PEM certificate", "ca_file") from None
+    try:
+        if options.cert_file is not None:
+            context.load_cert_chain(options.cert_file, options.key_file, password="")
+    except OSError:
+        why = f"{options.cert_file} and {options.key_file} are not a PEM certificate and its unencrypted key"
+        raise StoreConfigError(why, "cert_file") from None
+    return StorePlan(StoreSettings(options, password))

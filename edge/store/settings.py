@@ -1,0 +1,54 @@
+"""A configuration's store settings, and the interfaces of the filters that use the store."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from edge.config.store import StoreOptions
+
+Arguments = Sequence[bytes | str | int]
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A command for the store. `done` gets its reply, or None if it failed and may or may not have run."""
+
+    arguments: Arguments
+    done: Callable[[Any], None]
+
+
+class StoreUser(Protocol):
+    """State that is kept in step with the store."""
+
+    def commands(self) -> list[Command]:
+        """Return a bounded batch to send now. Every earlier batch is done."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoreSettings:
+    """The options with the password read. A reload reconnects only if these change."""
+
+    options: StoreOptions
+    password: bytes | None = field(default=None, repr=False)
+
+
+@dataclass(slots=True)
+class StorePlan:
+    """What one configuration wants from the store. Filters add themselves while they are built.
+
+    followers: called with the key and value of each entry that any gateway appends to the change feed.
+    """
+
+    settings: StoreSettings
+    users: list[StoreUser] = field(default_factory=list)
+    followers: list[Callable[[bytes, bytes], None]] = field(default_factory=list)
+
+    def key(self, name: str) -> bytes:
+        return f"{self.settings.options.key_prefix}:{name}".encode()
+
+    @property
+    def feed_key(self) -> bytes:
+        """The stream of changes; each entry has one field."""
+        return self.key("changes")

@@ -1,0 +1,131 @@
+"""Quotas across gateways, with a real redis-server that is also paused and killed."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+
+import pytest
+
+from tests.kit.backends import backend
+from tests.kit.eventually import eventually
+from tests.kit.stores import PATIENT, USES_100, front, quota_config, redis_server
+
+
+@pytest.fixture
+def server(tmp_path):
+    with redis_server(tmp_path) as running:
+        yield running
+
+
+@pytest.fixture
+async def start(tmp_path, server):
+    """Return a function that starts one more gateway on the store."""
+    async with AsyncExitStack() as stack:
+        models, started = await stack.enter_async_context(backend(USES_100)), []
+
+        async def one(store=None, **quota):
+            config = quota_config(models.port, {"url": server.url, **PATIENT, **(store or {})}, **quota)
+            started.append(await stack.enter_async_context(front(tmp_path / str(len(started)), config)))
+            await started[-1].sees_store(up=True)
+            return started[-1]
+
+        one.models = models
+        yield one
+        server.resume()
+
+
+def stored(server, field: str) -> int:
+    return sum(int(server.call("HGET", key, field) or 0) for key in server.call("KEYS", "praxis:quota:*"))
+
+
+@pytest.mark.parametrize(("percent", "most"), [(0, 100), (5, 115)])
+async def test_three_gateways_under_load_stay_within_the_overshoot(start, percent, most) -> None:
+    # The periodic sync is slow, so only the bound itself can keep the total down.
+    options = {"default": {"requests": 100}, "overshoot_percent": percent}
+    gateways = [await start({"sync_interval_ms": 10_000}, **options) for _ in range(3)]
+    batches = await asyncio.gather(*(each.statuses(10) for each in gateways * 8))
+    statuses = [status for batch in batches for status in batch]
+    assert set(statuses) == {200, 429}
+    assert 100 <= statuses.count(200) == len(start.models.received) <= most
+    assert await gateways[0].statuses(1, "globex") == [200]
+
+
+async def test_requests_within_the_batch_do_not_wait_and_are_written_together(start, server) -> None:
+    gateway = await start({"sync_interval_ms": 10_000}, default={"requests": 100_000})
+    assert await gateway.statuses(50) == [200] * 50
+    assert gateway.waits() == 1
+    await eventually(lambda: stored(server, "r:acme") == 50, "the store has all 50")
+    assert gateway.edge.process.metrics.store_commands.value("ok") < 50
+    (key,) = server.call("KEYS", "praxis:quota:*")
+    assert server.call("TTL", key) > 0
+
+
+async def test_tokens_used_at_one_gateway_count_at_a_new_one(start, server) -> None:
+    first = await start(default={"tokens": 300})
+    assert await first.statuses(2) == [200, 200]
+    await eventually(lambda: stored(server, "t:acme") == 200, "reservations are settled")
+    second = await start(default={"tokens": 300})
+    assert await second.statuses(2) == [200, 429]
+    await eventually(lambda: stored(server, "t:acme") == 300, "the second has settled")
+    assert await first.statuses(1) == [429]
+
+
+async def test_a_stopping_gateway_writes_its_last_counts(tmp_path, server) -> None:
+    store = {"url": server.url, **PATIENT, "sync_interval_ms": 10_000}
+    async with (
+        backend(USES_100) as models,
+        front(tmp_path, quota_config(models.port, store, default={"requests": 9999})) as gateway,
+    ):
+        await gateway.statuses(3)
+    assert stored(server, "r:acme") == 3
+
+
+@pytest.mark.parametrize("fault", ["pause", "kill"])
+@pytest.mark.parametrize(("outcome", "during"), [("local", [200, 200, 429]), ("reject", [503, 503, 503])])
+async def test_an_outage_has_the_configured_outcome_and_nothing_counts_twice(
+    start, server, fault, outcome, during
+) -> None:
+    options = {"tenants": {"acme": {"requests": 4}}, "on_store_failure": outcome}
+    gateway = await start({"down_after_ms": 1000}, **options)
+    assert await gateway.statuses(2) == [200, 200]
+    getattr(server, fault)()
+    assert await gateway.statuses(1) == during[:1]
+    await gateway.sees_store(up=False)
+    waits = gateway.waits()
+    assert await gateway.statuses(2) == during[1:]
+    assert await gateway.statuses(1, "globex") == [200]
+    assert gateway.waits() == waits
+
+    server.resume() if fault == "pause" else server.start()
+    await gateway.sees_store(up=True)
+    admitted = 2 + during.count(200)
+    await eventually(lambda: stored(server, "r:acme") == admitted, "the store has the true count")
+    other = await start(**options)
+    assert (await other.statuses(3)).count(200) == 4 - admitted
+
+
+@pytest.mark.parametrize(("outcome", "status"), [("local", 200), ("reject", 503)])
+async def test_a_slow_store_holds_a_request_only_until_the_deadline(start, server, outcome, status) -> None:
+    gateway = await start({"timeout_ms": 20}, default={"requests": 9}, on_store_failure=outcome)
+    server.pause()
+    assert await gateway.statuses(1) == [status]
+    assert gateway.waits("timeout") == 1
+    assert gateway.edge.process.store.is_usable
+
+
+async def test_a_waiting_request_stalls_no_other_and_may_hang_up(start, server) -> None:
+    gateway = await start(default={"requests": 9999, "tokens": 10**9})
+    assert await gateway.statuses(1, "globex") == [200]
+    server.pause()
+    waiting = asyncio.ensure_future(gateway.ask())
+    _, leaving = await gateway.send()
+    await eventually(lambda: len(gateway.edge.process.store.waiters) == 2, "both wait")
+    assert await gateway.statuses(5, "globex") == [200] * 5
+    leaving.close()
+    await eventually(lambda: gateway.edge.process.metrics.active["main",].value == 1, "one has left")
+    assert not waiting.done()
+    server.resume()
+    assert (await waiting).status_code == 200
+    await eventually(lambda: stored(server, "t:acme") == 100, "the one that left used no tokens")
+    assert len(start.models.received) == 7

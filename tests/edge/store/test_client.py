@@ -1,0 +1,139 @@
+"""The store's options, connection and lifetime, against a real redis-server."""
+
+from __future__ import annotations
+
+import logging
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from edge.config.problems import ConfigRejected
+from edge.server.config_dump import dump
+from grid.contract.status import read_status
+from tests.kit.backends import backend
+from tests.kit.certs import Authority
+from tests.kit.edges import built, write
+from tests.kit.eventually import eventually
+from tests.kit.ports import dead_port, free_port
+from tests.kit.stores import PATIENT, USES_100, front, quota_config, redis_server
+
+PASSWORD = "hunter2-of-the-store"
+LIMIT = {"requests": 5}
+
+
+@pytest.mark.parametrize(
+    ("store", "message"),
+    [
+        ({"url": f"redis://:{PASSWORD}@127.0.0.1"}, "set password_file"),
+        ({"url": f"unix:///s?password={PASSWORD}"}, "set password_file"),
+        ({"url": f"redis://:{PASSWORD}/x@127.0.0.1"}, "must be redis://"),
+        ({"url": "127.0.0.1:6379"}, "must be redis://"),
+        ({"url": "http://127.0.0.1"}, "must be redis://"),
+        ({"url": "redis://127.0.0.1/zero"}, "must be redis://"),
+        ({"url": "rediss://127.0.0.1?ssl_cert_reqs=none"}, "must be redis://"),
+        ({"url": "redis://127.0.0.1", "password": PASSWORD}, "password"),
+        ({"url": "redis://127.0.0.1", "password_file": "absent"}, "absent cannot be read"),
+        ({"url": "redis://127.0.0.1", "password_file": "empty"}, "empty is empty"),
+        ({"url": "redis://127.0.0.1", "ca_file": "empty"}, "need a rediss:// URL"),
+        ({"url": "rediss://127.0.0.1", "ca_file": "empty"}, "not a readable PEM"),
+        ({"url": "rediss://127.0.0.1", "cert_file": "empty"}, "set together"),
+        ({"url": "rediss://127.0.0.1", "cert_file": "empty", "key_file": "empty"}, "unencrypted key"),
+    ],
+)
+def test_bad_options_are_explained_without_the_password(tmp_path, store, message) -> None:
+    (tmp_path / "empty").write_text("\n")
+    with pytest.raises(ConfigRejected) as rejected:
+        built(write(tmp_path, quota_config(1, store, default=LIMIT)))
+    text = "\n".join(map(str, rejected.value.problems))
+    assert message in text
+    assert "store" in text
+    assert PASSWORD not in text
+
+
+async def test_a_wrong_password_is_reported_and_a_reload_fixes_it(tmp_path, caplog) -> None:
+    caplog.set_level(logging.DEBUG, "edge")
+    (tmp_path / "password").write_text(f"not-{PASSWORD}\n")
+    with redis_server(tmp_path, "--requirepass", PASSWORD) as server:
+        store = {"url": server.url, "password_file": "password", **PATIENT}
+        async with front(tmp_path, quota_config(1, store, default=LIMIT)) as gateway:
+            await gateway.sees_store(up=False)
+            status = read_status((await gateway.admin("/status")).content)
+            assert (status.store.up, status.store.last_failure) == (False, "authentication")
+            assert "praxis_store_up 0.0" in (await gateway.admin("/metrics")).text
+            assert (await gateway.admin("/readyz")).status_code == 200
+
+            (tmp_path / "password").write_text(f"{PASSWORD}\n")
+            assert await gateway.edge.reloader.reload()
+            await gateway.sees_store(up=True)
+            pages = [(await gateway.admin(p)).text for p in ("/status", "/metrics", "/config", "/details")]
+            assert "praxis_store_up 1.0" in pages[1]
+            config = gateway.edge.server.config
+            logs = str([vars(record) for record in caplog.records])
+            assert "authentication" in logs
+            assert PASSWORD not in "".join([*pages, dump(config), repr(config.store), logs])
+
+
+async def test_without_a_store_the_status_and_metrics_have_no_entry(tmp_path) -> None:
+    async with front(tmp_path, quota_config(1, default=LIMIT)) as gateway:
+        assert {"store", "spend"}.isdisjoint((await gateway.admin("/status")).json())
+        assert "\npraxis_store_up" not in (await gateway.admin("/metrics")).text
+
+
+async def test_a_reload_keeps_the_connection_and_counts_and_can_drop_the_store(tmp_path) -> None:
+    with redis_server(tmp_path) as server:
+        store = {"url": server.url, **PATIENT}
+        async with (
+            backend(USES_100) as models,
+            front(tmp_path, quota_config(models.port, store, default={"requests": 2})) as gateway,
+        ):
+            assert await gateway.statuses(3) == [200, 200, 429]
+            before = server.call("INFO")["total_connections_received"]
+            write(tmp_path, quota_config(models.port, store, default={"requests": 3}))
+            assert await gateway.edge.reloader.reload()
+            assert await gateway.statuses(2) == [200, 429]
+            assert server.call("INFO")["total_connections_received"] == before + 1  # the test's own
+
+            write(tmp_path, quota_config(models.port, default={"requests": 4}))
+            assert await gateway.edge.reloader.reload()
+            assert await gateway.statuses(2) == [200, 429]
+            await eventually(lambda: server.call("INFO")["connected_clients"] == 1, "disconnected")
+
+
+async def test_a_server_that_refuses_writes_is_down(tmp_path) -> None:
+    with redis_server(tmp_path, "--replicaof", "127.0.0.1", str(dead_port())) as server:
+        async with front(tmp_path, quota_config(1, {"url": server.url, **PATIENT}, default=LIMIT)) as gateway:
+            await gateway.sees_store(up=False)
+            assert gateway.edge.process.store.status().last_failure == "write_refused"
+            server.call("REPLICAOF", "NO", "ONE")
+            await gateway.sees_store(up=True)
+
+
+@pytest.mark.parametrize(("name", "up"), [("127.0.0.1", True), ("another.test", False)])
+async def test_tls_verifies_the_servers_name(tmp_path, name, up) -> None:
+    authority, port = Authority(tmp_path), free_port()
+    leaf, own = authority.leaf(name, file="server"), authority.leaf("edge")
+    files = (
+        "--tls-cert-file",
+        leaf.certificate,
+        "--tls-key-file",
+        leaf.key,
+        "--tls-ca-cert-file",
+        authority.path,
+    )
+    paths = {"ca_file": str(authority.path), "cert_file": str(own.certificate), "key_file": str(own.key)}
+    store = {"url": f"rediss://127.0.0.1:{port}", **paths, **PATIENT}
+    with redis_server(tmp_path, "--tls-port", str(port), *map(str, files)) as server:
+        server.call("PING")
+        async with front(tmp_path, quota_config(1, store, default=LIMIT)) as gateway:
+            await gateway.sees_store(up=up)
+
+
+async def test_a_unix_socket_and_database_number_are_used(tmp_path) -> None:
+    with tempfile.TemporaryDirectory() as short:
+        path = Path(short) / "redis.sock"
+        with redis_server(tmp_path, "--unixsocket", str(path)) as server:
+            store = {"url": f"unix://{path}?db=3", **PATIENT}
+            async with front(tmp_path, quota_config(1, store, default=LIMIT)) as gateway:
+                await gateway.sees_store(up=True)
+                assert "db3" in server.call("INFO")
