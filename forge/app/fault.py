@@ -22,7 +22,8 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object
 from forge.plan.reports.run import RunOutcome
-from forge.plan.values import Key, Observed, Phase, Plan
+from forge.plan.resources import Driver
+from forge.plan.values import PAUSED, Key, Observed, Phase, Plan
 from forge.state.model import State
 
 
@@ -65,7 +66,7 @@ def inject(
     timeout_s: float = 600.0,
     request: RunOptions = DEFAULTS,
 ) -> tuple[Fault, ...]:
-    """Stop or kill the named targets and return their faults. All names are validated first.
+    """Inject a fault into each named target and return the faults. All names are validated first.
 
     Raises UsageError FG0780, FG0781 or FG0783 before any change, Unhealthy FG0782, or LockHeld. Faults
     injected before a failure stay active.
@@ -199,10 +200,32 @@ def _has_fault(context: FaultContext, name: str) -> bool:
     return any(fault.name == name for fault in context.state.faults)
 
 
+def _check_supported(context: FaultContext, name: str, how: FaultMode) -> None:
+    """Raise UsageError FG0783 if the fault does not apply to this type of target, or to its active fault."""
+    is_cluster = parse(name).type is TargetType.CLUSTER
+    if how is FaultMode.PARTITION and not is_cluster:
+        hint = f"to make it stop answering, run `praxis-forge fault pause {name}`"
+        raise _unsupported(f"cannot partition {name}", "`fault partition` supports only clusters", hint)
+    if how is FaultMode.PAUSE and is_cluster:
+        hint = f"run `praxis-forge fault partition {name}`, or pause individual workloads"
+        raise _unsupported(f"cannot pause {name}", "`fault pause` supports only services and workloads", hint)
+    for fault in context.state.faults:
+        if fault.name == name and fault.mode.outcome != how.outcome:
+            why = f"it is {fault.mode.outcome} by `fault {fault.mode}`"
+            raise _unsupported(f"cannot {how} {name}", why, f"run `praxis-forge fault restore {name}` first")
+
+
+def _unsupported(what: str, why: str, hint: str) -> UsageError:
+    return UsageError("FG0783", what, why=why, hint=hint, changed=False)
+
+
 def _service_injection(context: FaultContext, key: Key, how: FaultMode) -> Injection:
+    _check_supported(context, str(key), how)
     instance = context.host.inspect_service(key, context.state.resources[key].name)
-    runs = instance is not None and instance.phase in (Phase.RUNNING, Phase.STARTING)
-    if not runs and not _has_fault(context, str(key)):
+    live = (Phase.RUNNING,) if how is FaultMode.PAUSE else (Phase.RUNNING, Phase.STARTING)
+    runs = instance is not None and instance.phase in live
+    is_repeated = how is not FaultMode.PAUSE or (instance is not None and instance.detail == PAUSED)
+    if not runs and not (is_repeated and _has_fault(context, str(key))):
         raise _not_running(
             str(key), f"it is {instance.phase}" if instance is not None else "it does not exist"
         )
@@ -210,7 +233,9 @@ def _service_injection(context: FaultContext, key: Key, how: FaultMode) -> Injec
     def act() -> Fault:
         fault = context.journal.add_fault(Fault(str(key), how, now()))
         context.journal.mark_stopped(key)
-        if instance is not None and runs:
+        if instance is not None and runs and how is FaultMode.PAUSE:
+            context.host.pause_service(instance)
+        elif instance is not None and runs:
             context.host.stop_service(instance, 0.0 if how is FaultMode.KILL else context.grace_s)
         return fault
 
@@ -218,6 +243,7 @@ def _service_injection(context: FaultContext, key: Key, how: FaultMode) -> Injec
 
 
 def _cluster_injection(context: FaultContext, key: Key, how: FaultMode) -> Injection:
+    _check_supported(context, str(key), how)
     if how is FaultMode.KILL:
         raise UsageError(
             "FG0783",
@@ -233,7 +259,7 @@ def _cluster_injection(context: FaultContext, key: Key, how: FaultMode) -> Injec
     if live.kept:
         raise UsageError(
             "FG0783",
-            f"cannot stop {key}",
+            f"cannot {how} {key}",
             why="it is an existing cluster, which Forge did not create",
             hint="stop individual workloads instead",
             changed=False,
@@ -241,8 +267,11 @@ def _cluster_injection(context: FaultContext, key: Key, how: FaultMode) -> Injec
 
     def act() -> Fault:
         fault = context.journal.add_fault(Fault(str(key), how, now()))
-        context.journal.mark_stopped(key)
-        context.adapters.clusters.stop(key, context.state.resources[key].name)
+        if how is FaultMode.PARTITION:
+            context.adapters.clusters.set_partitioned(key.name, partitioned=True)
+        else:
+            context.journal.mark_stopped(key)
+            context.adapters.clusters.stop(key, context.state.resources[key].name)
         return fault
 
     return act
@@ -255,6 +284,10 @@ def _workload_injection(context: FaultContext, target: FaultTarget, how: FaultMo
     instance = _find_workload(context, target, kube)
     meta = instance["metadata"]
     name = str(replace(target, namespace=meta["namespace"]))
+    _check_supported(context, name, how)
+    if how is FaultMode.PAUSE and context.adapters.clusters.driver(target.cluster) is Driver.EXISTING:
+        why = f"{target.cluster} is an existing cluster, whose nodes Forge cannot reach"
+        raise _unsupported(f"cannot pause {name}", why, "stop or kill the workload instead")
     count = faults.replicas(instance)
     if not count and not _has_fault(context, name):
         raise _not_running(name, "it has 0 replicas")

@@ -16,7 +16,7 @@ from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import PortBinding
-from forge.plan.values import Key, Observed, Phase, Plan, Recorded
+from forge.plan.values import PAUSED, Key, Observed, Phase, Plan, Recorded
 from forge.state.model import State
 
 
@@ -114,7 +114,7 @@ def stop(
 
 def _stop_one(host: Host, journal: Journal, instance: Observed, grace_s: float) -> bool:
     journal.mark_stopped(instance.key)
-    if instance.phase not in (Phase.RUNNING, Phase.STARTING):
+    if instance.phase not in (Phase.RUNNING, Phase.STARTING) and instance.detail != PAUSED:
         return False
     host.stop_service(instance, grace_s)
     return True

@@ -26,7 +26,8 @@ from forge.app.reconcile.restarts import RestartTracker
 from forge.errors import ForgeError, UsageError
 from forge.kinds.steps import kind as step
 from forge.plan.facts import RuntimeFacts
-from forge.plan.faults import Fault, TargetType, faulted_uids, with_fault_causes, with_faults_restored
+from forge.plan.faults import KIND as FAULT
+from forge.plan.faults import Fault, faulted_uids, with_fault_causes, with_faults_restored
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -360,11 +361,11 @@ class LateValues:
 
 
 def _clear_restored_faults(journal: Journal, prepared: PreparedPlan, outcome: RunOutcome) -> None:
-    """Clear the faults of restarted services and clusters. The executor clears workload faults."""
+    """Clear the faults of restarted services and clusters. The executor clears the others."""
     for fault in journal.state.faults:
         wanted = fault.key in prepared.plan.desired
         is_down = fault.key in outcome.failed or fault.key in outcome.skipped
-        if fault.target.type is not TargetType.WORKLOAD and wanted and not is_down and not outcome.cancelled:
+        if fault.key.kind != FAULT and wanted and not is_down and not outcome.cancelled:
             journal.remove_fault(fault)
 
 

@@ -1,6 +1,8 @@
-"""Stop, kill and restore workloads for the `fault` commands (see forge/plan/faults.py).
+"""Stop, kill, pause and restore workloads for the `fault` commands (see forge/plan/faults.py).
 
-Both faults scale the workload to zero, so no pod comes back. The Kubernetes API cannot send SIGKILL
+A pause sends SIGSTOP to the current pods, behind the back of Kubernetes, whose probes then see a hang.
+
+Stop and kill scale the workload to zero, so no pod comes back. The Kubernetes API cannot send SIGKILL
 without SIGTERM, so a kill depends on the cluster's driver:
 
     kind      freeze the containers, delete the pods, then SIGKILL through the node's containerd
@@ -53,13 +55,16 @@ def find(fault: Fault, kube: Kube) -> Object | None:
 
 
 def inject(fault: Fault, context: ApplyContext) -> None:
-    """Scale the workload to zero and wait for its pods to terminate.
+    """Pause the workload, or scale it to zero and wait for its pods to terminate.
 
     Raises Interrupted FG0406 on cancel or Unhealthy FG0782 on timeout; the fault then stays active.
     """
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
     if workload is None:
+        return
+    if fault.mode is FaultMode.PAUSE:
+        _suspend(kube, fault, workload, context, suspended=True)
         return
     selector = pod_selector(workload)
     if fault.mode is FaultMode.KILL:
@@ -70,13 +75,20 @@ def inject(fault: Fault, context: ApplyContext) -> None:
 
 
 def restore(fault: Fault, context: ApplyContext) -> int | None:
-    """Restore the replica count and wait until the workload is available.
+    """Heal a partition, or resume or scale up a workload and wait until it is available.
 
     Returns its generation, or None if someone else changed it. A workload that was deleted or scaled up in
     the meantime is left alone.
     """
+    if fault.mode is FaultMode.PARTITION:
+        context.clusters.set_partitioned(fault.target.name, partitioned=False)
+        return None
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
+    if workload is not None and fault.mode is FaultMode.PAUSE:
+        _suspend(kube, fault, workload, context, suspended=False)
+        _await_available(kube, fault, context)
+        return None
     if workload is not None and replicas(workload) and _replace_marked(kube, fault, workload, context):
         _await_available(kube, fault, context)
         return None
@@ -89,6 +101,11 @@ def restore(fault: Fault, context: ApplyContext) -> int | None:
     scaled = generation(_scale(kube, workload, fault.replicas))
     _await_available(kube, fault, context)
     return scaled if untouched else None
+
+
+def _suspend(kube: Kube, fault: Fault, workload: Object, context: ApplyContext, *, suspended: bool) -> None:
+    pods = _placement(_pods(kube, fault, pod_selector(workload)))
+    context.clusters.suspend_pods(fault.target.cluster, pods, suspended=suspended)
 
 
 def _scale(kube: Kube, workload: Object, count: int) -> Object:

@@ -1,6 +1,7 @@
 """Injected faults: targets that stay down until `fault restore` or `up`.
 
-`fault stop` shuts a target down gracefully and `fault kill` sends SIGKILL. Targets are written as:
+`fault stop` shuts a target down gracefully, `fault kill` sends SIGKILL, `fault pause` freezes its processes
+and `fault partition` cuts a cluster off from the lab network. Targets are written as:
 
     web, service/web                            a service
     east, cluster/east                          a whole cluster
@@ -20,12 +21,19 @@ from typing import Final
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
 KIND: Final = "fault"
-"""Key kind of the plan step that restores a faulted workload."""
+"""Key kind of the plan step that restores a workload or heals a partition."""
 
 
 class FaultMode(StrEnum):
     STOP = "stop"
     KILL = "kill"
+    PAUSE = "pause"
+    PARTITION = "partition"
+
+    @property
+    def outcome(self) -> str:
+        """The state that it leaves its target in."""
+        return {FaultMode.PAUSE: "paused", FaultMode.PARTITION: "partitioned"}.get(self, "stopped")
 
 
 class TargetType(StrEnum):
@@ -114,9 +122,9 @@ class Fault:
     def key(self) -> Key:
         """Key of the plan step that restores the target."""
         target = self.target
-        return (
-            Key(KIND, self.name) if target.type is TargetType.WORKLOAD else Key(str(target.type), target.name)
-        )
+        if target.type is TargetType.WORKLOAD or self.mode is FaultMode.PARTITION:
+            return Key(KIND, self.name)
+        return Key(str(target.type), target.name)
 
     @property
     def cause(self) -> str:
@@ -159,13 +167,13 @@ def faulted_uids(faults: Iterable[Fault]) -> frozenset[str]:
 def with_faults_restored(faults: Iterable[Fault], desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
     """Extend the desired state so that `up` restores every fault.
 
-    Faulted services start regardless of autoStart, and workloads are scaled up before any step runs in
-    their cluster.
+    Faulted services start regardless of autoStart, and workloads and partitions are restored before any
+    step runs in their cluster.
     """
     wanted = dict(desired)
     for fault in faults:
-        cluster = Key("cluster", fault.target.cluster)
-        if fault.target.type is not TargetType.WORKLOAD:
+        cluster = Key("cluster", fault.target.cluster or fault.target.name)
+        if fault.key.kind != KIND:
             if fault.key in wanted:
                 wanted[fault.key] = replace(wanted[fault.key], start=True)
         elif cluster in wanted:

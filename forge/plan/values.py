@@ -115,6 +115,10 @@ class Desired:
     watched: tuple[str, ...] = ()
 
 
+PAUSED = "paused"
+"""The `detail` of a STOPPED service whose processes are frozen."""
+
+
 class Phase(StrEnum):
     """A resource's observed lifecycle phase."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from forge.plan.faults import Fault, TargetType
+from forge.plan.faults import Fault, FaultMode, TargetType
 from forge.render.style import Style
 from forge.render.style import seconds as duration
 
@@ -24,7 +24,7 @@ def faults_lines(faults: Sequence[Fault], now: float, style: Style) -> tuple[str
 
 def _details(fault: Fault, now: float) -> str:
     since = f"for {duration(max(0.0, now - fault.at))}"
-    if fault.target.type is not TargetType.WORKLOAD:
+    if fault.target.type is not TargetType.WORKLOAD or fault.mode is FaultMode.PAUSE:
         return since
     return f"{since}, had {fault.replicas} replica{'' if fault.replicas == 1 else 's'}"
 

@@ -71,7 +71,8 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
         if row.key not in {fault.key for fault in status.faults}
     ]
     drift += [
-        f"{style.paint('~', 'yellow')} {fault.name}: stopped by `fault {fault.mode}`; `up` restores it"
+        f"{style.paint('~', 'yellow')} {fault.name}: {fault.mode.outcome} by `fault {fault.mode}`; "
+        "`up` restores it"
         for fault in status.faults
     ]
     verdict = (

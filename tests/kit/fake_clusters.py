@@ -197,6 +197,12 @@ class FakeClusters:
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
         self.fleet.began(f"kill_pods {name}")
 
+    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
+        self.fleet.began(f"{'suspend' if suspended else 'resume'}_pods {name}")
+
+    def set_partitioned(self, name: str, *, partitioned: bool) -> None:
+        self.fleet.began(f"{'partition' if partitioned else 'heal'} {name}")
+
     def update_images(self, wanted: ClusterResource) -> None:
         with self.fleet.lock:
             found = self.fleet.clusters.get(wanted.full_name)

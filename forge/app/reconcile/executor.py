@@ -151,7 +151,7 @@ class StepExecutor:
                 self._journal.mark_pruned(key, made)
 
     def _restore(self, key: Key, progress: Progress, cancel: Cancel) -> None:
-        """End a workload's fault."""
+        """End a workload's fault or a partition."""
         for fault in (f for f in self._journal.state.faults if f.key == key):
             ended = partial(faults.restore, fault, self._apply_context(progress, cancel))
             if self._retry(ended, progress, cancel) is not None:

@@ -52,6 +52,35 @@ def kill(flags: GlobalFlags, *, names: Targets, timeout: Timeout = TIMEOUT_S) ->
     _inject(flags, names, "kill", timeout)
 
 
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def pause(flags: GlobalFlags, *, names: Targets, timeout: Timeout = TIMEOUT_S) -> None:
+    """Freeze services or workloads until `fault restore`.
+
+    They keep their memory and connections, and answer nothing. Not for workloads of an `existing` cluster.
+    """
+    _inject(flags, names, "pause", timeout)
+
+
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def partition(
+    flags: GlobalFlags,
+    *,
+    names: Annotated[
+        list[str],
+        Argument(metavar="CLUSTER", help="Clusters to isolate.", autocompletion=names_of("cluster")),
+    ],
+    timeout: Timeout = TIMEOUT_S,
+) -> None:
+    """Cut clusters off from the lab network until `fault restore`.
+
+    Their pods keep running, and this machine still reaches their API. The embedded runtime cuts only traffic
+    that goes through a Kubernetes Service.
+    """
+    _inject(flags, names, "partition", timeout)
+
+
 def _inject(flags: GlobalFlags, names: list[str], how: str, timeout: float, grace: float = 10.0) -> None:
     from forge.app import fault as use_case
     from forge.app.up import RunListener

@@ -10,12 +10,14 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Event, Json
 from forge.embedded.lb import balancer, frontends, pools
 from forge.embedded.lb.frontends import Address, Frontend
 from forge.embedded.lb.interface import NetworkInterface
+from forge.embedded.lb.partition import Partition
 from forge.embedded.node.objects import SERVICES, SLICES, ObjectClient, name_of
 from forge.embedded.node.recorder import EventRecorder
 from forge.embedded.process.relay import TcpRelay
@@ -34,6 +36,7 @@ class ServiceProxy:
     node: str
     pool: str = ""
     interface: NetworkInterface | None = None
+    partition: Partition | None = None
     name: str = "proxy"
     debounce_s: float = 0.0
     _relays: dict[Frontend, TcpRelay | UdpRelay] = field(default_factory=dict)
@@ -56,6 +59,14 @@ class ServiceProxy:
         self._sync_interface(services, present)
         failed = [f for f, (backends, service) in wanted.items() if not self._route(f, backends, service)]
         return _RETRY_S if failed else None
+
+    def reload_partition(self) -> None:
+        """Apply the partition file to new and open connections."""
+        if self.partition is not None:
+            self.partition.load()
+            for relay in self._relays.values():
+                relay.recheck()
+            self.partition.acknowledge()
 
     def close(self) -> None:
         for relay in self._relays.values():
@@ -93,7 +104,13 @@ class ServiceProxy:
 
     def _relay(self, frontend: Frontend) -> TcpRelay | UdpRelay:
         listen = (frontend.address, frontend.port)
-        return UdpRelay(self.loop, listen) if frontend.protocol == "UDP" else TcpRelay(self.loop, [listen])
+        blocks = partial(self._blocks, frontend.protocol.lower())
+        if frontend.protocol == "UDP":
+            return UdpRelay(self.loop, listen, blocks)
+        return TcpRelay(self.loop, [listen], blocks=blocks)
+
+    def _blocks(self, protocol: str, client: Address) -> bool:
+        return self.partition is not None and self.partition.blocks(protocol, client)
 
     def _report(self, frontend: Frontend, service: Json, error: OSError) -> None:
         if frontend in self._reported:

@@ -6,11 +6,13 @@ import asyncio
 import hashlib
 import ipaddress
 import socket
+import threading
 
 from forge.embedded.api.controllers import runner
 from forge.embedded.daemon import ClusterSettings, RunningCluster
 from forge.embedded.lb.balancer import LoadBalancerController
 from forge.embedded.lb.interface import NetworkInterface
+from forge.embedded.lb.partition import RELOAD_SIGNAL, Partition
 from forge.embedded.lb.proxy import ServiceProxy
 from forge.embedded.node.controllers.deployments import DeploymentController
 from forge.embedded.node.controllers.endpoints import EndpointSliceController
@@ -60,7 +62,11 @@ async def run(running: RunningCluster) -> None:
     kubelet = Kubelet(site, supervisor)
     running.dispatcher.logs = PodLogs(supervisor)
     interface = NetworkInterface(settings.interface) if settings.interface else None
-    proxy = ServiceProxy(cluster, asyncio.get_running_loop(), kubelet.deps.address, settings.pool, interface)
+    loop, partition = asyncio.get_running_loop(), Partition(settings.folder.resolve())
+    proxy = ServiceProxy(cluster, loop, kubelet.deps.address, settings.pool, interface, partition)
+    proxy.reload_partition()
+    if threading.current_thread() is threading.main_thread():  # only it can handle signals
+        loop.add_signal_handler(RELOAD_SIGNAL, proxy.reload_partition)
     try:
         async with asyncio.TaskGroup() as group:
             group.create_task(kubelet.run())

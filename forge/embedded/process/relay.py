@@ -30,11 +30,19 @@ Address = tuple[str, int]
 
 
 class TcpRelay:
-    """Relay TCP from the *listen* addresses. All must bind, except *optional* ones that the host lacks."""
+    """Relay TCP from the *listen* addresses. All must bind, except *optional* ones that the host lacks.
+
+    The connections of a client for which *blocks* is true stay open and carry nothing, as in a partition.
+    """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, listen: Sequence[Address], optional: Sequence[str] = ()
+        self,
+        loop: asyncio.AbstractEventLoop,
+        listen: Sequence[Address],
+        optional: Sequence[str] = (),
+        blocks: Callable[[Address], bool] = lambda _: False,
     ) -> None:
+        self._blocks = blocks
         self._loop = loop
         self._listen = tuple(listen)
         self._optional = frozenset(optional)
@@ -62,6 +70,11 @@ class TcpRelay:
             for listener in self._listeners:
                 self._loop.add_reader(listener, self._accept, listener)
 
+    def recheck(self) -> None:
+        """Apply *blocks* to the open connections again."""
+        for link in tuple(self._links):
+            link.hold(held=self._blocks(link.peer))
+
     def close(self) -> None:
         """Close the listeners and reset all connections."""
         self.set_endpoints(())
@@ -77,7 +90,7 @@ class TcpRelay:
     def _accept(self, listener: socket.socket) -> None:
         for _ in range(_ACCEPTS):
             try:
-                client, _peer = listener.accept()
+                client, peer = listener.accept()
             except BlockingIOError:
                 return
             except OSError as error:
@@ -85,11 +98,11 @@ class TcpRelay:
                     self._pause(listener)
                     return
                 continue  # the client has already disconnected
-            if not self._connect(client):
+            if not self._connect(client, peer[:2]):
                 self._pause(listener)
                 return
 
-    def _connect(self, client: socket.socket) -> bool:
+    def _connect(self, client: socket.socket, peer: Address) -> bool:
         """Connect a client to the next endpoint. Without a free descriptor, reset it and return False."""
         self._turn += 1
         endpoint = self._endpoints[self._turn % len(self._endpoints)]
@@ -99,7 +112,9 @@ class TcpRelay:
             _reset(client)
             client.close()
             return False
-        self._links.add(_Connection(self._loop, client, server, endpoint, self._links.discard))
+        link = _Connection(self._loop, client, peer, server, endpoint, self._links.discard)
+        link.hold(held=self._blocks(peer))
+        self._links.add(link)
         return True
 
     def _pause(self, listener: socket.socket) -> None:
@@ -151,11 +166,15 @@ class _Connection:
         self,
         loop: asyncio.AbstractEventLoop,
         client: socket.socket,
+        peer: Address,
         server: socket.socket,
         endpoint: Address,
         ended: Callable[[_Connection], None],
     ) -> None:
         self._loop = loop
+        self.peer = peer
+        self._held = False
+        self._pumps: list[_Pump] = []
         self._client = client
         self._server = server
         self._ended = ended
@@ -171,6 +190,12 @@ class _Connection:
         else:
             loop.call_soon(self.reset)
 
+    def hold(self, *, held: bool) -> None:
+        """Stop or resume forwarding. No data is lost."""
+        self._held = held
+        for pump in self._pumps:
+            pump.hold(held=held)
+
     def reset(self) -> None:
         """Reset both sides, discarding data in flight."""
         for end in (self._client, self._server):
@@ -183,8 +208,12 @@ class _Connection:
         if self._server.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self.reset()
             return
-        _Pump(self._loop, self._client, self._server, self._finished, self.reset)
-        _Pump(self._loop, self._server, self._client, self._finished, self.reset)
+        self._pumps = [
+            _Pump(self._loop, self._client, self._server, self._finished, self.reset),
+            _Pump(self._loop, self._server, self._client, self._finished, self.reset),
+        ]
+        if self._held:
+            self.hold(held=True)
 
     def _finished(self) -> None:
         self._flowing -= 1
@@ -195,6 +224,7 @@ class _Connection:
         if self._closed:
             return
         self._closed = True
+        self._pumps = []
         self._deadline.cancel()
         for end in (self._client, self._server):
             self._loop.remove_reader(end)
@@ -206,7 +236,7 @@ class _Connection:
 class _Pump:
     """One direction of a connection. Reading pauses until the previous buffer is sent."""
 
-    __slots__ = ("_broken", "_finished", "_loop", "_pending", "_sink", "_source")
+    __slots__ = ("_at_eof", "_broken", "_finished", "_loop", "_pending", "_sink", "_source")
 
     def __init__(
         self,
@@ -222,7 +252,17 @@ class _Pump:
         self._finished = finished
         self._broken = broken
         self._pending = memoryview(b"")
+        self._at_eof = False
         loop.add_reader(source, self._readable)
+
+    def hold(self, *, held: bool) -> None:
+        if held:
+            self._loop.remove_reader(self._source)
+            self._loop.remove_writer(self._sink)
+        elif self._pending:
+            self._loop.add_writer(self._sink, self._writable)
+        elif not self._at_eof:
+            self._loop.add_reader(self._source, self._readable)
 
     def _readable(self) -> None:
         try:
@@ -230,6 +270,7 @@ class _Pump:
             if data:
                 self._send(memoryview(data))
                 return
+            self._at_eof = True
             self._loop.remove_reader(self._source)
             self._sink.shutdown(socket.SHUT_WR)
         except BlockingIOError:

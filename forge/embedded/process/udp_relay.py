@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import errno
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 Address = tuple[str, int]
 _IDLE_S = 30.0
@@ -20,9 +20,18 @@ _BATCH = 64
 
 
 class UdpRelay:
-    """A UDP relay on one address. It listens only while it has endpoints."""
+    """A UDP relay on one address. It listens only while it has endpoints.
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, listen: Address) -> None:
+    Datagrams from and to a client for which *blocks* is true are dropped.
+    """
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        listen: Address,
+        blocks: Callable[[Address], bool] = lambda _: False,
+    ) -> None:
+        self._blocks = blocks
         self._loop = loop
         self._listen = listen
         self._socket: socket.socket | None = None
@@ -41,6 +50,11 @@ class UdpRelay:
         elif self._socket is None:
             self._socket = self._open()
             self._loop.add_reader(self._socket, self._on_datagram)
+
+    def recheck(self) -> None:
+        """Apply *blocks* to the known clients again."""
+        for address, client in self._clients.items():
+            client.blocked = self._blocks(address)
 
     def close(self) -> None:
         self.set_endpoints(())
@@ -82,6 +96,7 @@ class UdpRelay:
             client = _UdpSession(self, self._loop, address, endpoint)
         except OSError:
             return None
+        client.blocked = self._blocks(address)
         self._clients[address] = client
         return client
 
@@ -127,6 +142,7 @@ class _UdpSession:
         self, relay: UdpRelay, loop: asyncio.AbstractEventLoop, address: Address, endpoint: Address
     ) -> None:
         self.endpoint = endpoint
+        self.blocked = False
         self._relay = relay
         self._loop = loop
         self._address = address
@@ -143,8 +159,9 @@ class _UdpSession:
 
     def send(self, data: bytes) -> None:
         self._active_at = self._loop.time()
-        with contextlib.suppress(OSError):
-            self._socket.send(data)
+        if not self.blocked:
+            with contextlib.suppress(OSError):
+                self._socket.send(data)
 
     def close(self) -> None:
         self._timer.cancel()
@@ -158,7 +175,8 @@ class _UdpSession:
             data = self._socket.recv(_DATAGRAM)
         except OSError:
             return
-        self._relay.send_reply(data, self._address)
+        if not self.blocked:
+            self._relay.send_reply(data, self._address)
 
     def _check_idle(self) -> None:
         left_s = self._active_at + _IDLE_S - self._loop.time()

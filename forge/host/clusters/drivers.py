@@ -6,6 +6,7 @@ was changed there.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -14,10 +15,10 @@ from pathlib import Path
 from typing import assert_never
 
 from forge.errors import OperationFailed
-from forge.host.clusters import embedded, existing, targets
+from forge.host.clusters import embedded, embedded_faults, existing, targets
 from forge.host.clusters.embedded import EmbeddedClusters
 from forge.host.clusters.existing import ExistingClusters, Identify
-from forge.host.clusters.kind import pod_faults
+from forge.host.clusters.kind import partition, pod_faults
 from forge.host.clusters.kind.driver import KindClusters
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
@@ -54,6 +55,7 @@ class ClusterDrivers:
         self._default = Driver.EMBEDDED if runtime == "embedded" else Driver.KIND
         self._runtime = runtime
         self._socket = socket
+        self._partition_lock = threading.Lock()
         self._names: dict[Key, str] = {}
         self._known_kind: KindClusters | None = None
         self._embedded = EmbeddedClusters(self._state_dir, owns_supervisor=runtime != "embedded")
@@ -167,6 +169,23 @@ class ClusterDrivers:
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with _engine_errors(f"cannot kill pods in cluster {name}"):
             pod_faults.kill(self._engine, self._by_name(name).full_name, pods)
+
+    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
+        target = self._by_name(name)
+        if target.driver is Driver.EMBEDDED:
+            embedded_faults.suspend_pods(self._state_dir, name, pods, suspended=suspended)
+            return
+        with _engine_errors(f"cannot signal pods in cluster {name}"):
+            pod_faults.suspend(self._engine, target.full_name, pods, suspended=suspended)
+
+    def set_partitioned(self, name: str, *, partitioned: bool) -> None:
+        target = self._by_name(name)
+        if target.driver is Driver.EMBEDDED:
+            with self._partition_lock:  # `up` heals clusters in parallel, and each rewrites the same files
+                embedded_faults.set_partitioned(self._state_dir, name, partitioned=partitioned)
+            return
+        with _engine_errors(f"cannot change the partition of cluster {name}"):
+            partition.set_partitioned(self._engine, target.full_name, partitioned=partitioned)
 
     def _by_name(self, name: str) -> ClusterTarget:
         return self._target(Key("cluster", name), "", self._default)

@@ -15,20 +15,24 @@ import json
 import os
 import socket
 import sys
+import time
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 
-from forge.embedded.process import environ, linux
+from forge.embedded.process import environ, linux, sessions
 from forge.embedded.process import follow as log_files
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.spec import ProcessStatus
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.system import host_network, probe
 from forge.plan.interfaces.host import LogLine, NetworkUsage, ProbeResult
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
-from forge.plan.values import Key, Observed, Owner, Phase
+from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
 
+_PAUSE_S = 5.0
 _TRIAL_ADDRESS = "127.200.200.1"
 """Linux can bind all of 127.0.0.0/8 without setup; other systems only 127.0.0.1."""
 
@@ -85,7 +89,7 @@ class EmbeddedHost:
         images = self._images()
         found |= {key: _image(key, name) for key, name in wanted.items() if name in images}
         for status in self._client.statuses():
-            service = processes.observe_service(status)
+            service = _observe_service(status)
             if service.key.kind != "service":
                 continue  # a cluster daemon; forge/host/clusters observes those
             if _is_owner(service, owner) or wanted.get(service.key) == status.labels.get("container"):
@@ -149,6 +153,7 @@ class EmbeddedHost:
             raise self._with_port_holder(error, wanted) from error
 
     def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
+        self._resume(observed)
         owner = observed.owner or Owner("", "")
         spec = processes.process_spec(observed.key, wanted, owner, observed.fingerprint or "", self._settings)
         try:
@@ -157,14 +162,30 @@ class EmbeddedHost:
             raise self._with_port_holder(error, wanted) from error
 
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+        if grace_s > 0:
+            self._resume(observed)
         self._client.stop(observed.key.name, _scope(observed), grace_s)
 
+    def pause_service(self, observed: Observed) -> None:
+        if (status := self._client.status(observed.key.name)) is None:
+            return
+        sessions.pause(status)
+        deadline = time.monotonic() + _PAUSE_S  # the signal takes effect when the process is next scheduled
+        while status.pid and not sessions.is_paused(status) and time.monotonic() < deadline:
+            time.sleep(0.005)
+
+    def _resume(self, observed: Observed) -> None:
+        """Let a paused service run, so that it can also handle SIGTERM."""
+        if observed.detail == PAUSED and (status := self._client.status(observed.key.name)) is not None:
+            sessions.resume(status)
+
     def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
+        self._resume(observed)
         self._client.remove(observed.key.name, observed.id, _scope(observed), grace_s)
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:  # noqa: ARG002 - the supervisor uses service names
         status = self._client.status(key.name)
-        return None if status is None else processes.observe_service(status)
+        return None if status is None else _observe_service(status)
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
         address = processes.address(wanted)
@@ -243,6 +264,11 @@ class EmbeddedHost:
                 changed=False,
             )
         return commands.ServiceCommand(tuple(raw["argv"]), dict(raw["env"]), str(raw["cwd"]))
+
+
+def _observe_service(status: ProcessStatus) -> Observed:
+    found = processes.observe_service(status)
+    return replace(found, phase=Phase.STOPPED, detail=PAUSED) if sessions.is_paused(status) else found
 
 
 def _image(key: Key, name: str) -> Observed:

@@ -97,6 +97,14 @@ def stop(engine: Engine, observed: Observed, grace_s: float) -> None:
             raise errors.operation_failed(f"cannot stop {observed.key}", error) from error
 
 
+def pause(engine: Engine, observed: Observed) -> None:
+    """Freeze a running container."""
+    try:
+        engine.call(lambda client: client.container.pause(observed.id))
+    except EngineError as error:
+        raise errors.operation_failed(f"cannot pause {observed.key}", error) from error
+
+
 def stopped_policy(policy: str) -> str:
     """Return the restart policy that marks a Docker container as stopped by Forge.
 

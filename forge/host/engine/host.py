@@ -89,6 +89,9 @@ class ContainerHost:
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         containers.stop(self._engine, observed, grace_s)
 
+    def pause_service(self, observed: Observed) -> None:
+        containers.pause(self._engine, observed)
+
     def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         containers.remove(self._engine, observed, grace_s)
 

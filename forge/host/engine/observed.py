@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from forge.host.engine.labels import RESTART_POLICY, SPEC_HASH, key_of, owner_of
 from forge.host.engine.models import ContainerInfo, NetworkInfo
-from forge.plan.values import Key, Observed, Owner, Phase
+from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
 
 T = TypeVar("T", ContainerInfo, NetworkInfo)
 
@@ -95,7 +95,7 @@ def _phase(container: ContainerInfo, networks: Collection[str] | None) -> tuple[
         case "running":
             return Phase.RUNNING, ""
         case "paused":
-            return Phase.STOPPED, "paused"
+            return Phase.STOPPED, PAUSED
         case "restarting":
             return Phase.STARTING, "waiting to restart"
         case "exited":

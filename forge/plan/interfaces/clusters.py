@@ -96,6 +96,14 @@ class Clusters(Protocol):
         """Send SIGKILL to the containers of pods, frozen or not, and wait until they exit. KIND only."""
         ...
 
+    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
+        """Send SIGSTOP or SIGCONT to every process of pods (pod uid -> node name). Not for EXISTING."""
+        ...
+
+    def set_partitioned(self, name: str, *, partitioned: bool) -> None:
+        """Cut a cluster off from the rest of the lab, or reconnect it. Idempotent. Not for EXISTING."""
+        ...
+
     def update_images(self, wanted: ClusterResource) -> None:
         """Update an embedded cluster's image-to-command mapping. Does nothing for other drivers."""
         ...

@@ -115,11 +115,15 @@ class Host(Protocol):
         ...
 
     def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
-        """Start a stopped or exited service with its original configuration."""
+        """Resume a paused service, or start a stopped or exited one with its original configuration."""
         ...
 
     def stop_service(self, observed: Observed, grace_s: float = 10.0) -> None:
         """Send SIGTERM, then SIGKILL after `grace_s` (0 sends only SIGKILL). Keeps logs; does not restart."""
+        ...
+
+    def pause_service(self, observed: Observed) -> None:
+        """Freeze a running service. It is then observed as STOPPED, with the detail PAUSED."""
         ...
 
     def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:

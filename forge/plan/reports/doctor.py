@@ -125,7 +125,7 @@ def _programs(facts: HostFacts) -> list[DoctorFinding]:
             "programs",
             Severity.ERROR,
             f"{program!r} is not on PATH; {who} needs it",
-            f"install {program}, or change the image's `process`",
+            f"install {program} with your package manager, such as apt or dnf, or use --runtime docker",
         )
         for program, who in facts.missing_programs.items()
     ]

@@ -47,7 +47,7 @@ def held(lab: FakeLab) -> list[str]:
     return [str(fault) for fault in use_case.active_faults(lab.lab)]
 
 
-@pytest.mark.parametrize("how", list(FaultMode))
+@pytest.mark.parametrize("how", [FaultMode.STOP, FaultMode.KILL])
 def test_a_service_is_stopped_and_restored(lab: FakeLab, how: FaultMode) -> None:
     hold(lab, "web", how=how)
     assert lab.running() == {"db"}

@@ -18,7 +18,7 @@ def place() -> Place:
     return Place()
 
 
-@pytest.mark.parametrize("how", list(FaultMode))
+@pytest.mark.parametrize("how", [FaultMode.STOP, FaultMode.KILL])
 def test_a_workload_is_stopped_and_restored_unchanged(place: Place, how: FaultMode) -> None:
     fault = place.fault(how)
     faults.inject(fault, place.site)
@@ -166,3 +166,11 @@ def test_an_unreachable_cluster_is_a_retryable_error(place: Place) -> None:
 )
 def test_pod_selector_formatting(selector: Object, text: str) -> None:
     assert pod_selector({"spec": {"selector": selector}}) == text
+
+
+def test_a_paused_workload_keeps_its_pods_and_its_spec(place: Place) -> None:
+    fault, generation = place.fault(FaultMode.PAUSE), place.thing["metadata"]["generation"]
+    faults.inject(fault, place.site)
+    faults.restore(fault, place.site)
+    assert place.fleet.calls == ["suspend_pods east", "resume_pods east"]
+    assert (place.thing["metadata"]["generation"], place.pods()) == (generation, ["sim-0", "sim-1"])

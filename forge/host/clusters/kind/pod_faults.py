@@ -1,4 +1,4 @@
-"""Pause and kill pod containers through the containerd of KIND nodes, bypassing the kubelet."""
+"""Pause, suspend and kill pod containers through the containerd of KIND nodes, bypassing the kubelet."""
 
 from __future__ import annotations
 
@@ -28,7 +28,19 @@ repeat_while() {
   done
 }
 """
+# Unlike a frozen cgroup, a process under SIGSTOP can still be killed, so its pod and node can be deleted.
+_SIGNAL = r"""
+signal_all() {
+  for id in $(ctr -n k8s.io tasks ls | grep -F "$ids" | grep RUNNING | cut -d' ' -f1); do
+    for pid in $(ctr -n k8s.io tasks ps "$id" | grep -oE '^[0-9]+'); do
+      kill -s "$1" "$pid" || [ ! -d "/proc/$pid" ] || exit 1
+    done
+  done
+}
+"""
 _SCRIPTS = {
+    "suspend": _PRELUDE + _SIGNAL + "signal_all STOP",
+    "resume": _PRELUDE + _SIGNAL + "signal_all CONT",
     "pause": _PRELUDE + "repeat_while RUNNING pause",
     "kill": _PRELUDE + "repeat_while 'RUNNING|PAUS|CREATED' kill --all --signal SIGKILL",
 }
@@ -42,6 +54,11 @@ def pause(engine: Engine, cluster: str, pods: Mapping[str, str]) -> None:
 def kill(engine: Engine, cluster: str, pods: Mapping[str, str]) -> None:
     """Send SIGKILL to the containers of *pods* and wait until they exit. Raises OperationFailed FG0788."""
     _run_on_nodes(engine, cluster, pods, "kill")
+
+
+def suspend(engine: Engine, cluster: str, pods: Mapping[str, str], *, suspended: bool) -> None:
+    """Send SIGSTOP or SIGCONT to every process of *pods*. Raises OperationFailed FG0788."""
+    _run_on_nodes(engine, cluster, pods, "suspend" if suspended else "resume")
 
 
 def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action: str) -> None:

@@ -1,0 +1,97 @@
+"""A partition blocks a client by the cluster that owns its socket, and relays hold or drop its traffic."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+import sys
+
+import pytest
+
+from forge.embedded.lb.partition import APPLIED, WANTED, Partition
+from forge.embedded.process.relay import TcpRelay
+from forge.embedded.process.spec import ProcessSpec
+from forge.embedded.process.supervisor import Supervisor
+from forge.embedded.process.udp_relay import UdpRelay
+from tests.kit.eventually import eventually
+from tests.kit.ports import free_port
+
+HOST = "127.0.0.1"
+POD = """
+import os, socket, sys, time
+if os.fork() == 0:
+    tcp, udp = socket.create_server(("127.0.0.1", 0)), socket.socket(type=socket.SOCK_DGRAM)
+    udp.bind(("0.0.0.0", 0))
+    with open("ports.new", "w") as file:
+        print(tcp.getsockname()[1], udp.getsockname()[1], file=file)
+    os.rename("ports.new", sys.argv[1])
+time.sleep(600)
+"""
+
+
+async def test_traffic_is_blocked_only_across_the_partition(tmp_path):
+    east, west, ports = tmp_path / "east", tmp_path / "west", tmp_path / "ports"
+    west.mkdir()
+    supervisor = Supervisor(east / "node" / "processes", f"test-{tmp_path.name}")
+    try:
+        argv = (sys.executable, "-c", POD, str(ports))
+        supervisor.create(ProcessSpec(name="pod.main", argv=argv, root=str(tmp_path / "root")))
+        await eventually(ports.exists, "the pod's child has bound its sockets")
+        inside = zip(("tcp", "udp"), map(int, ports.read_text().split()), strict=True)
+        with socket.create_server((HOST, 0)) as outside:
+            clients = [
+                *((protocol, (HOST, port)) for protocol, port in inside),
+                ("tcp", outside.getsockname()),
+            ]
+            for isolated, at_east, at_west in (
+                ([], [False, False, False], [False, False, False]),
+                ([east], [False, False, True], [True, True, False]),
+                ([east, west], [False, False, True], [True, True, True]),
+            ):
+                for folder, expected in ((east, at_east), (west, at_west)):
+                    (folder / WANTED).write_text(json.dumps(list(map(str, isolated))))
+                    partition = Partition(folder)
+                    partition.load()
+                    partition.acknowledge()
+                    assert [partition.blocks(*client) for client in clients] == expected
+                    assert (folder / APPLIED).read_text() == (folder / WANTED).read_text()
+    finally:
+        await supervisor.close()
+
+
+@pytest.mark.parametrize("protocol", [socket.SOCK_STREAM, socket.SOCK_DGRAM], ids=["tcp", "udp"])
+async def test_an_open_connection_is_cut_both_ways_and_only_tcp_delivers_late(protocol):
+    loop, listen, blocked = asyncio.get_running_loop(), (HOST, free_port()), []
+    is_tcp = protocol == socket.SOCK_STREAM
+    relay = (TcpRelay if is_tcp else UdpRelay)(
+        loop, [listen] if is_tcp else listen, blocks=lambda _: bool(blocked)
+    )
+    with socket.socket(type=protocol) as backend, socket.socket(type=protocol) as client:
+        backend.bind((HOST, 0))
+        backend.setblocking(False)
+        relay.set_endpoints([backend.getsockname()])
+        if is_tcp:
+            backend.listen()
+        client.connect(listen)
+        client.setblocking(False)
+        client.send(b"0")
+        with (await loop.sock_accept(backend))[0] if is_tcp else backend as server:
+            _, peer = await loop.sock_recvfrom(server, 1)
+            if not is_tcp:
+                server.connect(peer)
+            blocked.append(True)
+            relay.recheck()
+            client.send(b"1")
+            server.send(b"1")
+            for end in (client, server):
+                with pytest.raises(TimeoutError):
+                    await asyncio.wait_for(loop.sock_recv(end, 1), 0.1)
+            blocked.clear()
+            relay.recheck()
+            client.send(b"2")
+            server.send(b"2")
+            assert [await loop.sock_recv(end, 1) for end in (client, server)] == [
+                b"1" if is_tcp else b"2"
+            ] * 2
+    relay.close()
