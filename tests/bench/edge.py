@@ -3,15 +3,18 @@
 Results are medians of ratios over interleaved rounds. The proxies take turns on one core; the load generator
 and backend share the other. CPU time covers a target's whole process tree and excludes waiting for a core.
 
-The same requests run under two loads: `full` saturates 64 connections, and `paced` sends every target the
-same rate. `full` favours the fastest proxy, which keeps the load generator's core awake and so saves
-wake-ups. On hyperthreaded cores the load generator slows the target, interpreted code most of all.
+The headline, `sdk`, is the shipped edge profile on SDK-shaped traffic (see `edge_shipped`), with TLS in and
+mutual TLS out; `sdk32` has 32 KB prompts. All proxies write an access log there. nginx ignores the body, HAProxy
+and Envoy route by its `model`, and only the gateway authenticates, limits and routes by overlay.
 
-nginx and the bare engine ignore the body; the others route by its `model`. Needs two cores, nginx and wrk.
-EDGE_BENCH_ROUNDS (4) and EDGE_BENCH_S (2) set the duration, EDGE_BENCH_STREAMS (5000) sizes the last part,
-and EDGE_BENCH_ONLY selects parts (full, paced, tls, large, sse, first, streams). See `edge_peers` for
-EDGE_BENCH_INSTALL and EDGE_BENCH_LITELLM, and for EDGE_BENCH_PYTHON and EDGE_BENCH_COMPILED, which select the
-gateway builds to compare.
+The other parts use "whole chain", the same filters with a static `router`. `sse` and `streams` run by default,
+without TLS. EDGE_BENCH_ALL=1 adds `full`, `paced`, `tls`, `large` and `first`, the interpreted build and the
+bare engine. `full` saturates 64 connections, which favours the fastest proxy because it keeps the load
+generator's core awake; `paced` sends every target the same rate.
+
+Needs two cores, nginx and wrk. EDGE_BENCH_ROUNDS (4) and EDGE_BENCH_S (2) set the duration, EDGE_BENCH_STREAMS
+(5000) sizes the last part, and EDGE_BENCH_ONLY selects parts by name. See `edge_peers` for EDGE_BENCH_INSTALL
+and EDGE_BENCH_LITELLM, and for EDGE_BENCH_PYTHON and EDGE_BENCH_COMPILED, which select the gateway builds.
 """
 
 from __future__ import annotations
@@ -28,15 +31,32 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.bench.edge_configs import WRK
-from tests.bench.edge_peers import KEY, LOAD_CPU, PEERS, NotHere, Site, Target, build, site, tool
+from tests.bench.edge_peers import (
+    COMPILED,
+    KEY,
+    LOAD_CPU,
+    MORE_PEERS,
+    PEERS,
+    NotHere,
+    Site,
+    Target,
+    build,
+    site,
+    tool,
+)
+from tests.bench.edge_shipped import sdk_script
 
 ROUNDS = int(os.environ.get("EDGE_BENCH_ROUNDS", "4"))
 ROUND_S = int(os.environ.get("EDGE_BENCH_S", "2"))
 STREAMS = 64
 MANY_STREAMS = int(os.environ.get("EDGE_BENCH_STREAMS", "5000"))
 WINDOW_S = 8
-PARTS = os.environ.get("EDGE_BENCH_ONLY", "full,paced,tls,large,sse,first,streams").split(",")
-US = ("whole chain", "whole chain, compiled")
+ALL = os.environ.get("EDGE_BENCH_ALL") == "1"
+_DEFAULT_PARTS = "sdk,sdk32,sse,streams" + (",full,paced,tls,large,first" if ALL else "")
+PARTS = os.environ.get("EDGE_BENCH_ONLY", _DEFAULT_PARTS).split(",")
+US = ("whole chain", "whole chain, compiled", "shipped", "shipped, compiled")
+TWO_WORKERS = ", 2 workers"
+WORKERS_GOAL = 1.1
 AT_LEAST = {"Envoy, json": 1.0, "LiteLLM": 100.0}
 """How many times our CPU a peer is expected to take for a request."""
 
@@ -45,7 +65,7 @@ AT_LEAST = {"Envoy, json": 1.0, "LiteLLM": 100.0}
 class Load:
     """A benchmark workload.
 
-    run: loads a target for one round from the load generator's core and returns the units completed.
+    run: loads a target for some seconds from the load generator's core and returns the units completed.
     goal: the maximum cost of the full filter chain, as a ratio to nginx.
     """
 
@@ -53,8 +73,8 @@ class Load:
     name: str
     unit: str
     goal: float
-    run: Callable[[Target], int]
-    fits: Callable[[Target], bool] = lambda _: True
+    run: Callable[[Target, int], int]
+    fits: Callable[[Target], bool] = lambda target: target.port > 0
 
 
 def main() -> None:
@@ -76,7 +96,8 @@ def main() -> None:
             if load.key in PARTS:
                 sleep = [target for target in targets if not target.polls]
                 fit = [target for target in sleep if load.fits(target)]
-                _report(load, _measure(load, fit), [t.name for t in sleep if t not in fit])
+                _report(load, _measure(load, fit))
+        targets = [target for target in targets if target.port]
         if "first" in PARTS:
             _first_chunk(behind, targets)
         if "streams" in PARTS:
@@ -85,42 +106,48 @@ def main() -> None:
 
 def _start(running: ExitStack, behind: Site) -> list[Target]:
     targets = []
-    for make in PEERS:
+    for make in (*PEERS, *(MORE_PEERS if ALL else ())):
         try:
             targets.append(running.enter_context(make(behind)))
         except NotHere as missing:
             print(f"left out: {missing}")
-    for name in US:
-        if name in {target.name for target in targets}:
-            print(f"{name}: {build(compiled=name != US[0])}")
+    print(f"gateway: {build(compiled=COMPILED)}")
     return targets
 
 
 def _measure(load: Load, targets: list[Target]) -> Mapping[str, list[float]]:
     """Return each target's CPU microseconds per unit for every round. Targets alternate within a round."""
     spent: dict[str, list[float]] = {target.name: [] for target in targets}
+    for target in targets:
+        load.run(target, 1)  # opens upstream connections and fills caches
     for _ in range(ROUNDS):
         for target in targets:
             before = _cpu_us(target.pid)
-            done = load.run(target)
+            done = load.run(target, ROUND_S)
             spent[target.name].append((_cpu_us(target.pid) - before) / max(done, 1))
     return spent
 
 
-def _report(load: Load, spent: Mapping[str, list[float]], without: list[str]) -> None:
+def _report(load: Load, spent: Mapping[str, list[float]]) -> None:
     base = spent["nginx"]
-    print(f"\n  {load.name}" + (f" (not for {', '.join(without)})" if without else ""))
+    print(f"\n  {load.name}")
     for name, values in spent.items():
         ratio = statistics.median(value / other for value, other in zip(values, base, strict=True))
         spread = f"{min(values):.1f}..{max(values):.1f}"
-        line = f"    {name:21} {statistics.median(values):9.1f} us/{load.unit} ({spread:>15})  {ratio:6.2f} x nginx"
+        line = f"    {name:29} {statistics.median(values):9.1f} us/{load.unit} ({spread:>15})  {ratio:6.2f} x nginx"
         print(line + (_verdict(ratio, load.goal) if name in US else ""), flush=True)
 
+    for us in US:
+        if {us, us + TWO_WORKERS} <= spent.keys():
+            times = statistics.median(
+                two / one for two, one in zip(spent[us + TWO_WORKERS], spent[us], strict=True)
+            )
+            print(f"    two workers take {times:.2f} x one{_verdict(times, WORKERS_GOAL)}")
     for name, least in AT_LEAST.items():
         for us in US:
             if {name, us} <= spent.keys() and load.unit == "request":
                 times = statistics.median(p / own for p, own in zip(spent[name], spent[us], strict=True))
-                print(f"    {name} takes {times:.1f} x our {us}   goal {least:g}: {_met(times >= least)}")
+                print(f"    {name} takes {times:.2f} x our {us}   goal {least:g}: {_met(times >= least)}")
 
 
 def _verdict(found: float, goal: float) -> str:
@@ -132,16 +159,33 @@ def _loads(folder: Path) -> list[Load]:
     paced = "delay = function() return math.random(4, 16) end"
 
     def quick(target: Target) -> bool:
-        return not target.slow
+        return target.port > 0 and not target.slow
+
+    def sdk(key: str, name: str, prompt_bytes: int) -> Load:
+        run = _wrk(folder / f"{key}.lua", sdk_script(KEY, prompt_bytes), 64, tls_path="")
+        return Load(
+            key,
+            f"SDK traffic, {name}, 64 connections, TLS in, mutual TLS out",
+            "request",
+            2.5,
+            run,
+            lambda t: t.sdk,
+        )
+
+    def fixed(key: str, size: int, connections: int, delay: str = "") -> Callable[[Target, int], int]:
+        script = WRK.format(key=KEY, size=size, delay=delay)
+        return _wrk(folder / f"{key}.lua", script, connections, "/tls" if key == "tls" else None)
 
     return [
-        Load("full", "1 KB, 64 connections, full", "request", 2.0, _wrk(folder, "full", 900, 64)),
+        sdk("sdk", "1 KB prompts", 1000),
+        sdk("sdk32", "32 KB prompts", 32_000),
+        Load("full", "1 KB, 64 connections, full", "request", 2.0, fixed("full", 900, 64)),
         Load(
             "paced",
             "1 KB, 64 connections, paced",
             "request",
             2.0,
-            _wrk(folder, "paced", 900, 64, paced),
+            fixed("paced", 900, 64, paced),
             quick,
         ),
         Load(
@@ -149,31 +193,33 @@ def _loads(folder: Path) -> list[Load]:
             "1 KB, 32 connections, TLS in, mutual TLS out",
             "request",
             2.0,
-            _wrk(folder, "tls", 900, 32),
-            lambda target: target.tls_port > 0,
+            fixed("tls", 900, 32),
+            lambda target: target.port > 0 and target.tls_port > 0,
         ),
         Load(
             "large",
             "1 MB, 4 connections",
             "request",
             1.2,
-            _wrk(folder, "large", 1_000_000, 4),
-            lambda target: target.large,
+            fixed("large", 1_000_000, 4),
+            lambda target: target.port > 0 and target.large,
         ),
         Load("sse", f"SSE, {STREAMS} streams, a chunk each 10 ms", "chunk", 1.3, _chunks, quick),
     ]
 
 
-def _wrk(folder: Path, name: str, size: int, connections: int, delay: str = "") -> Callable[[Target], int]:
-    script = folder / f"{name}.lua"
-    script.write_text(WRK.format(key=KEY, size=size, delay=delay))
+def _wrk(script: Path, text: str, connections: int, tls_path: str | None) -> Callable[[Target, int], int]:
+    """Return a workload. *tls_path* is its path prefix on the TLS port; None uses plain HTTP."""
+    script.write_text(text)
 
-    def run(target: Target) -> int:
+    def run(target: Target, seconds: int) -> int:
         base = (
-            f"https://127.0.0.1:{target.tls_port}/tls" if name == "tls" else f"http://127.0.0.1:{target.port}"
+            f"http://127.0.0.1:{target.port}"
+            if tls_path is None
+            else f"https://127.0.0.1:{target.tls_port}{tls_path}"
         )
         count = min(connections, 4) if target.slow else connections
-        flags = ["-t1", f"-c{count}", f"-d{ROUND_S * (3 if target.slow else 1)}s", "-s", str(script)]
+        flags = ["-t1", f"-c{count}", f"-d{seconds * (3 if target.slow else 1)}s", "-s", str(script)]
         out = _on_load_core("wrk", *flags, f"{base}/v1/chat/completions")
         requests, failed = (int(part) for part in out.rpartition("RESULT")[2].split())
         if failed:
@@ -183,8 +229,8 @@ def _wrk(folder: Path, name: str, size: int, connections: int, delay: str = "") 
     return run
 
 
-def _chunks(target: Target) -> int:
-    return int(_part("chunks", target.port, STREAMS, ROUND_S))
+def _chunks(target: Target, seconds: int) -> int:
+    return int(_part("chunks", target.port, STREAMS, seconds))
 
 
 def _first_chunk(behind: Site, targets: list[Target]) -> None:

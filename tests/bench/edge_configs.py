@@ -25,6 +25,7 @@ PROXY = """
   server {{
     listen 127.0.0.1:{tls_port} ssl backlog=4096; ssl_protocols TLSv1.3;
     ssl_certificate {certs}/localhost.crt; ssl_certificate_key {certs}/localhost.key;
+    access_log /dev/null combined buffer=64k;
     location / {{
       proxy_pass https://t; proxy_ssl_protocols TLSv1.3; proxy_ssl_verify on; proxy_ssl_name localhost;
       proxy_ssl_server_name on; proxy_ssl_trusted_certificate {certs}/test-ca.crt;
@@ -33,7 +34,7 @@ PROXY = """
   }}
 """
 _ANSWER = (
-    '{{"id":"c","object":"chat.completion","created":1,"model":"m1","choices":[{{"index":0,'
+    '{{"id":"chatcmpl-$request_id","object":"chat.completion","created":1,"model":"m1","choices":[{{"index":0,'
     '"message":{{"role":"assistant","content":"{text}"}},"finish_reason":"stop"}}],'
     '"usage":{{"prompt_tokens":1,"completion_tokens":1,"total_tokens":2}}}}'
 )
@@ -45,7 +46,7 @@ STATIC = f"""
   server {{{{
     listen 127.0.0.1:{{tls_port}} ssl backlog=4096; ssl_protocols TLSv1.3;
     ssl_certificate {{certs}}/localhost.crt; ssl_certificate_key {{certs}}/localhost.key;
-    ssl_client_certificate {{certs}}/test-ca.crt; ssl_verify_client on;
+    ssl_client_certificate {{certs}}/test-ca.crt; ssl_verify_client on; add_header x-request-id $request_id;
     location / {{{{ default_type application/json; return 200 '{_ANSWER}'; }}}}
   }}}}
 """
@@ -53,6 +54,7 @@ HAPROXY = """
 global
   nbthread 1
   maxconn 8000
+  tune.bufsize 49152
 defaults
   mode http
   timeout client 60s
@@ -63,10 +65,12 @@ defaults
 frontend f
   bind 127.0.0.1:{port} backlog 4096
   bind 127.0.0.1:{tls_port} backlog 4096 ssl crt {certs}/localhost.pem ssl-min-ver TLSv1.3
+  log stdout format raw local0
+  option httplog
   http-request wait-for-body time 5s
   http-request set-var(txn.model) req.body,json_query('$.model')
   use_backend s if {{ var(txn.model) -m str m1 }} {{ path_beg /sse }}
-  use_backend t if {{ var(txn.model) -m str m1 }} {{ path_beg /tls }}
+  use_backend t if {{ var(txn.model) -m str m1 }} {{ ssl_fc }}
   use_backend b if {{ var(txn.model) -m str m1 }}
 backend b
   server a 127.0.0.1:{backend}
@@ -90,6 +94,9 @@ static_resources:
         typed_config:
           "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
           stat_prefix: bench
+          access_log:
+          - name: envoy.access_loggers.file
+            typed_config: {{"@type": type.googleapis.com/envoy.extensions.access_loggers.file.v3.FileAccessLog, path: /dev/null}}
           http_filters:
           - name: envoy.filters.http.json_to_metadata
             typed_config:
@@ -110,7 +117,10 @@ static_resources:
                   dynamic_metadata: &model
                   - {{filter: m, path: [{{key: model}}], value: {{string_match: {{exact: m1}}}}}}
                 route: {{cluster: sse, timeout: 0s}}
-              - match: {{prefix: /tls, dynamic_metadata: *model}}
+              - match:
+                  prefix: /
+                  headers: [{{name: x-forwarded-proto, string_match: {{exact: https}}}}]
+                  dynamic_metadata: *model
                 route: {{cluster: secure, timeout: 0s}}
               - match: {{prefix: /, dynamic_metadata: *model}}
                 route: {{cluster: backend, timeout: 0s}}
