@@ -36,6 +36,7 @@ from edge.server.config_reload import ConfigReloader
 from edge.server.jwks_refresh import refresh_signing_keys
 from edge.server.lifecycle import Server, reload_certificates
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
+from edge.server.span_export import export_spans
 from edge.shared_memory import SharedMemory
 from edge.telemetry.log_writer import LogWriter
 from edge.telemetry.metrics import EdgeMetrics
@@ -235,7 +236,7 @@ async def _run(
     worker: WorkerStart | None,
 ) -> OSError | None:
     """Serve until stopped, alone or as a *worker*. Return the error if an address cannot be bound."""
-    stop = asyncio.Event()
+    stop, drained = asyncio.Event(), asyncio.Event()
     async with Engine() as engine, AsyncExitStack() as stack:
         server = Server(engine, process)
         readiness = Readiness(server, time.time)
@@ -266,6 +267,7 @@ async def _run(
             await server.stop(0)
             return error
         async with asyncio.TaskGroup() as group:
+            exporting = group.create_task(export_spans(lambda: server.config, drained))
             tasks = [
                 group.create_task(log_writer.run()),
                 group.create_task(monitor_readiness(readiness)),
@@ -289,6 +291,8 @@ async def _run(
                 await stop.wait()
             now = server.config or config
             await server.stop(now.loaded.gateway.shutdown_timeout_secs)
+            drained.set()
+            await exporting
             for task in tasks:
                 task.cancel()
     return None

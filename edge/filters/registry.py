@@ -41,6 +41,7 @@ from edge.filters.request_metrics import RequestMetrics
 from edge.filters.router.filter import Router
 from edge.filters.static_response.filter import StaticResponse
 from edge.filters.timeout.filter import Timeout
+from edge.filters.tracing.filter import Tracing
 from edge.filters.upstream_rewrite.filter import UpstreamRewrite
 
 FILTERS: Mapping[str, FilterType] = {
@@ -69,6 +70,7 @@ FILTERS: Mapping[str, FilterType] = {
     "router": Router,
     "static_response": StaticResponse,
     "timeout": Timeout,
+    "tracing": Tracing,
     "upstream_rewrite": UpstreamRewrite,
 }
 

@@ -231,6 +231,11 @@ class EdgeMetrics:
             "praxis_quota_unpriced_tokens_total",
             "Tokens missing from spend: the model has no price, or too many tenants have spent.",
         )
+        self.spans = registry.counter(
+            "praxis_trace_spans_total",
+            "Sampled spans by outcome; dropped means that the queue was full.",
+            Label("outcome", {"exported", "failed", "dropped"}),
+        )
         self.open_fds = registry.gauge("praxis_process_open_fds", "Open file descriptors.")
         self.resident_bytes = registry.gauge("praxis_process_resident_bytes", "Resident memory.")
         self.access_dropped = registry.counter(

@@ -1,0 +1,1 @@
+"""The `tracing` filter: sampled OpenTelemetry spans."""

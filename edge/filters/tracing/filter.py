@@ -1,0 +1,156 @@
+"""Continue or start a W3C trace, pass it upstream, and queue a span for each sampled request.
+
+A span holds what the access log holds, without the client address: no body, query, header, tenant or session.
+`edge.server.span_export` sends the queue to the collector.
+"""
+
+from __future__ import annotations
+
+import random
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from importlib import import_module
+from typing import ClassVar, Final
+
+from edge.chain import Exchange, Response, Traits
+from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.tracing.options import Options
+from edge.telemetry.spans import Attributes, Collector, SpanQueue, SpanRecord
+from edge.wire.faults import End
+from grid.telemetry.metrics import Counter
+
+_TRACEPARENT: Final = b"traceparent"
+# W3C Trace Context, 3.2. Only versions after 00 may have further fields.
+_PARENT: Final = re.compile(
+    rb"(?:00(?=.{53}\Z)|(?!00|ff)[0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})"
+    rb"(?:-[^,]*)?"
+)
+_HEADER_VALUE: Final = re.compile(rb"[!-~][ -~]*")
+_MAX_QUEUED: Final = 4096
+_MAX_TEXT: Final = 256
+
+
+class _FilterMetadata:
+    """Class attributes read by the filter registry and the order check."""
+
+    __slots__ = ()
+
+    config: ClassVar[type[Options]] = Options
+    traits: ClassVar[Traits] = Traits()
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Tracing(_FilterMetadata):
+    """The tracing filter. sampled: the trace, span and parent ID of each recorded request in flight."""
+
+    sample_rate: float
+    follow_parent: bool
+    collector: Collector
+    queue: SpanQueue
+    counter: Counter
+    wall: Callable[[], float]
+    sampled: dict[Exchange, tuple[bytes, bytes, bytes]]
+
+    @classmethod
+    def build(cls, options: Options, context: FilterContext) -> Tracing:
+        try:
+            import_module("edge.telemetry.otlp")
+        except ImportError:
+            raise FilterConfigError(
+                "tracing needs the OpenTelemetry SDK: pip install 'praxis-grid[otlp]'"
+            ) from None
+        if options.ca_path is not None:
+            context.files.read(options.ca_path, "ca_path")
+        collector = Collector(
+            options.endpoint,
+            options.service_name,
+            _authorization(options.authorization_file, context),
+            options.ca_path,
+            options.timeout_ms / 1000,
+        )
+        queue = context.state.get_or_create(context.filter_id, SpanQueue, SpanQueue)
+        return cls(
+            options.sample_rate,
+            options.follow_parent,
+            collector,
+            queue,
+            context.metrics.spans,
+            context.wall,
+            {},
+        )
+
+    def on_head(self, exchange: Exchange) -> Response | None:
+        fields = exchange.request.fields
+        parent = _PARENT.fullmatch(fields.get(_TRACEPARENT, b""))
+        if parent is None:
+            fields.pop(b"tracestate", None)
+            trace_id, parent_id = b"%032x" % (random.getrandbits(128) or 1), b""
+        else:
+            trace_id, parent_id = parent[1], parent[2]
+        if parent is not None and self.follow_parent:
+            is_sampled = int(parent[3], 16) & 1 == 1
+        else:
+            is_sampled = random.random() < self.sample_rate  # noqa: S311 - not security-sensitive
+        span_id = b"%016x" % (random.getrandbits(64) or 1)
+        fields[_TRACEPARENT] = b"00-%b-%b-0%d" % (trace_id, span_id, 1 if is_sampled else 0)
+        if is_sampled:
+            self.sampled[exchange] = trace_id, span_id, parent_id
+        return None
+
+    def on_end(self, exchange: Exchange) -> None:
+        ids = self.sampled.pop(exchange, None)
+        if ids is None:
+            return
+        if len(self.queue.records) >= _MAX_QUEUED:
+            self.counter.add("dropped")
+            return
+        ended_at = exchange.ended_at or exchange.started_at
+        offset = self.wall() - ended_at
+        moments = (("response_head", exchange.reply_at), ("first_token", exchange.first_event_at))
+        self.queue.records.append(
+            SpanRecord(
+                int(ids[0], 16),
+                int(ids[1], 16),
+                int(ids[2] or b"0", 16),
+                exchange.request.method.decode("latin-1"),
+                exchange.started_at + offset,
+                ended_at + offset,
+                (exchange.status or 0) >= 500 or exchange.end is End.UPSTREAM_BROKE,
+                _attributes(exchange),
+                [(name, at + offset) for name, at in moments if at is not None],
+            )
+        )
+
+
+def _attributes(exchange: Exchange) -> Attributes:
+    """Describe a request. The model is the client's text until a route has accepted it."""
+    tokens, fault = exchange.tokens, exchange.fault
+    found: dict[str, str | int | None] = {
+        "http.request.method": exchange.request.method.decode("latin-1"),
+        "url.path": exchange.request.path[:_MAX_TEXT].decode("latin-1"),
+        "url.scheme": "https" if exchange.peer.secure else "http",
+        "http.response.status_code": exchange.status,
+        "error.type": exchange.refusal or (None if fault is None else str(fault.cause)),
+        "gen_ai.request.model": None if exchange.cluster is None else exchange.model,
+        "gen_ai.usage.input_tokens": None if tokens is None else tokens[0],
+        "gen_ai.usage.output_tokens": None if tokens is None else tokens[1],
+        "praxis.request_id": exchange.request_id,
+        "praxis.outcome": str(exchange.end),
+        "praxis.cluster": exchange.cluster,
+        "praxis.candidate": exchange.candidate,
+        "praxis.route.reason": None if exchange.decision is None else str(exchange.decision),
+        "praxis.failovers": len(exchange.attempts),
+    }
+    return {name: value for name, value in found.items() if value is not None}
+
+
+def _authorization(file: str | None, context: FilterContext) -> str | None:
+    if file is None:
+        return None
+    value = context.files.read(file, "authorization_file").strip()
+    if not _HEADER_VALUE.fullmatch(value):
+        raise FilterConfigError(
+            f"{file} must hold one line of ASCII, such as `Bearer TOKEN`", "authorization_file"
+        )
+    return value.decode()

@@ -1,0 +1,60 @@
+"""Export the spans of `tracing` filters in a thread, so that no request waits for a collector."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from edge.filters.tracing.filter import Tracing
+from edge.server.runtime_config import RuntimeConfig
+from edge.telemetry.spans import Collector
+
+if TYPE_CHECKING:
+    from edge.telemetry.otlp import SpanSender
+
+log = logging.getLogger("edge.tracing")
+
+_INTERVAL_S = 1.0
+_BATCH_SIZE = 512
+
+
+async def export_spans(active: Callable[[], RuntimeConfig | None], done: asyncio.Event) -> None:
+    """Export every second, and once more when *done* is set."""
+    senders: dict[Collector, SpanSender] = {}
+    is_last = False
+    while not is_last:
+        with suppress(TimeoutError):
+            await asyncio.wait_for(done.wait(), _INTERVAL_S)
+        is_last, filters = done.is_set(), _tracing_filters(active())
+        for tracing in filters:
+            await _export(tracing, senders)
+        for unused in senders.keys() - {tracing.collector for tracing in filters if not is_last}:
+            senders.pop(unused).close()
+
+
+def _tracing_filters(config: RuntimeConfig | None) -> list[Tracing]:
+    chains = config.chains.values() if config is not None else ()
+    return [step.filter for chain in chains for step in chain.steps if isinstance(step.filter, Tracing)]
+
+
+async def _export(tracing: Tracing, senders: dict[Collector, SpanSender]) -> None:
+    """Send the queue. After a failure the rest is given up, so that a dead collector costs one timeout."""
+    records, tracing.queue.records = tracing.queue.records, []
+    try:
+        while records:
+            if tracing.collector not in senders:
+                from edge.telemetry.otlp import SpanSender  # an optional dependency
+
+                senders[tracing.collector] = await asyncio.to_thread(SpanSender, tracing.collector)
+            batch = records[:_BATCH_SIZE]
+            if not await asyncio.to_thread(senders[tracing.collector].send, batch):
+                break
+            tracing.counter.add("exported", by=len(batch))
+            del records[:_BATCH_SIZE]
+    except Exception as error:  # noqa: BLE001 - no response of a collector may stop the gateway
+        log.warning("cannot export spans", extra={"reason": type(error).__name__})
+    if records:
+        tracing.counter.add("failed", by=len(records))

@@ -1,0 +1,40 @@
+"""Finished spans as plain values, so that the request path does not call the OpenTelemetry SDK."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+Attributes = dict[str, str | int]
+
+
+@dataclass(frozen=True, slots=True)
+class SpanRecord:
+    """One request. parent_id: 0 for the first span of a trace. Times are Unix seconds."""
+
+    trace_id: int
+    span_id: int
+    parent_id: int
+    name: str
+    started_at: float
+    ended_at: float
+    failed: bool
+    attributes: Attributes
+    events: list[tuple[str, float]]
+
+
+@dataclass(slots=True)
+class SpanQueue:
+    """The spans that wait for export. Kept across reloads."""
+
+    records: list[SpanRecord] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class Collector:
+    """Where and how spans are sent."""
+
+    endpoint: str
+    service_name: str
+    authorization: str | None = field(repr=False)
+    ca_path: str | None
+    timeout_s: float
