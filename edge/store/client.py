@@ -182,8 +182,9 @@ class Store:
                         cursor = entry_id
                         for follower in self._plan.followers if self._plan else ():
                             follower(fields[0], fields[1])
-                    if streams or time.monotonic() - began > _RETRY_S:  # otherwise XREAD was rejected
+                    if streams or time.monotonic() - began > _RETRY_S:
                         continue
+                    self.metrics.store_commands.add("failed")  # XREAD was rejected, or it would have blocked
                 except StoreFailure:
                     pass  # the other connection reports outages
                 except Exception:

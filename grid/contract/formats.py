@@ -35,6 +35,7 @@ def read_v1alpha2(document: fields.Json) -> Overlay:
         valid_until=(valid_until := fields.instant(document, "valid_until")),
         candidates=read_candidates(document, strict),
         unavailable_models=_names(document.get("unavailable_models")),
+        exhausted_tenants=_names(document.get("exhausted_tenants")),
     )
     if valid_until <= generated_at:
         raise OverlayRejected(RejectReason.INVALID_VALIDITY, "valid_until is not after generated_at")

@@ -114,6 +114,7 @@ class Overlay:
     generated_at, valid_until: Unix seconds, or None if the format omits them. The gateway's policy decides
     how to treat an expired overlay.
     unavailable_models: declared models without a candidate, which get 503 instead of 404. Not in the digest.
+    exhausted_tenants: tenants that have used up their budgets. Not in the digest.
     """
 
     format: Format
@@ -128,6 +129,7 @@ class Overlay:
     generated_at: float | None = None
     valid_until: float | None = None
     unavailable_models: frozenset[str] = frozenset()
+    exhausted_tenants: frozenset[str] = frozenset()
 
     @property
     def label(self) -> str:

@@ -62,6 +62,8 @@ def write(overlay: Overlay, texts: Iterable[str] | None = None) -> bytes:
     }
     if overlay.unavailable_models:
         head["unavailable_models"] = sorted(overlay.unavailable_models)
+    if overlay.exhausted_tenants:
+        head["exhausted_tenants"] = sorted(overlay.exhausted_tenants)
     lines = [f"  {_json(name)}: {_json(value)},\n" for name, value in head.items()]
     texts = map(routed_text, overlay.candidates) if texts is None else texts
     scored = map(_with_score, texts, overlay.candidates)

@@ -13,6 +13,7 @@ KIND = "GridNetwork"
 # The default of `metricsRefreshInterval`.
 SCRAPE_EVERY_S = 15.0
 Weight = Annotated[float, Field(ge=0, le=1000)]
+Total = Annotated[int, Field(ge=0)]
 Threshold = Annotated[int, Field(ge=1, le=100)]
 
 
@@ -65,16 +66,25 @@ class ScoringPolicy(ResourceModel):
 
 
 class TenantBudget(ResourceModel):
-    """A tenant's spending cap in USD. Informational only."""
+    """A tenant's spending cap in USD, over all sites and all time."""
 
     tenant_id: str
     cap_usd: Annotated[float, Field(ge=0)]
 
 
 class BudgetPolicy(ResourceModel):
-    """Tenant budgets. They appear in the status but are not enforced."""
+    """Tenant budgets.
 
+    mode: `report` collects spend from the gateways' statusEndpoint and shares it with other sites. `enforce`
+    also makes gateways refuse a tenant at its cap. Unset or `informational` only lists the caps.
+    """
+
+    mode: Literal["informational", "report", "enforce"] | None = None
     tenants: tuple[TenantBudget, ...] = ()
+
+    @property
+    def tracks_spend(self) -> bool:
+        return self.mode in ("report", "enforce")
 
 
 class EndpointTransport(ResourceModel):
@@ -225,12 +235,39 @@ class ConsumerConfigStatus(ResourceModel):
 
 
 class BudgetStatus(ResourceModel):
-    """One tenant's cap and spend. This version always reports zero spend."""
+    """One tenant's cap, and a lower bound of its spend at all sites; zero unless spend is tracked."""
 
     tenant_id: str
     cap_usd: float
     spend_usd: float
     spend_ratio: float
+
+
+class SiteSpend(ResourceModel):
+    """What tenants have spent through one site's gateways, in millionths of a dollar."""
+
+    site: str
+    micro_usd: Mapping[str, Total]
+
+
+class SpendSource(ResourceModel):
+    """The last report of one gateway process. started_at: Unix seconds."""
+
+    source: str
+    started_at: Total
+    micro_usd: Mapping[str, Total]
+
+
+class SpendLedger(ResourceModel):
+    """The operator's record of spend, from which a new leader continues.
+
+    sources: the reports that this site's totals include.
+    forgotten_before: sources that started before this Unix time may have been dropped from the list.
+    """
+
+    sites: tuple[SiteSpend, ...] = ()
+    sources: tuple[SpendSource, ...] = ()
+    forgotten_before: Total = 0
 
 
 class NetworkStatus(ResourceModel):
@@ -247,6 +284,7 @@ class NetworkStatus(ResourceModel):
     overlay_status: tuple[OverlayStatus, ...] = ()
     consumer_config_status: tuple[ConsumerConfigStatus, ...] = ()
     budget_status: tuple[BudgetStatus, ...] = ()
+    spend_ledger: SpendLedger | None = None
     conditions: tuple[Condition, ...] = ()
     observed_generation: int = 0
 

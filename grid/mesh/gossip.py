@@ -9,10 +9,11 @@ Timestamps are Unix seconds on the local clock. Other sites send only ages.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from grid.crdt.gcounter import GCounter
 from grid.crdt.lww import Lww
 from grid.crdt.orset import OrSet
 from grid.crdt.snapshot import Capability, Share
@@ -207,11 +208,14 @@ class GossipPublisher:
     """Tracks what the local site has published and decides when to publish again.
 
     omitted: the providers that did not fit in the last state.
+    spend: the cents that each tenant has spent at this site. Changes are paced like metrics.
     """
 
     site: str
     grid_id: str = ""
     omitted: frozenset[str] = frozenset()
+    spend: Mapping[str, int] = field(default_factory=dict)
+    _published_spend: Mapping[str, int] = field(default_factory=dict)
     _signed: tuple[LocalSiteInfo, int] | None = None
     _published: tuple[ProviderCapacity, ...] = ()
     _published_at: float = -math.inf
@@ -232,7 +236,7 @@ class GossipPublisher:
         # A signature covers the other lanes and the revision, which the node may raise on its own.
         needs_signature = own.key is not None and self._signed != (own, revision - 1)
         if needs_signature or self._is_due(capacities, now):
-            self._published, self._published_at = capacities, now
+            self._published, self._published_spend, self._published_at = capacities, self.spend, now
             payload = self._state(self._select(capacities, now), revision, now)
             if own.key is not None:
                 lanes = own.lanes() | {Lane.STATE: payload}
@@ -248,7 +252,7 @@ class GossipPublisher:
         since_s = now - self._published_at
         if since_s >= REFRESH_S:
             return True
-        if capacities == self._published:
+        if capacities == self._published and self.spend == self._published_spend:
             return False
         interval_s = MIN_PUBLISH_S if self._size <= MAX_INLINE else MIN_LARGE_PUBLISH_S
         return since_s >= interval_s or list(map(_without_metrics, capacities)) != list(
@@ -263,10 +267,13 @@ class GossipPublisher:
             known = before.get(each.provider)
             same = known is not None and known.value == record
             self._records[each.provider] = known if known and same else Lww(record, revision, self.site)
-        room = MAX_STATE - len(write_state(Share(self._records), self.site))
+        spend = {tenant: GCounter({self.site: cents}) for tenant, cents in self.spend.items()}
+        room = MAX_STATE - len(write_state(Share(self._records, spend=spend), self.site))
+        if room < 0:  # routes come first, and peers keep the last spend as a lower bound
+            spend, room = {}, MAX_STATE - len(write_state(Share(self._records), self.site))
         published = [each for each in capacities if each.provider in self._records]
         self._capabilities = update_capabilities(self._capabilities, published, self.site, revision, room)
-        share: Share[bytes] = Share(self._records, self._capabilities)
+        share: Share[bytes] = Share(self._records, self._capabilities, spend)
         return write_state(share, self.site)
 
 

@@ -56,6 +56,14 @@ class GossipMesh(Protocol):
         """Return each (network, site) whose provider list has arrived, even if it is empty."""
         ...
 
+    def spend(self) -> Mapping[tuple[str, str], Mapping[str, int]]:
+        """Return the cents that each tenant has spent at other sites, by (network, site)."""
+        ...
+
+    def set_spend(self, cents: Mapping[str, Mapping[str, int]]) -> None:
+        """Set the local site's spend by network and tenant, for the next `publish`."""
+        ...
+
     def rival_updates(self) -> int:
         """Count the membership updates in which another process took over this site's name."""
         ...
@@ -100,6 +108,12 @@ class NullMesh:
 
     def reported_sites(self) -> frozenset[tuple[str, str]]:
         return frozenset()
+
+    def spend(self) -> Mapping[tuple[str, str], Mapping[str, int]]:
+        return {}
+
+    def set_spend(self, cents: Mapping[str, Mapping[str, int]]) -> None:
+        """Discard the spend, since there are no peers."""
 
     def has_synced(self) -> bool:
         return True

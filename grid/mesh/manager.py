@@ -140,6 +140,18 @@ class MeshManager:
             for site in session.receiver.reported_sites()
         )
 
+    def spend(self) -> Mapping[tuple[str, str], Mapping[str, int]]:
+        return {
+            key: {tenant: counter.value for tenant, counter in share.spend.items()}
+            for session in self._sessions.values()
+            for key, share in session.receiver.heard.snapshot.shares.items()
+            if share.spend
+        }
+
+    def set_spend(self, cents: Mapping[str, Mapping[str, int]]) -> None:
+        for name, session in self._sessions.items():
+            session.publisher.spend = cents.get(name, {})
+
     def certificates(self) -> Mapping[tuple[str, str], bytes]:
         return {
             (name, site): pem

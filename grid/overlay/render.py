@@ -113,6 +113,7 @@ def render(
         previous is not None
         and previous.digest == digest
         and previous.unavailable_models == content.unavailable_models
+        and previous.exhausted_tenants == target.exhausted_tenants
         and not (renew and _needs_renewal(previous, target.max_age_s, now))
     ):
         return RenderedOverlay(previous, due=False, dropped=content.dropped, duplicates=content.duplicates)
@@ -128,6 +129,7 @@ def render(
         generated_at=now,
         valid_until=now + target.max_age_s,
         unavailable_models=content.unavailable_models,
+        exhausted_tenants=target.exhausted_tenants,
     )
     return RenderedOverlay(
         overlay, due=True, dropped=content.dropped, duplicates=content.duplicates, texts=content.texts

@@ -27,6 +27,7 @@ class OverlayTarget:
     site: str
     view: GatewayView
     max_age_s: float = DEFAULT_MAX_AGE_S
+    exhausted_tenants: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

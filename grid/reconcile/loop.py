@@ -81,6 +81,7 @@ class ReconcileLoop:
         self.metrics.record(observed, decision, self._took_s)
         self.memory, self.last, self.reconciled_at = decision.memory, decision, self.now()
         if observed.settled or self.reconciled_at - self.observer.started_at >= UNSETTLED_S:
+            self.mesh.set_spend(decision.spend)
             self.mesh.publish(decision.published, self.observer.local_site_info())
         if self.elector.is_leader and not await self.applier.apply(decision.actions):
             self.woken.set()

@@ -143,6 +143,7 @@ class ObservedState:
     settled: the mesh has synced and every provider probe has run once.
     clock_offset_s: wall-clock minus monotonic time. Ages use the latter, published timestamps the former.
     reported: each (network, site) whose provider list has arrived, even if it is empty.
+    spend: the gossiped cents of each tenant, by (network, site).
     """
 
     site: str
@@ -172,6 +173,7 @@ class ObservedState:
     settled: bool = True
     clock_offset_s: float = 0.0
     reported: frozenset[tuple[str, str]] = frozenset()
+    spend: Mapping[tuple[str, str], Mapping[str, int]] = field(default_factory=dict)
 
     def sites_of(self, network: str) -> tuple[GridSite, ...]:
         """Return a network's sites. The operator's own site belongs to every network."""

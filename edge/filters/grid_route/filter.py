@@ -136,6 +136,10 @@ class GridRoute(_FilterMetadata):
         snapshot = self.view.snapshot
         if snapshot is None:
             return refuse(exchange, 503, "no_overlay", "No routes are loaded yet.", retry_after_s=1)
+        exhausted = snapshot.overlay.exhausted_tenants
+        if exhausted and exchange.model is not None and exchange.tenant in exhausted:
+            why = "Your budget is used up. Ask the operator of this service to raise it."
+            return refuse(exchange, 429, "budget_exhausted", why, fields=((b"x-should-retry", b"false"),))
         if self.restrictions is not None:
             model = exchange.model
             snapshot = self.restrictions.snapshot_for(snapshot, exchange.tenant, model)

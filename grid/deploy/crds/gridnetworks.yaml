@@ -297,14 +297,23 @@ spec:
                       message: exitThreshold must be less than enterThreshold
                 nullable: true
               budgetPolicy:
-                description: Tenant budgets. They appear in the status but are not enforced.
+                description: 'Tenant budgets. mode: `report` collects spend from the gateways'' statusEndpoint and
+                  shares it with other sites. `enforce` also makes gateways refuse a tenant at its cap. Unset or
+                  `informational` only lists the caps.'
                 type: object
                 properties:
+                  mode:
+                    type: string
+                    enum:
+                    - informational
+                    - report
+                    - enforce
+                    nullable: true
                   tenants:
                     type: array
                     default: []
                     items:
-                      description: A tenant's spending cap in USD. Informational only.
+                      description: A tenant's spending cap in USD, over all sites and all time.
                       type: object
                       required:
                       - tenantId
@@ -545,7 +554,8 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: One tenant's cap and spend. This version always reports zero spend.
+                  description: One tenant's cap, and a lower bound of its spend at all sites; zero unless spend
+                    is tracked.
                   type: object
                   required:
                   - tenantId
@@ -561,6 +571,55 @@ spec:
                       type: number
                     spendRatio:
                       type: number
+              spendLedger:
+                description: 'The operator''s record of spend, from which a new leader continues. sources: the reports
+                  that this site''s totals include. forgottenBefore: sources that started before this Unix time
+                  may have been dropped from the list.'
+                type: object
+                properties:
+                  sites:
+                    type: array
+                    default: []
+                    items:
+                      description: What tenants have spent through one site's gateways, in millionths of a dollar.
+                      type: object
+                      required:
+                      - site
+                      - microUsd
+                      properties:
+                        site:
+                          type: string
+                        microUsd:
+                          type: object
+                          additionalProperties:
+                            type: integer
+                            minimum: 0
+                  sources:
+                    type: array
+                    default: []
+                    items:
+                      description: 'The last report of one gateway process. startedAt: Unix seconds.'
+                      type: object
+                      required:
+                      - source
+                      - startedAt
+                      - microUsd
+                      properties:
+                        source:
+                          type: string
+                        startedAt:
+                          type: integer
+                          minimum: 0
+                        microUsd:
+                          type: object
+                          additionalProperties:
+                            type: integer
+                            minimum: 0
+                  forgottenBefore:
+                    type: integer
+                    minimum: 0
+                    default: 0
+                nullable: true
               conditions:
                 type: array
                 default: []

@@ -6,13 +6,14 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from grid.crd.network import GridNetwork
+from grid.crd.network import GridNetwork, SpendLedger
 from grid.crd.site import GridSite
 from grid.mesh.model import ProviderCapacity
 from grid.reconcile.decide import policy, retention
 from grid.reconcile.decide.gateways import Gateway, GatewayKey, OverlayState, resolve_gateways, restore_state
 from grid.reconcile.decide.offers import AdmissionRules
 from grid.reconcile.decide.sites import SiteState
+from grid.reconcile.decide.spend import NetworkSpend, network_spend
 from grid.reconcile.observed_state import ObservedState, StoredOverlay
 from grid.scoring.rank import RankingPolicy
 
@@ -42,6 +43,7 @@ class NetworkContext:
     ranking: RankingPolicy
     grace: bool
     awaited: set[str]
+    spend: NetworkSpend
 
 
 def network_context(
@@ -51,12 +53,18 @@ def network_context(
     local: Sequence[ProviderCapacity],
     previous: Mapping[GatewayKey, OverlayState],
     now: float,
+    ledger: SpendLedger | None = None,
 ) -> NetworkContext:
     """Build a network's context. Gateways that are not in *previous* resume from their ConfigMaps."""
     name = network.metadata.name
     sites = {site.metadata.name: site for site in observed.sites_of(name)}
     stored = {(each.namespace, each.name): each for each in observed.stored}
     gateways, unserved = resolve_gateways(network, sites, observed)
+    spend = network_spend(network, observed, ledger)
+    if spend.exhausted:
+        gateways = tuple(
+            replace(each, target=replace(each.target, exhausted_tenants=spend.exhausted)) for each in gateways
+        )
     rules, ranking = policy.rules(network), policy.preference(network)
     grace = not observed.settled and now < observed.started_at + policy.startup_grace_s(network)
     states: dict[GatewayKey, OverlayState] = {}
@@ -84,4 +92,5 @@ def network_context(
         ranking=replace(ranking, dead_band=math.inf) if grace else ranking,
         grace=grace,
         awaited=awaited,
+        spend=spend,
     )

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from grid.crd.network import SpendLedger
 from grid.mesh.model import ProviderCapacity
 from grid.reconcile.actions import Action
 from grid.reconcile.decide.admission import admit_providers
@@ -33,12 +34,14 @@ class ReconcileState:
     """State carried from one reconcile to the next. A new leader starts with an empty one.
 
     configmaps: the (namespace, name) of each overlay in `overlays`.
+    ledgers: each network's spend by its UID, ahead of its status while the API is unavailable.
     """
 
     providers: Mapping[ProviderKey, ProviderAdmission] = field(default_factory=dict)
     overlays: Mapping[GatewayKey, OverlayState] = field(default_factory=dict)
     configmaps: frozenset[tuple[str, str]] = frozenset()
     site_statuses: SiteStatusCache = field(default_factory=dict)
+    ledgers: Mapping[str, SpendLedger] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,12 +52,14 @@ class Decision:
     memory: the state for the next reconcile.
     published: the local providers to gossip.
     outcomes: each network's overlay results, for `explain`, metrics and /status.
+    spend: the local site's cents to gossip, by network and tenant.
     """
 
     actions: tuple[Action, ...]
     memory: ReconcileState
     published: tuple[ProviderCapacity, ...]
     outcomes: Mapping[str, tuple[OverlayResult, ...]]
+    spend: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
 
 
 def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Decision:
@@ -67,8 +72,14 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
     actions: list[Action] = []
     admissions: dict[ProviderKey, ProviderAdmission] = {}
     outcomes: dict[str, tuple[OverlayResult, ...]] = {}
+    ledgers: dict[str, SpendLedger] = {}
+    spend: dict[str, Mapping[str, int]] = {}
     for network in observed.networks:
-        context = network_context(network, observed, sites, local, previous.overlays, now)
+        uid = network.metadata.uid or network.metadata.name
+        ledger = previous.ledgers.get(uid)
+        context = network_context(network, observed, sites, local, previous.overlays, now, ledger)
+        if context.spend.ledger is not None:
+            ledgers[uid], spend[network.metadata.name] = context.spend.ledger, context.spend.own_cents
         admitted = admit_providers(context, previous.providers, now)
         overlays = render_overlays(context, admitted, wall_time)
         actions += [overlay.write for overlay in overlays if overlay.write]
@@ -90,6 +101,6 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
     actions += site_removals(observed, now)
 
     overlay_states = {result.gateway.key: result.overlay_state for result in results}
-    state = ReconcileState(admissions, overlay_states, configmaps, site_cache)
+    state = ReconcileState(admissions, overlay_states, configmaps, site_cache, ledgers)
     published = tuple(capacity for capacity in local if capacity.site == observed.site)
-    return Decision(tuple(actions), state, published, outcomes)
+    return Decision(tuple(actions), state, published, outcomes, spend)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from grid.contract.overlay import Admission
+from grid.contract.overlay import Admission, is_identifier
 from grid.crd.durations import MIN_INTERVAL_S, is_duration, seconds
 from grid.crd.network import AdmissionPolicy, GridNetwork
+from grid.crdt.snapshot import MAX_TENANTS
 from grid.mesh.addresses import split_url
 from grid.overlay.target import SHORTEST_MAX_AGE_S
 from grid.reconcile.decide.offers import AdmissionRules
@@ -67,8 +68,7 @@ def spec_warnings(network: GridNetwork, namespace: str) -> Iterator[str]:
             yield f"spec.tls.{name} is ignored: the operator uses the Secret {namespace}/{SITE_SECRET}"
     if network.spec.region or network.spec.zone:
         yield "spec.region and spec.zone are ignored: set them on the gateway's GridSite"
-    if network.spec.budget_policy and network.spec.budget_policy.tenants:
-        yield "budgetPolicy is informational: this version does not track spend"
+    yield from _budget_warnings(network)
     seen: set[tuple[str, str]] = set()
     for place, ref in enumerate(network.spec.gateway_refs):
         if (ref.namespace, ref.name) in seen:
@@ -78,6 +78,24 @@ def spec_warnings(network: GridNetwork, namespace: str) -> Iterator[str]:
             yield f"spec.gatewayRefs[{place}].statusEndpoint must have the form https://host:port/path"
         if seconds(ref.max_age, SHORTEST_MAX_AGE_S) < SHORTEST_MAX_AGE_S:
             yield f"spec.gatewayRefs[{place}].maxAge is below the minimum; using 10s"
+
+
+def _budget_warnings(network: GridNetwork) -> Iterator[str]:
+    policy = network.spec.budget_policy
+    if policy is None or not policy.tenants:
+        return
+    if policy.mode is None:
+        yield "budgetPolicy is informational: set its mode to report or enforce to track spend"
+    if not policy.tracks_spend:
+        return
+    if len(policy.tenants) > MAX_TENANTS:
+        yield f"budgetPolicy tracks only the first {MAX_TENANTS} tenants by name"
+    for place, tenant in enumerate(policy.tenants):
+        if not is_identifier(tenant.tenant_id):
+            yield f"spec.budgetPolicy.tenants[{place}].tenantId must be 1 to 256 bytes of text"
+    for place, ref in enumerate(network.spec.gateway_refs):
+        if not ref.status_endpoint:
+            yield f"spec.gatewayRefs[{place}] needs a statusEndpoint to report its spend"
 
 
 def _admission(policy: AdmissionPolicy | None) -> HysteresisPolicy:

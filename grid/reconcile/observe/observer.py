@@ -199,6 +199,7 @@ class Observer:
             capacities=self.mesh.capacities(),
             members=self.mesh.members(),
             reported=self.mesh.reported_sites(),
+            spend=self.mesh.spend(),
             site_probes=dict(self.gateway_prober.site_probes),
             identity=self._own_identity(self._own_site()),
             gateways=dict(self.gateway_prober.gateways),

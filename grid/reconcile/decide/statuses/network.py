@@ -16,6 +16,7 @@ from grid.reconcile.decide import policy
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.overlays import OverlayResult
 from grid.reconcile.decide.sites import SiteState
+from grid.reconcile.decide.spend import NetworkSpend, budget_statuses
 from grid.reconcile.decide.statuses.reporting import carry_over, event, join_names
 
 _MESH_TYPES = frozenset({"MeshRunning", "SiteNameUnique"})
@@ -39,6 +40,7 @@ class NetworkSummary:
     problems: Sequence[str] = ()
     mesh: MeshStatus | None = None
     topologies: Sequence[Mapping[str, Any]] = ()
+    spend: NetworkSpend = field(default_factory=NetworkSpend)
 
 
 def summarise(context: NetworkContext, topologies: Sequence[Mapping[str, Any]]) -> NetworkSummary:
@@ -51,7 +53,9 @@ def summarise(context: NetworkContext, topologies: Sequence[Mapping[str, Any]]) 
     problems += [f"{each['gatewayName']}: {each['message']}" for each in topologies if each["message"]]
     states = {name: context.site_states[name] for name, s in context.sites.items() if s.spec.role != "edge"}
     mesh = observed.meshes.get(network.metadata.name)
-    return NetworkSummary(states, len(context.remote), context.unserved, problems, mesh, topologies)
+    return NetworkSummary(
+        states, len(context.remote), context.unserved, problems, mesh, topologies, context.spend
+    )
 
 
 def network_status(
@@ -71,7 +75,7 @@ def network_status(
         "distributedProviderCount": summary.remote,
         "overlayStatus": [_overlay_status(outcome) for outcome in outcomes],
         "consumerConfigStatus": list(summary.topologies),
-        "budgetStatus": _budgets(network),
+        "budgetStatus": list(budget_statuses(network, summary.spend)),
         "conditions": conditions(
             [*network_conditions(phase, outcomes, summary), *mesh_conditions(network, before, summary.mesh)],
             before.conditions,
@@ -80,6 +84,8 @@ def network_status(
         ),
         "observedGeneration": network.metadata.generation,
     }
+    if summary.spend.ledger is not None:
+        status["spendLedger"] = summary.spend.ledger.model_dump(mode="json", by_alias=True)
     if network.status is None or NetworkStatus.model_validate(status) != network.status:
         yield WriteStatus("GridNetwork", network.metadata.name, status)
         if before.phase != phase:
@@ -200,13 +206,3 @@ def _overlay_status(outcome: OverlayResult) -> dict[str, Any]:
         "message": message,
         "observedGeneration": gateway.network.metadata.generation,
     }
-
-
-def _budgets(network: GridNetwork) -> list[dict[str, Any]]:
-    """List the tenants' caps. Spend is zero because this version does not track it."""
-    policy = network.spec.budget_policy
-    tenants = sorted(policy.tenants, key=lambda tenant: tenant.tenant_id) if policy else []
-    return [
-        {"tenantId": tenant.tenant_id, "capUsd": tenant.cap_usd, "spendUsd": 0.0, "spendRatio": 0.0}
-        for tenant in tenants
-    ]

@@ -102,7 +102,7 @@ def test_spec_mistakes_are_reported() -> None:
         ),
         pytest.param(
             {"budgetPolicy": {"tenants": [{"tenantId": "a", "capUsd": 1}]}},
-            ["budgetPolicy is informational: this version does not track spend"],
+            ["budgetPolicy is informational: set its mode to report or enforce to track spend"],
             id="a budget",
         ),
         pytest.param(

@@ -1,0 +1,51 @@
+"""Without a store, a quota holds across the workers of one gateway."""
+
+from __future__ import annotations
+
+import json
+
+import httpx
+
+from edge.filters.quota.state import Usage
+from edge.filters.quota.worker_counts import WorkerCounts
+from edge.shared_memory import SharedMemory
+from tests.kit.edges import write
+from tests.kit.ports import dead_port, free_port
+from tests.kit.stores import chat, quota_config
+from tests.kit.workers import gateway_process
+
+
+def test_workers_share_a_quota_that_outlives_each_of_them(tmp_path) -> None:
+    port, admin = free_port(), free_port()
+    config = json.loads(quota_config(dead_port(), default={"requests": 5}))
+    config["listeners"][0]["address"], config["admin"]["address"] = f"127.0.0.1:{port}", f"127.0.0.1:{admin}"
+    file = write(tmp_path / "config", json.dumps({**config, "runtime": {"threads": 2}}))
+
+    def ask() -> tuple[bool, str]:
+        url, headers = f"http://127.0.0.1:{port}/v1/chat/completions", {"Authorization": "Bearer acme"}
+        reply = httpx.post(url, headers=headers, json=chat(), timeout=60, verify=False)
+        return reply.status_code != 429, reply.headers["x-ratelimit-remaining-requests"]
+
+    with gateway_process(file, admin) as gateway:
+        assert gateway.in_each_worker(ask) == [(True, "4"), (True, "3")]
+        gateway.replace(gateway.workers()[0])
+        assert gateway.in_each_worker(ask) == [(True, "2"), (True, "1")]
+        assert gateway.in_each_worker(ask) == [(True, "0"), (False, "0")]
+
+
+def test_tokens_are_shared_within_a_window_only() -> None:
+    memory = SharedMemory(2)
+    first, second = WorkerCounts(memory, "quota"), WorkerCounts(memory, "quota")
+
+    def seen(window: int) -> tuple[int, int]:
+        memory.worker, usage = 1, Usage("acme", window)
+        assert second.read(usage)
+        return usage.other_requests, usage.other_tokens
+
+    memory.worker = 0
+    first.add(Usage("acme", 7), 1, 300)
+    first.add(Usage("acme", 7), 0, -200)
+    assert (seen(7), seen(8)) == ((1, 100), (0, 0))
+    memory.worker = 0
+    first.add(Usage("acme", 8), 1, 5)
+    assert (seen(8), seen(7)) == ((1, 5), (0, 0))

@@ -1,0 +1,176 @@
+"""The spend ledger never counts more than was spent, and budgets act on what it has counted."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from grid.contract.status import Coverage, GatewayStatus, SpendReport
+from grid.crd.network import SpendLedger, read_network
+from grid.mesh.gossip import MIN_PUBLISH_S, GossipPublisher, LocalSiteInfo
+from grid.mesh.lanes import read_state
+from grid.reconcile.decide.policy import spec_warnings
+from grid.reconcile.decide.spend import MAX_ENTRIES, MAX_SOURCES, network_spend
+from grid.swim.messages import Lane
+from tests.kit import release
+from tests.kit.resources import gateway, network
+from tests.kit.worlds import lab, settle
+
+USD = 1_000_000
+
+
+def world(mode="enforce", tenants=("acme", "globex"), cap=10):
+    policy = {"tenants": [{"tenantId": name, "capUsd": cap} for name in tenants], "mode": mode}
+    return lab(spec={"budgetPolicy": policy})
+
+
+def report(source="a", started_at=100, **micro_usd):
+    return SpendReport(source=source, started_at=started_at, micro_usd=micro_usd)
+
+
+def reporting(observed, *reports):
+    status = GatewayStatus(
+        network="production",
+        gateway="edge-us-east",
+        site="edge-us-east",
+        ready=True,
+        not_ready=(),
+        draining=False,
+        accepted=None,
+        serving=None,
+        age_s=None,
+        rejections=0,
+        last_rejection=None,
+        coverage=Coverage(routes=0, open=0, missing=0),
+        spend=reports,
+    )
+    return replace(observed, gateways={("grid-system", "edge-us-east"): status})
+
+
+def collect(observed, ledger, *reports):
+    return network_spend(observed.networks[0], reporting(observed, *reports), ledger)
+
+
+def shown(observed):
+    return {
+        each.tenant_id: (each.spend_usd, each.spend_ratio)
+        for each in observed.networks[0].status.budget_status
+    }
+
+
+@pytest.mark.parametrize(
+    ("mode", "acme", "exhausted"),
+    [
+        (None, (0, 0), set()),
+        ("informational", (0, 0), set()),
+        ("report", (10, 1), set()),
+        ("enforce", (10, 1), {"acme"}),
+    ],
+)
+def test_only_the_configured_mode_reports_or_refuses(mode, acme, exhausted) -> None:
+    observed = reporting(world(mode), report(acme=4 * USD, unlisted=USD))
+    observed, decision = settle(replace(observed, spend={("production", "provider-west"): {"acme": 600}}))
+    assert shown(observed) == {"acme": acme, "globex": (0, 0)}
+    assert [each.overlay.exhausted_tenants for each in observed.stored] == [exhausted] * 2
+    assert decision.spend == ({"production": {"acme": 400}} if any(acme) else {})
+    for _ in range(2):
+        observed, decision = settle(observed, decision.memory)
+    assert decision.actions == ()
+
+
+def test_a_new_leader_without_gossip_or_gateways_keeps_the_lower_bound() -> None:
+    heard = {("production", "provider-west"): {"acme": 600}}
+    observed, _ = settle(replace(reporting(world(), report(acme=4 * USD)), spend=heard))
+    observed, _ = settle(replace(observed, spend={}, gateways={}))
+    assert shown(observed)["acme"] == (10, 1)
+    assert observed.stored[0].overlay.exhausted_tenants == {"acme"}
+
+
+def test_an_origin_without_a_grid_site_cannot_spend() -> None:
+    observed = replace(world(), spend={("production", "stranger"): {"acme": 10**6}})
+    assert collect(observed, None).micro_usd["acme"] == 0
+
+
+def test_a_tenant_that_leaves_the_policy_and_returns_is_counted_once() -> None:
+    ledger = collect(world(), None, report(acme=5)).ledger
+    ledger = collect(world(tenants=["globex"]), ledger, report(acme=7)).ledger
+    ledger = collect(world(None), ledger, report(acme=8)).ledger
+    assert collect(world(), ledger, report(acme=9)).micro_usd["acme"] == 9
+
+
+@given(st.lists(st.tuples(st.sampled_from(["spend", "read", "restart", "new leader"]), st.integers(0, 50))))
+def test_restarts_and_old_ledgers_never_count_twice(steps) -> None:
+    observed, ledgers = WORLD, [SpendLedger()]
+    ledger, processes, spent, read = ledgers[0], [report("0", acme=0), report("1", acme=0)], 0, {}
+    for at, (step, number) in enumerate(steps):
+        process = processes[number % 2]
+        if step == "spend":
+            spent += number
+            processes[number % 2] = report(process.source, acme=process.micro_usd["acme"] + number)
+        elif step == "restart":
+            processes[number % 2] = report(f"restart-{at}", acme=0)
+        elif step == "new leader":
+            ledger = ledgers[number % len(ledgers)]
+            read = {each.source: each.micro_usd["acme"] for each in ledger.sources}
+        else:
+            result = collect(observed, ledger, process, process)
+            ledger, read[process.source] = result.ledger, process.micro_usd["acme"]
+            ledgers.append(ledger)
+            assert result.micro_usd["acme"] == sum(read.values()) <= spent
+
+
+WORLD = world()
+
+
+def test_a_forgotten_process_is_not_counted_again() -> None:
+    ledger = None
+    for number in range(MAX_SOURCES + 1):
+        ledger = collect(WORLD, ledger, report(str(number), number, acme=10)).ledger
+    assert len(ledger.sources) == MAX_SOURCES
+    again = collect(WORLD, ledger, report("0", 0, acme=10))
+    assert again.micro_usd["acme"] == 10 * (MAX_SOURCES + 1)
+    assert (
+        collect(WORLD, again.ledger, report("0", 0, acme=13)).micro_usd["acme"] == again.micro_usd["acme"] + 3
+    )
+
+
+def test_more_running_processes_than_fit_leave_the_ledger_stable() -> None:
+    tenants = [f"t{number}" for number in range(1024)]
+    reports = [report(str(number), **dict.fromkeys(tenants, 1)) for number in range(10)]
+    first = collect(world(tenants=tenants), None, *reports)
+    assert sum(first.micro_usd.values()) == MAX_ENTRIES
+    assert collect(world(tenants=tenants), first.ledger, *reports) == first
+
+
+def test_a_gateway_that_cannot_report_and_a_bad_tenant_are_warned_of() -> None:
+    policy = {"mode": "report", "tenants": [{"tenantId": "", "capUsd": 1}]}
+    warnings = list(spec_warnings(read_network(network("n", gateway(), budgetPolicy=policy)), "grid-system"))
+    assert [text.split()[0] for text in warnings] == [
+        "spec.budgetPolicy.tenants[0].tenantId",
+        "spec.gatewayRefs[0]",
+    ]
+
+
+def test_changed_spend_is_gossiped_at_the_pace_of_metrics() -> None:
+    publisher = GossipPublisher("east")
+    list(publisher.due([], LocalSiteInfo(), 1, 0.0))
+    publisher.spend = {"acme": 7}
+    assert not list(publisher.due([], LocalSiteInfo(), 2, MIN_PUBLISH_S / 2))
+    state = dict(publisher.due([], LocalSiteInfo(), 2, MIN_PUBLISH_S))[Lane.STATE]
+    assert read_state(state, "east").spend["acme"].slots == {"east": 7}
+
+
+def test_the_released_parser_accepts_an_overlay_that_names_tenants(tmp_path) -> None:
+    text = settle(world(cap=0))[0].stored[0].text
+    assert '"exhausted_tenants": ["acme", "globex"]' in text
+    script = "import sys; from grid.contract.parse import parse; print(hasattr(parse(sys.stdin.buffer.read()), 'exhausted_tenants'))"
+    env = {**os.environ, "PYTHONPATH": str(release.unpack(tmp_path)), "PYTHONSAFEPATH": "1"}
+    assert (
+        subprocess.check_output([sys.executable, "-c", script], input=text, env=env, text=True) == "False\n"
+    )
