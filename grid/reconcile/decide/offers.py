@@ -221,6 +221,11 @@ def _offers(
     weights: Weights,
 ) -> list[Offer]:
     base = base_score(capacity.signals, weights)
+    reason = admitted.reason
+    if reason is AdmissionReason.AWAITING_SAMPLE:
+        # Workload gateways open a provider that only lacks a sample, so a drain must not look like that.
+        limited = limit(capacity, site_context, freshness)
+        reason = reason if limited is None else limited.reason
     return [
         Offer(
             kind=kind,
@@ -235,7 +240,7 @@ def _offers(
             phase=ProviderPhase.AVAILABLE if site_context.grace else capacity.phase,
             freshness=freshness,
             admission=admitted.state,
-            reason=admitted.reason,
+            reason=reason,
             signals=capacity.signals,
             base=base,
             credential=capacity.credential,
