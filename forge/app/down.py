@@ -11,6 +11,7 @@ import time
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import PurePath
 
 from forge.app.clusters import unmerge
 from forge.app.fault import FaultContext, restore_foreign_workloads
@@ -33,7 +34,14 @@ from forge.state.model import State
 from forge.state.overrides import OVERRIDES_FILE
 from forge.state.store import StateStore
 
-_GENERATED_FILES = ("cache/wish.*", "cache/merged.*", "evidence/*.tmp", "evidence/*.json", OVERRIDES_FILE)
+_GENERATED_FILES = (
+    "cache/wish.*",
+    "cache/merged.*",
+    "evidence/*.tmp",
+    "evidence/*.json",
+    "secrets/_forge/*/.*.tmp",  # left by a kill during a resource's first write, before it can be observed
+    OVERRIDES_FILE,
+)
 """Forge's files outside `runtime`, including an earlier release's cache. The state directory may hold the
 user's files too, and those stay.
 """
@@ -183,8 +191,10 @@ def _delete_state(store: StateStore, kept: Collection[str]) -> None:
     for pattern in _GENERATED_FILES:
         for file in store.directory.glob(pattern):
             file.unlink(missing_ok=True)
-        with suppress(OSError):  # missing, or holds the user's files
-            (store.directory / pattern).parent.rmdir()
+        for parent in PurePath(pattern).parents[:-1]:
+            for folder in list(store.directory.glob(str(parent))):
+                with suppress(OSError):  # holds the user's files
+                    folder.rmdir()
     for file in (store.path, store.backup, store.log):
         file.unlink(missing_ok=True)
     store.remove_gitignore()

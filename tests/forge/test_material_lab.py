@@ -131,6 +131,16 @@ def test_killed_at_a_write_up_converges_and_down_leaves_nothing(lab: Forge, stri
     assert left(lab) == set()
 
 
+def test_down_removes_the_traces_of_first_writes_that_were_killed(lab: Forge) -> None:
+    assert lab.killed_at(1, "up")
+    index = lab.folder / ".forge/secrets/_forge"
+    for kind in ("secret", "authority", "certificate"):
+        (index / kind).mkdir(parents=True, exist_ok=True)
+    (index / "secret/.token.json.tmp").touch()
+    lab("down")
+    assert left(lab) == set()
+
+
 def test_no_private_data_appears_in_output(lab: Forge) -> None:
     lab("up")
     runtime, secrets = lab.folder / ".forge" / "runtime" / "certs", lab.folder / ".forge" / "secrets"
