@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -79,7 +80,18 @@ def text(document: KubeconfigDocument) -> str:
 
 def _text(document: KubeconfigDocument) -> bytes:
     plain: Any = json.loads(json.dumps(document))
-    return bytes(yaml.safe_dump(plain, sort_keys=False, allow_unicode=True, encoding="utf-8"))
+    return bytes(
+        yaml.dump(plain, Dumper=_KubectlDumper, sort_keys=False, allow_unicode=True, encoding="utf-8")
+    )
+
+
+class _KubectlDumper(yaml.SafeDumper):
+    """Also quote the strings that only kubectl reads as booleans or numbers, such as `y` and `1e3`."""
+
+
+_KubectlDumper.add_implicit_resolver(
+    "tag:yaml.org,2002:bool", re.compile(r"[yYnN]$|[-+.0-9][-+.\w]*$"), list("yYnN-+.0123456789")
+)
 
 
 def _write(path: Path, data: bytes, mode: int | None = None) -> None:

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from forge.errors import OperationFailed
-from forge.host.kube.user_kubeconfig import change, export, read, users_file
+from forge.host.kube.user_kubeconfig import change, export, read, text, users_file
 
 ONE: dict[str, Any] = {"clusters": [{"name": "a", "cluster": {"server": "https://a"}}]}
 
@@ -125,3 +125,9 @@ def test_an_export_is_always_owner_only(tmp_path: Path) -> None:
     file.chmod(0o644)
     export(file, ONE)
     assert file.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("name", ["y", "N", "1e3", "0o17", "123", "true"])
+def test_a_name_stays_text_for_kubectl(name):
+    written = text({"contexts": [{"name": name}], "preferences": {"colors": True, "count": 5}})
+    assert written == f"contexts:\n- name: '{name}'\npreferences:\n  colors: true\n  count: 5\n"
