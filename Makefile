@@ -89,7 +89,7 @@ test-real: real-tools ## run the tests on real Docker, kube-apiserver, helm, lla
 	$(ISOLATED) -m 'kind and not long' $(addprefix --ignore=,$(DRIVER))
 
 test-long: $(TOOLS) ## run test, test-slow and the exhaustive tests
-	$(PYTEST) $(PARALLEL) -m 'not ($(REAL))'
+	$(PYTEST) $(PARALLEL) --hypothesis-profile random -m 'not ($(REAL))'
 
 test-real-long: real-tools ## run the real-component tests that CI has no time for (as root)
 	$(ISOLATED) -m 'long and ($(REAL))'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 from typing import TYPE_CHECKING
 
 import pytest
@@ -43,8 +44,12 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread 
     return Spread(config, log)
 
 
-# No deadlines, because a busy machine must not fail a test. CI uses fixed examples so that results depend
-# only on the change. Elsewhere examples are random, and a failure prints how to reproduce it.
-settings.register_profile("default", deadline=None, print_blob=True)
-settings.register_profile("ci", deadline=None, print_blob=True, derandomize=True)
-settings.load_profile("ci" if os.environ.get("CI") else "default")
+# No deadlines, because a busy machine must not fail a test. Examples are seeded, so that results depend only
+# on the change. `make test-long` draws random ones, and a failure prints how to reproduce it.
+settings.register_profile("random", deadline=None, print_blob=True, derandomize=False)
+settings.register_profile("seeded", deadline=None, print_blob=True, derandomize=True)
+settings.load_profile("seeded")
+
+# A shell's background job ignores SIGINT, and so would every program that the tests interrupt.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)

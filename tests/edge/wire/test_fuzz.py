@@ -25,9 +25,7 @@ from tests.kit.gateways import Gateway, cluster, gateway
 from tests.kit.raw_http import Closed, RawClient, client, get, post
 
 FUZZ_S = float(os.environ.get("EDGE_FUZZ_S", "30")) / 2
-SEED = int(
-    os.environ.get("EDGE_FUZZ_SEED") or (1 if os.environ.get("CI") else time.time_ns() % 1_000_000_007)
-)
+SEED = int(os.environ.get("EDGE_FUZZ_SEED") or 1)
 MAX_GROWTH_KB = 96 * 1024
 LIMITS = Limits(head_s=1, body_idle_s=1, body_s=2, keepalive_s=1, linger_s=0.3)
 

@@ -180,8 +180,8 @@ def test_any_bytes_yield_objects_or_one_error_with_a_location(data: bytes) -> No
     assert all(d.place.startswith("a.yaml, document ") for d in found)
 
 
-WRITTEN = st.text(max_size=8).filter(lambda text: not re.fullmatch(r"[-+]?[0-9.]+[eE][-+]?[0-9]+", text))
-"""Texts that the writer quotes where it must: to it `1e3` is no number, to kubectl it is one."""
+WRITTEN = st.text(max_size=8).filter(lambda text: not re.fullmatch(r"[yYnN]|[-+.0-9][-+.\w]*", text))
+"""Texts that the writer quotes where it must: to it `1e3` and `y` are text, to kubectl they are not."""
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers(-(10**9), 10**9) | WRITTEN,
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(WRITTEN, inner, max_size=3),
