@@ -1,7 +1,7 @@
 """Fuzz both sides: expect valid responses or a close, no traceback, no leaks and bounded memory.
 
 Runs 15 s per side; EDGE_FUZZ_S=600 runs ten minutes in total. The seed is printed and can be set with
-EDGE_FUZZ_SEED. CI uses a fixed seed.
+EDGE_FUZZ_SEED.
 """
 
 from __future__ import annotations
