@@ -111,10 +111,11 @@ def _missing_programs(desired_state: DesiredState | None) -> dict[str, str] | No
     """Return the service programs that the embedded runtime would not find."""
     if desired_state is None or desired_state.runtime != "embedded":
         return None
-    services = [
-        d.resource for d in desired_state.resources.values() if isinstance(d.resource, ServiceResource)
-    ]
-    wanted = [((s.process or s.args)[0], f"service {s.name}") for s in services if s.process or s.args]
+    # From the file: a service whose arguments read a value that `up` generates has no resource yet.
+    spec = desired_state.spec.spec
+    processes = {image.name: image.process or () for image in spec.images}
+    commands = {s.name: processes.get(s.image) or s.args for s in spec.services}
+    wanted = [(argv[0], f"service {name}") for name, argv in commands.items() if argv and "{{" not in argv[0]]
     return machine.missing_programs(wanted, str(Path(sys.executable).parent))
 
 

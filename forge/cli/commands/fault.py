@@ -76,7 +76,7 @@ def partition(
     """Cut clusters off from the lab network until `fault restore`.
 
     Their pods keep running, and this machine still reaches their API. The embedded runtime cuts only traffic
-    that goes through a Kubernetes Service.
+    to load-balancer addresses and node ports.
     """
     _inject(flags, names, "partition", timeout)
 

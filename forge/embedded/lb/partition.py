@@ -10,10 +10,12 @@ from __future__ import annotations
 
 import json
 import signal
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from forge.embedded.process import record, sessions
+from forge.embedded.process import record
+from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.spec import ProcessStatus
 
 WANTED, APPLIED = "partition.json", "partition.applied"
@@ -31,25 +33,31 @@ class Partition:
 
     folder: Path
     _isolated: tuple[Path, ...] = ()
-    _text: str | None = None
+    _snapshot: OwnedSockets | None = None
 
-    def load(self) -> None:
+    def reload(self, recheck: Callable[[], None]) -> None:
+        """Read the file, call *recheck* if it changed, and confirm that it is in effect."""
         try:
-            self._text = (self.folder / WANTED).read_text(encoding="utf-8")
+            text = (self.folder / WANTED).read_text(encoding="utf-8")
         except FileNotFoundError:
-            self._text = None
-        self._isolated = tuple(map(Path, json.loads(self._text or "[]")))
-
-    def acknowledge(self) -> None:
-        """Tell the command that wrote the file that it is in effect."""
-        if self._text is not None:
-            (self.folder / APPLIED).write_text(self._text, encoding="utf-8")
+            return
+        isolated = tuple(map(Path, json.loads(text)))
+        if isolated != self._isolated:
+            self._isolated = isolated
+            self._snapshot = self._sockets()  # one for all open connections, or the daemon would stall
+            try:
+                recheck()
+            finally:
+                self._snapshot = None
+        (self.folder / APPLIED).write_text(text, encoding="utf-8")
 
     def blocks(self, protocol: str, client: tuple[str, int]) -> bool:
         """Whether the partition lies between this cluster and a client."""
         if not self._isolated:
             return False
-        is_isolated = self.folder in self._isolated
-        folders = (self.folder,) if is_isolated else self._isolated
-        leaders = {status.pid or 0 for folder in folders for status in pod_processes(folder)}
-        return sessions.owns_socket(leaders, protocol, client) != is_isolated
+        return (self._snapshot or self._sockets()).has(protocol, client) != (self.folder in self._isolated)
+
+    def _sockets(self) -> OwnedSockets:
+        """Return this cluster's sockets if it is isolated, and otherwise those of the isolated ones."""
+        folders = (self.folder,) if self.folder in self._isolated else self._isolated
+        return OwnedSockets(s.pid for folder in folders for s in pod_processes(folder) if s.pid)

@@ -10,7 +10,6 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from functools import partial
 
 from forge.embedded.api.cluster import Cluster
 from forge.embedded.api.machinery.values import Event, Json
@@ -63,10 +62,11 @@ class ServiceProxy:
     def reload_partition(self) -> None:
         """Apply the partition file to new and open connections."""
         if self.partition is not None:
-            self.partition.load()
-            for relay in self._relays.values():
-                relay.recheck()
-            self.partition.acknowledge()
+            self.partition.reload(self._recheck)
+
+    def _recheck(self) -> None:
+        for relay in self._relays.values():
+            relay.recheck()
 
     def close(self) -> None:
         for relay in self._relays.values():
@@ -91,7 +91,7 @@ class ServiceProxy:
             return True
         relay = self._relays.get(frontend)
         if relay is None:
-            relay = self._relays[frontend] = self._relay(frontend)
+            relay = self._relays[frontend] = self._relay(frontend, service)
         try:
             relay.set_endpoints(backends)
         except OSError as error:
@@ -102,15 +102,17 @@ class ServiceProxy:
         self._reported.discard(frontend)
         return True
 
-    def _relay(self, frontend: Frontend) -> TcpRelay | UdpRelay:
+    def _relay(self, frontend: Frontend, service: Json) -> TcpRelay | UdpRelay:
         listen = (frontend.address, frontend.port)
-        blocks = partial(self._blocks, frontend.protocol.lower())
+        # A cluster IP is for the cluster's own pods, whose frequent connections need no costly lookup.
+        partition = None if frontend.address == service["spec"].get("clusterIP") else self.partition
+
+        def blocks(client: Address) -> bool:
+            return partition is not None and partition.blocks(frontend.protocol.lower(), client)
+
         if frontend.protocol == "UDP":
             return UdpRelay(self.loop, listen, blocks)
         return TcpRelay(self.loop, [listen], blocks=blocks)
-
-    def _blocks(self, protocol: str, client: Address) -> bool:
-        return self.partition is not None and self.partition.blocks(protocol, client)
 
     def _report(self, frontend: Frontend, service: Json, error: OSError) -> None:
         if frontend in self._reported:

@@ -10,14 +10,13 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from forge.embedded.process import procfs
 from forge.embedded.process.spec import ProcessStatus
 
 _PROC = Path("/proc")
-_STATE, _SESSION = 0, 3
 _LOCAL, _INODE = 1, 9
 
 
@@ -32,13 +31,34 @@ def resume(status: ProcessStatus) -> None:
 
 
 def is_paused(status: ProcessStatus) -> bool:
-    return status.pid is not None and _stat(status.pid)[_STATE : _STATE + 1] == ["T"]
+    return status.pid is not None and _stat(status.pid)[:1] == ["T"]
 
 
-def owns_socket(sessions: Collection[int], protocol: str, address: tuple[str, int]) -> bool:
-    """Whether a process in one of the sessions has a `tcp` or `udp` socket with this local IPv4 address."""
-    links = {f"socket:[{inode}]" for inode in _inodes(protocol, address)}
-    return bool(links) and any(link in links for pid in _members(sessions) for link in _descriptors(pid))
+class OwnedSockets:
+    """The sockets of some processes and their descendants.
+
+    Each kernel table is read at most once, because that takes milliseconds even when it is empty.
+    """
+
+    def __init__(self, pids: Iterable[int]) -> None:
+        self._links = {link for pid in _with_descendants(pids) for link in _descriptors(pid)}
+        self._tables: dict[str, list[str]] = {}
+
+    def has(self, protocol: str, address: tuple[str, int]) -> bool:
+        """Whether one of them is the `tcp` or `udp` socket at this IPv4 address, or at its wildcard."""
+        host, port = int.from_bytes(socket.inet_aton(address[0]), sys.byteorder), f":{address[1]:04X}"
+        suffixes = (f"{host:08X}{port}", f"{0:08X}{port}")  # an IPv6 socket has it in its last word
+        for table in (protocol, f"{protocol}6"):
+            rows = (line.split() for line in self._table(table) if port in line)
+            if inodes := {row[_INODE] for row in rows if row[_LOCAL].endswith(suffixes)} - {"0"}:
+                return any(f"socket:[{inode}]" in self._links for inode in inodes)
+        return False
+
+    def _table(self, name: str) -> list[str]:
+        if name not in self._tables:
+            path = _PROC / "net" / name
+            self._tables[name] = path.read_text().splitlines() if path.exists() else []
+        return self._tables[name]
 
 
 def _signal(status: ProcessStatus, number: int) -> None:
@@ -54,10 +74,12 @@ def _stat(pid: int) -> list[str]:
         return []
 
 
-def _members(sessions: Collection[int]) -> Iterator[int]:
-    for pid in (int(entry.name) for entry in _PROC.iterdir() if entry.name.isdigit()):
-        if (fields := _stat(pid)) and int(fields[_SESSION]) in sessions:
-            yield pid
+def _with_descendants(pids: Iterable[int]) -> Iterator[int]:
+    for pid in pids:
+        yield pid
+        with contextlib.suppress(OSError):  # it has exited
+            for task in list((_PROC / str(pid) / "task").iterdir()):
+                yield from _with_descendants(map(int, (task / "children").read_text().split()))
 
 
 def _descriptors(pid: int) -> Iterator[str]:
@@ -65,16 +87,3 @@ def _descriptors(pid: int) -> Iterator[str]:
         for entry in list((_PROC / str(pid) / "fd").iterdir()):
             with contextlib.suppress(OSError):  # closed since the listing
                 yield str(entry.readlink())
-
-
-def _inodes(protocol: str, address: tuple[str, int]) -> Iterator[str]:
-    """Yield the sockets bound to an address or its wildcard. An IPv6 socket shows it in its last word."""
-    host, port = address
-    suffixes = (
-        f"{int.from_bytes(socket.inet_aton(host), sys.byteorder):08X}:{port:04X}",
-        f"{0:08X}:{port:04X}",
-    )
-    for table in (protocol, f"{protocol}6"):
-        with contextlib.suppress(FileNotFoundError):  # a kernel without IPv6
-            rows = (line.split() for line in (_PROC / "net" / table).read_text().splitlines()[1:])
-            yield from (row[_INODE] for row in rows if row[_LOCAL].endswith(suffixes))

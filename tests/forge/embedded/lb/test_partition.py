@@ -52,8 +52,7 @@ async def test_traffic_is_blocked_only_across_the_partition(tmp_path):
                 for folder, expected in ((east, at_east), (west, at_west)):
                     (folder / WANTED).write_text(json.dumps(list(map(str, isolated))))
                     partition = Partition(folder)
-                    partition.load()
-                    partition.acknowledge()
+                    partition.reload(lambda: None)
                     assert [partition.blocks(*client) for client in clients] == expected
                     assert (folder / APPLIED).read_text() == (folder / WANTED).read_text()
     finally:
