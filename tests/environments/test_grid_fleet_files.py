@@ -1,0 +1,68 @@
+"""grid-fleet stays a superset of grid-edge, and its alert rules pass promtool."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+
+import pytest
+import yaml
+
+from tests.kit.fleet_labs import FLEET, PROGRAMS
+from tests.kit.praxis_forge import Forge
+
+EDGE = FLEET.parent / "grid-edge"
+
+
+def read(path):
+    return yaml.safe_load(path.read_text().replace("../grid-edge/", ""))
+
+
+def test_the_clusters_are_those_of_grid_edge():
+    fleet, edge = read(FLEET / "forge.yaml")["spec"], read(EDGE / "forge.yaml")["spec"]
+    for spec in (fleet, edge):
+        del spec["stacks"]["edge-config"]
+    for key in ("network", "certificates", "clusters", "stacks"):
+        assert fleet[key] == edge[key]
+
+
+def test_the_edge_runs_grid_edges_filters_and_a_quota():
+    fleet, edge = (
+        [
+            one["filter"]
+            for chain in read(lab / "configs/praxis-edge.yaml")["filter_chains"]
+            for one in chain["filters"]
+        ]
+        for lab in (FLEET, EDGE)
+    )
+    fleet.remove("quota")
+    assert fleet == edge
+
+
+def test_doctor_names_the_missing_programs(tmp_path):
+    forge = Forge(FLEET, {"PATH": str(tmp_path)})
+    report = forge("doctor", "--runtime=embedded", f"--state-dir={tmp_path / 'state'}", check=None).stdout
+    for program in PROGRAMS:
+        assert f"install {program} with your package manager" in report
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
+def test_every_alert_fires_in_promtool():
+    folder = FLEET / "monitoring"
+    done = subprocess.run(
+        ["promtool", "test", "rules", "rules_test.yaml"],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    rules = [
+        rule for path in folder.glob("rules/*") for group in read(path)["groups"] for rule in group["rules"]
+    ]
+    cases = [
+        case for test in read(folder / "rules_test.yaml")["tests"] for case in test.get("alert_rule_test", ())
+    ]
+    assert {c["alertname"] for c in cases if c.get("exp_alerts")} == {
+        r["alert"] for r in rules if "alert" in r
+    }
