@@ -20,6 +20,9 @@ class Bound(StrEnum):
     TAKEOVER = "takeover"
     UNREADY = "unready"
     REJOIN = "rejoin"
+    ROTATION = "rotation"
+    ISOLATION = "isolation"
+    HANG = "hang"
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +51,9 @@ _DEFAULTS: dict[Bound, tuple[float, Callable[[LabTimings], float] | None]] = {
     Bound.TAKEOVER: (10, lambda lab: lab.lease_s),
     Bound.UNREADY: (3, lambda lab: lab.stale_after_s),
     Bound.REJOIN: (180, lambda lab: lab.lease_s),
+    Bound.ROTATION: (10, None),
+    Bound.ISOLATION: (25, None),
+    Bound.HANG: (12, None),
 }
 
 

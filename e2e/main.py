@@ -6,17 +6,16 @@ Exit codes: 0 passed, 1 failed, 2 usage error, 3 the lab is unavailable or in us
 from __future__ import annotations
 
 import io
-import json
+import math
 import os
 import platform
-import shlex
-import shutil
 import signal
 import sys
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
@@ -27,45 +26,22 @@ from rich.console import Console
 from rich.markup import escape
 
 from e2e.bounds import Bound, parse_bounds
+from e2e.catalog import DEFAULT_SCENARIOS, FLEET_SCENARIOS, SCENARIOS
+from e2e.lab.fleet import is_fleet
 from e2e.lab.forge_cli import ForgeCommandFailed
-from e2e.lab.grid_lab import EAST, EU, MODEL, PUBLIC_NAME, US, GridLab, LabUnavailable
+from e2e.lab.grid_lab import EAST, EU, US, GridLab, LabUnavailable
 from e2e.report.failover_times import Percentiles, accept_delays, measure_failover
 from e2e.report.files import read_report, save_logs, write
 from e2e.report.json_junit import RunReport
+from e2e.report.next_steps import forge_command, print_next_steps
 from e2e.report.terminal import print_step, print_summary
+from e2e.runner.fleet_traffic import FleetTraffic
 from e2e.runner.recorder import StepCallback, run_scenarios
 from e2e.runner.scenario import Scenario
-from e2e.scenarios import (
-    affinity,
-    api_fallback,
-    boundary,
-    control_plane_outage,
-    drain,
-    last_good,
-    location,
-    loss,
-    operator_restart,
-    site_join,
-    workload_ingress,
-)
-from e2e.scenarios import failover as failover_scenario
+from e2e.soak import rounds
 
-DEFAULT_SCENARIOS: tuple[Scenario, ...] = (
-    failover_scenario.SCENARIO,
-    boundary.SCENARIO,
-    last_good.SCENARIO,
-    affinity.SCENARIO,
-    location.SCENARIO,
-    drain.SCENARIO,
-    site_join.SCENARIO,
-    workload_ingress.SCENARIO,
-    api_fallback.SCENARIO,
-    operator_restart.SCENARIO,
-    control_plane_outage.SCENARIO,
-)
-
-SCENARIOS = (*DEFAULT_SCENARIOS, loss.SCENARIO)
 _DEFAULT_CONFIG = Path("environments/grid-edge/forge.yaml")
+_FLEET_CONFIG = Path("environments/grid-fleet/forge.yaml")
 _FAILOVER_SCENARIOS = ("failover", "loss")
 FAILED, USAGE, NO_LAB = 1, 2, 3
 _LIMITS = {
@@ -118,15 +94,15 @@ def root(
         typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version and exit."),
     ] = False,
 ) -> None:
-    """Run end-to-end scenarios against a grid-edge lab."""
+    """Run end-to-end scenarios against a grid-edge or grid-fleet lab."""
 
 
 @main.command("list")
 def list_() -> None:
     """List the scenarios and what each one checks."""
     width = max(len(s.name) for s in SCENARIOS)
-    for scenario in SCENARIOS:
-        typer.echo(f"{scenario.name:<{width}}  {scenario.intent}")
+    for scenario in (*SCENARIOS, *FLEET_SCENARIOS):
+        typer.echo(f"{scenario.name:<{width}}  {'(grid-fleet) ' * scenario.on_fleet}{scenario.intent}")
 
 
 def _bounds(values: Sequence[str]) -> dict[Bound, float]:
@@ -136,54 +112,109 @@ def _bounds(values: Sequence[str]) -> dict[Bound, float]:
         raise typer.BadParameter(str(error), param_hint="'--bound'") from error
 
 
+Config = Annotated[Path, typer.Option("-c", "--config", help="The lab's forge.yaml.")]
+Runtime = Annotated[
+    Literal["auto", "docker", "podman", "embedded"] | None,
+    typer.Option(help="Override spec.runtime.provider."),
+]
+Name = Annotated[
+    str | None, typer.Option(envvar="FORGE_NAME", help="Use a separate copy of the lab with this name.")
+]
+Inputs = Annotated[
+    list[str] | None, typer.Option("--set", metavar="INPUT=VALUE", help="Set one of spec.inputs.")
+]
+Keep = Annotated[bool, typer.Option("--keep", help="Leave the lab running afterwards.")]
+Verbose = Annotated[bool, typer.Option("-v", "--verbose", help="Print the evidence of passed steps too.")]
+Out = Annotated[Path, typer.Option(help="Directory for the report.")]
+Bounds = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="NAME=SECONDS",
+        envvar="GRID_E2E_BOUNDS",
+        help=f"Fail if a measured time exceeds this. Repeatable. Names: {', '.join(Bound)}.",
+    ),
+]
+
+
+@dataclass(frozen=True, slots=True)
+class _Job:
+    """What a command runs. scenarios: called once it is known whether the lab is a fleet."""
+
+    scenarios: Callable[[bool], Iterable[Scenario]]
+    keep: bool
+    verbose: bool
+    out: Path
+    bounds: Mapping[Bound, float]
+    fleet_rate: float = FleetTraffic.per_second
+    needs_fleet: bool = False
+
+
 @main.command()
 def run(  # noqa: PLR0913 - one for each flag
     *,
-    config: Annotated[Path, typer.Option("-c", "--config", help="The lab's forge.yaml.")] = _DEFAULT_CONFIG,
-    runtime: Annotated[
-        Literal["auto", "docker", "podman", "embedded"] | None,
-        typer.Option(help="Override spec.runtime.provider."),
-    ] = None,
-    name: Annotated[
-        str | None, typer.Option(envvar="FORGE_NAME", help="Use a separate copy of the lab with this name.")
-    ] = None,
-    inputs: Annotated[
-        list[str] | None, typer.Option("--set", metavar="INPUT=VALUE", help="Set one of spec.inputs.")
-    ] = None,
+    config: Config = _DEFAULT_CONFIG,
+    runtime: Runtime = None,
+    name: Name = None,
+    inputs: Inputs = None,
     only: Annotated[
         str | None, typer.Option(metavar="NAME,...", help="Run only these scenarios, in this order.")
     ] = None,
     repeat: Annotated[int, typer.Option(min=1, max=1000, metavar="N", help="Run the scenarios N times.")] = 1,
-    keep: Annotated[bool, typer.Option("--keep", help="Leave the lab running afterwards.")] = False,
-    verbose: Annotated[
-        bool, typer.Option("-v", "--verbose", help="Print the evidence of passed steps too.")
-    ] = False,
-    out: Annotated[Path, typer.Option(help="Directory for the report.")] = Path("e2e-report"),
-    bound: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="NAME=SECONDS",
-            envvar="GRID_E2E_BOUNDS",
-            help=f"Fail if a measured time exceeds this. Repeatable. Names: {', '.join(Bound)}.",
-        ),
-    ] = None,
+    keep: Keep = False,
+    verbose: Verbose = False,
+    out: Out = Path("e2e-report"),
+    bound: Bounds = None,
 ) -> None:
     """Run scenarios and write a report.
 
     A lab that is not up is created first and removed afterwards.
     """
     bounds = _bounds(bound or ())
-    chosen = _select_scenarios(only)
-    _check_writable(out)
-    lab = GridLab(config.absolute(), runtime, name, tuple(inputs or ()))
+    chosen = () if only is None else _select_scenarios(only)
+
+    def scenarios(on_fleet: bool) -> Iterable[Scenario]:
+        return (chosen or (FLEET_SCENARIOS if on_fleet else DEFAULT_SCENARIOS)) * repeat
+
+    job = _Job(scenarios, keep, verbose, out, bounds, needs_fleet=any(s.on_fleet for s in chosen))
+    _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ())), job)
+
+
+@main.command()
+def soak(  # noqa: PLR0913 - one for each flag
+    *,
+    seed: Annotated[int, typer.Option(min=0, metavar="N", help="The same seed gives the same faults.")] = 1,
+    minutes: Annotated[
+        float, typer.Option(min=0.5, max=720, metavar="M", help="Start no new fault after this time.")
+    ] = 30,
+    rate: Annotated[int, typer.Option(min=1, max=200, metavar="N", help="Requests per second.")] = 50,
+    config: Config = _FLEET_CONFIG,
+    runtime: Runtime = None,
+    name: Name = None,
+    inputs: Inputs = None,
+    keep: Keep = False,
+    verbose: Verbose = False,
+    out: Out = Path("e2e-report"),
+    bound: Bounds = None,
+) -> None:
+    """Inject random faults into a grid-fleet lab under load.
+
+    Fails if a fault does not explain a failed request, a time exceeds its bound, or an edge's memory grows.
+    """
+    if math.isnan(minutes):
+        raise typer.BadParameter("it must be a number from 0.5 to 720", param_hint="'--minutes'")
+    bounds = _bounds(bound or ())
+    job = _Job(lambda _: rounds.soak(seed, minutes), keep, verbose, out, bounds, rate, needs_fleet=True)
+    _execute(GridLab(config.absolute(), runtime, name, tuple(inputs or ())), job)
+
+
+def _execute(lab: GridLab, job: _Job) -> None:
+    _check_writable(job.out)
     # Typeshed's IO has more methods than rich needs.
     console = Console(file=cast("IO[str]", _BestEffortStderr()), highlight=False, soft_wrap=True)
     cancel = _cancel_on_signals()
     try:
         with lab.lock():
-            code = _run(
-                lab, chosen * repeat, console, cancel, keep=keep, out=out, bounds=bounds, verbose=verbose
-            )
+            code = _run(lab, job, console, cancel)
     except LabUnavailable as missing:
         console.print(f"[red]cannot use the lab:[/] {escape(str(missing))}")
         code = NO_LAB
@@ -192,24 +223,16 @@ def run(  # noqa: PLR0913 - one for each flag
     sys.exit(128 + signal.SIGINT if cancel.is_set() else code)
 
 
-def _run(
-    lab: GridLab,
-    chosen: Sequence[Scenario],
-    console: Console,
-    cancel: threading.Event,
-    *,
-    keep: bool,
-    out: Path,
-    bounds: Mapping[Bound, float],
-    verbose: bool,
-) -> int:
-    """Return the exit code. A lab created here is removed even after a failure, unless *keep* is set."""
+def _run(lab: GridLab, job: _Job, console: Console, cancel: threading.Event) -> int:
+    """Return the exit code. A lab created here is removed even after a failure, unless `keep` is set."""
     _check_is_grid_lab(lab)
+    if job.needs_fleet and not is_fleet(lab):
+        raise LabUnavailable(f"{lab.config} has no traffic manager; pass -c {_FLEET_CONFIG}")
     created_here = not (lab.state / "state.json").is_file()
     try:
         _bring_up(lab, console)
-        result = _run_scenarios(lab, chosen, partial(print_step, console, verbose=verbose), cancel, bounds)
-        _save_report(lab, result, out)
+        result = _run_scenarios(lab, job, partial(print_step, console, verbose=job.verbose), cancel)
+        _save_report(lab, result, job.out)
     except ForgeCommandFailed as failed:
         console.print(f"[red]cannot use the lab:[/] {escape(str(failed))}")
         return NO_LAB
@@ -217,11 +240,11 @@ def _run(
         console.print(f"[red]cannot write the report:[/] {escape(str(error))}")
         return FAILED
     finally:
-        if created_here and not keep:
+        if created_here and not job.keep:
             _take_down(lab, console)
-    print_summary(console, result, out)
-    if keep or not created_here:
-        _print_next_steps(lab, console)
+    print_summary(console, result, job.out)
+    if job.keep or not created_here:
+        print_next_steps(lab, console)
     return 0 if result.ok else FAILED
 
 
@@ -249,7 +272,7 @@ def _take_down(lab: GridLab, console: Console) -> None:
         lab.forge.run_attached("down")
     except ForgeCommandFailed as failed:
         console.print(f"[red]cannot remove the lab completely:[/] {escape(str(failed))}")
-        console.print(f"to try again:  {_forge_command(lab)} down")
+        console.print(f"to try again:  {forge_command(lab)} down")
 
 
 @main.command()
@@ -271,10 +294,8 @@ def report(folder: Annotated[Path, typer.Argument(exists=True)] = Path("e2e-repo
     sys.exit(0 if found["ok"] else FAILED)
 
 
-def _select_scenarios(only: str | None) -> tuple[Scenario, ...]:
-    if only is None:
-        return DEFAULT_SCENARIOS
-    by_name = {s.name: s for s in SCENARIOS}
+def _select_scenarios(only: str) -> tuple[Scenario, ...]:
+    by_name = {s.name: s for s in (*SCENARIOS, *FLEET_SCENARIOS)}
     names = [name.strip() for name in only.split(",") if name.strip()]
     unknown = [name for name in names if name not in by_name]
     if unknown or not names:
@@ -308,15 +329,9 @@ def _bring_up(lab: GridLab, console: Console) -> None:
     lab.forge.run_attached("up")
 
 
-def _run_scenarios(
-    lab: GridLab,
-    chosen: Sequence[Scenario],
-    on_step: StepCallback,
-    cancel: threading.Event,
-    bounds: Mapping[Bound, float],
-) -> RunReport:
+def _run_scenarios(lab: GridLab, job: _Job, on_step: StepCallback, cancel: threading.Event) -> RunReport:
     started = time.time()
-    records = run_scenarios(lab, chosen, on_step, cancel, bounds)
+    records = run_scenarios(lab, job.scenarios(is_fleet(lab)), on_step, cancel, job.bounds, job.fleet_rate)
     runtime = str(lab.describe()["runtime"])
     failovers = [
         f
@@ -340,36 +355,6 @@ def _run_scenarios(
 def _machine() -> tuple[str, ...]:
     system = f"{platform.system()} {platform.release()}"
     return f"{os.cpu_count()} cores", system, f"Python {platform.python_version()}"
-
-
-def _forge_command(lab: GridLab) -> str:
-    """Return a Forge command line for the user, with a path if this virtualenv is not active."""
-    sibling = Path(sys.executable).parent / "praxis-forge"
-    found = shutil.which("praxis-forge")
-    same = found is not None and Path(found).samefile(sibling) if sibling.exists() else found is not None
-    program = "praxis-forge" if same else os.path.relpath(sibling)
-    return shlex.join(
-        [program, "-c", os.path.relpath(lab.config), *(["--name", lab.name] if lab.name else [])]
-    )
-
-
-def _print_next_steps(lab: GridLab, console: Console) -> None:
-    forge = _forge_command(lab)
-    root = os.path.relpath(lab.certificate("public-ca") / "ca.crt")
-    key = os.path.relpath(lab.state / "secrets" / "demo-api-key" / "value")
-    host = f"{PUBLIC_NAME}:{lab.public().port}"
-    body = json.dumps({"model": MODEL, "messages": [{"role": "user", "content": "hello"}]})
-    lines = (
-        "the lab is running; send it a chat request:",
-        f"  curl https://{host}/v1/chat/completions --resolve {host}:127.0.0.1 --noproxy '*' \\",
-        f"    --cacert {shlex.quote(root)} \\",
-        f'    -H "Authorization: Bearer $(cat {shlex.quote(key)})" \\',
-        f"    -H 'Content-Type: application/json' -d '{body}'",
-        f"to inspect it:      {forge} status",
-        f"to inject a fault:  {forge} fault stop provider-east/grid-system/deployment/sim-a",
-        f"to remove it:       {forge} down",
-    )
-    console.print("\n" + "\n".join(lines), markup=False)
 
 
 if __name__ == "__main__":

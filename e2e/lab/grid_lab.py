@@ -7,7 +7,7 @@ import json
 import os
 import tempfile
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -40,6 +40,15 @@ EAST_CLUSTERS = (EAST_A, EAST_B)
 SIM_A, SIM_B = f"{EAST}/grid-system/deployment/sim-a", f"{EAST}/grid-system/deployment/sim-b"
 UPSTREAM_OF = {SIM_A: EAST_A, SIM_B: EAST_B}
 """Workload -> the edge's upstream cluster that leads to it."""
+SIM_WEST = f"{WEST}/grid-system/deployment/sim"
+CLUSTERS_BEHIND: Mapping[str, tuple[str, ...]] = {
+    SIM_A: (EAST_A,),
+    SIM_B: (EAST_B,),
+    SIM_WEST: (WEST_CLUSTER,),
+    EAST: EAST_CLUSTERS,
+    WEST: (WEST_CLUSTER,),
+}
+"""Fault target -> the upstream clusters that it takes down."""
 ADMIN_PORT = 9901
 SYNC_PORT = 9902
 GATEWAY_PORT = 8443
@@ -223,8 +232,15 @@ class GridLab:
 
     def log(self, service: str, since_s: int = 60) -> list[dict[str, Any]]:
         """Return a service's recent JSON log records."""
-        output = self.forge("service", "logs", service, "--since", f"{since_s}s", "--output", "json")
-        return _json_lines(json.loads(line)["text"] for line in output.splitlines())
+        return self.logs([service], since_s)[service]
+
+    def logs(self, services: Sequence[str], since_s: int = 60) -> dict[str, list[dict[str, Any]]]:
+        """Return the recent JSON log records of each service."""
+        output = self.forge("service", "logs", *services, "--since", f"{since_s}s", "--output", "json")
+        lines = [json.loads(line) for line in output.splitlines()]
+        return {
+            name: _json_lines(line["text"] for line in lines if line["service"] == name) for name in services
+        }
 
     def pod_log(self, cluster: str, selector: str, since_s: int = 60) -> list[dict[str, Any]]:
         """Return the recent JSON log records of the selected pods."""

@@ -79,6 +79,11 @@ class HttpConnection:
         self._transport = httpx.HTTPTransport(verify=endpoint.tls_context(), limits=limits, retries=0)
         self._kept_alive = False
 
+    @property
+    def is_open(self) -> bool:
+        """Whether the next request will use the previous one's connection."""
+        return self._kept_alive
+
     def send(
         self, method: str, path: str, body: bytes | None = None, headers: Mapping[str, str] | None = None
     ) -> HttpResponse:

@@ -88,7 +88,7 @@ def _failed_requests(record: ScenarioRecord) -> Iterator[str]:
         yield f"<details><summary>Failed requests ({len(failures)})</summary>"
         yield "<table><tr><th>Sent at<th>Request ID<th>Cause</tr>"
         for failure in failures:
-            request, color = failure.request, "dim" if failure.in_flight else "bad"
+            request, color = failure.request, "dim" if failure.is_explained else "bad"
             yield f'<tr><td class="n">{request.at - record.at:.3f} s<td>{escape(request.request_id)}'
             yield f'<td class="{color}">{escape(failure.cause)}</tr>'
         yield "</table></details>"

@@ -152,6 +152,7 @@ def _failed_request(failure: FailedRequest) -> dict[str, Any]:
         "cluster": request.cluster,
         "cause": failure.cause,
         "inFlightAtKill": failure.in_flight,
+        "explained": failure.is_explained,
     }
 
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 
 from rich.console import Console
 from rich.markup import escape
 
 from e2e.report.json_junit import STAGE_LABELS, RunReport, format_percentiles, stage_percentiles
+from e2e.runner.recorder import ScenarioRecord
 from e2e.runner.scenario import Scenario, Step, StepResult
 
 
@@ -34,6 +37,8 @@ def print_summary(console: Console, result: RunReport, out: Path) -> None:
     passed = sum(r.outcome.ok and not r.outcome.skipped for r in result.records)
     color = "green" if result.ok else "red"
     console.print(f"\n[{color}]{passed} of {len(result.records)} scenarios passed[/]")
+    if fleet := [record for record in result.records if record.outcome.scenario.on_fleet]:
+        _print_fleet_totals(console, fleet)
     for title in dict.fromkeys(
         step.title for r in result.records for step in r.outcome.steps if step.skipped
     ):
@@ -42,3 +47,15 @@ def print_summary(console: Console, result: RunReport, out: Path) -> None:
         if percentiles is not None:
             console.print(f"  {STAGE_LABELS[stage]}: {format_percentiles(percentiles, stage)}")
     console.print(f"report: {escape(str((out / 'report.html').absolute()))}")
+
+
+def _print_fleet_totals(console: Console, records: Sequence[ScenarioRecord]) -> None:
+    failures = [failure for record in records for failure in record.failed_requests]
+    sent, unexplained = sum(len(r.requests) for r in records), sum(not f.is_explained for f in failures)
+    console.print(f"  {sent} background requests, {len(failures)} failed, {unexplained} unexplained")
+    for cause, count in Counter(failure.cause for failure in failures).most_common():
+        console.print(f"    {count} x {cause}", markup=False)
+    for record in records:
+        if record.outcome.scenario.name == "memory":
+            for evidence in record.outcome.steps[-1].evidence:
+                console.print(f"  {evidence.claim}: {evidence.seen}", markup=False)

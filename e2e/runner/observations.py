@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 
 from grid.contract.overlay import Overlay
@@ -15,6 +16,7 @@ class TrafficSample:
 
     status: 0 without a response. error: the response's error code, or the transport error.
     cluster, attempts: the provider tried last and how many were tried, from the edge's access log.
+    edge, connected_at: behind a traffic manager, the edge of its connection, if known, and when that opened.
     """
 
     at: float
@@ -24,10 +26,12 @@ class TrafficSample:
     error: str = ""
     cluster: str = ""
     attempts: int = 1
+    edge: str = ""
+    connected_at: float = 0.0
 
     @property
     def ok(self) -> bool:
-        return self.status == 200
+        return self.status == 200 and not self.error
 
     @property
     def ended_at(self) -> float:
@@ -60,6 +64,24 @@ class ProviderKill:
     cluster: str
     at: float
     gone_by: float
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """A fault in a fleet, which took effect between *at* and *injected_by*.
+
+    edge, clusters: the edge or upstream clusters that it hit. noticed_at: when the traffic manager, or both
+    edges, stopped choosing the target.
+    """
+
+    how: str
+    target: str
+    at: float
+    injected_by: float
+    edge: str = ""
+    clusters: tuple[str, ...] = ()
+    noticed_at: float = math.inf
+    restored_by: float = math.inf
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,15 +4,25 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from subprocess import TimeoutExpired
 
 from e2e.bounds import Bound
+from e2e.lab.fleet import edge_logs
 from e2e.lab.forge_cli import ForgeCommandFailed
 from e2e.lab.grid_lab import EDGE, GridLab
-from e2e.runner.observations import MeasuredTime, ProviderKill, RevisionEvent, TimelineEvent, TrafficSample
+from e2e.runner.fleet_traffic import FleetTraffic, join_edge_logs
+from e2e.runner.observations import (
+    MeasuredTime,
+    Outage,
+    ProviderKill,
+    RevisionEvent,
+    TimelineEvent,
+    TrafficSample,
+)
+from e2e.runner.outages import durations
 from e2e.runner.revision_watch import RevisionWatch
 from e2e.runner.scenario import Scenario, ScenarioContext, ScenarioResult, Step, StepResult, run_scenario
 from e2e.runner.traffic import BackgroundTraffic, join_access_log
@@ -32,10 +42,11 @@ class ScenarioRecord:
     ended_at: float
     kills: tuple[ProviderKill, ...] = ()
     timings: tuple[MeasuredTime, ...] = ()
+    outages: tuple[Outage, ...] = ()
 
     @property
     def failed_requests(self) -> tuple[FailedRequest, ...]:
-        return failed_requests(self.requests, self.kills)
+        return failed_requests(self.requests, self.kills, self.outages)
 
     @property
     def marks(self) -> tuple[TimelineEvent, ...]:
@@ -44,34 +55,48 @@ class ScenarioRecord:
 
 def run_scenarios(
     lab: GridLab,
-    scenarios: Sequence[Scenario],
+    scenarios: Iterable[Scenario],
     on_step: StepCallback,
     cancel: threading.Event,
     bounds: Mapping[Bound, float] | None = None,
+    fleet_rate: float = FleetTraffic.per_second,
 ) -> tuple[ScenarioRecord, ...]:
-    """Run every scenario in order, also after one has failed. bounds: overrides of the defaults."""
+    """Run every scenario in order, also after one has failed.
+
+    bounds: overrides of the defaults. fleet_rate: background requests per second in fleet scenarios.
+    """
     records = []
     for scenario in scenarios:
         if cancel.is_set():
             break
-        records.append(_record(scenario, ScenarioContext(lab, cancel=cancel, bounds=bounds or {}), on_step))
+        run = ScenarioContext(lab, cancel=cancel, bounds=bounds or {})
+        records.append(_record(scenario, run, on_step, fleet_rate))
     return tuple(records)
 
 
-def _record(scenario: Scenario, run: ScenarioContext, on_step: StepCallback) -> ScenarioRecord:
-    traffic, started = BackgroundTraffic(run.lab), time.time()
-    with RevisionWatch(run.lab, run.revisions).running(), traffic.running():
+def _record(
+    scenario: Scenario, run: ScenarioContext, on_step: StepCallback, fleet_rate: float
+) -> ScenarioRecord:
+    lab, started, on_fleet = run.lab, time.time(), scenario.on_fleet
+    traffic = FleetTraffic(lab, per_second=fleet_rate) if on_fleet else BackgroundTraffic(lab)
+    # A fleet scenario uses the revisions only for its timeline.
+    watch = RevisionWatch(lab, run.revisions, poll_s=1.0) if on_fleet else RevisionWatch(lab, run.revisions)
+    with watch.running(), traffic.running():
         outcome = run_scenario(scenario, run, lambda step, done: on_step(scenario, step, done))
     sent, ended = traffic.sent, time.time()
-    with suppress(ForgeCommandFailed, TimeoutExpired):  # without the log, no failure is attributed to a kill
-        sent = join_access_log(sent, run.lab.log(EDGE, int(ended - started) + 30))
+    since_s = int(ended - started) + 30
+    with suppress(ForgeCommandFailed, TimeoutExpired):  # without the log, no failure is blamed on a provider
+        if on_fleet:
+            sent = join_edge_logs(sent, edge_logs(lab, since_s))
+        else:
+            sent = join_access_log(sent, lab.log(EDGE, since_s))
     if not outcome.skipped:
-        if durations := [request.took_s for request in sent if request.ok]:
-            run.measure(Bound.REQUEST, max(durations))
-        verdicts = (judge_traffic(sent, run.kills, ended), judge_times(run.measured, ended))
-        outcome = replace(outcome, verdicts=verdicts)
-        for verdict in verdicts:
+        for bound, times in zip((Bound.REQUEST, Bound.HANG), durations(sent, run.outages), strict=True):
+            if times:
+                run.measure(bound, max(times))
+        served = judge_traffic(sent, run.kills, ended, run.outages if on_fleet else None)
+        outcome = replace(outcome, verdicts=(served, judge_times(run.measured, ended)))
+        for verdict in outcome.verdicts:
             on_step(scenario, Step(verdict.title), verdict)
-    return ScenarioRecord(
-        outcome, sent, tuple(run.revisions), started, ended, tuple(run.kills), tuple(run.measured)
-    )
+    revisions, kills, measured = tuple(run.revisions), tuple(run.kills), tuple(run.measured)
+    return ScenarioRecord(outcome, sent, revisions, started, ended, kills, measured, tuple(run.outages))

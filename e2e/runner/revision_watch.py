@@ -25,6 +25,7 @@ class RevisionWatch:
     lab: GridLab
     events: list[RevisionEvent]
     edge: str = US
+    poll_s: float = _POLL_S
     _stop: threading.Event = field(default_factory=threading.Event)
 
     @contextmanager
@@ -48,7 +49,7 @@ class RevisionWatch:
                 if found is not None and found.revision != last:
                     last = found.revision
                     self.events.append(found)
-            self._stop.wait(_POLL_S)
+            self._stop.wait(self.poll_s)
 
     def _read_operator(self) -> RevisionEvent | None:
         overlay = self.lab.read_overlay(self.edge)

@@ -17,7 +17,7 @@ from typing import Any
 from e2e.bounds import Bound, LabTimings, default_bound
 from e2e.lab.grid_lab import GridLab, LabUnavailable
 from e2e.lab.kube import KubeRequestFailed
-from e2e.runner.observations import MeasuredTime, ProviderKill, RevisionEvent, TimelineEvent
+from e2e.runner.observations import MeasuredTime, Outage, ProviderKill, RevisionEvent, TimelineEvent
 from grid.contract.status import StatusRejected
 
 _POLL_S = 0.1
@@ -73,7 +73,7 @@ class Scenario:
     """Steps that verify one guarantee, stated in *intent*.
 
     cleanup: restores the lab, even after a failure. skip_reason: returns why the scenario cannot run, or
-    None.
+    None. on_fleet: it needs the grid-fleet lab, and its traffic goes through the traffic manager.
     """
 
     name: str
@@ -81,6 +81,7 @@ class Scenario:
     steps: tuple[Step, ...]
     cleanup: Action = _no_action
     skip_reason: Callable[[GridLab], str | None] = lambda _: None
+    on_fleet: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +144,7 @@ class ScenarioContext:
     kills: list[ProviderKill] = field(default_factory=list)
     measured: list[MeasuredTime] = field(default_factory=list)
     id: str = field(default_factory=lambda: secrets.token_hex(4))
+    outages: list[Outage] = field(default_factory=list)
 
     def session_id(self, name: str) -> str:
         """Make a session name unique to this run: the edge remembers the bindings of earlier runs."""

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from e2e.lab.grid_lab import US, GridLab
+from e2e.lab.grid_lab import US, ChatClient, GridLab
 from e2e.runner.observations import TrafficSample
 
 
@@ -30,8 +30,11 @@ class BackgroundTraffic:
 
     @contextmanager
     def running(self) -> Iterator[BackgroundTraffic]:
+        # Finding the lab's ports takes Forge seconds, in which a scenario must not begin without traffic.
         threads = [
-            threading.Thread(target=self._send_loop, args=(i,), name=f"traffic {i}", daemon=True)
+            threading.Thread(
+                target=self._send_loop, args=(i, self._client()), name=f"traffic {i}", daemon=True
+            )
             for i in range(self.connections)
         ]
         for thread in threads:
@@ -43,17 +46,24 @@ class BackgroundTraffic:
             for thread in threads:
                 thread.join(30)
 
-    def _send_loop(self, number: int) -> None:
-        client = self.lab.client(self.edge, timeout_s=10.0)
-        pause = self.connections / self.per_second
-        due = time.monotonic() + pause * number / self.connections
-        while not self._stop.wait(max(0.0, due - time.monotonic())):
-            due = max(due + pause, time.monotonic() - pause)
+    def _client(self) -> ChatClient:
+        return self.lab.client(self.edge, timeout_s=10.0)
+
+    def _send_loop(self, number: int, client: ChatClient) -> None:
+        for _ in self._ticks(number):
             at = time.time()
             response = client.chat()
             error = response.error or response.code
             self._sent.append(TrafficSample(at, response.took_s, response.status, response.request_id, error))
         client.connection.close()
+
+    def _ticks(self, number: int) -> Iterator[None]:
+        """Yield whenever this connection's next request is due, until the traffic stops."""
+        pause = self.connections / self.per_second
+        due = time.monotonic() + pause * number / self.connections
+        while not self._stop.wait(max(0.0, due - time.monotonic())):
+            due = max(due + pause, time.monotonic() - pause)
+            yield
 
 
 def join_access_log(

@@ -6,19 +6,29 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from e2e.runner.observations import MeasuredTime, ProviderKill, TrafficSample
+from e2e.runner.observations import MeasuredTime, Outage, ProviderKill, TrafficSample
+from e2e.runner.outages import explain
 from e2e.runner.scenario import Evidence, StepResult
 
 TRAFFIC = "Background requests succeed, unless in flight at a killed process."
+FLEET_TRAFFIC = "Background requests succeed, unless a fault left no way to serve them."
 TIMES = "Measured times are within their bounds."
 
 
 @dataclass(frozen=True, slots=True)
 class FailedRequest:
-    """A failed background request. in_flight: it was at a killed process, the only failure allowed."""
+    """A failed background request. It is allowed only for one of two reasons.
+
+    in_flight: it was at a killed provider. outage: how a fault in a fleet made it unavoidable.
+    """
 
     request: TrafficSample
     in_flight: bool
+    outage: str = ""
+
+    @property
+    def is_explained(self) -> bool:
+        return self.in_flight or bool(self.outage)
 
     @property
     def cause(self) -> str:
@@ -26,16 +36,20 @@ class FailedRequest:
         cause = f"{request.status or 'no response:'} {request.error}".strip()
         if request.cluster:
             cause += f" from {request.cluster}"
+        if self.outage:
+            return f"{cause}, {self.outage}"
         return f"{cause}, in flight when the provider was killed" if self.in_flight else cause
 
 
 def failed_requests(
-    sent: Sequence[TrafficSample], kills: Sequence[ProviderKill]
+    sent: Sequence[TrafficSample], kills: Sequence[ProviderKill], outages: Sequence[Outage] = ()
 ) -> tuple[FailedRequest, ...]:
     """Classify every failed request, oldest first."""
     failed = sorted((request for request in sent if not request.ok), key=lambda request: request.at)
     in_flight = {request for kill in kills for request in _in_flight(failed, kill)}
-    return tuple(FailedRequest(request, request in in_flight) for request in failed)
+    return tuple(
+        FailedRequest(request, request in in_flight, explain(request, outages)) for request in failed
+    )
 
 
 def _in_flight(failed: Sequence[TrafficSample], kill: ProviderKill) -> list[TrafficSample]:
@@ -50,17 +64,22 @@ def _in_flight(failed: Sequence[TrafficSample], kill: ProviderKill) -> list[Traf
     return [request for request in cut if request.at <= dead_by]
 
 
-def judge_traffic(sent: Sequence[TrafficSample], kills: Sequence[ProviderKill], at: float) -> StepResult:
-    """Fail if there was no traffic, or if a request failed that no kill explains."""
-    failed = failed_requests(sent, kills)
+def judge_traffic(
+    sent: Sequence[TrafficSample],
+    kills: Sequence[ProviderKill],
+    at: float,
+    outages: Sequence[Outage] | None = None,
+) -> StepResult:
+    """Fail if there was no traffic, or if a request failed that no fault explains. outages: in a fleet."""
+    failed = failed_requests(sent, kills, outages or ())
     evidence = [Evidence("background requests", f"{len(sent)} sent, {len(failed)} failed")]
-    evidence += [Evidence(f"request {f.request.request_id}", f.cause) for f in failed if f.in_flight]
-    causes = Counter(failure.cause for failure in failed if not failure.in_flight)
+    evidence += [Evidence(f"request {f.request.request_id}", f.cause) for f in failed if f.is_explained]
+    causes = Counter(failure.cause for failure in failed if not failure.is_explained)
     fault = "" if sent else "no background request was sent"
     if causes:
         summary = "; ".join(f"{count} x {cause}" for cause, count in causes.most_common())
         fault = f"{causes.total()} of {len(sent)} requests failed: {summary}"
-    return StepResult(TRAFFIC, at, at, tuple(evidence), fault)
+    return StepResult(TRAFFIC if outages is None else FLEET_TRAFFIC, at, at, tuple(evidence), fault)
 
 
 def judge_times(timings: Sequence[MeasuredTime], at: float) -> StepResult:

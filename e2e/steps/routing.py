@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -109,3 +110,20 @@ def in_simulator_log(site: str, selector: str, request_id: str) -> Check:
         raise CheckPending(f"no pod with {selector} in {site} has the request in its log")
 
     return eventually(check, LOG_DELAY_S)
+
+
+def answered_by_site(site: str, cluster: str = "") -> Check:
+    """Send a few requests, of which a site, or one of its clusters, must serve some. Retryable.
+
+    After a timeout, an edge avoids a provider for a while even if its overlay has it open.
+    """
+
+    def check(run: ScenarioContext) -> Evidence:
+        sessions = [f"probe-{secrets.token_hex(4)}" for _ in range(8)]
+        evidence = send_sessions("probes", sessions)(run)
+        wanted = cluster or f"gateway-{site}"
+        if not any(used.startswith(wanted) for used in run.recall("probes")):
+            raise CheckPending(f"no request went to {wanted}: {evidence.seen}")
+        return Evidence(f"{wanted} serves new sessions", evidence.seen)
+
+    return check

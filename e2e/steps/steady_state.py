@@ -20,7 +20,10 @@ def _open_revision(run: ScenarioContext, edge: str) -> tuple[int | None, float]:
         overlay = run.lab.read_overlay(edge)
     except (LabUnavailable, OverlayRejected) as error:
         raise CheckPending(str(error)) from error
-    count = sum(candidate.admission is Admission.NEW_AND_EXISTING for candidate in overlay.candidates)
+    count = sum(
+        candidate.admission is Admission.NEW_AND_EXISTING and candidate.fresh
+        for candidate in overlay.candidates
+    )
     if count != CANDIDATES:
         raise CheckPending(f"revision {overlay.revision}: {count} of {CANDIDATES} providers are open")
     status = run.lab.edge_status(edge)
@@ -31,7 +34,7 @@ def _open_revision(run: ScenarioContext, edge: str) -> tuple[int | None, float]:
     return overlay.revision, status.serving.accepted_at
 
 
-def _all_open(run: ScenarioContext) -> Evidence:
+def all_open(run: ScenarioContext) -> Evidence:
     revisions = [f"edge-{edge} revision {_open_revision(run, edge)[0]}" for edge in (US, EU)]
     return Evidence("both edges are ready and every provider is open", ", ".join(revisions))
 
@@ -43,14 +46,14 @@ def _stable(run: ScenarioContext) -> Evidence:
     since = run.memory.setdefault(f"revision {revision} since", accepted_at)
     if time.time() - since < run.timings.hold_down_s:
         raise CheckPending(f"revision {revision} is younger than the recovery hold-down")
-    return _all_open(run)
+    return all_open(run)
 
 
 def restore(run: ScenarioContext) -> None:
     """End the run's faults and wait until the next scenario can start."""
     actions.restore_all(run)
     if run.timings is not None:  # otherwise the lab was not steady to begin with
-        eventually(_all_open, _WAIT_S)(run)
+        eventually(all_open, _WAIT_S)(run)
 
 
 wait_until_stable = eventually(_stable, _WAIT_S)

@@ -1,0 +1,93 @@
+"""Names, endpoints and metrics that environments/grid-fleet adds to the grid-edge lab."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+from urllib.parse import urlencode
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from e2e.lab.grid_lab import ADMIN_PORT, EU, US, ChatClient, GridLab, LabUnavailable
+from e2e.lab.http_client import Endpoint, HttpConnection, HttpResponse
+
+EDGES = (US, EU)
+TRAFFIC_MANAGER, STORE, PROMETHEUS = "grid-traffic-manager", "grid-store", "grid-prometheus"
+METERED = "metered"
+"""The tenant with a small request quota."""
+CLIENT_TIMEOUT_S = 20.0
+_MANAGER_PORT, _PROMETHEUS_PORT = 8404, 9090
+
+
+def is_fleet(lab: GridLab) -> bool:
+    return TRAFFIC_MANAGER in lab.publishers
+
+
+def edge_service(edge: str) -> str:
+    return f"grid-edge-{edge}"
+
+
+def client(lab: GridLab) -> ChatClient:
+    """Return a client that connects through the traffic manager."""
+    endpoint = replace(lab.public(), port=lab.ports[TRAFFIC_MANAGER])
+    return ChatClient(HttpConnection(endpoint, CLIENT_TIMEOUT_S), lab.api_key())
+
+
+def metered_key(lab: GridLab) -> str:
+    return (lab.state / "secrets" / f"{METERED}-api-key" / "value").read_text(encoding="utf-8").strip()
+
+
+def set_draining(lab: GridLab, edge: str, *, draining: bool) -> None:
+    """Fail or restore an edge's readiness. Raises LabUnavailable."""
+    _request(lab, edge_service(edge), ADMIN_PORT, "/drain", "POST" if draining else "DELETE")
+
+
+def in_rotation(lab: GridLab) -> set[str]:
+    """Return the edges that the traffic manager gives new connections. Raises LabUnavailable."""
+    page = _request(lab, TRAFFIC_MANAGER, _MANAGER_PORT, "/metrics?scope=server")
+    states = _samples(page, "haproxy_server_status")
+    return {labels["server"] for labels, value in states if value and labels["state"] == "UP"}
+
+
+def edge_logs(lab: GridLab, since_s: int = 60) -> dict[str, list[dict[str, Any]]]:
+    """Return each edge's recent JSON log records."""
+    found = lab.logs([edge_service(edge) for edge in EDGES], since_s)
+    return {edge: found[edge_service(edge)] for edge in EDGES}
+
+
+def edge_metric(lab: GridLab, edge: str, name: str) -> float:
+    """Sum a metric's series on an edge's own page. Raises LabUnavailable."""
+    page = _request(lab, edge_service(edge), ADMIN_PORT, "/metrics")
+    return sum(value for _, value in _samples(page, name))
+
+
+def prometheus(lab: GridLab, endpoint: str, **parameters: str | float) -> Any:
+    """Call Prometheus's HTTP API and return its `data`. Raises LabUnavailable."""
+    path = f"/api/v1/{endpoint}?{urlencode(parameters)}"
+    return _request(lab, PROMETHEUS, _PROMETHEUS_PORT, path).json()["data"]
+
+
+def query(lab: GridLab, expression: str) -> list[dict[str, Any]]:
+    """Evaluate PromQL now."""
+    return list(prometheus(lab, "query", query=expression)["result"])
+
+
+def query_range(lab: GridLab, expression: str, start: float, end: float) -> list[dict[str, Any]]:
+    """Evaluate PromQL at about 500 times between two Unix times, at most once a second."""
+    step = max(1, round((end - start) / 500))
+    return list(prometheus(lab, "query_range", query=expression, start=start, end=end, step=step)["result"])
+
+
+def _samples(page: HttpResponse, name: str) -> list[tuple[dict[str, str], float]]:
+    lines = "\n".join(line for line in page.body.decode().splitlines() if line.startswith(name))
+    families = text_string_to_metric_families(lines)
+    return [(s.labels, s.value) for family in families for s in family.samples if s.name == name]
+
+
+def _request(lab: GridLab, service: str, port: int, path: str, method: str = "GET") -> HttpResponse:
+    address = lab.addresses[service]
+    response = lab.send_inside(Endpoint(address, port, address, None), method, path)
+    if not 200 <= response.status < 300:
+        why = response.error or f"{response.status} {response.body[:200]!r}"
+        raise LabUnavailable(f"{service} does not answer {method} {path.partition('?')[0]}: {why}")
+    return response

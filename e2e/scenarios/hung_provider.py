@@ -1,0 +1,33 @@
+"""Freeze a model server, which then accepts connections and answers nothing."""
+
+from __future__ import annotations
+
+from e2e.bounds import Bound
+from e2e.lab.grid_lab import EAST, EAST_A, EAST_B, SIM_B
+from e2e.runner.scenario import Step, eventually
+from e2e.steps import fleet, routing
+
+_SESSIONS = tuple(f"hung-{n:02d}" for n in range(24))
+
+SCENARIO = fleet.scenario(
+    "hung_provider",
+    "Requests at a hung provider end in bounded time, and its sessions move to a working one.",
+    Step(
+        "Sessions spread over both east providers.",
+        (routing.send_sessions("before", _SESSIONS), routing.spread_over_east("before")),
+    ),
+    Step(
+        "Pause one provider: both edges avoid it, and only its sessions move.",
+        action=fleet.fault("pause", SIM_B),
+        checks=(
+            fleet.edges_avoid(SIM_B, Bound.CONVERGENCE),
+            routing.send_sessions("paused", _SESSIONS),
+            routing.only_moved("before", "paused", {EAST_B: EAST_A}),
+        ),
+    ),
+    Step(
+        "Resume the provider: it serves again.",
+        action=fleet.restore,
+        checks=(fleet.RECOVERS, eventually(routing.answered_by_site(EAST, EAST_B), Bound.RECOVERY)),
+    ),
+)
