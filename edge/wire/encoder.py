@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from email.utils import formatdate
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Final
 
-from edge.wire.messages import Reply, Request, RequestHeaderCache
+from edge.wire.messages import Reply, Request
 
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _CRLF: Final = b"\r\n"
@@ -26,11 +26,8 @@ def host_line(authority: str) -> bytes:
 def request_head(request: Request, prefix: bytes) -> list[bytes]:
     """Encode an upstream request head as a list of pieces. *prefix* is the cluster's `host_line`."""
     lines = [b"%b %b%b\r\n" % (request.method, request.target, prefix)]
-    sent = request.sent
-    if sent is None:
-        lines += [b"%b: %b\r\n" % field for field in request.fields.items()]
-    else:
-        _add_fields(lines, request.fields, sent)
+    for name, value in request.fields.items():
+        lines.append(b"%b: %b\r\n" % (name, value))
     body = request.body
     if not body and request.method in _BODILESS:
         lines.append(_CRLF)
@@ -39,54 +36,16 @@ def request_head(request: Request, prefix: bytes) -> list[bytes]:
     return lines
 
 
-def _add_fields(lines: list[bytes], fields: dict[bytes, bytes], sent: RequestHeaderCache) -> None:
-    """Append the headers, reusing the cached encoding of those that are unchanged."""
-    if sent.is_new:
-        sent.keep(list(fields), list(fields.values()))
-        lines.append(sent.text)
-        return
-    names, values, same = sent.names, sent.values, 0
-    count, place = len(names), len(lines)
-    lines.append(b"")
-    for name, value in fields.items():
-        if same < count:
-            if name is names[same] and value is values[same]:
-                same += 1
-                continue
-            count = same
-        lines.append(b"%b: %b\r\n" % (name, value))
-    if same < len(names):
-        sent.keep(names[:same], values[:same])
-    lines[place] = sent.text
-
-
 def reply_head(reply: Reply, framing: bytes) -> list[bytes]:
     """Encode a response head as pieces. *framing* holds the complete length and Connection lines."""
-    fields, passed = reply.fields, reply.passed
     lines = [STATUS_LINES[reply.status]]
-    at = 0
-    if passed is not None and _starts_with(fields, passed.pairs):
-        lines.append(passed.text)
-        at = len(passed.pairs)
-    for name, value in fields[at:]:
+    for name, value in reply.fields:
         lines.append(b"%b: %b\r\n" % (name, value))
     if not reply.local:
         lines.append(b"via: 1.1 praxis\r\n")
     lines.append(framing)
     lines.append(_CRLF)
     return lines
-
-
-def _starts_with(fields: list[Any], pairs: list[Any]) -> bool:
-    """Compare a prefix by identity. The items are Any because mypyc would copy typed tuples."""
-    at, count = 0, len(pairs)
-    if len(fields) < count:
-        return False
-    while at < count:
-        if fields[at] is not pairs[at]:
-            return False
-        at += 1
-    return True
 
 
 def chunk(data: bytes) -> bytes:

@@ -145,10 +145,6 @@ class Forwarder(UpstreamRequest):
         raw, pieces = reader.raw, reader.pieces
         if raw is not None:
             reader.raw = None
-            if reader.complete:
-                self._complete(upstream)
-                writer.end_chunks(raw, reader.raw_bytes)
-                return
             writer.forward_chunks(raw, reader.raw_bytes)
         else:
             if pieces:

@@ -183,14 +183,14 @@ def validate_head(request: Request, limits: Limits) -> LocalFault | None:
     return None
 
 
-_UNUSUAL: Final = frozenset((*HOP_BY_HOP, b"expect"))
+_UNUSUAL: Final = frozenset((*HOP_BY_HOP, b"expect")) - {b"connection"}
 
 
 def accept_common_head(request: Request, limits: Limits) -> bool:
     """Fast path for `validate_head` plus `strip_framing`.
 
-    It handles a plain path, a known host and no connection options. For any other request it returns False
-    and changes nothing. The caller must ensure HTTP/1.1 and no repeated headers.
+    It handles a plain path, a known host and no connection option but keep-alive. For any other request it
+    returns False and changes nothing. The caller must ensure HTTP/1.1 and no repeated headers.
     """
     fields, target = request.fields, request.target
     if (
@@ -202,6 +202,7 @@ def accept_common_head(request: Request, limits: Limits) -> bool:
         or len(target) > limits.target_bytes
         or len(fields) > limits.fields
         or not _UNUSUAL.isdisjoint(fields)
+        or fields.get(b"connection", b"keep-alive") != b"keep-alive"
     ):
         return False
     if b"content-length" in fields:
@@ -211,6 +212,7 @@ def accept_common_head(request: Request, limits: Limits) -> bool:
         request.declared_length = int(length)
         del fields[b"content-length"]
     request.host = fields.pop(b"host")
+    fields.pop(b"connection", None)
     return True
 
 

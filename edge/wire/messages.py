@@ -10,6 +10,8 @@ import re
 from dataclasses import dataclass, field
 from typing import Final
 
+from edge.wire.repeats import RequestHeaderCache, ResponseHeaderCache
+
 _UNSAFE_VALUE: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _TOKEN: Final = re.compile(rb"[a-z0-9!#$%&'*+.^_`|~-]+")
 
@@ -40,27 +42,6 @@ def check_field(name: bytes, value: bytes) -> None:
         raise UnsafeField(f"the value of {name!r} contains a control character")
 
 
-class RequestHeaderCache:
-    """The encoded leading headers of a request that repeats on one connection.
-
-    Names and values are compared by identity, in order. `is_new` means that nothing is cached yet.
-    """
-
-    __slots__ = ("is_new", "names", "text", "values")
-
-    def __init__(self) -> None:
-        self.is_new = True
-        self.names: list[bytes] = []
-        self.values: list[bytes] = []
-        self.text = b""
-
-    def keep(self, names: list[bytes], values: list[bytes]) -> None:
-        """Encode and cache these headers."""
-        self.is_new = False
-        self.names, self.values = names, values
-        self.text = b"".join([b"%b: %b\r\n" % field for field in zip(names, values, strict=True)])
-
-
 class Request:
     """A client request without its hop-by-hop headers.
 
@@ -70,7 +51,6 @@ class Request:
     fields: headers by name. Repeated ones are joined by ", " and listed in `repeated`.
     declared_length: Content-Length; 0 without a body; -1 while a chunked body is incomplete.
     body: complete when the body filters run, and cleared once the response starts.
-    sent: the header cache, if this head repeats an earlier one.
     """
 
     __slots__ = (
@@ -82,7 +62,6 @@ class Request:
         "method",
         "minor",
         "repeated",
-        "sent",
         "target",
     )
 
@@ -95,7 +74,6 @@ class Request:
         self.repeated: frozenset[bytes] = NOTHING
         self.declared_length = 0
         self.body: bytes | bytearray = b""
-        self.sent: RequestHeaderCache | None = None
         self._path: bytes | None = None
 
     @property
@@ -120,26 +98,16 @@ class Request:
         self.fields.pop(name, None)
 
 
-class ResponseHeaderCache:
-    """The encoded leading headers of a repeating upstream response, compared by identity."""
-
-    __slots__ = ("pairs", "text")
-
-    def __init__(self, pairs: list[tuple[bytes, bytes]]) -> None:
-        self.pairs = pairs
-        self.text = b"".join([b"%b: %b\r\n" % pair for pair in pairs])
-
-
 class Reply:
     """A response head that filters may modify before it is written.
 
     fields: ordered headers with lower-case names; repeated ones such as Set-Cookie stay separate.
     local: the gateway generated the response.
     received: the header names that the upstream sent; shared between responses, so usable as a cache key.
-    passed: the header cache, if this head repeats an earlier one.
+    passed: ignored; accepted for compatibility.
     """
 
-    __slots__ = ("fields", "local", "passed", "received", "status")
+    __slots__ = ("fields", "local", "received", "status")
 
     def __init__(
         self,
@@ -147,9 +115,8 @@ class Reply:
         fields: list[tuple[bytes, bytes]],
         local: bool = False,
         received: frozenset[bytes] | None = None,
-        passed: ResponseHeaderCache | None = None,
+        passed: ResponseHeaderCache | None = None,  # noqa: ARG002
     ) -> None:
-        self.passed = passed
         self.status = status
         self.fields = fields
         self.local = local

@@ -18,7 +18,6 @@ from typing import Protocol
 from edge.wire.encoder import host_line
 from edge.wire.faults import Cause
 from edge.wire.load_balancing import KeyFrom, RoundRobin, Strategy, panics
-from edge.wire.response_parser import ResponseHeadCache
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +112,6 @@ class Endpoint:
     in_flight: int = 0
     open: int = 0
     idle: list[Connection] = field(default_factory=list)
-    head_cache: ResponseHeadCache = field(default_factory=ResponseHeadCache, repr=False)
     weight: int = 1
     last_error: str = ""
     logged_at: float = -math.inf

@@ -1,7 +1,9 @@
 """Recognise a message head that repeats byte for byte, except for its Content-Length.
 
-Clients repeat heads on a connection, and endpoints within a second, so the parsed and validated result can be
-reused. This module only compares bytes. A read matches if it starts at a message boundary and holds exactly
+The gateway does not use this module, because request IDs and trace headers make real heads differ. It remains
+for code that imports the names of release 0.1.0.
+
+A read matches if it starts at a message boundary and holds exactly
 the head and its declared body; anything else goes to the parser. For a chunked response only the head is
 compared, and `edge.wire.chunks` checks the rest.
 """
@@ -77,6 +79,37 @@ def chunked_pattern(read: bytes, data_bytes: int, *, is_whole: bool) -> HeadPatt
     if found != data_bytes or read[end:] != (LAST_CHUNK if is_whole else b"") or body_at > MOST_BYTES:
         return None
     return HeadPattern(read[:body_at], b"", in_chunks=True)
+
+
+class RequestHeaderCache:
+    """The encoded leading headers of a request that repeats on one connection.
+
+    Names and values are compared by identity, in order. `is_new` means that nothing is cached yet.
+    """
+
+    __slots__ = ("is_new", "names", "text", "values")
+
+    def __init__(self) -> None:
+        self.is_new = True
+        self.names: list[bytes] = []
+        self.values: list[bytes] = []
+        self.text = b""
+
+    def keep(self, names: list[bytes], values: list[bytes]) -> None:
+        """Encode and cache these headers."""
+        self.is_new = False
+        self.names, self.values = names, values
+        self.text = b"".join([b"%b: %b\r\n" % field for field in zip(names, values, strict=True)])
+
+
+class ResponseHeaderCache:
+    """The encoded leading headers of a repeating upstream response, compared by identity."""
+
+    __slots__ = ("pairs", "text")
+
+    def __init__(self, pairs: list[tuple[bytes, bytes]]) -> None:
+        self.pairs = pairs
+        self.text = b"".join([b"%b: %b\r\n" % pair for pair in pairs])
 
 
 # Former names, kept for compatibility.

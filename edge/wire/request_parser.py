@@ -1,8 +1,7 @@
 """Parse, validate and bound client requests, without I/O.
 
 `feed` appends to `requests`, whose last entry may be incomplete. An invalid request carries a `fault` and
-ends parsing, since later message boundaries cannot be trusted. Repeated heads skip the parser; see
-`edge.wire.repeats`.
+ends parsing, since later message boundaries cannot be trusted.
 
 A large body of known length is read directly into the buffer from `room`, so it is copied only once.
 Everything else uses one process-wide buffer, of which no view may be kept.
@@ -20,8 +19,7 @@ from edge.wire.faults import LocalFault
 from edge.wire.framing import accept_common_head, strip_framing, use_origin_form, validate_head
 from edge.wire.header_names import field_name
 from edge.wire.limits import Limits
-from edge.wire.messages import NOTHING, Request, RequestHeaderCache
-from edge.wire.repeats import HeadPattern, fixed_length_pattern
+from edge.wire.messages import NOTHING, Request
 
 SCRATCH_BYTES: Final = 64 * 1024
 SCRATCH: Final = memoryview(bytearray(SCRATCH_BYTES))
@@ -41,9 +39,6 @@ One-byte chunks need a ratio of five. Node and Go also limit extensions to 16 Ki
 """
 
 _BLANK: Final = 0x20
-
-_CACHE_ATTEMPTS: Final = 5
-"""Heads per connection that are considered for caching; bounds the cost for clients that never repeat."""
 
 
 BAD_REQUEST: Final = LocalFault(400, "bad_request", "The bytes received are not a valid HTTP/1.1 request.")
@@ -75,37 +70,19 @@ class IncomingRequest(Request):
         self.keep_alive = True
         self.fault: LocalFault | None = None
         self.parts: list[bytes] | None = None
-        self.sent = None
         self._path = None
-
-    def clone(self, body: bytes) -> IncomingRequest:
-        """Copy this unfiltered head into a new complete request with *body*."""
-        copy = IncomingRequest(self.target)
-        copy.method, copy.host = self.method, self.host
-        copy.fields = self.fields.copy()
-        copy.body = body
-        copy.declared_length = copy.received = len(body)
-        copy.complete = True
-        copy.sent = self.sent
-        copy._path = self.path
-        return copy
 
 
 class RequestParser:
     """The incremental request parser of one client connection."""
 
     __slots__ = (
-        "_between_messages",
-        "_cache_attempts",
-        "_cached_request",
         "_declining",
         "_head_completed",
         "_in_head",
         "_large_bytes",
         "_limits",
         "_parser",
-        "_pattern",
-        "_plain",
         "_read_bytes",
         "_repeated",
         "_request",
@@ -124,11 +101,6 @@ class RequestParser:
         self._request = IncomingRequest(b"")
         self._repeated: set[bytes] | None = None
         self._in_head = False
-        self._between_messages = True
-        self._plain = False  # the last head passed accept_common_head
-        self._cache_attempts = _CACHE_ATTEMPTS
-        self._pattern: HeadPattern | None = None
-        self._cached_request = self._request  # the unfiltered head that matches the pattern
         self._read_bytes = 0  # bytes of the read in progress
         self._head_completed = False  # during the current read
         self.head_bytes = 0
@@ -147,13 +119,13 @@ class RequestParser:
     def feed(self, data: bytes) -> None:
         """Parse *data*, in pieces small enough for the size limits to be enforced."""
         if len(data) <= SCRATCH_BYTES:
-            self._feed(data)
+            self._parse(data)
             return
         view = memoryview(data)
         while view:
             count = min(len(view), SCRATCH_BYTES)
             if self.large is None:
-                self._feed(view[:count].tobytes())
+                self._parse(view[:count].tobytes())
             else:
                 room = self.room()
                 count = min(len(room), count)
@@ -161,33 +133,6 @@ class RequestParser:
                 del room  # a live view prevents resizing the buffer
                 self.filled(count)
             view = view[count:]
-
-    def _feed(self, data: bytes) -> None:
-        if self._between_messages and not self.requests and not self.closed:
-            if self._pattern is not None:
-                body_at = self._pattern.body_at(data)
-                if body_at:
-                    self.requests.append(self._cached_request.clone(data[body_at:]))
-                    return
-            if self._cache_attempts:
-                self._parse_and_cache(data)
-                return
-        self._parse(data)
-
-    def _parse_and_cache(self, data: bytes) -> None:
-        """Parse a read that starts a request, and cache its head if the read holds exactly that request."""
-        self._cache_attempts -= 1
-        self._parse(data)
-        request = self._request
-        if (
-            self._between_messages
-            and self._plain
-            and len(self.requests) == 1
-            and self._cache_attempts < _CACHE_ATTEMPTS - 1
-        ):
-            self._pattern = fixed_length_pattern(data, request.received)
-            self._cached_request = request.clone(b"")
-            self._cached_request.sent = RequestHeaderCache()
 
     def _parse(self, data: bytes) -> None:
         parser = self._parser
@@ -242,13 +187,9 @@ class RequestParser:
             self.large = None
             # Replace the parser, which is still waiting for the body that bypassed it.
             self._parser = httptools.HttpRequestParser(self)
-            self._between_messages = True
         return request.complete
 
     # llhttp callbacks. They must not raise.
-
-    def on_message_begin(self) -> None:
-        self._between_messages = False
 
     def on_url(self, url: bytes) -> None:
         if self._in_head:
@@ -283,12 +224,13 @@ class RequestParser:
         self.requests.append(request)
         request.method = parser.get_method()
         # Without a Connection field only HTTP/1.1 is kept alive, so then the version need not be asked for.
-        plain = (
-            parser.should_keep_alive() and self._repeated is None and head_bytes <= self._limits.head_bytes
+        is_plain = (
+            parser.should_keep_alive()
+            and self._repeated is None
+            and head_bytes <= self._limits.head_bytes
+            and (b"connection" not in request.fields or parser.get_http_version() == "1.1")
         )
-        self._plain = plain and accept_common_head(request, self._limits)
-        if not self._plain:
-            self._pattern = None
+        if not is_plain or not accept_common_head(request, self._limits):
             self._validate(request, parser, head_bytes)
 
     def on_body(self, piece: bytes) -> None:
@@ -310,7 +252,7 @@ class RequestParser:
             request.parts = None
         if request.declared_length < 0:
             request.declared_length = request.received
-        request.complete = self._between_messages = True
+        request.complete = True
 
     def _validate(
         self, request: IncomingRequest, parser: httptools.HttpRequestParser, head_bytes: int

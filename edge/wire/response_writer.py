@@ -151,17 +151,6 @@ class ResponseWriter:
         else:
             self._downstream.write(chunks)
 
-    def end_chunks(self, chunks: bytes, data_bytes: int) -> None:
-        """Forward chunks that include the final one, and finish the request."""
-        if not self._chunked:
-            self.end_reply(chunk_payloads(chunks))
-            return
-        if data_bytes:
-            self._track_chunks(chunks, data_bytes)
-        self._out.append(chunks)
-        self._flush()
-        self._finish(_COMPLETE)
-
     def end_reply(self, pieces: list[bytes]) -> None:
         """Write the last body data and finish the request."""
         out = self._out

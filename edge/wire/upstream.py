@@ -92,7 +92,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         self._unread: Callable[[int], object] | None = None
         self.cluster = cluster
         self.active_request: UpstreamRequest | None = None
-        self.reader = ResponseParser(endpoint.head_cache)
+        self.reader = ResponseParser()
         self.transport: asyncio.Transport | None = None
         self.used = False
         lifetime_s = NEVER if is_address(endpoint.host) else cluster.caps.dns_refresh_s

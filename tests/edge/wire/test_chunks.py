@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from edge.wire.chunks import LAST_CHUNK, chunk_payloads, scan_chunks
-from edge.wire.response_parser import ResponseHeadCache, ResponseParser
+from edge.wire.response_parser import ResponseParser
 
 HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
@@ -54,26 +54,23 @@ PIECES = st.sampled_from(
 @given(
     pieces=st.lists(PIECES, max_size=6),
     cuts=st.lists(st.integers(0, 200), max_size=6),
-    is_known=st.booleans(),
 )
 @settings(max_examples=600)
-def test_every_split_matches_the_parser(pieces: list[bytes], cuts: list[int], is_known: bool) -> None:
-    """is_known: the response head is cached, so only irregular chunks need the parser."""
+def test_every_split_matches_the_parser(pieces: list[bytes], cuts: list[int]) -> None:
     data = HEAD + b"".join(pieces)
     bounds = sorted({0, len(data), *(cut % (len(data) + 1) for cut in cuts)})
     reads = [data[a:b] for a, b in pairwise(bounds)]
-    assert _outcome(reads, is_known=is_known) == _outcome([data[at : at + 1] for at in range(len(data))])
+    assert _outcome(reads) == _outcome([data[at : at + 1] for at in range(len(data))])
 
 
 @pytest.mark.parametrize("damage", [b"", b"x", b"\n", b"\r\n", b"0"])
-@pytest.mark.parametrize("is_known", [False, True])
-def test_every_two_cuts_of_a_plain_body(damage: bytes, is_known: bool) -> None:
+def test_every_two_cuts_of_a_plain_body(damage: bytes) -> None:
     whole = HEAD + b"3\r\na\nc\r\n" + damage + b"4\r\nwxyz\r\n0\r\n\r\n"
     expected = _outcome([whole[at : at + 1] for at in range(len(whole))])
     for first in range(1, len(whole)):
         for second in range(first + 1, len(whole)):
             reads = [whole[:first], whole[first:second], whole[second:]]
-            assert _outcome(reads, is_known=is_known) == expected
+            assert _outcome(reads) == expected
 
 
 def test_a_read_of_whole_chunks_is_handed_on_as_it_is() -> None:
@@ -85,12 +82,12 @@ def test_a_read_of_whole_chunks_is_handed_on_as_it_is() -> None:
     assert (before, reader.raw, reader.raw_bytes) == (None, b"2\r\nde\r\n1\r\nf\r\n", 3)
 
 
-def _outcome(reads: list[bytes], *, is_known: bool = False) -> Outcome:
+def _outcome(reads: list[bytes]) -> Outcome:
     """Return the body and whether it is complete, malformed or followed by excess bytes.
 
     Byte-by-byte reads never contain a whole chunk, so they bypass the fast path.
     """
-    reader = ResponseParser(_known() if is_known else None)
+    reader = ResponseParser()
     reader.expect(b"POST")
     body = b""
     for at, read in enumerate(reads):
@@ -99,16 +96,6 @@ def _outcome(reads: list[bytes], *, is_known: bool = False) -> Outcome:
         _feed(reader, read)
         body += _taken(reader)
     return (body if not reader.faulty else b"", reader.complete, reader.faulty, reader.excess)
-
-
-def _known() -> ResponseHeadCache:
-    """Build the head cache of an endpoint whose last response began with HEAD."""
-    memory = ResponseHeadCache()
-    reader = ResponseParser(memory)
-    reader.expect(b"POST")
-    _feed(reader, HEAD)
-    assert memory.chunked.body_at(HEAD) == len(HEAD)
-    return memory
 
 
 def _taken(reader: ResponseParser) -> bytes:
@@ -122,39 +109,11 @@ def _feed(reader: ResponseParser, read: bytes) -> None:
     reader.feed(read)
 
 
-def test_a_cached_head_bypasses_the_parser_until_needed() -> None:
-    """Two streams on one connection: a plain one, and one whose end only the parser understands."""
-    memory = _known()
-    reader = ResponseParser(memory)
+def test_a_connection_carries_stream_after_stream() -> None:
+    reader = ResponseParser()
     for end in (LAST_CHUNK, b"0\r\nT: 1\r\n\r\n", LAST_CHUNK):
         reader.expect(b"POST")
         _feed(reader, HEAD + b"3\r\nabc\r\n")
-        assert memory.chunked.was_used
         assert (_taken(reader), reader.complete, reader.reply is not None) == (b"abc", False, True)
         _feed(reader, b"1\r\nd\r\n" + end)
         assert (_taken(reader), reader.complete, reader.reusable, reader.excess) == (b"d", True, True, False)
-
-
-def test_a_head_without_a_body_also_hits_the_cache() -> None:
-    reader = ResponseParser(_known())
-    reader.expect(b"POST")
-    _feed(reader, HEAD)
-    assert (reader.raw, reader.pieces, reader.complete) == (None, [], False)
-    assert reader.reply is not None
-
-
-@pytest.mark.parametrize(
-    "read",
-    [
-        pytest.param(b"HTTP/1.1 100 Continue\r\n\r\n" + HEAD, id="an interim answer before it"),
-        pytest.param(HEAD.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"), id="the connection ends"),
-        pytest.param(HEAD + b"3\r\nab", id="a part of a chunk behind it"),
-        pytest.param(HEAD.replace(b"\r\n\r\n", b"\r\nX: " + b"x" * 2048 + b"\r\n\r\n"), id="a long head"),
-    ],
-)
-def test_streams_whose_head_is_not_remembered(read: bytes) -> None:
-    memory = ResponseHeadCache()
-    reader = ResponseParser(memory)
-    reader.expect(b"POST")
-    _feed(reader, read)
-    assert memory.chunked.pattern is None

@@ -1,53 +1,36 @@
-"""Cached header encoding equals uncached encoding after any filter changes."""
+"""The bytes of encoded heads."""
 
 from __future__ import annotations
 
-from hypothesis import given
-from hypothesis import strategies as st
+import pytest
 
-from edge.wire.encoder import reply_head, request_head
-from edge.wire.messages import Reply, Request, RequestHeaderCache, ResponseHeaderCache
-
-CAME: dict[bytes, bytes] = {b"user-agent": b"x", b"accept": b"*/*", b"authorization": b"Bearer k"}
-PREFIXES = (b" HTTP/1.1\r\nhost: a", b" HTTP/1.1\r\nhost: b")
-NAMES = st.sampled_from([b"user-agent", b"accept", b"authorization", b"x-request-id", b"x-model"])
-CHANGES = st.lists(st.tuples(NAMES, st.none() | st.sampled_from([b"1", b"*/*", b"other"])), max_size=4)
+from edge.wire.encoder import host_line, reply_head, request_head
+from edge.wire.messages import Reply, Request
 
 
-@given(st.lists(st.tuples(CHANGES, st.sampled_from(PREFIXES), st.binary(max_size=3)), max_size=6))
-def test_requests(turns: list[tuple[list[tuple[bytes, bytes | None]], bytes, bytes]]) -> None:
-    """Each turn has the headers that filters set or remove, the destination and the body."""
-    remembered = RequestHeaderCache()
-    for changes, prefix, body in turns:
-        request = Request(b"/v1")
-        request.method, request.fields, request.body = b"POST", CAME.copy(), body
-        for name, value in changes:
-            if value is None:
-                request.remove(name)
-            else:
-                request.fields[name] = bytes(bytearray(value))  # equal, but a different object
-        plain = b"".join(request_head(request, prefix))
-        request.sent = remembered
-        assert b"".join(request_head(request, prefix)) == plain
+@pytest.mark.parametrize(
+    ("method", "body", "length"),
+    [
+        (b"POST", b"abc", b"content-length: 3\r\n"),
+        (b"POST", b"", b"content-length: 0\r\n"),
+        (b"GET", b"", b""),
+    ],
+)
+def test_a_request_keeps_its_header_order_and_gets_a_length(
+    method: bytes, body: bytes, length: bytes
+) -> None:
+    request = Request(b"/v1?%b")
+    request.method, request.fields, request.body = method, {b"b": b"%d", b"a": b""}, body
+    expected = (
+        method + b" /v1?%b HTTP/1.1\r\nhost: up\r\nvia: 1.1 praxis\r\nb: %d\r\na: \r\n" + length + b"\r\n"
+    )
+    assert b"".join(request_head(request, host_line("up"))) == expected
 
 
-@given(st.lists(st.tuples(st.integers(0, 4), CHANGES), max_size=6))
-def test_replies(turns: list[tuple[int, list[tuple[bytes, bytes | None]]]]) -> None:
-    """Each turn has the number of leading headers that a filter removes, and those appended."""
-    came = list(CAME.items())
-    passed = ResponseHeaderCache(came)
-    for taken, changes in turns:
-        fields = came[taken:] + [(name, value) for name, value in changes if value is not None]
-        plain = b"".join(reply_head(Reply(200, fields.copy()), b""))
-        assert b"".join(reply_head(Reply(200, fields, passed=passed), b"")) == plain
-
-
-def test_only_unchanged_headers_are_cached() -> None:
-    remembered = RequestHeaderCache()
-    for n in range(3):
-        request = Request(b"/")
-        request.method, request.fields, request.sent = b"GET", CAME.copy(), remembered
-        request.fields[b"x-request-id"] = b"%d" % n
-        request_head(request, PREFIXES[0])
-    assert remembered.names == list(CAME)
-    assert remembered.text == b"user-agent: x\r\naccept: */*\r\nauthorization: Bearer k\r\n"
+@pytest.mark.parametrize(("local", "via"), [(False, b"via: 1.1 praxis\r\n"), (True, b"")])
+def test_a_reply_keeps_repeated_headers_apart(local: bool, via: bytes) -> None:
+    encoded = reply_head(Reply(404, [(b"a", b"1"), (b"a", b"2")], local), b"content-length: 0\r\n")
+    assert (
+        b"".join(encoded)
+        == b"HTTP/1.1 404 Not Found\r\na: 1\r\na: 2\r\n" + via + b"content-length: 0\r\n\r\n"
+    )
