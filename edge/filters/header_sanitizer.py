@@ -34,26 +34,31 @@ class HeaderSanitizer(_FilterMetadata):
     for_peers: the clients are trusted gateways.
     extra: further request headers to strip.
     session: the one internal header that clients may send.
-    safe_names: cache of request header names that need no stripping.
+    verdicts: cache of whether a request header name is stripped.
     internal: finds the response headers to strip.
     """
 
     for_peers: bool
     extra: frozenset[bytes] = frozenset()
     session: bytes = _SESSION
-    safe_names: set[bytes] = field(default_factory=set, repr=False)
+    verdicts: dict[bytes, bool] = field(default_factory=dict, repr=False)
     internal: HeaderPrefixCache = field(
         default_factory=lambda: HeaderPrefixCache(b"x-ai-", b"x-sim-"), repr=False
     )
 
     def on_head(self, exchange: Exchange) -> Response | None:
-        fields = exchange.request.fields
-        if not self.safe_names.issuperset(fields):
-            for name in tuple(fields):
-                if self._is_internal(name):
-                    del fields[name]
-                elif len(self.safe_names) < _CACHE_SIZE and len(name) <= _MAX_NAME:
-                    self.safe_names.add(name)
+        fields, verdicts = exchange.request.fields, self.verdicts
+        internal: list[bytes] = []
+        for name in fields:
+            is_internal = verdicts.get(name)
+            if is_internal is None:
+                is_internal = self._is_internal(name)
+                if len(verdicts) < _CACHE_SIZE and len(name) <= _MAX_NAME:
+                    verdicts[name] = is_internal
+            if is_internal:
+                internal.append(name)
+        for name in internal:
+            del fields[name]
         return None
 
     def on_reply(self, _: Exchange, reply: Reply) -> None:

@@ -71,8 +71,15 @@ class ProviderResponseSanitizer:
 def _has_private_address(value: bytes) -> bool:
     if _DOT not in value and _COLON not in value:
         return False
-    for text in _IPV4.findall(value) + _IPV6.findall(value):
+    found = _IPV4.findall(value) if value.count(_DOT) >= 3 else []
+    if _COLON in value:
+        found += _IPV6.findall(value)
+    for text in found:
         address = parse(text.decode())
         if address is not None and not address.is_global:
             return True
-    return _PRIVATE_NAME.search(value) is not None
+    lower = (
+        value.lower()
+    )  # these searches are much cheaper than the pattern, which needs one of them to match
+    has_name = b"local" in lower or b".internal" in lower or b".svc" in lower
+    return has_name and _PRIVATE_NAME.search(value) is not None

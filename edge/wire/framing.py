@@ -55,7 +55,8 @@ def _has_no_single_host(request: Request, _: Limits) -> bool:
 
 
 _SLASH: Final = 0x2F
-_seen_hosts: set[bytes] = set()
+_HASH: Final = 0x23
+_seen_hosts: Final[set[bytes]] = set()
 
 
 def _is_host(host: bytes) -> bool:
@@ -183,7 +184,7 @@ def validate_head(request: Request, limits: Limits) -> LocalFault | None:
     return None
 
 
-_UNUSUAL: Final = frozenset((*HOP_BY_HOP, b"expect")) - {b"connection"}
+_UNUSUAL: Final = [name for name in (*HOP_BY_HOP, b"expect") if name != b"connection"]
 
 
 def accept_common_head(request: Request, limits: Limits) -> bool:
@@ -193,26 +194,30 @@ def accept_common_head(request: Request, limits: Limits) -> bool:
     returns False and changes nothing. The caller must ensure HTTP/1.1 and no repeated headers.
     """
     fields, target = request.fields, request.target
+    host, connection = fields.get(b"host", b""), fields.get(b"connection")
     if (
-        b"host" not in fields
-        or fields[b"host"] not in _seen_hosts
+        host not in _seen_hosts
         or request.method not in METHODS
         or target[0] != _SLASH
-        or b"#" in target
+        or _HASH in target
         or len(target) > limits.target_bytes
         or len(fields) > limits.fields
-        or not _UNUSUAL.isdisjoint(fields)
-        or fields.get(b"connection", b"keep-alive") != b"keep-alive"
+        or (connection is not None and connection != b"keep-alive")
     ):
         return False
-    if b"content-length" in fields:
-        length = fields[b"content-length"]
+    for name in _UNUSUAL:
+        if name in fields:
+            return False
+    length = fields.get(b"content-length")
+    if length is not None:
         if not length.isdigit() or len(length) > _MAX_LENGTH_DIGITS:
             return False
         request.declared_length = int(length)
         del fields[b"content-length"]
-    request.host = fields.pop(b"host")
-    fields.pop(b"connection", None)
+    request.host = host
+    del fields[b"host"]
+    if connection is not None:
+        del fields[b"connection"]
     return True
 
 

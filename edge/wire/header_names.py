@@ -24,37 +24,64 @@ HOP_BY_HOP: Final = (
 
 _MAX_KNOWN: Final = 4096
 _MAX_NAME_BYTES: Final = 64
+_COMMON: Final = (
+    *(
+        b"Host",
+        b"User-Agent",
+        b"Accept",
+        b"Accept-Encoding",
+        b"Authorization",
+        b"Content-Type",
+        b"Content-Length",
+    ),
+    *(
+        b"Connection",
+        b"Date",
+        b"Server",
+        b"Transfer-Encoding",
+        b"Cache-Control",
+        b"X-Request-Id",
+        b"Traceparent",
+    ),
+)
 
-_cache: dict[bytes, bytes] = {}
-"""Name as sent -> lower case; b"" for a name that is dropped."""
+
+class _Name:
+    """A name as sent, its normal form, and the name that followed it last time."""
+
+    __slots__ = ("following", "normal", "sent")
+
+    def __init__(self, sent: bytes) -> None:
+        self.sent = sent
+        # Dropped as in nginx: CGI-like backends read X_Model as X-Model, which would allow spoofing.
+        self.normal = b"" if b"_" in sent else sent.lower()
+        self.following: _Name | None = None
 
 
-def field_name(name: bytes) -> bytes:
-    """Return the lower-case name, or b"" if the header must be dropped."""
-    known = _cache.get(name)
-    return _lower(name) if known is None else known
+class HeaderNames:
+    """Normalise names. Programs send theirs in a fixed order, so a comparison usually replaces the lookup."""
 
+    __slots__ = ("_known", "_last")
 
-def _lower(name: bytes) -> bytes:
-    """Lower-case and cache a new name.
+    def __init__(self) -> None:
+        self._known = {sent: _Name(sent) for name in _COMMON for sent in (name, name.lower())}
+        self._last = self._known[b"Host"]
 
-    Names with underscores are dropped, as in nginx. CGI-like backends treat X_Model as X-Model, which would
-    let a client spoof the gateway's header.
-    """
-    lowered = b"" if b"_" in name else name.lower()
-    if len(_cache) < _MAX_KNOWN and len(name) <= _MAX_NAME_BYTES:
-        _cache[name] = lowered
-    return lowered
+    def normalise(self, sent: bytes) -> bytes:
+        """Return the lower-case name, or b"" if the header must be dropped."""
+        name = self._last.following
+        if name is None or name.sent != sent:
+            name = self._known.get(sent)
+            if name is None:
+                name = _Name(sent)
+                if len(self._known) >= _MAX_KNOWN or len(sent) > _MAX_NAME_BYTES:
+                    return name.normal
+                self._known[sent] = name
+            self._last.following = name
+        self._last = name
+        return name.normal
 
 
 def connection_options(connection: bytes) -> tuple[bytes, ...]:
     """Return the lower-case names listed in a Connection header."""
     return tuple(option.strip().lower() for option in connection.split(b","))
-
-
-for _name in (
-    *("Host", "User-Agent", "Accept", "Accept-Encoding", "Authorization", "Content-Type", "Content-Length"),
-    *("Connection", "Date", "Server", "Transfer-Encoding", "Cache-Control", "X-Request-Id", "Traceparent"),
-):
-    _lower(_name.encode())
-    _lower(_name.lower().encode())

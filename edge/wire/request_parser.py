@@ -17,7 +17,7 @@ import httptools
 
 from edge.wire.faults import LocalFault
 from edge.wire.framing import accept_common_head, strip_framing, use_origin_form, validate_head
-from edge.wire.header_names import field_name
+from edge.wire.header_names import HeaderNames
 from edge.wire.limits import Limits
 from edge.wire.messages import NOTHING, Request
 
@@ -39,6 +39,7 @@ One-byte chunks need a ratio of five. Node and Go also limit extensions to 16 Ki
 """
 
 _BLANK: Final = 0x20
+_NAMES: Final = HeaderNames()
 
 
 BAD_REQUEST: Final = LocalFault(400, "bad_request", "The bytes received are not a valid HTTP/1.1 request.")
@@ -201,14 +202,15 @@ class RequestParser:
     def on_header(self, name: bytes, value: bytes) -> None:
         if not self._in_head:
             return  # trailers, which may be discarded (RFC 9110, 6.5.1)
-        name = field_name(name)
+        name = _NAMES.normalise(name)
         fields = self._request.fields
         if value and value[-1] <= _BLANK:
             value = value.rstrip()  # llhttp leaves the blanks that RFC 9112, 5.1 excludes
-        if name in fields:
-            self._join_repeated(name, value)
-        elif name:
-            fields[name] = value
+        if name:
+            count = len(fields)
+            fields.setdefault(name, value)
+            if len(fields) == count:
+                self._join_repeated(name, value)
 
     def on_headers_complete(self) -> None:
         parser, request = self._parser, self._request

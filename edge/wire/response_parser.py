@@ -15,12 +15,13 @@ import httptools
 
 from edge.wire.chunks import scan_chunks
 from edge.wire.framing import BodyFraming, body_framing
-from edge.wire.header_names import HOP_BY_HOP, connection_options, field_name
+from edge.wire.header_names import HOP_BY_HOP, HeaderNames, connection_options
 from edge.wire.messages import Reply
 
 _MAX_HEAD_BYTES: Final = 64 * 1024
 """The response head limit, including 1xx heads. nginx allows 4-8 KiB and Envoy 60 KiB."""
 
+_NAMES: Final = HeaderNames()
 _NONE: Final[dict[bytes, bytes]] = {}
 
 # On Python 3.11 an Enum member lookup costs as much as a call.
@@ -52,7 +53,9 @@ class ResponseParser:
         "_hop_headers",
         "_in_head",
         "_method",
+        "_names",
         "_parser",
+        "_received",
         "complete",
         "excess",
         "faulty",
@@ -74,6 +77,8 @@ class ResponseParser:
         self.raw: bytes | None = None
         self.raw_bytes = 0
         self._fields: list[tuple[bytes, bytes]] = []
+        self._names: list[bytes] = []  # of the last head, and `_received` as a set
+        self._received: frozenset[bytes] = frozenset()
         self._hop_headers: dict[bytes, bytes] | None = None
         self.pieces: list[bytes] = []
         self.reply: Reply | None = None
@@ -134,6 +139,13 @@ class ResponseParser:
         """
         return self._chunk_is_over and last_byte == _LF and not self.complete and not self.faulty
 
+    def _name_set(self, fields: list[tuple[bytes, bytes]]) -> frozenset[bytes]:
+        """Reuse the last set of names if possible: filters look it up, and identity is the fastest match."""
+        names = [name for name, _ in fields]
+        if names != self._names:
+            self._names, self._received = names, frozenset(names)
+        return self._received
+
     def end(self) -> bool:
         """Handle the upstream's EOF, and return whether the response is complete."""
         if self.until is BodyFraming.CLOSE and not self.complete and not self.faulty:
@@ -149,7 +161,7 @@ class ResponseParser:
     def on_header(self, name: bytes, value: bytes) -> None:
         if not self._in_head:
             return  # trailers, which may be discarded (RFC 9110, 6.5.1)
-        name = field_name(name)
+        name = _NAMES.normalise(name)
         if name in _CONNECTION_HEADERS:
             hop_headers = self._hop_headers = self._hop_headers or {}
             value = value.rstrip()  # llhttp leaves the blanks that RFC 9112, 5.1 excludes
@@ -184,7 +196,7 @@ class ResponseParser:
         self.reusable = until is not _CLOSE and parser.should_keep_alive()
         if b"connection" in hop_headers:
             fields = _end_to_end(fields, hop_headers[b"connection"])
-        self.reply = Reply(status, fields)
+        self.reply = Reply(status, fields, received=self._name_set(fields))
         if until is _HEAD:
             self.complete = True
             if status not in (204, 304):

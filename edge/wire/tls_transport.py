@@ -20,7 +20,7 @@ import asyncio
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from edge.wire.encoder import reply_head
 from edge.wire.errors import error_response
@@ -78,6 +78,7 @@ class TlsTransport(Timer):
         "_tls",
         "_unread",
         "_wheel",
+        "_write",
     )
 
     def __init__(
@@ -99,8 +100,10 @@ class TlsTransport(Timer):
         self._tls = context.wrap_bio(
             self._incoming, self._outgoing, server_side=server_name is None, server_hostname=server_name
         )
-        # Given a buffer, `read` returns a count, which its type stub omits.
-        self._read = cast("Callable[[int, memoryview], int]", self._tls.read)
+        # SSLObject's `read` and `write` only pass their arguments to this C object, at the cost of a call.
+        native: Any = getattr(self._tls, "_sslobj", self._tls)
+        self._read: Callable[[int, memoryview], int] = native.read
+        self._write: Callable[[bytes | bytearray | memoryview], object] = native.write
         self._raw: asyncio.Transport | None = None
         self._state = _HANDSHAKING
         self._fault: Exception | None = None
@@ -174,7 +177,7 @@ class TlsTransport(Timer):
             return
         try:
             if len(data) <= _RECORD_BYTES:
-                self._tls.write(data)
+                self._write(data)
                 raw.write(self._outgoing.read())
             else:
                 raw.writelines(self._records(memoryview(data)))
@@ -327,7 +330,7 @@ class TlsTransport(Timer):
     def _records(self, data: memoryview) -> list[bytes]:
         pieces = []
         for begin in range(0, len(data), _RECORD_BYTES):
-            self._tls.write(data[begin : begin + _RECORD_BYTES])
+            self._write(data[begin : begin + _RECORD_BYTES])
             pieces.append(self._outgoing.read())
         return pieces
 

@@ -24,7 +24,8 @@ from edge.wire.faults import End, RemoteFault
 
 _MAX_TEXT: Final = 256
 _UNPRINTABLE: Final = re.compile(r"[^\x21-\x7e]")
-_TRACE: Final = re.compile(rb"[0-9a-f]{2}-([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}")
+_HEX_TO_ZERO: Final = bytes.maketrans(b"123456789abcdef", b"0" * 15)
+_TRACE_SHAPE: Final = b"00-" + b"0" * 32 + b"-" + b"0" * 16 + b"-00"
 _MILLIS: Final = tuple(f'{n:03d}Z",' for n in range(1000))
 _DIGITS: Final = tuple(map(str, range(1000)))
 _CACHE_SIZE: Final = 1024  # keys and texts of at most 10 KiB: 10 MiB in the worst case
@@ -252,5 +253,5 @@ def _text(value: str) -> str:
 
 
 def _trace(traceparent: bytes) -> str:
-    found = _TRACE.fullmatch(traceparent)
-    return "" if found is None else f',"trace_id":"{found[1].decode()}"'
+    is_valid = traceparent.translate(_HEX_TO_ZERO) == _TRACE_SHAPE  # a fifth of a regex's cost
+    return f',"trace_id":"{traceparent[3:35].decode()}"' if is_valid else ""

@@ -146,8 +146,7 @@ def _strip_key(fields: dict[bytes, bytes], key: bytes) -> None:
     size = len(key)
     repeats: tuple[bytes, ...] = ()
     for name, value in fields.items():
-        # `find`, because `in` first tries its operand as an integer and pays for the exception.
-        if len(value) >= size and (value.find(key) >= 0 if size >= _MIN_SEARCHED_KEY else value == key):
+        if len(value) >= size and (key in value if size >= _MIN_SEARCHED_KEY else value == key):
             repeats += (name,)
     for name in repeats:
         del fields[name]

@@ -14,7 +14,10 @@ from edge.config.networks import CidrSet, parse
 from edge.filters.context import FilterContext
 from edge.filters.forwarded_headers.options import Options
 
-_FOR, _PROTO, _HOST, _STANDARD = b"x-forwarded-for", b"x-forwarded-proto", b"x-forwarded-host", b"forwarded"
+_FOR: Final = b"x-forwarded-for"
+_PROTO: Final = b"x-forwarded-proto"
+_HOST: Final = b"x-forwarded-host"
+_STANDARD: Final = b"forwarded"
 _MAX_CHAIN: Final = 32  # proxy hops; a longer chain is not genuine
 
 
@@ -31,14 +34,17 @@ class _FilterMetadata:
 class ForwardedHeaders(_FilterMetadata):
     trusted: CidrSet
     standard: bool
+    trusts_any: bool
 
     @classmethod
     def build(cls, options: Options, _: FilterContext) -> ForwardedHeaders:
-        return cls(CidrSet(options.trusted_proxies), options.use_standard_header)
+        return cls(
+            CidrSet(options.trusted_proxies), options.use_standard_header, bool(options.trusted_proxies)
+        )
 
     def on_head(self, exchange: Exchange) -> Response | None:
         fields, peer = exchange.request.fields, exchange.peer
-        is_trusted = bool(self.trusted) and peer.address in self.trusted
+        is_trusted = self.trusts_any and peer.address in self.trusted
         forwarded_for = fields.get(_FOR, b"") if is_trusted else b""
         if forwarded_for:
             exchange.client_address = self._client(forwarded_for.decode("latin-1"), peer.address)

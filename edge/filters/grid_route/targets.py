@@ -15,7 +15,9 @@ from grid.contract.overlay import Candidate
 from grid.telemetry.metrics import Cell
 
 _HOP: Final = b"x-ai-routing-"
-CANDIDATE, REQUEST_ID, REVISION = _HOP + b"candidate", _HOP + b"request-id", _HOP + b"revision"
+CANDIDATE: Final = _HOP + b"candidate"
+REQUEST_ID: Final = _HOP + b"request-id"
+REVISION: Final = _HOP + b"revision"
 
 
 @dataclass(slots=True, eq=False)

@@ -25,12 +25,13 @@ from edge.routing.response_ids import match_path
 _MAX_VALUE: Final = 256  # bytes; model names are an index key and a header here
 _CACHE_SIZE: Final = 1024
 _MAX_CACHED_KEY: Final = 64  # characters
-_LARGE: Final = 8 * 1024  # bytes; below this, searching for a duplicate key is cheaper
+_LARGE: Final = 256  # bytes; below this, searching for a duplicate key is cheaper
 _HUGE: Final = 64 * 1024  # bytes; above it, finding the ends of long strings is cheaper than parsing them
 _LONG: Final = 1024  # bytes; longer strings are skipped, and even a fully escaped key is shorter
 _PER_QUOTE: Final = 4096  # body bytes per quote; with denser quotes the parser is faster
 _MAX_BACKSLASHES: Final = 64  # in a row
-_BACKSLASH, _QUOTE = ord("\\"), ord('"')
+_BACKSLASH: Final = ord("\\")
+_QUOTE: Final = ord('"')
 _MEMBERS: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _STRING: Final = msgspec.json.Decoder(str).decode
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
@@ -106,7 +107,9 @@ class JsonFieldReader:
 
     def _has_room_for_duplicate(self, body: bytes | bytearray, members: dict[str, msgspec.Raw]) -> bool:
         """Avoid searching a large body: a duplicate makes it at least `,"model":0` longer than *members*."""
-        shortest = 1 + sum(len(key.encode()) + 4 + memoryview(raw).nbytes for key, raw in members.items())
+        shortest = 1
+        for key, raw in members.items():
+            shortest += len(key.encode()) + 4 + len(raw)
         return len(body) - shortest >= len(self._plain) + 3
 
     def _string(self, raw: msgspec.Raw) -> str:

@@ -23,7 +23,9 @@ _TRAITS: Final = {
     "per_ip": Traits(heeds=frozenset({"client_address"})),
     "per_tenant": Traits(reads=frozenset({"tenant"})),
 }
-_LIMIT, _REMAINING, _RESET = b"x-ratelimit-limit", b"x-ratelimit-remaining", b"x-ratelimit-reset"
+_LIMIT: Final = b"x-ratelimit-limit"
+_REMAINING: Final = b"x-ratelimit-remaining"
+_RESET: Final = b"x-ratelimit-reset"
 _UPSTREAM_HEADERS: Final = HeaderPrefixCache(b"x-ratelimit-")
 
 
@@ -97,8 +99,7 @@ class RateLimit(_FilterMetadata):
             if name == _REMAINING:  # set by another limiter in this chain
                 if int(value) <= remaining:
                     return
-                for own in (_LIMIT, _REMAINING, _RESET):
-                    reply.remove(own)
+                reply.fields = [pair for pair in reply.fields if pair[0] not in (_LIMIT, _REMAINING, _RESET)]
                 break
         full_at = self.wall() + (self.burst - left) / self.rate
         if not self.reset_at - 1 < full_at <= self.reset_at:
