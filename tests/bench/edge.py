@@ -2,6 +2,7 @@
 
 Results are medians of ratios over interleaved rounds. The proxies take turns on one core; the load generator
 and backend share the other. CPU time covers a target's whole process tree and excludes waiting for a core.
+A round is measured from its tenth request per connection, since TLS handshakes would pull every ratio towards 1.
 
 The headline, `sdk`, is the shipped edge profile on SDK-shaped traffic (see `edge_shipped`), with TLS in and
 mutual TLS out; `sdk32` has 32 KB prompts. All proxies write an access log there. nginx ignores the body, HAProxy
@@ -19,18 +20,20 @@ and EDGE_BENCH_LITELLM, and for EDGE_BENCH_PYTHON and EDGE_BENCH_COMPILED, which
 
 from __future__ import annotations
 
+import math
 import os
 import resource
 import statistics
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench.edge_configs import WRK
+from tests.bench.edge_configs import WARM_UP, WRK
 from tests.bench.edge_peers import (
     COMPILED,
     KEY,
@@ -65,7 +68,7 @@ AT_LEAST = {"Envoy, json": 1.0, "LiteLLM": 100.0}
 class Load:
     """A benchmark workload.
 
-    run: loads a target for some seconds from the load generator's core and returns the units completed.
+    run: loads a target for some seconds from the load generator's core; returns CPU microseconds per unit.
     goal: the maximum cost of the full filter chain, as a ratio to nginx.
     """
 
@@ -73,7 +76,7 @@ class Load:
     name: str
     unit: str
     goal: float
-    run: Callable[[Target, int], int]
+    run: Callable[[Target, int], float]
     fits: Callable[[Target], bool] = lambda target: target.port > 0
 
 
@@ -122,9 +125,7 @@ def _measure(load: Load, targets: list[Target]) -> Mapping[str, list[float]]:
         load.run(target, 1)  # opens upstream connections and fills caches
     for _ in range(ROUNDS):
         for target in targets:
-            before = _cpu_us(target.pid)
-            done = load.run(target, ROUND_S)
-            spent[target.name].append((_cpu_us(target.pid) - before) / max(done, 1))
+            spent[target.name].append(load.run(target, ROUND_S))
     return spent
 
 
@@ -172,7 +173,7 @@ def _loads(folder: Path) -> list[Load]:
             lambda t: t.sdk,
         )
 
-    def fixed(key: str, size: int, connections: int, delay: str = "") -> Callable[[Target, int], int]:
+    def fixed(key: str, size: int, connections: int, delay: str = "") -> Callable[[Target, int], float]:
         script = WRK.format(key=KEY, size=size, delay=delay)
         return _wrk(folder / f"{key}.lua", script, connections, "/tls" if key == "tls" else None)
 
@@ -208,11 +209,11 @@ def _loads(folder: Path) -> list[Load]:
     ]
 
 
-def _wrk(script: Path, text: str, connections: int, tls_path: str | None) -> Callable[[Target, int], int]:
+def _wrk(script: Path, text: str, connections: int, tls_path: str | None) -> Callable[[Target, int], float]:
     """Return a workload. *tls_path* is its path prefix on the TLS port; None uses plain HTTP."""
-    script.write_text(text)
+    script.write_text(text + WARM_UP.format(requests=10 * connections))
 
-    def run(target: Target, seconds: int) -> int:
+    def run(target: Target, seconds: int) -> float:
         base = (
             f"http://127.0.0.1:{target.port}"
             if tls_path is None
@@ -220,17 +221,28 @@ def _wrk(script: Path, text: str, connections: int, tls_path: str | None) -> Cal
         )
         count = min(connections, 4) if target.slow else connections
         flags = ["-t1", f"-c{count}", f"-d{seconds * (3 if target.slow else 1)}s", "-s", str(script)]
-        out = _on_load_core("wrk", *flags, f"{base}/v1/chat/completions")
-        requests, failed = (int(part) for part in out.rpartition("RESULT")[2].split())
+        argv = ["taskset", "-c", LOAD_CPU, tool("wrk"), *flags, f"{base}/v1/chat/completions"]
+        pids = _tree(target.pid)
+        before, skipped = _cpu_us(pids), 0
+        with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as running:
+            for line in running.stdout or ():
+                if line.startswith("WARM"):
+                    before, skipped = _cpu_us(pids), int(line.split()[1]) - count
+                elif line.startswith("RESULT"):
+                    requests, failed = map(int, line.split()[1:])
         if failed:
             print(f"    {failed} of {requests} failed at {target.name}")
-        return requests - failed
+        done = requests - failed - skipped
+        return (_cpu_us(pids) - before) / done if done > 0 else math.nan
 
     return run
 
 
-def _chunks(target: Target, seconds: int) -> int:
-    return int(_part("chunks", target.port, STREAMS, seconds))
+def _chunks(target: Target, seconds: int) -> float:
+    pids = _tree(target.pid)
+    before = _cpu_us(pids)
+    done = int(_part("chunks", target.port, STREAMS, seconds))
+    return (_cpu_us(pids) - before) / done if done else math.nan
 
 
 def _first_chunk(behind: Site, targets: list[Target]) -> None:
@@ -293,19 +305,14 @@ def _argv(name: str, port: int, *rest: object) -> list[str]:
     return ["taskset", "-c", LOAD_CPU, *argv]
 
 
-def _on_load_core(name: str, *flags: str) -> str:
-    argv = ["taskset", "-c", LOAD_CPU, tool(name), *flags]
-    return subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=True).stdout
-
-
 def _tree(pid: int) -> list[int]:
     children = subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, text=True, check=False).stdout
     return [pid, *(each for child in children.split() for each in _tree(int(child)))]
 
 
-def _cpu_us(pid: int) -> float:
-    stats = [path for each in _tree(pid) for path in Path(f"/proc/{each}/task").glob("*/schedstat")]
-    return sum(int(path.read_text().split()[0]) for path in stats) / 1000
+def _cpu_us(pids: list[int]) -> float:
+    """Read each process's CPU clock, which includes threads that have ended. The ID is clock_getcpuclockid's."""
+    return sum(time.clock_gettime_ns(~pid << 3 | 2) for pid in pids) / 1000
 
 
 def _pss_kib(pid: int) -> float:
