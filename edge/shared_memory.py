@@ -30,6 +30,7 @@ class SharedMemory:
 
     worker: this process's column; -1 in the supervisor, which alone adds regions.
     regions: by table name. Workers receive new ones before they build a configuration.
+    salt, secret: random and the same in every worker; for the tables, and for affinity without a secret file.
     """
 
     def __init__(self, workers: int) -> None:
@@ -37,6 +38,7 @@ class SharedMemory:
         self.worker = -1
         self.regions: dict[str, Region] = {}
         self.salt = secrets.token_bytes(16)
+        self.secret = secrets.token_bytes(32)
         self.fd = _anonymous_file()
         self._tables: dict[str, SharedTable] = {}
         self._size = 0

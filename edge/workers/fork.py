@@ -35,6 +35,21 @@ class InlineExecutor(ThreadPoolExecutor):
         return future
 
 
+def outside_tasks(call: Callable[[], T]) -> asyncio.Future[T]:
+    """Run *call* as a loop callback. From Python 3.14, a forked child could inherit the current task."""
+    loop = asyncio.get_running_loop()
+    future: asyncio.Future[T] = loop.create_future()
+
+    def run() -> None:
+        try:
+            future.set_result(call())
+        except Exception as error:  # noqa: BLE001 - raised again by the future
+            future.set_exception(error)
+
+    loop.call_soon(run)
+    return future
+
+
 def fork(run: Callable[[], None], keep: Collection[int], stdout: int) -> int:
     """Call *run* in a child process and return its pid. Of the sockets and pipes, it inherits only *keep*."""
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SUPERVISOR_SIGNALS)

@@ -13,7 +13,7 @@ import os
 import signal
 import time
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -29,8 +29,8 @@ from edge.shared_memory import SharedMemory
 from edge.tls import ListenerTls
 from edge.workers import messages, sockets
 from edge.workers.admin import SupervisorEndpoints
-from edge.workers.channel import channel_pair
-from edge.workers.fork import InlineExecutor, fork
+from edge.workers.channel import ChannelEnd, channel_pair
+from edge.workers.fork import InlineExecutor, fork, outside_tasks
 from edge.workers.log_relay import LogRelay
 from edge.workers.merge import to_families
 from edge.workers.pool import WorkerPool, WorkerProcess
@@ -135,23 +135,29 @@ class Supervisor:
             await asyncio.sleep(started_at + _RESTART_S - time.monotonic())
 
     async def _start(self, index: int) -> WorkerProcess:
-        """Fork a worker. Raises OSError."""
+        """Start a worker. Raises OSError."""
         ours, theirs = channel_pair()
-        async with AsyncExitStack() as opened:
-            opened.callback(theirs.close)
-            # Await nothing between the fork and joining the pool, or the worker could miss a command.
+        with closing(theirs):
             reader, writer = await asyncio.open_connection(sock=ours.messages)
-            listening = {name: bound.socket for name, bound in self._sockets.items()}
-            start = WorkerStart(self.config, listening, theirs, self._draining)
-            keep = {sock.fileno() for sock in (*listening.values(), theirs.messages, theirs.descriptors)}
-            logs, stdout = os.pipe()
-            opened.callback(os.close, stdout)
-            self.relay.follow(logs)
-            pid = fork(partial(self._become_worker, index, start), keep, stdout)
-        worker = WorkerProcess(pid, ours, reader, writer)
-        self.pool.workers.append(worker)
-        log.info("worker started", extra={"pid": pid})
+
+            def join_pool() -> WorkerProcess:  # in one step with the fork, or the worker could miss a command
+                self.pool.workers.append(WorkerProcess(self._fork(index, theirs), ours, reader, writer))
+                return self.pool.workers[-1]
+
+            worker = await outside_tasks(join_pool)
+        log.info("worker started", extra={"pid": worker.pid})
         return worker
+
+    def _fork(self, index: int, end: ChannelEnd) -> int:
+        listening = {name: bound.socket for name, bound in self._sockets.items()}
+        start = WorkerStart(self.config, listening, end, self._draining)
+        keep = {sock.fileno() for sock in (*listening.values(), end.messages, end.descriptors)}
+        logs, stdout = os.pipe()
+        try:
+            self.relay.follow(logs)
+            return fork(partial(self._become_worker, index, start), keep, stdout)
+        finally:
+            os.close(stdout)
 
     def _become_worker(self, index: int, start: WorkerStart) -> None:
         self.shared.worker = index

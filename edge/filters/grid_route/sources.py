@@ -24,7 +24,8 @@ def read_secrets(affinity: AffinityOptions | None, context: FilterContext) -> tu
     if affinity is None:
         return ()
     if not affinity.secret_file:
-        fresh = AffinitySecret(secrets.token_bytes(32))
+        shared = context.state.shared  # all workers need the same secret
+        fresh = AffinitySecret(secrets.token_bytes(32) if shared is None else shared.secret)
         return (context.state.get_or_create(context.filter_id, AffinitySecret, lambda: fresh),)
     paths = {"secret_file": affinity.secret_file, "previous_secret_file": affinity.previous_secret_file}
     found = []
