@@ -9,7 +9,7 @@ from opentelemetry.context import Context
 from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 from opentelemetry.sdk.resources import Resource
 from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
-from opentelemetry.sdk.trace.export import SpanExportResult
+from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 from opentelemetry.sdk.trace.id_generator import IdGenerator
 from opentelemetry.sdk.trace.sampling import ALWAYS_ON
 
@@ -40,7 +40,7 @@ class SpanSender:
         resource = Resource.create({"service.name": collector.service_name, "service.version": version()})
         provider = TracerProvider(ALWAYS_ON, resource, shutdown_on_exit=False, id_generator=self._ids)
         self._tracer = provider.get_tracer("praxis-edge")
-        self._exporter = OTLPSpanExporter(
+        self._exporter: SpanExporter = OTLPSpanExporter(
             collector.endpoint,
             certificate_file=collector.ca_path,
             headers={"authorization": collector.authorization} if collector.authorization else None,
