@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, Final
-
-import msgspec
+from typing import Final
 
 from edge.chain import Exchange, Reply, Request
-from edge.filters.json_object import Members, encoded, read_members
 from edge.filters.multipart import is_multipart
+from edge.filters.quota.fields import read_request, read_usage, with_usage
 from edge.telemetry.token_usage import Tokens
 from edge.wire.faults import End
 from edge.wire.handler import BodyRewriter
@@ -17,7 +15,7 @@ from edge.wire.sse import is_event_stream
 
 _MAX_LINE: Final = 32 * 1024 * 1024
 _MAX_OUTPUT: Final = 10_000_000
-_OUTPUT_LIMITS: Final = ("max_tokens", "max_completion_tokens", "max_output_tokens")
+_JSON: Final = b"application/json"
 _HUNG_UP: Final = (End.CLIENT_GONE, End.CLIENT_STALLED)
 _HAS_USAGE: Final = re.compile(rb'"usage"\s*:\s*\{').search
 # Generated text in the events of the Chat, Completions, Responses and Messages APIs.
@@ -25,29 +23,6 @@ _TEXTS: Final = re.compile(
     rb'"(?:content|text|delta|arguments|refusal|reasoning|reasoning_content|thinking|partial_json)"'
     rb'\s*:\s*"((?:[^"\\\n]++|\\.)++)"'
 ).findall
-
-_Count = Annotated[int, msgspec.Meta(ge=0, le=10**9)] | None
-
-
-class _Usage(msgspec.Struct):
-    prompt_tokens: _Count = None
-    completion_tokens: _Count = None
-    input_tokens: _Count = None
-    output_tokens: _Count = None
-
-
-class _Nested(msgspec.Struct):
-    usage: _Usage | None = None
-
-
-class _Event(msgspec.Struct):
-    usage: _Usage | None = None
-    response: _Nested | None = None
-    message: _Nested | None = None
-    choices: list[msgspec.Raw] | None = None
-
-
-_EVENT: Final = msgspec.json.Decoder(_Event).decode
 
 
 class TokenMeter:
@@ -64,19 +39,22 @@ class TokenMeter:
         self.is_counted = self.is_priced = False
         self._bytes_per_token = bytes_per_token
         self._is_stream = self._hides_usage = self._dropped_line = False
-        self._buffer = bytearray()
+        self._partial: list[bytes] = []
+        self._partial_bytes = 0
         self._reported_prompt: int | None = None
         self._reported_output = self._unreported_output = 0
         request.fields.pop(b"accept-encoding", None)
-        is_upload = is_multipart(request.fields.get(b"content-type", b""))
-        members = {} if is_upload else _members(request.body)
-        self._prompt = 0 if is_upload else self._estimate(len(request.body))
-        output = max(_integer(members, name) for name in _OUTPUT_LIMITS) or default_output
-        output = min(_MAX_OUTPUT, output * max(1, _integer(members, "n")))
+        content_type = request.fields.get(b"content-type", _JSON)
+        is_upload = content_type != _JSON and is_multipart(content_type)
+        wants_stream, limit, choices = (False, 0, 1) if is_upload else read_request(request.body)
+        self._wants_stream = wants_stream
+        self._prompt = 0 if is_upload else -(-len(request.body) // bytes_per_token)
+        output = min(_MAX_OUTPUT, (limit or default_output) * choices)
         self.reserved = self._prompt + (0 if request.path.endswith(b"/embeddings") else output)
-        self._wants_stream = _is_true(members, "stream")
-        if ask and self._wants_stream and request.path.endswith(b"/completions"):
-            self._ask_for_usage(request, members)
+        if ask and wants_stream and request.path.endswith(b"/completions"):
+            body = with_usage(request.body)
+            if body is not None:
+                request.body, self._hides_usage = body, True
 
     def begin(self, reply: Reply) -> bool:
         self._is_stream = reply.status < 300 and is_event_stream(reply.get(b"content-type"))
@@ -86,10 +64,13 @@ class TokenMeter:
         end = len(data) if last else max(data.rfind(b"\n"), data.rfind(b"\r")) + 1
         lines = b""
         if end or last:
-            lines = bytes(self._buffer) + data[:end]
-            self._buffer.clear()
-        self._buffer += data[end:]
-        if len(self._buffer) > _MAX_LINE:
+            lines = b"".join([*self._partial, data[:end]]) if self._partial else data[:end]
+            self._partial.clear()
+            self._partial_bytes = 0
+        if end < len(data):
+            self._partial.append(data[end:])
+            self._partial_bytes += len(data) - end
+        if self._partial_bytes > _MAX_LINE:
             return None
         if self._dropped_line or _HAS_USAGE(lines):
             lines = b"".join([line for line in lines.splitlines(keepends=True) if self._read_line(line)])
@@ -113,17 +94,6 @@ class TokenMeter:
             return exchange.tokens, True
         return (self._prompt, max(self.reserved - self._prompt, self._estimate(exchange.sent_bytes))), False
 
-    def _ask_for_usage(self, request: Request, members: Members) -> None:
-        options = _members(members.get("stream_options", b"{}"))
-        if _is_true(options, "include_usage"):
-            return
-        try:
-            asked = msgspec.Raw(msgspec.json.encode({**options, "include_usage": encoded(value=True)}))
-            request.body = msgspec.json.encode({**members, "stream_options": asked})
-        except UnicodeError:  # a key with a lone surrogate; the stream is estimated instead
-            return
-        self._hides_usage = True
-
     def _read_line(self, line: bytes) -> bool:
         """Count one line, and return whether the client gets it."""
         if self._dropped_line and line.isspace():  # the end of the dropped event
@@ -132,20 +102,15 @@ class TokenMeter:
         self._count_text(line)
         if not line.startswith(b"data:") or not _HAS_USAGE(line):
             return True
-        try:
-            event = _EVENT(line[5:])
-        except (ValueError, msgspec.DecodeError, RecursionError):
-            return True
-        usage = (event.response or event.message or event).usage
+        usage = read_usage(line[5:])
         if usage is None:
             return True
-        prompt = usage.input_tokens if usage.prompt_tokens is None else usage.prompt_tokens
-        output = usage.output_tokens if usage.completion_tokens is None else usage.completion_tokens
+        prompt, output, has_choices = usage
         if prompt:
             self._reported_prompt = prompt
         if output:
             self._reported_output, self._unreported_output = output, 0
-        self._dropped_line = self._hides_usage and not event.choices
+        self._dropped_line = self._hides_usage and not has_choices
         return not self._dropped_line
 
     def _count_text(self, lines: bytes) -> None:
@@ -154,20 +119,3 @@ class TokenMeter:
 
     def _estimate(self, size: int) -> int:
         return -(-size // self._bytes_per_token)
-
-
-def _members(text: bytes | bytearray | msgspec.Raw) -> Members:
-    try:
-        return read_members(text)
-    except (ValueError, RecursionError):
-        return {}
-
-
-def _is_true(members: Members, name: str) -> bool:
-    return name in members and bytes(members[name]) == b"true"
-
-
-def _integer(members: Members, name: str) -> int:
-    """Read a positive integer, or 0."""
-    text = bytes(members.get(name, b""))
-    return int(text[:12]) if text.isdigit() else 0

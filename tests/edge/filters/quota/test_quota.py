@@ -154,6 +154,23 @@ async def test_a_response_without_usage_is_charged_its_reservation(tmp_path) -> 
     assert b"accept-encoding" not in models.received[0].fields
 
 
+@pytest.mark.parametrize(
+    ("body", "output", "asks"),
+    [
+        (b'{"max_completion_tokens":10,"n":3}', 30, False),
+        (b'{"max_tokens":-5,"n":"2","stream":"yes"}', 256, False),
+        (b'{"max_tokens":1' + b"0" * 15 + b"}", 10_000_000, False),
+        (b'{"stream":true,"max_tokens":7,"prompt":"\\ud83d"}', 7, True),
+        (b'{"stream":true,"stream_options":[1]}', 256, True),
+        (b"[", 256, False),
+    ],
+)
+def test_odd_requests_still_reserve_tokens(body, output, asks) -> None:
+    request = exchanges.request(body=body)
+    assert TokenMeter(request, 1, 256, ask=True).reserved == len(body) + output
+    assert (b'"include_usage":true' in request.body) is asks
+
+
 def test_echoed_metadata_cannot_hide_the_usage() -> None:
     tail = b'{"usage":{"input_tokens":7,"output_tokens":9},"metadata":{"usage":"x","a":"usage"}}'
     assert parse_usage(tail) == (7, 9)
