@@ -109,6 +109,7 @@ filter_chains:
       - {{filter: json_body_field, field: model, header: X-Model}}
       - filter: model_authorization
         tenants: {{acme: ["*"]}}
+      - {{filter: quota, default: {{requests: 10, tokens: 1000}}, prices: {{m: {{input: 1}}}}}}
       - {{filter: headers, response_set: [{{name: X-A, value: b}}]}}
       - {{filter: static_response, status: 204, conditions: [{{when: {{path: /empty}}}}]}}
       - {{filter: timeout, timeout_ms: 1000}}
