@@ -2,7 +2,6 @@
 
 Results are medians of ratios over interleaved rounds. The proxies take turns on one core; the load generator
 and backend share the other. CPU time covers a target's whole process tree and excludes waiting for a core.
-A round is measured from its tenth request per connection, since TLS handshakes would pull every ratio towards 1.
 
 The headline, `sdk`, is the shipped edge profile on SDK-shaped traffic (see `edge_shipped`), with TLS in and
 mutual TLS out; `sdk32` has 32 KB prompts. All proxies write an access log there. nginx ignores the body, HAProxy
@@ -27,13 +26,13 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench.edge_configs import WARM_UP, WRK
+from tests.bench.edge_configs import WRK
+from tests.bench.edge_load import Workload, cpu_us, measure, process_tree
 from tests.bench.edge_peers import (
     COMPILED,
     KEY,
@@ -68,7 +67,7 @@ AT_LEAST = {"Envoy, json": 1.0, "LiteLLM": 100.0}
 class Load:
     """A benchmark workload.
 
-    run: loads a target for some seconds from the load generator's core; returns CPU microseconds per unit.
+    workload: None for event streams, which have their own client.
     goal: the maximum cost of the full filter chain, as a ratio to nginx.
     """
 
@@ -76,7 +75,7 @@ class Load:
     name: str
     unit: str
     goal: float
-    run: Callable[[Target, int], float]
+    workload: Workload | None
     fits: Callable[[Target], bool] = lambda target: target.port > 0
 
 
@@ -95,11 +94,16 @@ def main() -> None:
         behind = running.enter_context(site(folder))
         targets = _start(running, behind)
         print(f"{ROUNDS} rounds of {ROUND_S} s; load average {os.getloadavg()[0]:.1f}", flush=True)
-        for load in _loads(folder):
+        for load in _loads():
             if load.key in PARTS:
                 sleep = [target for target in targets if not target.polls]
                 fit = [target for target in sleep if load.fits(target)]
-                _report(load, _measure(load, fit))
+                _report(
+                    load,
+                    measure(load.workload, folder, fit, ROUNDS, ROUND_S)
+                    if load.workload
+                    else _measure_chunks(fit),
+                )
         targets = [target for target in targets if target.port]
         if "first" in PARTS:
             _first_chunk(behind, targets)
@@ -118,15 +122,10 @@ def _start(running: ExitStack, behind: Site) -> list[Target]:
     return targets
 
 
-def _measure(load: Load, targets: list[Target]) -> Mapping[str, list[float]]:
-    """Return each target's CPU microseconds per unit for every round. Targets alternate within a round."""
-    spent: dict[str, list[float]] = {target.name: [] for target in targets}
-    for target in targets:
-        load.run(target, 1)  # opens upstream connections and fills caches
-    for _ in range(ROUNDS):
-        for target in targets:
-            spent[target.name].append(load.run(target, ROUND_S))
-    return spent
+def _measure_chunks(targets: list[Target]) -> Mapping[str, list[float]]:
+    """Return each target's CPU microseconds per chunk for every round, after one to warm up."""
+    rounds = [[_chunks(target, seconds) for target in targets] for seconds in (1, *[ROUND_S] * ROUNDS)]
+    return {target.name: [each[at] for each in rounds[1:]] for at, target in enumerate(targets)}
 
 
 def _report(load: Load, spent: Mapping[str, list[float]]) -> None:
@@ -155,7 +154,7 @@ def _verdict(found: float, goal: float) -> str:
     return f"   goal {goal:g}: {'met' if found <= goal else 'missed'}"
 
 
-def _loads(folder: Path) -> list[Load]:
+def _loads() -> list[Load]:
     """Define the workloads. LiteLLM runs only the first."""
     paced = "delay = function() return math.random(4, 16) end"
 
@@ -163,19 +162,19 @@ def _loads(folder: Path) -> list[Load]:
         return target.port > 0 and not target.slow
 
     def sdk(key: str, name: str, prompt_bytes: int) -> Load:
-        run = _wrk(folder / f"{key}.lua", sdk_script(KEY, prompt_bytes), 64, tls_path="")
+        workload = Workload(sdk_script(KEY, prompt_bytes), 64, tls_path="")
         return Load(
             key,
             f"SDK traffic, {name}, 64 connections, TLS in, mutual TLS out",
             "request",
             2.5,
-            run,
+            workload,
             lambda t: t.sdk,
         )
 
-    def fixed(key: str, size: int, connections: int, delay: str = "") -> Callable[[Target, int], float]:
+    def fixed(key: str, size: int, connections: int, delay: str = "") -> Workload:
         script = WRK.format(key=KEY, size=size, delay=delay)
-        return _wrk(folder / f"{key}.lua", script, connections, "/tls" if key == "tls" else None)
+        return Workload(script, connections, "/tls" if key == "tls" else None)
 
     return [
         sdk("sdk", "1 KB prompts", 1000),
@@ -205,44 +204,15 @@ def _loads(folder: Path) -> list[Load]:
             fixed("large", 1_000_000, 4),
             lambda target: target.port > 0 and target.large,
         ),
-        Load("sse", f"SSE, {STREAMS} streams, a chunk each 10 ms", "chunk", 1.3, _chunks, quick),
+        Load("sse", f"SSE, {STREAMS} streams, a chunk each 10 ms", "chunk", 1.3, None, quick),
     ]
 
 
-def _wrk(script: Path, text: str, connections: int, tls_path: str | None) -> Callable[[Target, int], float]:
-    """Return a workload. *tls_path* is its path prefix on the TLS port; None uses plain HTTP."""
-    script.write_text(text + WARM_UP.format(requests=10 * connections))
-
-    def run(target: Target, seconds: int) -> float:
-        base = (
-            f"http://127.0.0.1:{target.port}"
-            if tls_path is None
-            else f"https://127.0.0.1:{target.tls_port}{tls_path}"
-        )
-        count = min(connections, 4) if target.slow else connections
-        flags = ["-t1", f"-c{count}", f"-d{seconds * (3 if target.slow else 1)}s", "-s", str(script)]
-        argv = ["taskset", "-c", LOAD_CPU, tool("wrk"), *flags, f"{base}/v1/chat/completions"]
-        pids = _tree(target.pid)
-        before, skipped = _cpu_us(pids), 0
-        with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as running:
-            for line in running.stdout or ():
-                if line.startswith("WARM"):
-                    before, skipped = _cpu_us(pids), int(line.split()[1]) - count
-                elif line.startswith("RESULT"):
-                    requests, failed = map(int, line.split()[1:])
-        if failed:
-            print(f"    {failed} of {requests} failed at {target.name}")
-        done = requests - failed - skipped
-        return (_cpu_us(pids) - before) / done if done > 0 else math.nan
-
-    return run
-
-
 def _chunks(target: Target, seconds: int) -> float:
-    pids = _tree(target.pid)
-    before = _cpu_us(pids)
+    pids = process_tree(target.pid)
+    before = cpu_us(pids)
     done = int(_part("chunks", target.port, STREAMS, seconds))
-    return (_cpu_us(pids) - before) / done if done else math.nan
+    return (cpu_us(pids) - before) / done if done else math.nan
 
 
 def _first_chunk(behind: Site, targets: list[Target]) -> None:
@@ -305,19 +275,9 @@ def _argv(name: str, port: int, *rest: object) -> list[str]:
     return ["taskset", "-c", LOAD_CPU, *argv]
 
 
-def _tree(pid: int) -> list[int]:
-    children = subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, text=True, check=False).stdout
-    return [pid, *(each for child in children.split() for each in _tree(int(child)))]
-
-
-def _cpu_us(pids: list[int]) -> float:
-    """Read each process's CPU clock, which includes threads that have ended. The ID is clock_getcpuclockid's."""
-    return sum(time.clock_gettime_ns(~pid << 3 | 2) for pid in pids) / 1000
-
-
 def _pss_kib(pid: int) -> float:
     total = 0
-    for each in _tree(pid):
+    for each in process_tree(pid):
         rollup = Path(f"/proc/{each}/smaps_rollup").read_text()
         total += int(rollup.partition("\nPss:")[2].split()[0])
     return total

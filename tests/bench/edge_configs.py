@@ -236,11 +236,3 @@ done = function(s, l, r)
   io.write(string.format("RESULT %d %d\\n", s.requests, failed))
 end
 """
-WARM_UP = """
-local make, count = request, 0
-request = function()
-  count = count + 1
-  if count == {requests} then io.write("WARM ", count, "\\n"); io.flush() end
-  return make()
-end
-"""
