@@ -95,6 +95,7 @@ filter_chains:
       - {{filter: peer_identity_trust, trusted_peers: [{{organization: grid}}]}}
       - filter: request_id
       - filter: access_log
+      - {{filter: tracing, endpoint: "http://127.0.0.1:9/v1/traces", sample_rate: 1}}
       - {{filter: forwarded_headers, trusted_proxies: ["192.0.2.0/24"], use_standard_header: true}}
       - {{filter: ip_acl, allow: ["10.0.0.0/8"]}}
       - {{filter: cors, allow_origins: ["*"]}}
