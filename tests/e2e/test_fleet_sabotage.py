@@ -29,7 +29,7 @@ SABOTAGES = {
     "drain-cuts-streams": ("rolling_restart", "Stop the us-east", "a stream was cut", (HAPROXY, "rise 2", "rise 2 on-marked-down shutdown-sessions")),
     "no-shutdown-grace": ("rolling_restart", "Stop the us-east", "a stream was cut", (CONFIG, "shutdown_timeout_secs: 120", "shutdown_timeout_secs: 0")),
     "sessions-not-shared": ("shared_state", "A session from us-east", "sent it to gateway-provider-west", (CONFIG, "shared: true", "shared: false")),
-    "quota-per-edge": ("shared_state", "The edges share", "expected 20 to 22", (CONFIG, "- filter: quota", r'\g<0>\n        name: "quota-${GRID_SITE}"')),
+    "quota-per-edge": ("shared_state", "The edges share", "expected 20 to 22", (CONFIG, "6379/0", "6379/${STORE_DB:-0}")),
     "store-required": ("store_outage", FLEET_TRAFFIC, "503 quota_unavailable", (CONFIG, "on_store_failure: local", "on_store_failure: reject")),
     "store-stalls-requests": ("store_outage", TIMES, "request took", (CONFIG, r"timeout_ms: 1000\n  down_after_ms: 2000", r"timeout_ms: 9000\n  down_after_ms: 9000")),
     "partition-unnoticed": ("partition", "Cut", "may still use gateway-provider-east", ("../grid-edge/manifests/network*.yaml", "suspicionTimeout: 5s", "suspicionTimeout: 120s")),
@@ -62,8 +62,12 @@ def test_a_broken_fleet_fails_for_the_right_reason(name, fails, reason, edit, tm
     config = copied(tmp_path)
     for path in config.parent.glob(edit[0]):
         substitute(path, *edit[1:])
+    substitute(config, "GRID_GATEWAY: edge-eu-west", r'STORE_DB: "1", \g<0>')  # for quota-per-edge
     with brought_up(config, "embedded") as lab:
         scenario = BY_NAME[name]
+        if name == "shared_state":  # its steps are independent, and one sabotage can fail several
+            steps = [step for step in scenario.steps if step.title.startswith(fails)]
+            scenario = replace(scenario, steps=(fleet.STEADY, *steps))
         if name != "rolling_restart":  # its cleanup ends its streams
             scenario = replace(scenario, cleanup=actions.in_order())
         (record,) = run_scenarios(lab, [scenario], lambda *_: None, threading.Event(), {"convergence": 12.5})
