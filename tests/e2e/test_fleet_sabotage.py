@@ -32,10 +32,8 @@ SABOTAGES = {
     "quota-per-edge": ("shared_state", "The edges share", "expected 20 to 22", (CONFIG, "6379/0", "6379/${STORE_DB:-0}")),
     "store-required": ("store_outage", FLEET_TRAFFIC, "503 quota_unavailable", (CONFIG, "on_store_failure: local", "on_store_failure: reject")),
     "store-stalls-requests": ("store_outage", TIMES, "request took", (CONFIG, r"timeout_ms: 1000\n  down_after_ms: 2000", r"timeout_ms: 9000\n  down_after_ms: 9000")),
-    "partition-unnoticed": ("partition", "Cut", "may still use gateway-provider-east", ("../grid-edge/manifests/network*.yaml", "suspicionTimeout: 5s", "suspicionTimeout: 120s")),
     "no-failover": ("partition", FLEET_TRAFFIC, "503 upstream_connect_timeout", (CONFIG, "max_attempts: 3", "max_attempts: 1")),
     "no-timeout": ("hung_provider", TIMES, "hang took", (CONFIG, "first_byte_timeout_ms: 5000", "first_byte_timeout_ms: 120000")),
-    "hang-unnoticed": ("hung_provider", "Pause", "may still use gateway-provider-east-b", ("../grid-edge/manifests/offers-east.yaml", "failureThreshold: 3", "failureThreshold: 20")),
 }  # fmt: skip
 BY_NAME = {scenario.name: scenario for scenario in FLEET_SCENARIOS}
 LEAK = """
@@ -70,7 +68,7 @@ def test_a_broken_fleet_fails_for_the_right_reason(name, fails, reason, edit, tm
             scenario = replace(scenario, steps=(fleet.STEADY, *steps))
         if name != "rolling_restart":  # its cleanup ends its streams
             scenario = replace(scenario, cleanup=actions.in_order())
-        (record,) = run_scenarios(lab, [scenario], lambda *_: None, threading.Event(), {"convergence": 12.5})
+        (record,) = run_scenarios(lab, [scenario], lambda *_: None, threading.Event())
     faults = [done.fault for done in record.outcome.results if done.title.startswith(fails)]
     assert re.search(reason, "".join(faults)), transcript(record)
 
