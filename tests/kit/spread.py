@@ -11,7 +11,10 @@ from xdist.scheduler import LoadScopeScheduling
 from xdist.workermanage import WorkerController
 
 SLOWEST_FIRST: Final = (
+    "tests/e2e/test_grid_fleet.py",
     "tests/e2e/test_grid_edge.py",
+    "tests/e2e/test_sabotage.py",
+    "tests/test_install.py",
     "tests/edge/proof/test_grid.py",
     "tests/grid/test_three_clusters.py",
     "tests/forge/test_embedded_lab.py",
