@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import sys
 import zipfile
 from collections.abc import Iterator
 from importlib import metadata
@@ -28,7 +29,8 @@ def make(folder: Path) -> None:
 
 
 def needed(name: str) -> set[str]:
-    """The distribution and all it requires on this machine, by canonical name."""
+    """The distribution and all it requires, by canonical name. The system's Python may be an older patch release."""
+    oldest = {"python_full_version": f"{sys.version_info.major}.{sys.version_info.minor}.0"}
     found: set[tuple[str, str]] = set()
     waiting = [(name, "")]
     while waiting:
@@ -36,8 +38,9 @@ def needed(name: str) -> set[str]:
             continue
         found.add(item)
         for requirement in map(Requirement, metadata.requires(item[0]) or ()):
-            if requirement.marker is None or requirement.marker.evaluate({"extra": item[1]}):
-                waiting += [(requirement.name, extra) for extra in ("", *requirement.extras)]
+            marker, extra = requirement.marker, {"extra": item[1]}
+            if marker is None or marker.evaluate(extra) or marker.evaluate(extra | oldest):
+                waiting += [(requirement.name, each) for each in ("", *requirement.extras)]
     return {_canonical(name) for name, _ in found}
 
 
