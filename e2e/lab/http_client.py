@@ -21,7 +21,7 @@ import httpx
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """A response, or status 0 and the transport *error*. took_s: the time until the last byte."""
+    """A response, or status 0 with the transport *error* and the body so far. took_s: until the last byte."""
 
     status: int
     headers: Mapping[str, str] = field(default_factory=dict)
@@ -95,16 +95,18 @@ class HttpConnection:
             content=body,
             extensions={"sni_hostname": endpoint.name, "timeout": self._timeout, "trace": self._on_event},
         )
+        data = bytearray()
         try:
             with closing(self._transport.handle_request(request)) as response:
-                data = response.read()
+                for piece in response.iter_bytes():
+                    data += piece
         except (httpx.HTTPError, OSError) as error:
             self.close()
-            return HttpResponse(0, error=_describe(error), took_s=time.monotonic() - started)
+            return HttpResponse(0, {}, bytes(data), _describe(error), took_s=time.monotonic() - started)
         announces_close = "close" in response.headers.get("connection", "").lower()
         self._kept_alive = response.http_version == "HTTP/1.1" and not announces_close
         return HttpResponse(
-            response.status_code, dict(response.headers), data, took_s=time.monotonic() - started
+            response.status_code, dict(response.headers), bytes(data), took_s=time.monotonic() - started
         )
 
     def _on_event(self, event: str, _details: object) -> None:

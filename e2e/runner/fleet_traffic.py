@@ -46,7 +46,7 @@ class FleetTraffic(BackgroundTraffic):
                 request_id, stream = f"{self._id}-{number}-{index}", index % _STREAM_EVERY == 0
                 session = None if index % _SESSION_EVERY else f"{self._id}-{index % _SESSIONS}"
                 response = client.chat(session=session, stream=stream, headers={"X-Request-ID": request_id})
-                error = response.error or response.code or (stream_error(response) if stream else "")
+                error = response.code or (stream_error(response) if stream else response.error)
                 self._sent.append(
                     TrafficSample(
                         at, response.took_s, response.status, request_id, error, connected_at=connected_at
@@ -55,14 +55,14 @@ class FleetTraffic(BackgroundTraffic):
 
 
 def stream_error(response: HttpResponse) -> str:
-    """Return the code of a stream's error event, `truncated`, or an empty string for a complete stream."""
+    """Return why a stream failed, if it did. The edge follows an error event with a transport error."""
     last = response.body.rstrip().rpartition(b"\n")[2].removeprefix(b"data: ")
     if last == b"[DONE]":
-        return ""
+        return response.error
     try:
         return str(json.loads(last)["error"]["code"])
     except (ValueError, KeyError, TypeError):
-        return "truncated"
+        return response.error or "truncated"
 
 
 def join_edge_logs(

@@ -84,7 +84,7 @@ def test_a_request_is_sent_once(send, path, status):
     with serve() as server:
         response = send(server.endpoint, "GET", path)
     assert (response.status, server.paths) == (status, [path])
-    assert response.body == (b"api.grid.test\xff" if status else b"")
+    assert response.body == (b"" if path == "/drop" else b"api.grid.test\xff")
     assert is_tls_rejection(response.error) is (path == "/drop")
 
 
