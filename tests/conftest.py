@@ -10,7 +10,10 @@ import pytest
 from hypothesis import settings
 
 pytest.register_assert_rewrite(
-    "tests.kit.engine_contract", "tests.kit.host_contract", "tests.kit.material_contract"
+    "tests.kit.clusters_contract",
+    "tests.kit.engine_contract",
+    "tests.kit.host_contract",
+    "tests.kit.material_contract",
 )
 
 # These come after the registration, because they import the modules that it names.

@@ -21,7 +21,7 @@ from forge.host.clusters.kind import kind_cli, nodes
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.clusters.kind.nodes import Node
-from forge.host.clusters.kind.observe import PROBE_TIMEOUT_S, KindObserver
+from forge.host.clusters.kind.observe import KindObserver
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.engine import Engine, EngineError
@@ -31,6 +31,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
+_PROBE_TIMEOUT_S: Final = 2.0
 MAX_PARALLEL_CREATIONS: Final = 3
 """A creation is idle a third of the time, so three fill two cores. More would risk timeouts."""
 
@@ -280,7 +281,7 @@ class KindClusters:
 
 def _pending_api(api: ClusterApi) -> str:
     with suppress(ApiUnreachable, WrongCluster):
-        if api.get("/readyz", PROBE_TIMEOUT_S)[0] == 200:
+        if api.get("/readyz", _PROBE_TIMEOUT_S)[0] == 200:
             return ""
     return "its nodes to boot"
 

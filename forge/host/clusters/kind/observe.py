@@ -17,7 +17,7 @@ from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
 from forge.plan.values import Observed, Owner, Phase
 
-PROBE_TIMEOUT_S = 2.0
+_MARKER_TIMEOUT_S = 10.0  # a busy API server must not look stopped; a stopped one refuses at once
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class KindObserver:
         return target.as_broken(self._network_owner(), "its creation was interrupted")
 
     def _marker(self, api: ClusterApi) -> owner_marker.OwnerMarker | str | None:
-        return owner_marker.read(api, PROBE_TIMEOUT_S) or owner_marker.uid(api)
+        return owner_marker.read(api, _MARKER_TIMEOUT_S) or owner_marker.uid(api)
 
     def _as_stopped(self, detail: str) -> Observed:
         return self.target.as_stopped(self._network_owner(), detail)
