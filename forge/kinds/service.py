@@ -59,7 +59,7 @@ def _desired_or_pending(service: Service, spec: Environment, context: PlanContex
         if context.files is None or all(map(context.files.exists, generated)):
             return _desired(_render(service, spec, context), spec, context)
     except TemplateFailed:
-        if not reads_runtime_values(service):
+        if not reads_runtime_values(service, spec):
             raise
     return replace(_desired(service, spec, context), fingerprint="", resource=None)
 

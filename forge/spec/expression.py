@@ -1,6 +1,7 @@
 """Parse {{ }} templates and look up their paths.
 
     {{ cluster.properties.region }}    a dotted path that starts with one of ROOTS
+    {{ captures[cluster.name].ip }}    a key in brackets is itself a path, under cluster, stack or item
     {{ "{{" }}                         a quoted literal, used to escape braces
 
 There are no filters, conditions or loops. Both validation and forge/stack/template.py use this module.
@@ -10,7 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from functools import lru_cache
 
@@ -26,7 +27,11 @@ ROOTS: Mapping[str, str] = {
 }
 """The top-level template variables and their usage hints."""
 
-_WORD = re.compile(r"[A-Za-z0-9_-]+")
+_WORD = r"[A-Za-z0-9_-]+"
+# Keys never depend on runtime values, so that the planner knows what each step reads.
+_KEY = rf"\[(?:cluster|stack|item)(?:\.{_WORD})*\]"
+_PATH = re.compile(rf"{_WORD}(?:\.{_WORD}|{_KEY})*")
+_SEGMENT = re.compile(rf"{_WORD}|{_KEY}")
 
 
 class Unknown(Enum):
@@ -38,7 +43,10 @@ class Unknown(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """One {{ }} expression: a path in `words`, or else a `literal`. start, end: offsets of its braces."""
+    """One {{ }} expression: a path in `words`, or else a `literal`.
+
+    A key keeps its brackets in `words`. start, end: offsets of the braces.
+    """
 
     words: tuple[str, ...]
     literal: str
@@ -46,7 +54,12 @@ class Expression:
     end: int
 
     def __str__(self) -> str:
-        return ".".join(self.words) if self.words else f'"{self.literal}"'
+        return ".".join(self.words).replace(".[", "[") if self.words else f'"{self.literal}"'
+
+    @property
+    def keys(self) -> tuple[tuple[str, ...], ...]:
+        """The paths in brackets."""
+        return tuple(key for word in self.words if (key := _key(word)))
 
 
 class TemplateSyntaxError(ValueError):
@@ -91,12 +104,17 @@ def _expression(text: str, start: int) -> Expression:
     if end < 0:
         raise TemplateSyntaxError("a template is opened with {{ and never closed", start)
     inner = text[start + 2 : end].strip()
-    words = tuple(inner.split("."))
     if not inner:
         raise TemplateSyntaxError("a template is empty", start)
-    if not all(_WORD.fullmatch(word) for word in words):
-        raise TemplateSyntaxError('expected a dotted path or a double-quoted literal such as "{{"', start)
-    return Expression(words, "", start, end + 2)
+    if _PATH.fullmatch(inner):
+        return Expression(tuple(_SEGMENT.findall(inner)), "", start, end + 2)
+    if re.match(rf"{_WORD}(?:\.{_WORD})*\[", inner):
+        raise TemplateSyntaxError("a key in brackets must be a path under cluster, stack or item", start)
+    raise TemplateSyntaxError('expected a dotted path or a double-quoted literal such as "{{"', start)
+
+
+def _key(word: str) -> tuple[str, ...]:
+    return tuple(word[1:-1].split(".")) if word.startswith("[") else ()
 
 
 @lru_cache(maxsize=256)  # each template is checked once per cluster
@@ -105,8 +123,35 @@ def expressions(text: str) -> tuple[Expression, ...]:
     return tuple(piece for piece in parse(text) if isinstance(piece, Expression) and piece.words)
 
 
+def bound_expressions(text: str, scope: Mapping[str, object]) -> Iterator[Expression]:
+    """Yield the path expressions with their keys filled in, skipping any that are invalid or unknown."""
+    try:
+        found = expressions(text)
+    except TemplateSyntaxError:
+        return
+    for expression in found:
+        if words := bind(expression.words, scope):
+            yield replace(expression, words=words)
+
+
+def bind(words: tuple[str, ...], scope: Mapping[str, object]) -> tuple[str, ...] | None:
+    """Replace each key in brackets by its value. Returns None if one has no value in *scope*."""
+    try:
+        return tuple(as_text(_walk(key, scope)) if (key := _key(word)) else word for word in words)
+    except (UndefinedPath, ValueError):
+        return None
+
+
 def look_up(words: tuple[str, ...], scope: Mapping[str, object]) -> object:
-    """Resolve a path in *scope*, returning LATER for a runtime value. Raises UndefinedPath."""
+    """Resolve a path in *scope*, returning LATER for a runtime value.
+
+    Raises UndefinedPath, or ValueError if a key is a list or mapping.
+    """
+    keys = [_walk(key, scope) if (key := _key(word)) else word for word in words]
+    return Unknown.LATER if Unknown.LATER in keys else _walk(tuple(map(as_text, keys)), scope)
+
+
+def _walk(words: tuple[str, ...], scope: Mapping[str, object]) -> object:
     value: object = scope
     for depth, word in enumerate(words):
         if value is Unknown.ANY:

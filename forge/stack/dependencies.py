@@ -20,7 +20,7 @@ from forge.plan.interfaces.files import Files
 from forge.plan.kind_config import has_custom_cni
 from forge.plan.resources import BalancerResource, StepResource
 from forge.plan.values import Desired, Key, Need
-from forge.spec.expression import TemplateSyntaxError, expressions
+from forge.spec.expression import bound_expressions
 from forge.spec.model import Cluster, Environment
 from forge.spec.services import Service
 from forge.spec.steps import ForEachStep, SecretStep, Step
@@ -65,7 +65,7 @@ def with_dependencies(
             _add_cluster_edges(key, desired, found[key])
     for cluster in spec.spec.clusters:
         own = [(key, step) for key, step in steps if step.cluster == cluster.name and key in desired]
-        _add_step_edges(own, desired, producers, found)
+        _add_step_edges(cluster, own, desired, producers, found)
         _add_file_edges(cluster, own, _output_paths(spec, own), found)
         if balancer := desired.get(Key("balancer", cluster.name)):
             readable = None if files is None else files.within(spec.spec.root)
@@ -77,7 +77,7 @@ def with_dependencies(
         edges = found.get(Key("service", service.name))
         if edges is not None:
             _add_service_edges(service, spec, desired, steps, edges)
-            _add_template_edges(texts(service), producers, desired, edges)
+            _add_template_edges(_service_paths(service, spec), producers, desired, edges)
     return {key: _merge_edges(d, found[key]) for key, d in desired.items()}
 
 
@@ -100,6 +100,7 @@ def _add_cluster_edges(key: Key, desired: Mapping[Key, Desired], edges: _Edges) 
 
 
 def _add_step_edges(
+    cluster: Cluster,
     own: Sequence[tuple[Key, StepResource]],
     desired: Mapping[Key, Desired],
     producers: Mapping[tuple[str, str], tuple[Key, ...]],
@@ -121,7 +122,8 @@ def _add_step_edges(
         if reruns(step.step):
             edges.follows.update(since_rerun.pop(step.stack, ()))
         since_rerun.setdefault(step.stack, []).append(key)
-        _add_template_edges(texts(step.step.model_dump(by_alias=True)), producers, desired, edges)
+        paths = _paths(texts(step.step.model_dump(by_alias=True)), _static_scope(cluster, step.stack))
+        _add_template_edges(paths, producers, desired, edges)
         for capture in step.reads:
             made = producers.get(capture, ())
             edges.needs |= {Need(k) for k in made if k != key}
@@ -181,13 +183,13 @@ def _first_to_need(
 
 
 def _add_template_edges(
-    found: Iterable[str],
+    paths: Iterable[tuple[str, ...]],
     producers: Mapping[tuple[str, str], tuple[Key, ...]],
     desired: Mapping[Key, Desired],
     edges: _Edges,
 ) -> None:
     """Add dependencies on the captures, certificates and secrets that the templates read."""
-    for words in _paths(found):
+    for words in paths:
         match words:
             case ("captures", cluster, key):
                 keys = producers.get((cluster, key), ())
@@ -201,17 +203,18 @@ def _add_template_edges(
         edges.follows |= {k for k in keys if k in desired}
 
 
-def reads_runtime_values(service: Service) -> bool:
+def reads_runtime_values(service: Service, spec: Environment) -> bool:
     """Whether the service's templates read captures, certificates or secrets."""
-    return any(words[0] in ("captures", "certificates", "secrets") for words in _paths(texts(service)))
+    return any(words[0] in ("captures", "certificates", "secrets") for words in _service_paths(service, spec))
 
 
-def _paths(found: Iterable[str]) -> Iterator[tuple[str, ...]]:
-    for text in found:
-        try:
-            yield from (e.words for e in expressions(text) if e.words)
-        except TemplateSyntaxError:
-            continue
+def _service_paths(service: Service, spec: Environment) -> Iterator[tuple[str, ...]]:
+    cluster = next((c for c in spec.spec.clusters if c.name == service.from_cluster), None)
+    return _paths(texts(service), _static_scope(cluster, "") if cluster else {})
+
+
+def _paths(found: Iterable[str], scope: Scope) -> Iterator[tuple[str, ...]]:
+    return (expression.words for text in found for expression in bound_expressions(text, scope))
 
 
 def texts(value: object) -> Iterator[str]:
@@ -280,14 +283,14 @@ def _output_paths(spec: Environment, steps: Sequence[tuple[Key, StepResource]]) 
                 yield _normal(path), key
 
 
+def _static_scope(cluster: Cluster, stack: str) -> Scope:
+    return {"cluster": {"name": cluster.name, "properties": cluster.properties}, "stack": {"name": stack}}
+
+
 def _render_static(text: str, cluster: Cluster, stack: str) -> str | None:
     """Render a template, or return None if it needs runtime values."""
-    scope: Scope = {
-        "cluster": {"name": cluster.name, "properties": cluster.properties},
-        "stack": {"name": stack},
-    }
     try:
-        return render(text, scope)
+        return render(text, _static_scope(cluster, stack))
     except TemplateFailed:
         return None
 

@@ -14,9 +14,9 @@ from forge.errors import ForgeError
 from forge.plan.interfaces.files import Files
 from forge.plan.resources import StepResource
 from forge.plan.values import Key
-from forge.spec.expression import TemplateSyntaxError, expressions
 from forge.spec.model import Cluster, Environment
-from forge.spec.rules.template_uses import StackInstance, TemplateAnalysis, TemplateUse, in_stack
+from forge.spec.rules.captures import captures_in
+from forge.spec.rules.template_uses import StackInstance, TemplateAnalysis, in_stack
 from forge.spec.steps import Step
 
 KIND = "step"
@@ -59,17 +59,8 @@ def _reads(found: TemplateAnalysis) -> dict[object, dict[tuple[str, str], None]]
     """Map each step's index to the captures that it reads, including its own."""
     names: dict[object, dict[tuple[str, str], None]] = {}
     for use in found.uses:
-        names.setdefault(use.path[_STEP], {}).update(dict.fromkeys(_captures(use)))
+        names.setdefault(use.path[_STEP], {}).update({(c, key): None for c, key, _ in captures_in(use)})
     return names
-
-
-def _captures(use: TemplateUse) -> Iterator[tuple[str, str]]:
-    try:
-        for one in expressions(use.text):
-            if one.words[0] == "captures" and len(one.words) == 3:
-                yield one.words[1], one.words[2]
-    except TemplateSyntaxError:
-        return
 
 
 def _writes(found: TemplateAnalysis) -> dict[object, dict[str, None]]:

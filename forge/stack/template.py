@@ -14,6 +14,7 @@ from pydantic.alias_generators import to_camel
 from forge.errors import OperationFailed
 from forge.plan.facts import RuntimeFacts
 from forge.spec.expression import (
+    Expression,
     TemplateSyntaxError,
     UndefinedPath,
     Unknown,
@@ -82,7 +83,7 @@ def render(text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES) -> str
         for piece in parse(text):
             part = piece if isinstance(piece, str) else piece.literal
             if not isinstance(piece, str) and piece.words:
-                part = _value(piece.words, values)
+                part = _value(piece, values)
             parts.append(part)
             size += len(part.encode())
             if size > max_bytes:
@@ -94,10 +95,10 @@ def render(text: str, values: Scope, *, max_bytes: int = MAX_FIELD_BYTES) -> str
     return "".join(parts)
 
 
-def _value(words: tuple[str, ...], values: Scope) -> str:
-    shown = f"{{{{ {'.'.join(words)} }}}}"
+def _value(expression: Expression, values: Scope) -> str:
+    shown = f"{{{{ {expression} }}}}"
     try:
-        value = look_up(words, values)
+        value = look_up(expression.words, values)
         if isinstance(value, Unknown):
             raise TemplateFailed(
                 "FG0131", f"{shown} has no value yet", hint="run `praxis-forge config validate`"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from forge.spec.expression import TemplateSyntaxError, expressions
+from forge.spec.expression import bound_expressions
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path, dotted
 from forge.spec.problems import Problem
@@ -92,18 +92,17 @@ def _needs(found: TemplateAnalysis) -> Iterator[_CaptureUse]:
         if capture.instance.cluster is not None and capture.key is not None:
             producers.setdefault((capture.instance.cluster, capture.key), []).append(capture)
     for use in found.uses:
-        for cluster, key, offset in _captures_in(use.text):
+        for cluster, key, offset in captures_in(use):
             if (cluster, key) in producers:
                 yield _CaptureUse(use, f"captures.{cluster}.{key}", offset, tuple(producers[cluster, key]))
 
 
-def _captures_in(text: str) -> Iterator[tuple[str, str, int]]:
-    try:
-        for expression in expressions(text):
-            if expression.words[0] == "captures" and len(expression.words) == 3:
-                yield expression.words[1], expression.words[2], expression.start
-    except TemplateSyntaxError:
-        return
+def captures_in(use: TemplateUse) -> Iterator[tuple[str, str, int]]:
+    """Yield the cluster, key and offset of each capture that a template reads."""
+    for expression in bound_expressions(use.text, use.scope):
+        match expression.words:
+            case ("captures", cluster, key):
+                yield cluster, key, expression.start
 
 
 def _node(instance: StackInstance | None) -> Node | None:

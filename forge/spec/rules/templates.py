@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from pydantic.alias_generators import to_camel
 
@@ -19,6 +19,7 @@ from forge.spec.expression import (
     UndefinedPath,
     Unknown,
     as_text,
+    bind,
     expressions,
     look_up,
 )
@@ -111,17 +112,24 @@ def _check_use(use: TemplateUse, environment: Environment) -> Iterator[_Template
         )
         return
     for expression in found:
-        shown = f"{{{{ {expression} }}}}"
-        try:
-            value = look_up(expression.words, use.scope)
-            if value is not Unknown.LATER:
-                as_text(value)
-        except UndefinedPath as absent:
-            yield _undefined_path(expression, absent, use, environment)
-        except ValueError as no_text:
-            yield _TemplateProblem(
-                "FG0131", f"{shown} {no_text}", "select one of its fields", expression.start, shown
-            )
+        for words in filter(None, (*expression.keys, bind(expression.words, use.scope))):
+            yield from _check_path(replace(expression, words=words), use, environment)
+
+
+def _check_path(
+    expression: Expression, use: TemplateUse, environment: Environment
+) -> Iterator[_TemplateProblem]:
+    shown = f"{{{{ {expression} }}}}"
+    try:
+        value = look_up(expression.words, use.scope)
+        if value is not Unknown.LATER:
+            as_text(value)
+    except UndefinedPath as absent:
+        yield _undefined_path(expression, absent, use, environment)
+    except ValueError as no_text:
+        yield _TemplateProblem(
+            "FG0131", f"{shown} {no_text}", "select one of its fields", expression.start, shown
+        )
 
 
 def _undefined_path(

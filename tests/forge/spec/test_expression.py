@@ -76,6 +76,16 @@ def test_unresolved_paths(path: str, depth: int, known: tuple[str, ...]) -> None
 
 
 @pytest.mark.parametrize(
+    ("path", "value"),
+    [("a[item.key].0", 1), ("a[item.key][item.index].c", "x"), ("a[cluster.name]", Unknown.LATER)],
+)
+def test_a_key_in_brackets_is_looked_up_first(path: str, value: object) -> None:
+    (expression,) = expressions(f"{{{{ {path} }}}}")
+    scope = SCOPE | {"item": {"key": "b", "index": 1}, "cluster": Unknown.ANY}
+    assert (str(expression), look_up(expression.words, scope)) == (path, value)
+
+
+@pytest.mark.parametrize(
     ("value", "text"), [("x", "x"), (1, "1"), (1.5, "1.5"), (True, "true"), (False, "false"), ("", "")]
 )
 def test_values_formatted_as_text(value: object, text: str) -> None:

@@ -130,3 +130,18 @@ def test_a_service_waits_for_the_stacks_it_names(desired: dict[Key, Desired]) ->
 
 def test_a_standalone_service_has_no_dependencies(desired: dict[Key, Desired]) -> None:
     assert needs(desired, Key("service", "alone")) == set()
+
+
+def test_a_key_in_brackets_gives_the_same_dependencies_as_a_literal_one(desired):
+    text = (
+        FILE.replace("stacks: [seeds]", "stacks: [seeds], properties: {peer: east, leaf: web}")
+        .replace("    - name: edge\n", "    - name: edge\n      fromCluster: west\n")
+        .replace("captures.east", "captures[cluster.properties.peer]")
+        .replace("certificates.web", "certificates[cluster.properties.leaf]")
+    )
+    spec = load_text(text).environment
+    bare = {key: Desired(key, "", "f", found.resource) for key, found in desired.items()}
+    bracketed = with_dependencies(spec, bare, flattened(spec))
+    for key in (SEEDS, PINS, Key("service", "edge")):
+        assert (bracketed[key].needs, bracketed[key].follows) == (desired[key].needs, desired[key].follows)
+    assert LEAF in bracketed[PINS].follows

@@ -36,6 +36,7 @@ def messages(text: str) -> list[str]:
         pytest.param({"a": ["s"]}, {"s": [capture("ip"), use("captures.a.ip")]}, id="an earlier step of the same stack"),
         pytest.param({"a": ["use"], "b": ["make"]}, {"make": [capture("ip")], "use": [use("captures.b.ip")]}, id="another cluster"),
         pytest.param({"a": ["m", "u"], "b": ["m", "u"]}, {"m": [capture("ip")], "u": [use("captures.a.ip", "captures.b.ip")]}, id="each other's, made before"),
+        pytest.param({"a": ["s"], "b": ["s"]}, {"s": [capture("ip"), use("captures[cluster.name].ip")], "unused": [use("captures[cluster.name].x")]}, id="each cluster's own"),
         pytest.param({"a": ["s", "s"]}, {"s": [use("captures.a.ip"), capture("ip")][::-1]}, id="a stack listed twice"),
         pytest.param({"a": ["m", "u"]}, {"m": [f"{{type: for-each, property: l, steps: [{capture('ip-{{ item }}')}]}}"], "u": [use("captures.a.ip-x", "captures.a.ip-y")]}, id="made inside for-each, an item in the key"),
     ],
@@ -44,6 +45,11 @@ def test_a_capture_before_its_use_is_valid(
     clusters: dict[str, list[str]], stacks: dict[str, list[str]]
 ) -> None:
     assert messages(file(clusters, stacks)) == []
+
+
+def test_a_key_in_brackets_is_checked_like_a_literal_one() -> None:
+    early = file({"a": ["s"]}, {"s": [use("captures[cluster.name].ip"), capture("ip")]})
+    assert messages(early) == messages(early.replace("[cluster.name]", ".a")) != []
 
 
 def test_a_cycle_in_one_cluster_names_its_closing_edge() -> None:

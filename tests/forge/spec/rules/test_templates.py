@@ -45,6 +45,10 @@ def test_valid_template_paths(path: str) -> None:
         ("cluster.properties.image.x", 'FG0131 each of the clusters "a", "b" has no property "image.x", for {{ cluster.properties.image.x }}'),
         ("cluster.properties.list.1", 'FG0131 cluster "b" has no property "list.1", for {{ cluster.properties.list.1 }}'),
         ("cluster.properties.list", "FG0131 {{ cluster.properties.list }} is a list; only strings, numbers and booleans can be substituted"),
+        ("certificates[cluster.properties.image.tag].sha256", 'FG0131 {{ certificates.v.sha256 }}: there is no "certificates.v"'),
+        ("certificates[cluster.nam].sha256", 'FG0131 {{ cluster.nam }}: there is no "cluster.nam"'),
+        ("secrets[item].sha256", "FG0131 {{ item }}: item exists only inside a for-each step"),
+        ("secrets[cluster.properties.list].sha256", "FG0131 {{ cluster.properties.list }} is a list; only strings, numbers and booleans can be substituted"),
         ("stack.x", 'FG0131 {{ stack.x }}: there is no "stack.x"'),
         ("item", "FG0131 {{ item }}: item exists only inside a for-each step"),
         ("network.zone", 'FG0131 {{ network.zone }}: there is no "network.zone"'),
@@ -66,6 +70,10 @@ def test_unresolved_template_paths(path: str, expected: str) -> None:
     ("text", "expected"),
     [
         ("{{ cluster.name", "FG0130 a template is opened with {{ and never closed"),
+        (
+            "{{ secrets[captures.a.name].sha256 }}",
+            "FG0130 a key in brackets must be a path under cluster, stack or item",
+        ),
         ("{{ }}", "FG0130 a template is empty"),
         ("{{ .Values.x }}", 'FG0130 expected a dotted path or a double-quoted literal such as "{{"'),
         ("{{ a | b }}", 'FG0130 expected a dotted path or a double-quoted literal such as "{{"'),
