@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from forge.errors import ForgeError
 from forge.plan.interfaces.files import Files
-from forge.spec.steps import CaptureStep, ManifestStep, Step, TemplateManifestStep, WaitStep
+from forge.spec.steps import CaptureStep, ForEachStep, ManifestStep, Step, TemplateManifestStep, WaitStep
 from forge.stack.directories import list_manifests
 
 _OPAQUE = frozenset({"url", "helm", "kustomize", "exec", "delete"})
@@ -20,6 +20,8 @@ def needs_load_balancer(step: Step, files: Files | None) -> bool:
     if "metallb" in namespace or "{{" in namespace:
         return True
     match step:
+        case ForEachStep():
+            return any(needs_load_balancer(inner, files) for inner in step.steps)
         case CaptureStep():
             return not (step.resource.startswith("service/") and step.jsonpath == "{.spec.clusterIP}")
         case ManifestStep() | TemplateManifestStep():

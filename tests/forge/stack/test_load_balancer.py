@@ -16,7 +16,7 @@ kind: Environment
 metadata: {name: lab}
 spec:
   runtime: {provider: docker}
-  clusters: [{name: east, stacks: [app]}]
+  clusters: [{name: east, stacks: [app], properties: {l: [x]}}]
   stacks: {app: {steps: [%s, {type: exec, command: [date]}]}}
   services: [{name: web, image: "app:1", after: [east/app]}]
 """
@@ -37,6 +37,8 @@ BALANCER, WEB = Key("balancer", "east"), Key("service", "web")
         ("{type: configmap, name: a, namespace: metallb-system, data: {a: b}}", True),
         ("{type: wait, resource: deployment/x, condition: available, timeout: 5s}", True),
         ("{type: kustomize, path: pools}", True),
+        ("{type: for-each, property: l, steps: [{type: manifest, path: service.yaml}]}", False),
+        ("{type: for-each, property: l, steps: [{type: manifest, path: pools}]}", True),
     ],
 )
 def test_which_step_waits(tmp_path, step, waits):
