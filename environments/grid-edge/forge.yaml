@@ -50,22 +50,26 @@ spec:
     - {name: demo-api-key, bytes: 24, encoding: hex}
     - {name: provider-token, bytes: 24, encoding: hex}
 
-  # Stacks that need no load-balancer address come first, so they run while MetalLB starts.
+  # Another provider region takes a leaf above, a site here and a cluster.
+  x-sites: &sites
+    - {name: provider-east, role: provider, region: us-east, zone: us-east-1}
+    - {name: provider-west, role: provider, region: eu-west, zone: eu-west-1}
+    - {name: edge-control, role: edge, region: us-east, zone: us-east-2}
+    - {name: edge-us-east, role: edge, region: us-east, zone: us-east-3}
+    - {name: edge-eu-west, role: edge, region: eu-west, zone: eu-west-3}
   clusters:
     - name: provider-east
-      properties: {operators: 1, sims: [{name: sim-a, provider: provider-east-a}, {name: sim-b, provider: provider-east-b}]}
-      stacks: [base, models, swim, east, provider]
-    - name: provider-west
-      properties: {operators: 1, sims: [{name: sim, provider: provider-west}]}
-      stacks: [base, models, swim, west, provider]
-    - name: edge-control
-      properties: {operators: 2}
-      stacks: [base, swim, grid-control, edge-config]
+      properties: {operators: 1, sites: *sites, sims: [{name: sim-a, offer: sim-a, provider: provider-east-a},
+                                                       {name: sim-b, offer: sim-b, provider: provider-east-b}]}
+      stacks: &provider [base, models, swim, provider]  # the first two run while MetalLB starts
+    - {name: provider-west, stacks: *provider,
+       properties: {operators: 1, sites: *sites, sims: [{name: sim, offer: sim-west, provider: provider-west}]}}
+    - {name: edge-control, stacks: [base, swim, grid-control, edge-config], properties: {operators: 2, sites: *sites}}
 
   x-capture: &capture {type: capture, namespace: grid-system, timeout: 60s, interval: 200ms}
   x-wait: &wait {type: wait, namespace: grid-system, condition: available, timeout: 120s}
   x-operator-env: &operator-env {type: configmap, name: grid-operator-env, namespace: grid-system}
-  x-site: &site {GRID_SITE: "{{ cluster.name }}", GRID_LEASE_S: "20", GRID_GATEWAY_SERVICE: "grid-system/provider-gateway:8443"}
+  x-site: &site {GRID_SITE: "{{ cluster.name }}", GRID_SWIM_ADVERTISE: "{{ captures[cluster.name].swim-ip }}:7946"}
   stacks:
     base:
       description: Grid's CRDs and accounts, the gossip key, and GridSites with pinned certificates
@@ -74,7 +78,7 @@ spec:
         - {type: manifest, path: ../../grid/deploy/rbac}
         - {type: manifest, path: policies}
         - {type: secret, name: grid-swim-key, namespace: grid-system, secrets: {key: grid-swim-key}}
-        - {type: template-manifest, path: manifests/sites.yaml}
+        - {type: for-each, property: sites, steps: [{type: template-manifest, path: manifests/site.yaml}]}
     models:
       description: Simulated model servers behind a gateway that admits only edges, over mutual TLS
       steps:
@@ -83,7 +87,8 @@ spec:
           property: sims
           steps:
             - {type: template-manifest, path: manifests/sim.yaml}
-            - {<<: *capture, key: "{{ item.name }}-ip", resource: "service/{{ item.name }}", jsonpath: "{.spec.clusterIP}"}
+            - {<<: *capture, key: "{{ item.name }}", resource: "service/{{ item.name }}", jsonpath: "{.spec.clusterIP}"}
+            - {type: template-manifest, path: manifests/offer.yaml}
         - {type: configmap, name: provider-gateway, namespace: grid-system, files: {praxis.yaml: configs/praxis-provider.yaml}}
         - {type: manifest, path: manifests/provider-gateway.yaml}
     swim:
@@ -91,17 +96,10 @@ spec:
       steps:
         - {type: manifest, path: ../../grid/deploy/swim}
         - {<<: *capture, key: swim-ip, resource: service/grid-swim, jsonpath: "{.status.loadBalancer.ingress[0].ip}"}
-    east:
-      steps:
-        - {<<: *operator-env, data: {<<: *site, GRID_SWIM_ADVERTISE: "{{ captures.provider-east.swim-ip }}:7946"}}
-        - {type: template-manifest, path: manifests/offers-east.yaml}
-    west:
-      steps:
-        - {<<: *operator-env, data: {<<: *site, GRID_SWIM_ADVERTISE: "{{ captures.provider-west.swim-ip }}:7946"}}
-        - {type: template-manifest, path: manifests/offers-west.yaml}
     provider:
       description: The operator and GridNetwork of a provider cluster
       steps:
+        - {<<: *operator-env, data: {<<: *site, GRID_LEASE_S: "20", GRID_GATEWAY_SERVICE: "grid-system/provider-gateway:8443"}}
         - {type: template-manifest, path: manifests/operator.yaml}
         - {type: template-manifest, path: manifests/network.yaml}
         - {<<: *wait, resource: deployment/provider-gateway}
@@ -109,8 +107,7 @@ spec:
     grid-control:
       description: The operator and GridNetwork that render each edge's overlay and topology
       steps:
-        - <<: *operator-env
-          data: {GRID_SITE: edge-control, GRID_LEASE_S: "10", GRID_SWIM_ADVERTISE: "{{ captures.edge-control.swim-ip }}:7946"}
+        - {<<: *operator-env, data: {<<: *site, GRID_LEASE_S: "10"}}
         - {type: template-manifest, path: manifests/operator.yaml}
         - {type: template-manifest, path: manifests/network-control.yaml}
         - {<<: *wait, resource: deployment/grid-operator}

@@ -8,17 +8,20 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from e2e.lab.grid_lab import CLUSTERS, EAST, MODEL, GridLab
+from e2e.lab.grid_lab import CLUSTERS, EAST, EU, MODEL, US, WEST, GridLab
 from e2e.lab.kube import CORE, POLICIES
 from e2e.main import SCENARIOS
 from e2e.scenarios import loss
 from e2e.steps import temporary
 from e2e.steps.isolation.pods import LABEL
-from tests.kit.grid_labs import brought_up, copied, run_one, transcript
+from tests.kit.eventually import eventually
+from tests.kit.grid_labs import brought_up, copied, run_one, substitute, transcript
+from tests.kit.guides import blocks
 from tests.kit.praxis_forge import processes_with
 
 QUICK = ("failover", "boundary", "location", "drain")
@@ -99,6 +102,27 @@ def test_exported_logs_cover_the_lab_and_hold_no_secret(lab, tmp_path):
     assert any(EAST in log.read_text() for log in tmp_path.glob(f"clusters/{EAST}/*/grid-operator-*/*.log"))
     exported = b"".join((tmp_path / name).read_bytes() for name in files)
     assert {secret.read_bytes() in exported for secret in lab.state.glob("secrets/*/value")} == {False}
+
+
+@pytest.mark.slow
+async def test_the_readmes_three_lines_add_a_region_to_the_running_lab(lab):
+    """This changes the lab, so it comes last."""
+    leaf, site, cluster = blocks("environments/grid-edge/README.md", "text")[-1].splitlines()
+    lab.forge("evidence", "mark")
+    for line, last in (
+        (leaf, "name: public,"),
+        (site, "name: edge-eu-west, role"),
+        (cluster, "name: edge-control, stacks"),
+    ):
+        substitute(lab.config, rf"(?m)^( +)- .*{last}.*\n", rf"\g<0>\1{line}\n")
+    lab.forge("up", timeout_s=300)
+    assert lab.forge.data("evidence", "diff")["differences"] == []
+    for old in (EAST, WEST):
+        lab.forge("fault", "kill", f"{old}/grid-system/deployment/provider-gateway")
+    for edge in (US, EU):
+        client = lab.client(edge)
+        with closing(client.connection):
+            await eventually(lambda c=client: c.chat().status == 200, f"the south answers at {edge}", 60)
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from e2e.lab.grid_lab import CONTROL, EAST, EDGE, SYNC, WEST
+from e2e.lab.grid_lab import CONTROL, EAST, EAST_B, EDGE, SYNC, WEST
 from e2e.lab.kube import APPS, CORE
 from e2e.main import SCENARIOS
 from e2e.runner.recorder import run_scenarios
@@ -59,6 +59,12 @@ def drop_west(run):
     eventually(checks.overlay("west is dropped", checks.closed_to_all(WEST)), 60)(run)
 
 
+def drop_sim_b(run):
+    actions.set_drain("all", (EAST, "sim-b"))(run)
+    eventually(checks.overlay("sim-b is closed", checks.closed_to_new(EAST, names=(EAST_B,))), 60)(run)
+    eventually(checks.edge_has_revision(), 60)(run)
+
+
 def ignore_overlay_age(run):
     config = run.lab.state / "runtime/edge-config/praxis.yaml"
     substitute(config, r"not_ready_after_seconds: \d+", "not_ready_after_seconds: 3600")
@@ -77,9 +83,9 @@ OTHERS = {
     "gateway-redeployed": Sabotage("failover", "11.", "provider-gateway", before=("11.", patch(EAST, f"{APPS}/deployments/provider-gateway", ROLLOUT))),
     "region-stays-closed": Sabotage("loss", "Restore them", "not open", before=("Restore them", actions.set_drain("all", (EAST, "sim-a"))), bounds={"recovery": 15}),
     "slow-model": Sabotage("location", TIMES, "request took", ("manifests/sim.yaml", r"args: \[", "args: [--ttft-ms=6500, ")),
-    "wrong-region": Sabotage("location", "Both edges", "provider-east comes first", ("manifests/sites.yaml", r"eu-west\n  zone: eu-west-3", r"us-east\n  zone: us-east-3")),
+    "wrong-region": Sabotage("location", "Both edges", "provider-east comes first", ("forge.yaml", "eu-west, zone: eu-west-3", "us-east, zone: us-east-3")),
     "no-affinity": Sabotage("affinity", "Each session", "wrong provider", NO_AFFINITY),
-    "one-provider-unused": Sabotage("affinity", "Sessions spread", "went to gateway-provider-east-a,", ("manifests/offers-east.yaml", r"(?s)(east-b\n.*key: )token", r"\1missing")),
+    "one-provider-unused": Sabotage("affinity", "Sessions spread", "went to gateway-provider-east-a,", before=("Sessions spread", drop_sim_b)),
     "bindings-expire": Sabotage("affinity", "Restore the provider", "east-a -> gateway-provider-east-b", (EDGE_CONFIG, "algorithm: rendezvous", "ttl_secs: 1")),
     "drain-drops-sessions": Sabotage("drain", "Drain with existingOnly", "sent it to gateway-provider-west", NO_AFFINITY),
     "drain-ignored": Sabotage("drain", "Drain with all", "is existing_only", before=("Drain with all", stop_operator(CONTROL))),
