@@ -1,76 +1,91 @@
-"""The grid-edge lab passes its scenarios on real KIND and leaves nothing behind.
+"""From an installed wheel, an unprivileged user runs the grid-edge lab on real KIND and leaves nothing behind.
 
 As with Docker Desktop, the host has no route to the lab network and no Linux-only calls.
 """
 
 from __future__ import annotations
 
-import socket
+import json
+import os
+import shutil
 from collections.abc import Iterator
 
 import pytest
 
-from e2e.lab.grid_lab import ADMIN_PORT, EAST, EDGE, GATEWAY_PORT, GridLab
-from e2e.lab.kube import CORE
-from e2e.runner.scenario import Scenario
-from e2e.scenarios import api_fallback, boundary, control_plane_outage, failover, site_join, workload_ingress
+from e2e.lab.grid_lab import EAST, GATEWAY_PORT
 from forge.host.clusters.kind import nodes
 from forge.host.clusters.kind.address_probe import AddressProbe
-from forge.host.engine import Engine
 from tests.kind.fixtures import left_over, use_test_node
+from tests.kit import praxis_image
 from tests.kit.desktop import block_host_to_bridge, without_linux_calls
-from tests.kit.grid_labs import brought_up, copied, run_one, substitute, transcript
-from tests.kit.praxis_image import prepared
+from tests.kit.grid_labs import shorten_expiry, substitute
+from tests.kit.guides import first_lab, shell
+from tests.kit.installed import DAEMON, User, installed
 
 pytestmark = pytest.mark.kind
 SUBNET = "10.63.0.0/22"
+INIT, TOUR, REMOVE = first_lab()
 
 
 @pytest.fixture(scope="module")
-def lab(docker: Engine, kind, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GridLab]:
-    folder = tmp_path_factory.mktemp("grid")
-    config = copied(folder)
-    use_test_node(config, webhook_delay_s=10, announce_delay_s=30)
-    substitute(config, r"\n  network:\n", rf"\g<0>    subnet: {SUBNET}\n")
-    with pytest.MonkeyPatch.context() as patch, block_host_to_bridge(SUBNET):
-        for name, value in kind.env.items():
-            patch.setenv(name, value)
-        patch.setenv("XDG_STATE_HOME", str(folder / "xdg"))
-        patch.setenv("GRID_BASE", prepared(docker, folder))
-        patch.setenv("PYTHONPATH", without_linux_calls(folder)["PYTHONPATH"])
+def user(docker, kind) -> Iterator[User]:
+    with installed("docker") as user, block_host_to_bridge(SUBNET):
+        user(INIT)
+        config = user.lab / "forge.yaml"
+        use_test_node(config, webhook_delay_s=10, announce_delay_s=30)
+        substitute(config, r"\n  network:\n", rf"\g<0>    subnet: {SUBNET}\n")
+        shorten_expiry(user.lab)
+        praxis_image.base(docker, praxis_image.BASE)
+        (user.home / "wheelhouse").rename(user.lab / "source/wheelhouse")
+        user.take_ownership()
+        shutil.copy(kind.env["FORGE_KIND"], user.home / "venv/bin")
+        os.link(docker.socket_path, user.home / "docker.sock")
+        os.chown(user.home / "docker.sock", 0, DAEMON)  # like membership of the docker group
+        user.env |= without_linux_calls(user.home) | {
+            "DOCKER_HOST": f"unix://{user.home}/docker.sock",
+            "DOCKER_BUILDKIT": "0",
+            "GRID_BASE": praxis_image.BASE,
+        }
         before = left_over(docker)
-        with brought_up(config, "docker") as lab:
-            yield lab
+        try:
+            user("praxis-forge up")
+            yield user
+        finally:
+            user(REMOVE)
         assert left_over(docker) == before
-        assert not lab.state.exists()
+        assert not (user.lab / ".forge").exists()
 
 
-def test_the_host_cannot_reach_the_lab_network(lab: GridLab) -> None:
-    with pytest.raises(OSError, match="Network is unreachable"):
-        socket.create_connection((lab.addresses[EDGE], ADMIN_PORT), 5)
-
-
-def test_forge_probes_load_balancers_from_a_node(lab: GridLab, docker) -> None:
-    (ingress,) = lab.kube(EAST).get(f"{CORE}/services/provider-gateway")["status"]["loadBalancer"]["ingress"]
+def test_forge_probes_load_balancers_that_the_host_cannot_reach(user, docker, kind):
+    kubectl = f"kubectl --kubeconfig .forge/clusters/{EAST}/kubeconfig -n grid-system"
+    service = json.loads(shell(f"{kubectl} get svc provider-gateway -o json", cwd=user.lab, env=kind.env))
+    (ingress,) = service["status"]["loadBalancer"]["ingress"]
+    assert "Network is unreachable" in user(f"! (: </dev/tcp/{ingress['ip']}/{GATEWAY_PORT}) 2>&1")
     probe = AddressProbe(docker, nodes.find(docker)[f"grid-{EAST}"])
     assert not all(probe.is_pending(ingress["ip"], GATEWAY_PORT) for _ in range(10))
     assert probe.is_pending(ingress["ip"], GATEWAY_PORT + 1)
 
 
+def test_the_first_lab_guide(user):
+    assert user(TOUR).count('"chat.completion"') == 2
+    assert skipped_steps(user, "failover") == []
+
+
 @pytest.mark.parametrize(
-    "scenario",
+    "name",
     [
-        *(s.SCENARIO for s in (failover, boundary, control_plane_outage)),
-        *(
-            pytest.param(s.SCENARIO, marks=pytest.mark.long)
-            for s in (site_join, workload_ingress, api_fallback)
-        ),
+        "boundary",
+        "control_plane_outage",
+        *(pytest.param(n, marks=pytest.mark.long) for n in ("site_join", "workload_ingress", "api_fallback")),
     ],
-    ids=lambda s: s.name,
 )
-def test_scenario_passes(lab: GridLab, scenario: Scenario) -> None:
-    record = run_one(lab, scenario)
-    assert record.outcome.ok, transcript(record)
-    assert len(record.outcome.steps) == len(scenario.steps)
+def test_scenario_passes(user, name):
+    user(f"grid-e2e run --config forge.yaml --only {name}")
     # The test node's network plug-in enforces no policies; nothing else may be skipped.
-    assert all(step.title.startswith("NetworkPolicies") for step in record.outcome.steps if step.skipped)
+    assert all(title.startswith("NetworkPolicies") for title in skipped_steps(user, name))
+
+
+def skipped_steps(user, name):
+    (scenario,) = json.loads((user.lab / "e2e-report/report.json").read_text())["scenarios"]
+    assert (scenario["name"], scenario["ok"], bool(scenario["skipped"])) == (name, True, False)
+    return [step["title"] for step in scenario["steps"] if step.get("skipped")]

@@ -37,7 +37,7 @@ def block_host_to_bridge(subnet: str) -> Iterator[None]:
     """
     default = subprocess.run(["ip", "route", "show", "default"], capture_output=True, check=True).stdout
     assert not default, "this changes routing rules: run under tests/real/isolated"
-    rule = ["to", subnet, "iif", "lo", "uidrange", "0-0", "unreachable"]
+    rule = ["to", subnet, "iif", "lo", "uidrange", "0-65533", "unreachable"]  # the port proxy is nobody
     subprocess.run(["ip", "rule", "add", *rule], check=True)
     try:
         yield

@@ -47,9 +47,13 @@ def copied(folder: Path) -> Path:
     assert "  name: grid-edge\n" in text
     text = text.replace("  name: grid-edge\n", f"  name: grid-{secrets.token_hex(4)}\n")
     config.write_text(text, encoding="utf-8")
-    for name, pattern, replacement in SHORT_EXPIRY:
-        substitute(config.parent / name, pattern, replacement)
+    shorten_expiry(config.parent)
     return config
+
+
+def shorten_expiry(lab: Path) -> None:
+    for name, pattern, replacement in SHORT_EXPIRY:
+        substitute(lab / name, pattern, replacement)
 
 
 @contextmanager

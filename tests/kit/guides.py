@@ -15,6 +15,13 @@ def blocks(page: str | Path, language: str) -> list[str]:
     return [textwrap.dedent(block) for block in found]
 
 
+def first_lab() -> tuple[str, str, str]:
+    """Split the first-lab guide into its first command, the tour and the removal."""
+    *tour, remove = blocks("docs/guides/first-lab.md", "sh")
+    init, _, rest = "".join(tour).partition("\n")
+    return init, rest, remove
+
+
 def shell(script: str, **options) -> str:
     """Run a script that must succeed, and return its stdout."""
     done = subprocess.run(
