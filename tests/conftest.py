@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 from typing import TYPE_CHECKING
@@ -45,6 +46,18 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Spread 
     from tests.kit.spread import Spread
 
     return Spread(config, log)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Exempt the collected tests and their imports from garbage collection, where each pass takes a second."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()
 
 
 # No deadlines, because a busy machine must not fail a test. Examples are seeded, so that results depend only

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.host_contract import eventually
 from tests.kit.praxis_forge import Forge, processes_with
 
@@ -89,7 +90,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
     (folder / "app.yaml").write_text(f"{json.dumps(namespace)}\n---\n{text}\n")
     (folder / "home").mkdir()
     env = {"XDG_STATE_HOME": str(folder / "xdg"), "HOME": str(folder / "home"), "KUBECONFIG": ""}
-    forge = Forge(folder, env, timeout_s=180.0)
+    forge = ForkedForge(folder, env, timeout_s=180.0)
     try:
         forge("up")
         yield forge
@@ -140,7 +141,7 @@ def test_an_exported_kubeconfig_is_owner_only(lab: Forge) -> None:
 def test_merging_keeps_existing_entries_and_refuses_name_conflicts(lab: Forge) -> None:
     file = lab.folder / "home" / "config"
     file.write_text(yaml.safe_dump(MINE))
-    merged = Forge(lab.folder, {**lab.env, "KUBECONFIG": str(file)}, 180.0)
+    merged = ForkedForge(lab.folder, {**lab.env, "KUBECONFIG": str(file)}, 180.0)
     merged("cluster", "kubeconfig", "--merge")
     found = yaml.safe_load(file.read_text())
     assert [c["name"] for c in found["contexts"]] == ["work", "forge-east", "forge-west"]
@@ -148,7 +149,7 @@ def test_merging_keeps_existing_entries_and_refuses_name_conflicts(lab: Forge) -
     taken = lab.folder / "home" / "taken"
     taken.write_text(yaml.safe_dump({**MINE, "users": [{"name": "forge-east", "user": {}}]}))
     before = taken.read_text()
-    refused = Forge(lab.folder, {**lab.env, "KUBECONFIG": str(taken)}, 180.0)
+    refused = ForkedForge(lab.folder, {**lab.env, "KUBECONFIG": str(taken)}, 180.0)
     done = refused("cluster", "kubeconfig", "--merge", check=8)
     assert "user forge-east is not owned by this lab" in done.stderr
     assert taken.read_text() == before
@@ -159,10 +160,12 @@ def test_kubectl_uses_the_private_kubeconfig_and_returns_its_exit_code(lab: Forg
     program.write_text('#!/bin/sh\ncat "$KUBECONFIG" > "$OUT"\necho "$@"\nexit 7\n')
     program.chmod(0o755)
     env = {**lab.env, "PATH": f"{tmp_path}:{os.environ['PATH']}", "OUT": str(tmp_path / "seen")}
-    done = Forge(lab.folder, env, 180.0)("cluster", "kubectl", "west", "--", "get", "pods", "-A", check=7)
+    done = ForkedForge(lab.folder, env, 180.0)(
+        "cluster", "kubectl", "west", "--", "get", "pods", "-A", check=7
+    )
     assert done.stdout == "get pods -A\n"
     assert yaml.safe_load((tmp_path / "seen").read_text())["current-context"] == "forge-west"
-    bare = Forge(lab.folder, {**lab.env, "PATH": str(tmp_path / "nothing")}, 180.0)
+    bare = ForkedForge(lab.folder, {**lab.env, "PATH": str(tmp_path / "nothing")}, 180.0)
     assert "kubectl not found" in bare("cluster", "kubectl", "west", "--", "version", check=7).stderr
 
 
@@ -301,7 +304,7 @@ def test_ctrl_c_while_a_workload_stops_keeps_the_fault(settled: Forge) -> None:
 
 
 def test_the_environment_is_listed_from_anywhere(lab: Forge, tmp_path: Path) -> None:
-    elsewhere = Forge(tmp_path, lab.env, 180.0)
+    elsewhere = ForkedForge(tmp_path, lab.env, 180.0)
     (found,) = elsewhere.data("ls")["environments"]
     assert (found["state"], found["stateDir"]) == ("up", str(lab.folder / ".forge"))
     assert elsewhere("gc").stdout == "No orphaned labs.\n"
@@ -342,7 +345,7 @@ def test_down_takes_the_clusters_out_of_the_users_kubeconfig(lab: Forge) -> None
     """Must run last in this module, because it removes the lab."""
     file = lab.folder / "home" / "last"
     file.write_text(yaml.safe_dump(MINE))
-    merged = Forge(lab.folder, {**lab.env, "KUBECONFIG": str(file)}, 180.0)
+    merged = ForkedForge(lab.folder, {**lab.env, "KUBECONFIG": str(file)}, 180.0)
     merged("cluster", "kubeconfig", "--merge")
     merged("down")
     found = yaml.safe_load(file.read_text())

@@ -10,8 +10,9 @@ from contextlib import suppress
 
 import pytest
 
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.images import python_image
-from tests.kit.praxis_forge import Forge, read_until, watching
+from tests.kit.praxis_forge import read_until, watching
 
 FILE = """
 apiVersion: forge.praxis.dev/v1alpha1
@@ -58,7 +59,7 @@ def forge(request, tmp_path):
     (tmp_path / "app").mkdir()
     (tmp_path / "app/echo.py").write_text(PROGRAM)
     (tmp_path / "app.env").write_text("WORD=canary-in-file\nCOLOR=overridden\n")
-    forge = Forge(tmp_path, env)
+    forge = ForkedForge(tmp_path, env)
     yield forge
     for name in [[f"--name={state.name}"] for state in tmp_path.glob(".forge/labs/*")] or [[]]:
         forge("down", *name)

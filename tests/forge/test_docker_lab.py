@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from tests.kit.docker_api import DockerApi
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.images import python_image
 from tests.kit.ports import free_port
 from tests.kit.praxis_forge import Forge, processes_with
@@ -46,7 +47,7 @@ def copy_of_minimal(folder: Path, docker: DockerApi, xdg: Path) -> Forge:
     for port in ("18080", "18081"):
         text = text.replace(port, str(free_port()))
     (folder / "forge.yaml").write_text(text)
-    return Forge(
+    return ForkedForge(
         folder,
         {
             "DOCKER_HOST": f"unix://{docker.socket_path}",

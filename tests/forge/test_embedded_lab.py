@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.ports import free_port
 from tests.kit.praxis_forge import Forge, processes_with
 
@@ -78,7 +79,7 @@ def new_lab(folder: Path, name: str = "") -> Forge:
     (home / "app" / "serve.py").write_text(SERVE)
     (home / "app" / "text").write_text("says hello")
     (home / "forge.yaml").write_text(FILE.format(name=name or f"t{os.getpid()}", port=free_port()))
-    return Forge(home, {"XDG_STATE_HOME": str(folder / "xdg")})
+    return ForkedForge(home, {"XDG_STATE_HOME": str(folder / "xdg")})
 
 
 def port_of(lab: Forge) -> int:
@@ -400,7 +401,7 @@ def test_corrupt_state_gives_recovery_instructions(lab: Forge) -> None:
 
 
 def test_another_checkout_of_the_same_name_is_refused(lab: Forge, tmp_path: Path) -> None:
-    other = Forge(new_lab(tmp_path / "other").folder, lab.env)
+    other = ForkedForge(new_lab(tmp_path / "other").folder, lab.env)
     lab("up")
     assert "another environment called" in other("up", check=8).stderr
     other("down")
@@ -408,7 +409,7 @@ def test_another_checkout_of_the_same_name_is_refused(lab: Forge, tmp_path: Path
 
 
 def test_labs_of_two_names_have_addresses_of_their_own(lab: Forge, tmp_path: Path) -> None:
-    other = Forge(new_lab(tmp_path / "other", f"t{os.getpid()}-other").folder, lab.env)
+    other = ForkedForge(new_lab(tmp_path / "other", f"t{os.getpid()}-other").folder, lab.env)
     lab("up")
     other("up")
     assert fetch(lab) == fetch(other)

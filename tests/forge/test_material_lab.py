@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge
 
 FILE = """\
@@ -35,7 +36,7 @@ spec:
 
 @pytest.fixture
 def lab(tmp_path: Path) -> Iterator[Forge]:
-    forge = Forge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=180.0)
+    forge = ForkedForge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=180.0)
     write(forge)
     try:
         yield forge

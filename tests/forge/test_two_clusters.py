@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge, processes_with
 from tests.kit.two_clusters import CLUSTERS, copied, replaced, said
 
@@ -45,7 +46,9 @@ def planned(lab: Forge) -> list[str]:
 def new_lab(parent: Path) -> Iterator[tuple[Forge, int]]:
     folder = parent / "lab"
     port = copied(folder, f"two-{secrets.token_hex(4)}")
-    lab = Forge(folder, {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(parent / "xdg")}, timeout_s=240)
+    lab = ForkedForge(
+        folder, {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(parent / "xdg")}, timeout_s=240
+    )
     try:
         yield lab, port
     finally:

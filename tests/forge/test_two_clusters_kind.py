@@ -12,6 +12,7 @@ import pytest
 from tests.kind.fixtures import left_over, use_test_node
 from tests.kit import docker_engine, two_clusters
 from tests.kit.docker_api import DockerApi
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.host_contract import eventually
 from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge
@@ -39,7 +40,7 @@ def lab(docker: DockerApi, kind, tmp_path_factory: pytest.TempPathFactory) -> It
     use_test_node(folder / "forge.yaml", announce_delay_s=10)
     state = folder / "xdg"
     env = {**kind.env, "ECHO_BASE": BASE, "XDG_STATE_HOME": str(state), "FORGE_RUNTIME": "docker"}
-    forge = Forge(folder, env, timeout_s=500)
+    forge = ForkedForge(folder, env, timeout_s=500)
     before = left_over(docker)
     try:
         forge("up")

@@ -1,5 +1,6 @@
 """Run `praxis-forge` in processes forked from a server that has imported it, to save the start-up time."""
 
+import gc
 import itertools
 import multiprocessing
 import os
@@ -8,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from functools import partial
 from pathlib import Path
 
 from forge.cli.main import run
@@ -36,30 +38,52 @@ class ForkedForge(Forge):
 
         Counting starts at the first write of the state.
         """
+        done = self._fork(arguments, partial(_arm, *kill) if kill else None)
+        assert check in (None, done.returncode), f"exit {done.returncode}\n{done.stdout}\n{done.stderr}"
+        return done
+
+    def killed_at(self, point, *arguments):
+        """Run a command and kill it after the point-th write of its state. Returns False if it had fewer."""
+        done = self._fork(arguments, partial(_kill_after_write, point))
+        assert done.returncode in (0, -signal.SIGKILL), done.stderr
+        return done.returncode != 0
+
+    def _fork(self, arguments, prepare):
         with tempfile.TemporaryDirectory() as folder:
             streams = [Path(folder, name) for name in ("stdout", "stderr")]
             process = _PROCESSES.Process(
-                target=_main, args=(arguments, self.folder, self.environ, streams, kill)
+                target=_main, args=(arguments, self.folder, self.environ, streams, prepare)
             )
             process.start()
             process.join(self.timeout_s)
             if process.is_alive():
                 process.kill()
                 raise subprocess.TimeoutExpired(arguments, self.timeout_s)
-            done = subprocess.CompletedProcess(arguments, process.exitcode, *(s.read_text() for s in streams))
-        assert check in (None, done.returncode), f"exit {done.returncode}\n{done.stdout}\n{done.stderr}"
-        return done
+            return subprocess.CompletedProcess(arguments, process.exitcode, *(s.read_text() for s in streams))
 
 
-def _main(arguments, folder, environ, streams, kill):
+def _main(arguments, folder, environ, streams, prepare):
+    gc.freeze()  # a collection would copy every inherited page
     os.chdir(folder)
     os.environ.clear()
     os.environ.update(environ)
     for descriptor, path in enumerate(streams, 1):
         os.dup2(os.open(path, os.O_WRONLY | os.O_CREAT), descriptor)
-    if kill:
-        _arm(*kill)
+    if prepare:
+        prepare()
     sys.exit(run(list(arguments)))
+
+
+def _kill_after_write(point):
+    write, writes = StateStore.write, itertools.count(1)
+
+    def counted(store, *arguments):
+        result = write(store, *arguments)
+        if next(writes) == point:
+            os.kill(os.getpid(), signal.SIGKILL)
+        return result
+
+    StateStore.write = counted
 
 
 def _arm(point, delay_s):

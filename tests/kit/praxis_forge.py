@@ -14,22 +14,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-KILLED_AT = """
-import os, signal, sys
-from forge.state.store import StateStore
-point, write, written = int(sys.argv[1]), StateStore.write, 0
-def counted(store, *arguments):
-    global written
-    result = write(store, *arguments)
-    written += 1
-    if written == point:
-        os.kill(os.getpid(), signal.SIGKILL)
-    return result
-StateStore.write = counted
-from forge.cli.main import run
-sys.exit(run(sys.argv[2:]))
-"""
-
 
 @dataclass
 class Forge:
@@ -63,20 +47,6 @@ class Forge:
     def data(self, *arguments: str, check: int | None = 0) -> Any:
         """Run a command and return `data` from its JSON output."""
         return json.loads(self(*arguments, "--output", "json", check=check).stdout)["data"]
-
-    def killed_at(self, point: int, *arguments: str) -> bool:
-        """Runs a command and kills it after the point-th write of its state; False if it had fewer."""
-        done = subprocess.run(
-            [sys.executable, "-c", KILLED_AT, str(point), *arguments],
-            cwd=self.folder,
-            env=self.environ,
-            capture_output=True,
-            text=True,
-            timeout=self.timeout_s,
-            check=False,
-        )
-        assert done.returncode in (0, -signal.SIGKILL), done.stderr
-        return done.returncode != 0
 
     @contextmanager
     def running(self, *arguments: str) -> Iterator[subprocess.Popen[str]]:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge
 from tests.real.control_plane import ControlPlane
 
@@ -79,7 +80,9 @@ def release(control_plane, tmp_path):
     (tmp_path / "chart/templates").mkdir(parents=True)
     (tmp_path / "chart/Chart.yaml").write_text("{apiVersion: v2, name: web, version: 1.0.0}")
     (tmp_path / "chart/templates/web.yaml").write_text(TEMPLATE)
-    forge = Forge(tmp_path, control_plane.env | {"XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=180)
+    forge = ForkedForge(
+        tmp_path, control_plane.env | {"XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=180
+    )
     release = Release(forge, control_plane, f"helm-{secrets.token_hex(3)}")
     release.up()
     yield release

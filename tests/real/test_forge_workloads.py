@@ -7,6 +7,7 @@ import pytest
 import yaml
 
 from forge.host.engine import Engine
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.images import python_image
 from tests.kit.praxis_forge import Forge, read_until, watching
 
@@ -97,7 +98,7 @@ class Lab:
 def lab(docker, kind, tmp_path_factory):
     python_image(docker, BASE)
     folder, name = tmp_path_factory.mktemp("workloads"), f"w{secrets.token_hex(3)}"
-    forge = Forge(folder, {**kind.env, "XDG_STATE_HOME": str(folder / "xdg")}, timeout_s=500)
+    forge = ForkedForge(folder, {**kind.env, "XDG_STATE_HOME": str(folder / "xdg")}, timeout_s=500)
     lab = Lab(forge, docker, f"{name}-east-control-plane")
     (folder / "image").mkdir()
     lab.write("image/Containerfile", f"FROM {BASE}\nCOPY app.py /app.py\n")

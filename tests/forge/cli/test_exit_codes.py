@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from forge.state.lock import locked
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge
 
 FILE = (
@@ -22,7 +23,7 @@ FILE = (
 def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Forge]:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     (tmp_path / "forge.yaml").write_text(FILE)
-    forge = Forge(tmp_path)
+    forge = ForkedForge(tmp_path)
     yield forge
     forge("down", check=None)
 

@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from forge.cli.main import run
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.labs import FakeLab, file
-from tests.kit.praxis_forge import Forge
 
 FILE = file("name: idle, args: [sleep, '600']") + "  images: [{name: 'app:1', process: []}]\n"
 
@@ -35,7 +35,7 @@ def forge(tmp_path, monkeypatch, capsys):
 def started(forge, tmp_path):
     """The output of `up` for a lab that needs three flags to select."""
     FakeLab(tmp_path / "my lab").write(FILE)
-    command, flags = Forge(tmp_path), ("-c", "my lab", "--state-dir", "state", "--runtime", "embedded")
+    command, flags = ForkedForge(tmp_path), ("-c", "my lab", "--state-dir", "state", "--runtime", "embedded")
     yield command(*flags, "up").stdout
     run([*flags, "down"])
 

@@ -4,7 +4,7 @@ import pytest
 
 from forge.errors import OperationFailed
 from forge.stack.lint import lint_steps
-from tests.kit.praxis_forge import Forge
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.step_lab import HEAD, StepLab
 
 
@@ -42,7 +42,7 @@ def test_validate_and_plan_report_it(lab, tmp_path):
         "stacks: [base]", "stacks: [base]\n      ports: ['1:2']"
     )
     lab.write("forge.yaml", head + "        - {type: manifest, path: east}")
-    forge = Forge(tmp_path / "lab", {"XDG_STATE_HOME": str(tmp_path / "xdg")})
+    forge = ForkedForge(tmp_path / "lab", {"XDG_STATE_HOME": str(tmp_path / "xdg")})
     assert "east/bad.yaml" in forge("config", "validate", check=1).stderr
     output = forge("plan", check=1).stderr
     for text in ("east/bad.yaml", "ignores network.subnet", "ignores ports of cluster east"):
@@ -61,7 +61,7 @@ def test_plan_and_up_name_what_the_embedded_runtime_lacks(lab, tmp_path):
         "".join(f"---\n{{apiVersion: {v}, kind: {k}, metadata: {{name: a}}}}\n" for k, v in kinds.items()),
     )
     step = "        - {type: manifest, path: m.yaml}\n"
-    forge = Forge(tmp_path / "lab", {"XDG_STATE_HOME": str(tmp_path / "xdg"), "FORGE_NAME": "unserved"})
+    forge = ForkedForge(tmp_path / "lab", {"XDG_STATE_HOME": str(tmp_path / "xdg"), "FORGE_NAME": "unserved"})
     advice = "the embedded runtime has no IngressClass, Job: use KIND"
     lab.write("forge.yaml", HEAD + step + "        - {type: exec, command: [kubectl, -n, a, exec, pod]}")
     warnings = forge("plan").stderr
