@@ -15,10 +15,17 @@ from edge.config.problems import ConfigProblem, ConfigRejected, Path, format_pat
 
 MAX_BYTES = 4 * 1024 * 1024
 _MAX_VALUES = 200_000  # after alias expansion; ten times the largest realistic file
+_MAX_BRACKETS = 200
 
 
 class _Loader(yaml.SafeLoader):
     """SafeLoader without YAML 1.1's booleans, dates and base-60 numbers."""
+
+    def fetch_flow_collection_start(self, TokenClass: type[yaml.Token]) -> None:  # noqa: N803 - PyYAML's name
+        """Stop early, because scanning takes time quadratic in the number of open brackets."""
+        if self.flow_level >= _MAX_BRACKETS:
+            raise RecursionError
+        super().fetch_flow_collection_start(TokenClass)
 
 
 _Loader.yaml_implicit_resolvers = {

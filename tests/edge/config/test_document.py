@@ -52,6 +52,7 @@ def test_positions_point_at_keys_and_items() -> None:
         pytest.param("a: [1", "f.yaml:1:6: not YAML: expected ',' or ']'", id="not closed"),
         pytest.param("a: \x00", "f.yaml: not YAML", id="a control character"),
         pytest.param("[" * 100_000, "f.yaml: nested too deeply", id="very deep"),
+        pytest.param("[" * 201 + "]" * 201, "f.yaml: nested too deeply", id="just too deep"),
         pytest.param("a: !!int x", "cannot be read as int", id="a tag that lies"),
         pytest.param("a: !!python/object:os.system {}", "", id="a tag that would run something is data"),
     ],
