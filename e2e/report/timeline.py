@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from html import escape
+from itertools import pairwise
 
 from e2e.runner.observations import ACCEPTED, RENDERED, SYNCED
 from e2e.runner.recorder import ScenarioRecord
@@ -71,12 +73,15 @@ def _ticks(times: Iterable[float], row: int, color: str, scale: _TimeAxis) -> It
 
 
 def _revisions(record: ScenarioRecord, stage: str, row: int, scale: _TimeAxis) -> Iterator[str]:
+    """Number only the revisions that have room before the next one; a tooltip names each."""
     y = _y(row)
-    for event in record.revisions:
-        if event.stage == stage and event.at >= record.at:
-            x = scale.x(event.at)
-            yield f'<circle cx="{x:.1f}" cy="{y}" r="3.5" class="revision"/>'
-            yield f'<text x="{x + 5:.1f}" y="{y - 4}" class="time">{event.revision}</text>'
+    marks = sorted(
+        (scale.x(e.at), e.revision) for e in record.revisions if e.stage == stage and e.at >= record.at
+    )
+    for (x, revision), (following, _) in pairwise((*marks, (math.inf, 0))):
+        yield f'<circle cx="{x:.1f}" cy="{y}" r="3.5" class="revision"><title>{revision}</title></circle>'
+        if following - x > (len(str(revision)) + 1) * _CHARACTER:
+            yield f'<text x="{x + 5:.1f}" y="{y - 4}" class="time">{revision}</text>'
 
 
 def _faults(record: ScenarioRecord, row: int, scale: _TimeAxis) -> Iterator[str]:

@@ -18,7 +18,7 @@ from e2e.report.files import write
 from e2e.report.html_page import render_page
 from e2e.report.json_junit import RunReport, as_json, as_junit, format_percentiles
 from e2e.report.timeline import timeline
-from e2e.runner.observations import TimelineEvent
+from e2e.runner.observations import RENDERED, RevisionEvent, TimelineEvent
 from e2e.runner.recorder import ScenarioRecord
 from e2e.runner.verdict import judge_traffic
 from tests.kit.records import BEGUN, loss, record, sent
@@ -86,6 +86,13 @@ def test_simultaneous_faults_get_a_line_each_inside_the_picture() -> None:
     lines = {int(text.get("y")) for text in root.findall("text[@class='fault']")}
     assert len(lines) == 12
     assert max(lines) < int(root.get("viewBox").split()[-1]) - 20
+
+
+def test_a_burst_of_revisions_gets_one_number() -> None:
+    burst = tuple(RevisionEvent(BEGUN + 1 + n / 1000, RENDERED, 70 + n) for n in range(3))
+    root = ET.fromstring(timeline(replace(PASSED, revisions=burst)))
+    assert [title.text for title in root.iter("title")] == ["70", "71", "72"]
+    assert {text.text for text in root.iter("text")} & {"70", "71", "72"} == {"72"}
 
 
 def test_an_empty_record_has_a_timeline_too() -> None:
