@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import groupby
 from typing import Any, Final
 
 from forge.errors import ForgeError
@@ -96,8 +97,13 @@ def _timing_lines(outcome: RunOutcome, style: Style) -> tuple[str, ...]:
     if len(outcome.timings) > len(rows):
         lines.append(style.paint(f"  ... and {len(outcome.timings) - len(rows)} faster steps", "dim"))
     if len(path) > 1:
-        lines.append(f"  critical path: {' -> '.join(map(str, path))}")
+        lines.append(f"  critical path: {' -> '.join(name for name, _ in groupby(path, _stage))}")
     return tuple(lines)
+
+
+def _stage(key: Key) -> str:
+    """Name a step by its stack, which keeps a long path readable."""
+    return f"stack/{key.name.rpartition('/')[0]}" if key.kind == "step" else str(key)
 
 
 def outcome_json(outcome: RunOutcome, took: float) -> dict[str, Any]:
