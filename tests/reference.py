@@ -8,12 +8,14 @@ import re
 from pathlib import Path
 
 import yaml
+from pydantic.alias_generators import to_camel
 
 from e2e.main import main as e2e
 from edge.filters.registry import FILTERS
-from edge.telemetry.metrics import EdgeMetrics
+from edge.telemetry.metrics import EdgeMetrics, register_worker_metrics
 from forge.cli.main import app
 from forge.cli.options import GLOBAL_FLAGS
+from forge.spec import steps
 from forge.spec.schema import schema as forge_schema
 from grid.mesh.metrics import MeshMetrics
 from grid.reconcile.metrics import OperatorMetrics
@@ -97,7 +99,10 @@ def fields(node, definitions, prefix=""):
 def forge_yaml():
     schema = forge_schema()
     for name, node in {"Environment": schema, **schema["$defs"]}.items():
-        yield section(name, node.get("description"), FIELDS, fields(node, {}))
+        text = node.get("description")
+        if templated := getattr(getattr(steps, name, None), "TEMPLATED", ()):
+            text += f" Templates work in {', '.join(f'`{to_camel(field)}`' for field in templated)}."
+        yield section(name, text, FIELDS, fields(node, {}))
 
 
 def crds():
@@ -145,8 +150,10 @@ def metrics():
 
     operator = registry(OperatorMetrics(lambda: False))
     MeshMetrics(operator, lambda: None)
+    edge = registry(EdgeMetrics())
+    register_worker_metrics(edge, int, int)
     programs = {
-        "praxis-edge": registry(EdgeMetrics()),
+        "praxis-edge": edge,
         "grid-operator": operator,
         "grid-overlay-sync": registry(SyncMetrics(lambda: None, float)),
     }

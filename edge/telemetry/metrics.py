@@ -7,6 +7,7 @@ Names follow the reference implementation. There is no `route` label, since a ro
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable
 
 from edge.routing.bindings import BindingOutcome as Binding
 from edge.routing.decision import Reason
@@ -253,3 +254,15 @@ class EdgeMetrics:
         self.metrics.gauge(
             "praxis_upstream_panic", "1 while the cluster is in panic mode.", self.cluster, read=panicking
         )
+
+
+def register_worker_metrics(
+    metrics: Metrics, running: Callable[[], int], restarts: Callable[[], int]
+) -> None:
+    """Add the metrics that exist only with several worker processes."""
+    metrics.gauge("praxis_workers", "Running worker processes.", read=lambda: {(): running()})
+    metrics.counter(
+        "praxis_worker_restarts_total",
+        "Worker processes that died and were replaced.",
+        read=lambda: {(): restarts()},
+    )

@@ -26,6 +26,7 @@ from edge.server.config_reload import ConfigReloader, WorkersDisagree
 from edge.server.lifecycle import connection_counts, reload_certificates, warn_of_restart
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.shared_memory import SharedMemory
+from edge.telemetry.metrics import register_worker_metrics
 from edge.tls import ListenerTls
 from edge.workers import messages, sockets
 from edge.workers.admin import SupervisorEndpoints
@@ -208,12 +209,7 @@ class Supervisor:
 
     def _register_metrics(self) -> None:
         own, dropped = self._metrics, self.process.metrics.access_dropped
-        own.gauge("praxis_workers", "Running worker processes.", read=lambda: {(): len(self.pool.workers)})
-        own.counter(
-            "praxis_worker_restarts_total",
-            "Worker processes that died and were replaced.",
-            read=lambda: {(): self._restarts},
-        )
+        register_worker_metrics(own, lambda: len(self.pool.workers), lambda: self._restarts)
         own.counter(dropped.name, dropped.help, read=lambda: {(): self.relay.dropped + dropped.value()})
 
     def _families(self) -> list[messages.Family]:
