@@ -6,8 +6,11 @@ import asyncio
 import contextlib
 import os
 import shutil
+import socket
+import socketserver
 import ssl
 import sys
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -41,12 +44,19 @@ async def tls_gateway(authority: Authority, leaf: Leaf) -> AsyncIterator[int]:
     context.load_verify_locations(authority.path)
     context.verify_mode = ssl.CERT_REQUIRED
 
-    async def hang_up(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.close()
+    def hang_up(connection: socket.socket, *_: object) -> None:
+        connection.settimeout(10)
+        with contextlib.suppress(OSError), context.wrap_socket(connection, server_side=True) as tls:
+            tls.unwrap()
 
-    server = await asyncio.start_server(hang_up, "127.0.0.1", 0, ssl=context)
-    async with server:
-        yield int(server.sockets[0].getsockname()[1])
+    # Threads, because an asyncio server leaks the connections that are in a handshake when its loop ends.
+    server = socketserver.ThreadingTCPServer(("127.0.0.1", 0), hang_up)
+    threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+    try:
+        yield server.server_address[1]
+    finally:
+        await asyncio.to_thread(server.shutdown)
+        await asyncio.to_thread(server.server_close)
 
 
 class Operator:
