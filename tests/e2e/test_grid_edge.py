@@ -46,12 +46,12 @@ def test_up_twice_changes_nothing(lab: GridLab) -> None:
 
 
 def runs():
-    """Every scenario twice on the one lab. CI repeats failover, which is what `make lab` runs."""
+    """Every scenario twice on the one lab. CI repeats the loss of a region."""
     for scenario in SCENARIOS:
         yield pytest.param(
             scenario, id=scenario.name, marks=() if scenario.name in QUICK else pytest.mark.slow
         )
-        again = pytest.mark.slow if scenario.name == "failover" else pytest.mark.long
+        again = pytest.mark.slow if scenario.name == "loss" else pytest.mark.long
         yield pytest.param(scenario, id=f"{scenario.name}-again", marks=again)
 
 

@@ -72,7 +72,7 @@ def ignore_overlay_age(run):
 
 ROLLOUT = {"spec": {"template": {"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}}}}}
 SAMPLE = {
-    "no-retries": Sabotage("failover", TRAFFIC, r"requests failed: \d+ x 503", (EDGE_CONFIG, r"max_attempts: \d+", "max_attempts: 1")),
+    "no-retries": Sabotage("loss", TRAFFIC, r"requests failed: \d+ x 503", (EDGE_CONFIG, r"max_attempts: \d+", "max_attempts: 1")),
     "slow-reload": Sabotage("drain", TIMES, "propagation took", (EDGE_CONFIG, r"debounce_ms: \d+", "debounce_ms: 3200")),
     "model-without-auth": Sabotage("boundary", "The model server gets", "client key: got 200", ("manifests/sim.yaml", r", --bearer-file=[\w/]+", "")),
 }  # fmt: skip

@@ -13,8 +13,6 @@ from xdist.workermanage import WorkerController
 SLOWEST_FIRST: Final = (
     "tests/e2e/test_grid_fleet.py",
     "tests/e2e/test_grid_edge.py",
-    "tests/e2e/test_sabotage.py",
-    "tests/test_install.py",
     "tests/edge/proof/test_grid.py",
     "tests/grid/test_three_clusters.py",
     "tests/forge/test_embedded_lab.py",
@@ -24,11 +22,17 @@ SLOWEST_FIRST: Final = (
     "tests/grid/reconcile/test_operator.py",
     "tests/edge/proof/",
     "tests/forge/cli/test_output.py",
+    "tests/grid/test_simulation.py",
 )
+ONE_AT_A_TIME: Final = ("tests/e2e/test_grid_edge.py", "tests/e2e/test_sabotage.py", "tests/test_install.py")
+"""A lab under traffic takes half a core for as long as it runs, so several at once only slow each other down."""
 
 
 class Spread(LoadScopeScheduling):
     """Each module runs on one worker. Unlisted modules follow in xdist's order."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        return ONE_AT_A_TIME[0] if nodeid.startswith(ONE_AT_A_TIME) else super()._split_scope(nodeid)
 
     def _assign_work_unit(self, node: WorkerController) -> None:
         self.workqueue.move_to_end(min(self.workqueue, key=_priority), last=False)

@@ -46,6 +46,16 @@ class TestKindClusters(ClustersContract):
         monkeypatch.setenv("FORGE_KIND", str(kind_binary))
         monkeypatch.setenv("HOME", str(tmp_path / "home"))
 
+    @pytest.fixture(autouse=True)
+    def users_kubeconfig_is_neither_read_nor_locked_nor_written(self, tmp_path, monkeypatch):
+        kube, files = tmp_path / "home" / ".kube", {"config": "this is no kubeconfig", "config.lock": ""}
+        kube.mkdir(parents=True)
+        for name, text in files.items():
+            (kube / name).write_text(text)
+        monkeypatch.setenv("KUBECONFIG", str(kube / "config"))
+        yield
+        assert {path.name: path.read_text() for path in kube.iterdir()} == files
+
     @pytest.fixture
     def clusters(self, docker: DockerApi, tmp_path: Path) -> Clusters:
         return open_clusters("docker", tmp_path / "state", nobody, docker.socket_path)
@@ -57,6 +67,34 @@ class TestKindClusters(ClustersContract):
             return ClusterResource(name, f"{owner.environment}-{name}", Driver.KIND, **settled)
 
         return make
+
+    def test_a_created_cluster_is_running_owned_and_reachable(
+        self, create, look, clusters, make, owner, docker
+    ):
+        """Its addresses can also be probed, with and without a route from the host."""
+        super().test_a_created_cluster_is_running_owned_and_reachable(create, look, clusters, make, owner)
+        present = nodes.find(docker)[make("east").full_name]
+        (container,) = docker.inspect_containers([present[0].id])
+        (address,) = (network.ip_address for network in container.networks.values())
+        probe = AddressProbe(docker, present)
+        for route in (contextlib.nullcontext(), block_host_to_bridge(f"{address}/32")):
+            with route:
+                assert [probe.is_pending(address, port) for port in (6443, 6444)] == [False, True]
+
+    def test_removing_leaves_nothing_and_may_be_done_twice(
+        self, create, look, clusters, make, docker, monkeypatch
+    ):
+        """Unlike creation, it needs no kind command."""
+
+        def create_and_lose_kind(wanted):
+            create(wanted)
+            monkeypatch.setenv("FORGE_KIND", "/nowhere/kind")
+            with pytest.raises(ToolMissing):
+                create(make("west"))
+
+        super().test_removing_leaves_nothing_and_may_be_done_twice(create_and_lose_kind, look, clusters, make)
+        assert docker.get("/containers/json", {"all": True}) == []
+        assert docker.get("/volumes")["Volumes"] in (None, [])
 
     @pytest.mark.long
     def test_create_replaces_an_owned_cluster(self, create, look, make):
@@ -142,21 +180,6 @@ class TestKindClusters(ClustersContract):
         identity = create(wanted)
         assert look(wanted)[EAST].id == identity
 
-    def test_the_users_kubeconfig_is_neither_read_nor_locked_nor_written(
-        self, create: Any, look: Any, make: Make, clusters: Clusters, tmp_path: Path, monkeypatch: Any
-    ) -> None:
-        kube = tmp_path / "home" / ".kube"
-        kube.mkdir(parents=True)
-        (kube / "config.lock").touch()
-        (kube / "config").write_text("this is no kubeconfig")
-        monkeypatch.setenv("KUBECONFIG", str(kube / "config"))
-        create(make("east"))
-        clusters.remove(look(make("east"))[EAST], make("east").full_name, threading.Event())
-        assert {p.name: p.read_text() for p in kube.iterdir()} == {
-            "config": "this is no kubeconfig",
-            "config.lock": "",
-        }
-
     @pytest.mark.long
     def test_a_cluster_recovers_from_an_engine_restart_at_any_address(
         self, create: Any, look: Any, make: Make, clusters: Clusters, docker: DockerApi
@@ -178,17 +201,6 @@ class TestKindClusters(ClustersContract):
         assert NodeBoot.inspect(docker, present) == booting, "nodes that were only booting were restarted"
         assert (look(wanted)[EAST].phase, look(wanted)[EAST].id) == (Phase.RUNNING, identity)
         assert clusters.access("east").server == server
-
-    def test_addresses_are_probed_with_and_without_a_route_from_the_host(self, create, make, docker):
-        wanted = make("east")
-        create(wanted)
-        present = nodes.find(docker)[wanted.full_name]
-        (container,) = docker.inspect_containers([present[0].id])
-        (address,) = (network.ip_address for network in container.networks.values())
-        probe = AddressProbe(docker, present)
-        for route in (contextlib.nullcontext(), block_host_to_bridge(f"{address}/32")):
-            with route:
-                assert [probe.is_pending(address, port) for port in (6443, 6444)] == [False, True]
 
     @pytest.mark.long
     def test_a_halted_node_is_reported_and_started(
@@ -275,17 +287,6 @@ class TestKindClusters(ClustersContract):
                 clusters.remove(replace(found, owner=OURS), wanted.full_name, threading.Event())
             assert docker.get(f"/containers/{made['Id']}/json")["State"]["Running"]
             docker.delete(f"/containers/{made['Id']}", {"force": True, "v": True})
-
-    def test_it_is_removed_without_the_kind_command(
-        self, create: Any, look: Any, make: Make, clusters: Clusters, docker: DockerApi, monkeypatch: Any
-    ) -> None:
-        create(make("east"))
-        monkeypatch.setenv("FORGE_KIND", "/nowhere/kind")
-        with pytest.raises(ToolMissing):
-            create(make("west"))
-        clusters.remove(look(make("east"))[EAST], make("east").full_name, threading.Event())
-        assert docker.get("/containers/json", {"all": True}) == []
-        assert docker.get("/volumes")["Volumes"] in (None, [])
 
 
 OURS = Owner("lab", "0" * 32)
