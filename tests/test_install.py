@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 
 import pytest
@@ -16,9 +17,12 @@ TEMPLATES = sorted(path.parent.name for path in ROOT.glob("environments/*/forge.
 
 
 @pytest.mark.parametrize("name", TEMPLATES)
-def test_a_template_is_complete_and_overwrites_nothing(name, tmp_path, monkeypatch):
+def test_a_template_is_complete_and_overwrites_nothing(name, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     assert run(["config", "init", "--template", name]) == 0
+    assert "--config" not in capsys.readouterr().out
+    for mentioned in re.findall(r"\S*README.md", (tmp_path / "forge.yaml").read_text()):
+        assert (tmp_path / mentioned).is_file()
     loaded = load(tmp_path / "forge.yaml")
     assert (loaded.warnings, loaded.environment.spec.root) == ((), ".")
     (tmp_path / "forge.yaml").unlink()

@@ -1,5 +1,5 @@
 # Two regions that serve one model, a control cluster, and two edge gateways that keep answering while
-# providers come and go. See README.md for what to try; nothing here is specific to one runtime.
+# providers come and go. Nothing here is specific to one runtime. See ../grid-edge/README.md.
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
 metadata:

@@ -1,5 +1,5 @@
 # grid-edge behind one name: HAProxy in front of both edges, a Redis store that they share, and Prometheus.
-# The clusters come from grid-edge's files. See README.md for what to try.
+# The clusters come from grid-edge's files. See ../grid-fleet/README.md.
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment
 metadata:

@@ -11,7 +11,7 @@ import typer
 from typer import Option
 
 from forge.cli.options import LAB, GlobalFlags, global_flags
-from forge.cli.session import session
+from forge.cli.session import find_lab, session
 
 app = typer.Typer(help="Validate, show or create forge.yaml, or print its schema.")
 
@@ -83,5 +83,6 @@ def init(
         else:
             files = template_files(template, lab.config)
         write_new_files(files, force=force)
+        console.lab = find_lab(flags)  # the new file needs no --config
         lines = (f"wrote {lab.config}", console.hint("next: `praxis-forge plan`, then `praxis-forge up`"))
         console.result(lines, {"path": str(lab.config)})
