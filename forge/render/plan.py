@@ -17,6 +17,7 @@ MARKS: Final = {
     Verb.REMOVE: "-",
     Verb.KEEP: "=",
 }
+_MAX_KEPT: Final = 20
 _COLOURS: Final = {
     Verb.CREATE: "green",
     Verb.START: "yellow",
@@ -29,9 +30,9 @@ _COLOURS: Final = {
 
 
 def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str, ...]:
-    """Format one line per change, followed by the totals."""
+    """Format one line per change, followed by the totals. Many unchanged resources would bury a change."""
     changes = [step.change for step in plan.steps]
-    if with_kept:
+    if with_kept and (not changes or len(plan.kept) <= _MAX_KEPT):
         changes += plan.kept
     width = max((len(str(c.key)) for c in changes), default=0)
     lines = [_line(change, width, style) for change in changes]
