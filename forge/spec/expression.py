@@ -137,9 +137,10 @@ def bound_expressions(text: str, scope: Mapping[str, object]) -> Iterator[Expres
 def bind(words: tuple[str, ...], scope: Mapping[str, object]) -> tuple[str, ...] | None:
     """Replace each key in brackets by its value. Returns None if one has no value in *scope*."""
     try:
-        return tuple(as_text(_walk(key, scope)) if (key := _key(word)) else word for word in words)
+        bound = tuple(as_text(_walk(key, scope)) if (key := _key(word)) else word for word in words)
     except (UndefinedPath, ValueError):
         return None
+    return None if any(map(_key, bound)) else bound  # a value in brackets is not another key
 
 
 def look_up(words: tuple[str, ...], scope: Mapping[str, object]) -> object:

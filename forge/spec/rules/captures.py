@@ -100,9 +100,8 @@ def _needs(found: TemplateAnalysis) -> Iterator[_CaptureUse]:
 def captures_in(use: TemplateUse) -> Iterator[tuple[str, str, int]]:
     """Yield the cluster, key and offset of each capture that a template reads."""
     for expression in bound_expressions(use.text, use.scope):
-        match expression.words:
-            case ("captures", cluster, key):
-                yield cluster, key, expression.start
+        if expression.words[0] == "captures" and len(expression.words) == 3:
+            yield expression.words[1], expression.words[2], expression.start
 
 
 def _node(instance: StackInstance | None) -> Node | None:
