@@ -33,6 +33,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m forge.embedded.process", description=__doc__)
     parser.add_argument("--dir", type=Path, required=True, help="directory for the socket, records and logs")
     parser.add_argument("--scope", required=True, help="environment ID with which to label processes")
+    parser.add_argument("--parent", type=int, help="do not start if this parent process has exited")
     parser.add_argument("--foreground", action="store_true", help="do not detach")
     args = parser.parse_args()
     try:
@@ -40,17 +41,25 @@ def main() -> int:
     except ToolMissing as error:
         sys.exit(f"{error.what}: {error.why}")
     files = wire.SupervisorPaths(args.dir.absolute())
+    _exit_if_orphaned(args.parent)
     files.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     files.folder.chmod(0o700)
     lock = _lock(files)
     if lock is None:
         return 0
+    _exit_if_orphaned(args.parent)
     predecessor.end(files.folder, _LOCK_S)
     if args.foreground:
         logging.basicConfig(level=logging.INFO)
         _serve(files, args.scope, lambda: None)
         return 0
     return _detach(files, args.scope)
+
+
+def _exit_if_orphaned(parent: int | None) -> None:
+    """After a killed `up`, a daemon that starts late would outlive the `down` that follows."""
+    if parent not in (None, os.getppid()):
+        sys.exit("the command that started the supervisor has exited")
 
 
 def _lock(files: wire.SupervisorPaths) -> int | None:

@@ -84,22 +84,19 @@ class SupervisorClient:
         """Shut the daemon down and remove its directory. Returns False if it still has processes."""
         if not self._files.folder.is_dir():
             return True
-        raw = self._request({"op": "end"})
-        if raw is not None and not raw["ok"]:
-            return False
         lock = os.open(self._files.lock, os.O_RDWR | os.O_CREAT, 0o600)
         try:
-            self._wait_for(lock)
-            if self._recorded_statuses():
+            if not self._take_from_daemon(lock) or self._recorded_statuses():
                 return False
             shutil.rmtree(self._files.folder, ignore_errors=True)
         finally:
             os.close(lock)
         return True
 
-    def _wait_for(self, lock: int) -> None:
+    def _take_from_daemon(self, lock: int) -> bool:
+        """Ask for shutdown until the lock is free, because a starting daemon misses the first request."""
         until = time.monotonic() + _RESPONSE_S
-        while True:
+        while (raw := self._request({"op": "end"})) is None or raw["ok"]:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:
@@ -107,7 +104,8 @@ class SupervisorClient:
                     raise _unreachable("it did not shut down in time") from error
                 time.sleep(0.01)
             else:
-                return
+                return True
+        return False
 
     def _change(self, request: dict[str, Any], scope: str, wait_s: float = 0.0) -> Any:
         for _ in range(_ATTEMPTS):
@@ -145,7 +143,7 @@ class SupervisorClient:
     def _start_daemon(self, scope: str) -> None:
         linux.require()
         argv = [sys.executable, "-P", "-m", "forge.embedded.process"]
-        argv += ["--dir", str(self._files.folder), "--scope", scope]
+        argv += ["--dir", str(self._files.folder), "--scope", scope, "--parent", str(os.getpid())]
         try:
             done = subprocess.run(
                 argv,

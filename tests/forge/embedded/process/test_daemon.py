@@ -142,6 +142,23 @@ def test_shutdown_requires_an_empty_daemon(client: SupervisorClient, folder: Pat
     assert not folder.exists()
 
 
+def test_a_daemon_whose_command_was_killed_does_not_start(folder):
+    argv = [sys.executable, "-m", "forge.embedded.process", "--dir", folder, "--scope", "s"]
+    done = subprocess.run([*argv, "--parent", str(os.getppid())], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (1, "the command that started the supervisor has exited\n")
+    assert not folder.exists()
+
+
+def test_shutdown_reaches_a_daemon_that_was_still_starting(client, folder):
+    late = "import sys, time; from forge.embedded.process import __main__ as m, predecessor as p; "
+    late += "p.end = lambda *_: (print(flush=True), time.sleep(0.5)); sys.exit(m.main())"
+    argv = [sys.executable, "-c", late, "--dir", folder, "--scope", "s"]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE) as starting:
+        starting.stdout.readline()  # it holds the lock and is not listening
+        assert client.end()
+    assert not folder.exists()
+
+
 def test_an_older_instance_is_not_mistaken_for_the_present_one(
     client: SupervisorClient, tmp_path: Path
 ) -> None:
