@@ -51,11 +51,12 @@ class Partition:
                 self._snapshot = None
         (self.folder / APPLIED).write_text(text, encoding="utf-8")
 
-    def blocks(self, protocol: str, client: tuple[str, int]) -> bool:
-        """Whether the partition lies between this cluster and a client."""
+    def blocks(self, protocol: str, client: tuple[str, int], service: tuple[str, int]) -> bool:
+        """Whether the partition lies between a client and this cluster's Service address."""
         if not self._isolated:
             return False
-        return (self._snapshot or self._sockets()).has(protocol, client) != (self.folder in self._isolated)
+        sockets = self._snapshot or self._sockets()
+        return sockets.has(protocol, client, service) != (self.folder in self._isolated)
 
     def _sockets(self) -> OwnedSockets:
         """Return this cluster's sockets if it is isolated, and otherwise those of the isolated ones."""

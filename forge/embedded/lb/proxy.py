@@ -108,7 +108,7 @@ class ServiceProxy:
         partition = None if frontend.address == service["spec"].get("clusterIP") else self.partition
 
         def blocks(client: Address) -> bool:
-            return partition is not None and partition.blocks(frontend.protocol.lower(), client)
+            return partition is not None and partition.blocks(frontend.protocol.lower(), client, listen)
 
         if frontend.protocol == "UDP":
             return UdpRelay(self.loop, listen, blocks)

@@ -17,7 +17,8 @@ from forge.embedded.process import procfs
 from forge.embedded.process.spec import ProcessStatus
 
 _PROC = Path("/proc")
-_LOCAL, _INODE = 1, 9
+_ANY = "0.0.0.0"  # noqa: S104 - compared, not bound
+_LOCAL, _REMOTE, _INODE = 1, 2, 9
 
 
 def pause(status: ProcessStatus) -> None:
@@ -44,13 +45,21 @@ class OwnedSockets:
         self._links = {link for pid in _with_descendants(pids) for link in _descriptors(pid)}
         self._tables: dict[str, list[str]] = {}
 
-    def has(self, protocol: str, address: tuple[str, int]) -> bool:
-        """Whether one of them is the `tcp` or `udp` socket at this IPv4 address, or at its wildcard."""
-        host, port = int.from_bytes(socket.inet_aton(address[0]), sys.byteorder), f":{address[1]:04X}"
-        suffixes = (f"{host:08X}{port}", f"{0:08X}{port}")  # an IPv6 socket has it in its last word
+    def has(self, protocol: str, client: tuple[str, int], server: tuple[str, int]) -> bool:
+        """Whether one of them is the `tcp` or `udp` socket that talks from *client* to *server*, over IPv4.
+
+        The client's address is not enough: Linux gives one port to connections with different servers.
+        """
+        local, remote = [_hex(client)], [_hex(server)]  # an IPv6 socket has these in its last word
+        if protocol == "udp":
+            local.append(_hex((_ANY, client[1])))
+            remote.append(_hex((_ANY, 0)))
         for table in (protocol, f"{protocol}6"):
-            rows = (line.split() for line in self._table(table) if port in line)
-            if inodes := {row[_INODE] for row in rows if row[_LOCAL].endswith(suffixes)} - {"0"}:
+            rows = (line.split() for line in self._table(table) if f":{client[1]:04X}" in line)
+            found = (
+                r for r in rows if r[_LOCAL].endswith(tuple(local)) and r[_REMOTE].endswith(tuple(remote))
+            )
+            if inodes := {row[_INODE] for row in found} - {"0"}:
                 return any(f"socket:[{inode}]" in self._links for inode in inodes)
         return False
 
@@ -59,6 +68,11 @@ class OwnedSockets:
             path = _PROC / "net" / name
             self._tables[name] = path.read_text().splitlines() if path.exists() else []
         return self._tables[name]
+
+
+def _hex(address: tuple[str, int]) -> str:
+    """Format an address as /proc/net does."""
+    return f"{int.from_bytes(socket.inet_aton(address[0]), sys.byteorder):08X}:{address[1]:04X}"
 
 
 def _signal(status: ProcessStatus, number: int) -> None:

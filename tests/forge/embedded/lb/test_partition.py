@@ -21,7 +21,7 @@ HOST = "127.0.0.1"
 POD = """
 import os, socket, sys, time
 if os.fork() == 0:
-    tcp, udp = socket.create_server(("127.0.0.1", 0)), socket.socket(type=socket.SOCK_DGRAM)
+    tcp, udp = socket.create_connection(("127.0.0.1", int(sys.argv[2]))), socket.socket(type=socket.SOCK_DGRAM)
     udp.bind(("0.0.0.0", 0))
     with open("ports.new", "w") as file:
         print(tcp.getsockname()[1], udp.getsockname()[1], file=file)
@@ -34,12 +34,14 @@ async def test_traffic_is_blocked_only_across_the_partition(tmp_path):
     east, west, ports = tmp_path / "east", tmp_path / "west", tmp_path / "ports"
     west.mkdir()
     supervisor = Supervisor(east / "node" / "processes", f"test-{tmp_path.name}")
+    listener = socket.create_server((HOST, 0))
+    service = listener.getsockname()
     try:
-        argv = (sys.executable, "-c", POD, str(ports))
+        argv = (sys.executable, "-c", POD, str(ports), str(service[1]))
         supervisor.create(ProcessSpec(name="pod.main", argv=argv, root=str(tmp_path / "root")))
         await eventually(ports.exists, "the pod's child has bound its sockets")
         inside = zip(("tcp", "udp"), map(int, ports.read_text().split()), strict=True)
-        with socket.create_server((HOST, 0)) as outside:
+        with socket.create_connection(service) as outside:
             clients = [
                 *((protocol, (HOST, port)) for protocol, port in inside),
                 ("tcp", outside.getsockname()),
@@ -53,9 +55,10 @@ async def test_traffic_is_blocked_only_across_the_partition(tmp_path):
                     (folder / WANTED).write_text(json.dumps(list(map(str, isolated))))
                     partition = Partition(folder)
                     partition.reload(lambda: None)
-                    assert [partition.blocks(*client) for client in clients] == expected
+                    assert [partition.blocks(*client, service) for client in clients] == expected
                     assert (folder / APPLIED).read_text() == (folder / WANTED).read_text()
     finally:
+        listener.close()
         await supervisor.close()
 
 
