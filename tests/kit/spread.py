@@ -24,15 +24,19 @@ SLOWEST_FIRST: Final = (
     "tests/forge/cli/test_output.py",
     "tests/grid/test_simulation.py",
 )
-ONE_AT_A_TIME: Final = ("tests/e2e/test_grid_edge.py", "tests/e2e/test_sabotage.py", "tests/test_install.py")
-"""A lab under traffic takes half a core for as long as it runs, so several at once only slow each other down."""
+RUNS_AFTER: Final = {
+    "tests/e2e/test_sabotage.py": "tests/e2e/test_grid_edge.py",
+    "tests/test_install.py": "tests/e2e/test_grid_fleet.py",
+}
+"""A lab under traffic takes half a core for as long as it runs, so at most two run at a time."""
 
 
 class Spread(LoadScopeScheduling):
     """Each module runs on one worker. Unlisted modules follow in xdist's order."""
 
     def _split_scope(self, nodeid: str) -> str:
-        return ONE_AT_A_TIME[0] if nodeid.startswith(ONE_AT_A_TIME) else super()._split_scope(nodeid)
+        scope = super()._split_scope(nodeid)
+        return RUNS_AFTER.get(scope, scope)
 
     def _assign_work_unit(self, node: WorkerController) -> None:
         self.workqueue.move_to_end(min(self.workqueue, key=_priority), last=False)
