@@ -18,6 +18,7 @@ from filelock import FileLock, Timeout
 from forge.errors import LockHeld, OperationFailed
 
 _POLL_S = 0.05
+_ATTEMPTS = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,9 +112,17 @@ def _hold(path: Path, holder: LockHolder, wait: Callable[[Path], None]) -> Itera
 
 
 def _try_acquire(lock: FileLock, path: Path) -> bool:
-    try:
+    def acquire() -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         lock.acquire()
+
+    try:
+        for _ in range(_ATTEMPTS):
+            # A command that is just ending may sweep the empty directory away.
+            with suppress(FileExistsError, FileNotFoundError):
+                acquire()
+                return True
+        acquire()
     except Timeout:
         return False
     except OSError as error:

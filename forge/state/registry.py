@@ -41,11 +41,9 @@ def register(entry: RegistryEntry) -> None:
 
 
 def unregister(environment_id: str) -> None:
-    """Delete a lab's entry, if it has one."""
+    """Delete a lab's entry, if it has one. The folder stays, because another lab may be registering."""
     with suppress(OSError):
         _file(environment_id).unlink()
-    with suppress(OSError):
-        _folder().rmdir()
 
 
 def entries() -> tuple[RegistryEntry, ...]:

@@ -43,7 +43,7 @@ def test_only_running_labs_are_listed(tmp_path: Path) -> None:
     assert found() == [("one", EnvironmentStatus.UP, 2)]
     one.down()
     assert found() == []
-    assert not (tmp_path / "xdg" / "praxis-forge" / "environments").exists()
+    assert list((tmp_path / "xdg" / "praxis-forge" / "environments").iterdir()) == []
 
 
 def test_a_lab_with_a_deleted_directory_is_an_orphan_until_gc(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.errors import LockHeld
+from forge.errors import LockHeld, OperationFailed
 from forge.state.lock import host_directory, locked, sweep
 from tests.kit import release
 
@@ -120,6 +120,34 @@ def test_waiters_acquire_the_lock_in_turn(tmp_path: Path) -> None:
     for thread in threads:
         thread.join()
     assert (most, errors) == (1, [])
+
+
+@pytest.mark.parametrize("race", ["while creating it", "after creating it"])
+def test_the_lock_is_taken_when_another_command_sweeps_the_directory(tmp_path, monkeypatch, race):
+    directory, mkdir, pending = tmp_path / "a", os.mkdir, [True] * 3
+
+    def swept(path, *args, **options):
+        mkdir(path, *args, **options)
+        if Path(path) == directory and pending:
+            pending.pop()
+            sweep(directory)
+            if race == "while creating it":
+                raise FileExistsError(errno.EEXIST, "File exists")
+
+    monkeypatch.setattr(os, "mkdir", swept)
+    with locked(directory, "lab", "up", timeout_s=0, on_wait=pytest.fail):
+        assert (directory / "lock").exists()
+    assert not pending
+
+
+@pytest.mark.parametrize("obstacle", [Path.touch, lambda path: path.symlink_to("missing")])
+def test_a_file_in_place_of_the_directory_is_an_error(tmp_path, obstacle):
+    obstacle(tmp_path / "a")
+    with (
+        pytest.raises(OperationFailed, match=r"FG0205.*File exists"),
+        locked(tmp_path / "a", "lab", "up", timeout_s=30, on_wait=pytest.fail),
+    ):
+        pytest.fail("locked without a lock file")
 
 
 def test_release_leaves_no_files(tmp_path: Path) -> None:
