@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +17,7 @@ from tests.kit.guides import ROOT, blocks, shell
 from tests.kit.praxis_forge import Forge
 from tests.kit.praxis_image import prepared
 
+GUIDE = "docs/guides/install-grid.md"
 IMAGE = "praxis.test/charts:dev"
 CLUSTER = """
 apiVersion: forge.praxis.dev/v1alpha1
@@ -23,12 +25,12 @@ kind: Environment
 metadata: {name: charts}
 spec:
   runtime: {provider: docker, clusterPrefix: charts}
-  network: {loadBalancer: {type: metallb}}
+  network: {crossCluster: true, loadBalancer: {type: metallb}}
   images:
     - name: %s
       build: {context: ., file: grid/deploy/Containerfile, args: {BASE: "%s", LEAN: "1"}}
       load: all
-  clusters: [{name: east}]
+  clusters: %s
 """
 FROM_A_POD = """kubectl -n grid-system exec deploy/grid-operator -- python3 -c '
 import httpx
@@ -84,20 +86,21 @@ def test_the_monitor_and_budget_select_the_pods_in_any_namespace(chart):
 
 
 @pytest.fixture
-def run(docker, kind, tmp_path):
-    """Run scripts in a copy of the checkout, against a cluster that has the image."""
-    (tmp_path / "forge.yaml").write_text(CLUSTER % (IMAGE, prepared(docker, tmp_path)))
+def run(docker, kind, tmp_path, sites):
+    """Run scripts in a copy of the checkout, with a context for each site's cluster, which has the image."""
+    clusters = json.dumps([{"name": site} for site in sites])
+    (tmp_path / "forge.yaml").write_text(CLUSTER % (IMAGE, prepared(docker, tmp_path), clusters))
     use_test_node(tmp_path / "forge.yaml")
     forge = Forge(tmp_path, {**kind.env, "XDG_STATE_HOME": str(tmp_path / "xdg")}, timeout_s=900)
-    env = {
-        **os.environ,
-        **kind.env,
-        "IMAGE": IMAGE,
-        "KUBECONFIG": f"{tmp_path}/.forge/clusters/east/kubeconfig",
-    }
+    kubeconfigs = [f"{tmp_path}/.forge/clusters/{site}/kubeconfig" for site in sites]
+    env = {**os.environ, **kind.env, "IMAGE": IMAGE, "KUBECONFIG": ":".join(kubeconfigs)}
+    run = partial(shell, cwd=tmp_path, env=env)
     try:
         forge("up")
-        yield partial(shell, cwd=tmp_path, env=env)
+        for site, kubeconfig in zip(sites, kubeconfigs, strict=True):
+            config = f"kubectl --kubeconfig {kubeconfig} config"
+            run(f"{config} rename-context $({config} current-context) {site}")
+        yield run
     finally:
         forge("export", "logs", "logs", check=None)
         forge("down")
@@ -105,8 +108,9 @@ def run(docker, kind, tmp_path):
 
 @pytest.mark.kind
 @pytest.mark.long
+@pytest.mark.parametrize("sites", [["east"]])
 def test_install_upgrade_without_a_failed_request_and_uninstall(run):
-    *install, upgrade, uninstall = blocks("docs/guides/install-grid.md", "sh")
+    *install, _, upgrade, uninstall = blocks(GUIDE, "sh")
     assert "chat.completion" in run("".join(install))
     assert "chat.completion" in run(FROM_A_POD)
 
@@ -122,3 +126,22 @@ def test_install_upgrade_without_a_failed_request_and_uninstall(run):
 
     run(uninstall)
     assert "grid" not in run("kubectl get crd,clusterroles,clusterrolebindings,roles,pods -A -o name")
+
+
+@pytest.mark.kind
+@pytest.mark.long
+@pytest.mark.parametrize("sites", [["east", "west"]])
+def test_a_joined_cluster_answers_when_the_local_model_server_is_gone(run):
+    keys, *steps, join, _, _ = blocks(GUIDE, "sh")
+    east = "".join(steps)
+    west = "kubectl config use-context west\n" + east.replace("SITE=east", "SITE=west")
+    assert run(keys + east + west + join).count('"chat.completion"') == 2
+
+    request = steps[-1].partition("\n\n")[2]
+    for site in ("east", "west"):
+        run(f"kubectl config use-context {site}; kubectl -n default scale deployment sim --replicas=0")
+        run("kubectl -n default wait --for=delete pod -l app=sim --timeout=1m")
+        assert "chat.completion" in run(request)
+        assert "chat.completion" in run(FROM_A_POD)
+        run("kubectl -n default scale deployment sim --replicas=1")
+        run("kubectl wait inferenceprovider sim --for=jsonpath='{.status.phase}'=Available --timeout=1m")
