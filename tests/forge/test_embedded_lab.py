@@ -18,7 +18,7 @@ import pytest
 
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.ports import free_port
-from tests.kit.praxis_forge import Forge, processes_with
+from tests.kit.praxis_forge import Forge, processes_left, processes_with
 
 pytestmark = pytest.mark.slow
 
@@ -70,7 +70,7 @@ def lab(tmp_path: Path) -> Iterator[Forge]:
     forge = new_lab(tmp_path)
     yield forge
     forge("down", check=None)
-    assert processes_with(str(tmp_path)) == {}
+    assert processes_left(tmp_path) == {}
 
 
 def new_lab(folder: Path, name: str = "") -> Forge:
@@ -165,7 +165,7 @@ def test_killed_after_an_entry_of_the_journal(tmp_path: Path, command: str, poin
         lab("plan", "--detailed-exitcode")
         lab.killed_at(point, command)
         lab("down")
-        assert processes_with(str(lab.folder)) == {}
+        assert processes_left(lab.folder) == {}
         assert not (lab.folder / ".forge").exists()
         if not was_killed:
             return

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from tests.kit.forked_forge import ForkedForge
-from tests.kit.praxis_forge import Forge, processes_with
+from tests.kit.praxis_forge import Forge, processes_left, processes_with
 from tests.kit.two_clusters import CLUSTERS, copied, replaced, said
 
 pytestmark = pytest.mark.slow
@@ -53,8 +53,8 @@ def new_lab(parent: Path) -> Iterator[tuple[Forge, int]]:
         yield lab, port
     finally:
         lab("down")
+    assert processes_left(folder) == {}
     assert not (folder / ".forge").exists()
-    assert processes_with(str(folder)) == {}
 
 
 @pytest.fixture

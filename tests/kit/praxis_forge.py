@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from tests.kit.processes import eventually
+
 
 @dataclass
 class Forge:
@@ -103,3 +105,20 @@ def processes_with(marker: str) -> dict[int, str]:
         if command and marker.encode() in command + environ:
             found[int(entry.name)] = command.replace(b"\0", b" ").decode(errors="replace")
     return found
+
+
+def processes_left(folder: Path) -> dict[int, str]:
+    """Return a lab's processes after `down`, once the supervisor launchers of a killed `up` have exited.
+
+    A launcher notices that it is orphaned only after Python has started. A daemon gets no such wait.
+    """
+
+    def is_launcher(pid: int, line: str) -> bool:
+        try:
+            return "forge.embedded.process --dir" in line and os.getsid(pid) != pid
+        except ProcessLookupError:
+            return True  # it has just exited; look again
+
+    return eventually(
+        lambda: processes_with(str(folder)), lambda found: not any(map(is_launcher, found, found.values()))
+    )
