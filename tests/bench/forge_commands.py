@@ -42,7 +42,7 @@ def main() -> None:
             {**shared, "PYTHONPATH": str(source), "FORGE_CONFIG": str(config)}
             for source, config in ((old, old_config), (release.ROOT, grid_labs.copied(Path(folder, "new"))))
         ]
-        print(f"{'command':32} {release.COMMIT:>8} {'current':>8} {'ratio':>7}  budget")
+        print(f"{'command':32} {'0.1.0':>8} {'current':>8} {'ratio':>7}  budget")
         compare("--help", versions, ["--help"], f"{BUDGET}x")
         compare(
             "config validate, 200 services",

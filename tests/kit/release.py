@@ -1,4 +1,4 @@
-"""The source tree of the last release, taken from git, for compatibility tests and benchmarks."""
+"""The source trees of the releases, taken from git, for compatibility tests and benchmarks."""
 
 from __future__ import annotations
 
@@ -8,17 +8,18 @@ from pathlib import Path
 
 import pytest
 
-COMMIT = "1ec2a10"
+COMMITS = {"0.1.0": "1ec2a10", "0.2.0": "a47c2d8"}
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def unpack(folder: Path) -> Path:
-    """Extract the release into *folder*. Skips the test in a shallow clone or a source archive."""
+def unpack(folder: Path, version: str = "0.1.0") -> Path:
+    """Extract a release into *folder*. Skips the test in a shallow clone or a source archive."""
     if shutil.which("git") is None:
-        pytest.skip("git is needed to extract the last release")
-    archive = subprocess.run(["git", "-C", ROOT, "archive", COMMIT], capture_output=True, check=False)
+        pytest.skip("git is needed to extract a release")
+    commit = COMMITS[version]
+    archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True, check=False)
     if archive.returncode:
-        pytest.skip(f"commit {COMMIT} is not in this checkout; try `git fetch --unshallow`")
+        pytest.skip(f"commit {commit} is not in this checkout; try `git fetch --unshallow`")
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     return folder
