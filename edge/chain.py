@@ -107,6 +107,7 @@ class Exchange(Handler):
         "first_byte_s",
         "first_event_at",
         "identity",
+        "listed_at",
         "mcp",
         "model",
         "next_upstream",
@@ -154,6 +155,7 @@ class Exchange(Handler):
         self.upstream: Cluster | None = None  # load_balancer
         self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
         self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
+        self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen cluster as up
         self.record: Callable[[], str] | None = None  # grid_route: the decision as JSON log fields
         self.rewriter = None  # grid_route: replaces Responses API IDs
         self.unsent = False  # the response is local and no byte reached a backend

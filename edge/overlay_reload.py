@@ -30,6 +30,7 @@ _POLL_S = 1.0
 # The watcher cannot be cancelled during its own debounce, so keep that short and wait for the rest here.
 _STEP_MS = 25
 _MAX_DEBOUNCE_ROUNDS = 10  # bounds the wait for a writer that never pauses
+_UNCONFIGURED_GRACE_S = 10.0  # a cluster arrives in the topology file, which is reloaded separately
 _RESCAN_S = 1.0  # delay before watching a newly configured file, which the build has already read
 
 # Model and site label values over the life of the process: four full overlays.
@@ -44,13 +45,16 @@ class OverlayFile:
     """An overlay file and its last good content.
 
     path: never resolved, because a symlink on it may change.
-    logged_digest, logged_rejections: what has already been logged.
+    logged_digest, logged_rejections, logged_unconfigured: what has already been logged.
+    unconfigured_since: since when some candidate has had no cluster, in Unix seconds.
     """
 
     path: Path
     accepted: OverlayStore
     logged_digest: str = ""
     logged_rejections: int = 0
+    logged_unconfigured: int = 0
+    unconfigured_since: float | None = None
     _lock: Lock = field(default_factory=Lock)
 
     def reload(self, now: float) -> ReloadOutcome:
@@ -163,6 +167,7 @@ async def watch_overlay(
             try:
                 on_reload(file, await asyncio.to_thread(reload, file, wall()))
                 _log_changes(file)
+                _log_unconfigured(file, wall())
             except Exception:  # a bug triggered by a file must not stop the gateway
                 log.exception("looking at the overlay failed")
 
@@ -230,11 +235,21 @@ def _log_changes(file: OverlayFile) -> None:
             "overlay accepted",
             extra={"revision": known.label, "digest": known.digest, "candidates": len(known.candidates)},
         )
-        if unconfigured := file.unconfigured():
-            log.warning("candidates without a configured cluster", extra={"count": unconfigured})
     rejections = accepted.rejections.total()
     if accepted.last_rejection is not None and rejections != file.logged_rejections:
         file.logged_rejections = rejections
         reason, fault = accepted.last_rejection.reason, accepted.detail
         message = _REJECTED if known is not None else _REJECTED_WITHOUT_FALLBACK
         log.error(message, extra={"reason": reason, "fault": fault, "file": str(file.path)})
+
+
+def _log_unconfigured(file: OverlayFile, now: float) -> None:
+    """Warn of candidates that stay without a cluster, once for each number of them."""
+    count = file.unconfigured()
+    if not count:
+        file.unconfigured_since, file.logged_unconfigured = None, 0
+    elif file.unconfigured_since is None:
+        file.unconfigured_since = now
+    elif count != file.logged_unconfigured and now - file.unconfigured_since >= _UNCONFIGURED_GRACE_S:
+        file.logged_unconfigured = count
+        log.warning("candidates without a configured cluster", extra={"count": count})

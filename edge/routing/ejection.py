@@ -1,12 +1,14 @@
 """Briefly eject failing clusters and candidates, so that later requests try others first.
 
 When an ejection ends, one request probes the target, which is then restored or ejected again. This covers the
-time until health checks or Grid notice. The caller ignores ejections when no other candidate is left.
+time until health checks or Grid notice. Once Grid has withdrawn a target and listed it again, it needs no
+probe. The caller ignores ejections when no other candidate is left.
 """
 
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -21,16 +23,25 @@ class Ejections:
     """The monotonic time at which each target, a cluster name or a stable ID, may be probed."""
 
     until: dict[str, float] = field(default_factory=dict)
-    _periods: dict[str, tuple[float, float]] = field(default_factory=dict)  # start, duration
+    _periods: dict[str, tuple[float, float, float]] = field(
+        default_factory=dict
+    )  # start, duration, listed_at
 
-    def eject(self, target: str, now: float, seconds: float = EJECTION_S) -> None:
+    def eject(self, target: str, now: float, seconds: float = EJECTION_S, listed_at: float = 0.0) -> None:
+        """Avoid *target* for *seconds*. *listed_at* is its current entry in `OverlayStore.listed_at`."""
         self.until[target] = max(self.until.get(target, now), now + seconds)
-        self._periods[target] = now, seconds
+        self._periods[target] = now, seconds, listed_at
 
     def restore(self, target: str, started_at: float = math.inf) -> None:
         """End an ejection after a successful request, unless that request started before the failure."""
         if target in self.until and started_at >= self._periods[target][0]:
             del self.until[target], self._periods[target]
+
+    def restore_relisted(self, listed_at: Mapping[str, float]) -> None:
+        """End the ejections of the targets that Grid has listed again since they failed."""
+        for target, period in list(self._periods.items()):
+            if listed_at.get(target, 0.0) > period[2]:
+                self.restore(target)
 
     def start_probe(self, target: str, now: float) -> None:
         """If the chosen target is ejected, hold other requests back while this one probes it."""

@@ -16,7 +16,7 @@ from weakref import WeakSet
 
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.names import INFERENCE_MODEL
-from grid.contract.overlay import Overlay, Scope
+from grid.contract.overlay import Admission, Overlay, Scope
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected, RejectReason
 from grid.contract.status import Rejection
@@ -50,6 +50,7 @@ class OverlayStore:
     scope, namespace: what a document must declare; only the 1.0.0 envelope has a namespace.
     accepted_at: when the overlay was accepted or refreshed, in Unix seconds.
     detail: describes the last rejection, for the log.
+    listed_at: for each cluster and stable ID that is up, since when the overlays have said so.
     """
 
     scope: Scope = field(default_factory=Scope)
@@ -59,6 +60,7 @@ class OverlayStore:
     rejections: Counter[RejectReason] = field(default_factory=Counter)
     last_rejection: Rejection | None = None
     detail: str = ""
+    listed_at: dict[str, float] = field(default_factory=dict)
     _prior_age_s: float = 0.0
     _offered_at: dict[str, float] = field(default_factory=dict)
     _seen: bytes = b""
@@ -73,8 +75,8 @@ class OverlayStore:
 
     @property
     def unconfigured(self) -> int:
-        """The number of overlay candidates whose cluster is not configured."""
-        return max((view.snapshot.unconfigured for view in self._views if view.snapshot), default=0)
+        """The number of candidates without a cluster. A replaced configuration lingers, so take the best."""
+        return min((view.snapshot.unconfigured for view in self._views if view.snapshot), default=0)
 
     def was_offered(self, model: str, now: float) -> bool:
         """Return whether *model* is declared but down, or was in an overlay within the last hour."""
@@ -114,6 +116,12 @@ class OverlayStore:
         if before is not None:
             offered = self._offered_at | {c.name: now for c in before.candidates if c.kind == INFERENCE_MODEL}
             self._offered_at = dict(sorted(offered.items(), key=lambda item: item[1])[-_MAX_MODELS:])
+        self.listed_at = {
+            target: self.listed_at.get(target, now)
+            for each in overlay.candidates
+            if each.fresh and each.admission is not Admission.NONE
+            for target in (each.cluster, each.stable_id)
+        }
         self.overlay, self.accepted_at = overlay, now
         for view in self._views:
             view.snapshot = self._index(view.clusters)

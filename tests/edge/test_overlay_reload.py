@@ -202,3 +202,23 @@ def test_reading_stops_past_the_bound(tmp_path: Path) -> None:
     assert len(found) == 2 * 1024 * 1024 + 1
     assert read(tmp_path / "absent") is None
     assert read(tmp_path) is None
+
+
+@pytest.mark.parametrize(("cluster_arrives", "warnings"), [(True, []), (False, [1])])
+async def test_only_a_lasting_lack_of_a_cluster_is_logged(tmp_path, caplog, cluster_arrives, warnings):
+    path, clock = tmp_path / "overlay.json", [GENERATED_AT_S + 1]
+    path.write_bytes(overlay("a", 1))
+    file, looks = OverlayFile(path, OverlayStore()), asyncio.Queue()
+    views = [file.view(())]
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(watch_overlay(file, lambda: clock[0], lambda *_: looks.put_nowait(None)))
+        await looks.get()
+        assert views[0].snapshot.unconfigured == 1
+        if cluster_arrives:
+            views.append(file.view(("gateway-a",)))
+        for _ in range(3):
+            clock[0] += 8
+            path.touch()
+            await looks.get()
+        task.cancel()
+    assert [each.count for each in caplog.records if "configured cluster" in each.message] == warnings

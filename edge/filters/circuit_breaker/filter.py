@@ -32,6 +32,7 @@ class Circuit:
     breaker: BreakerState = field(default_factory=BreakerState)
     tenant: str | None = None
     asked_at: float = 0.0  # when a request last met it open
+    listed_at: float = 0.0  # `Exchange.listed_at` of the latest request
 
     def exempts(self, tenant: str | None) -> bool:
         return self.tenant is not None and tenant != self.tenant
@@ -99,6 +100,9 @@ class CircuitBreaker(_FilterMetadata):
         rule = self.rules.get(exchange.cluster or "")
         if rule is None:
             return None
+        if exchange.listed_at > rule.circuit.listed_at:
+            rule.circuit.listed_at = exchange.listed_at
+            self._close_provisionally(rule)  # Grid saw the cluster fail and recover
         wait_s = None if rule.circuit.breaker.opened_at is None else self._admit_probe(exchange, rule)
         if wait_s is None:
             self.in_flight[exchange] = rule, len(exchange.attempts)
@@ -116,8 +120,7 @@ class CircuitBreaker(_FilterMetadata):
         idle_s = now - max(circuit.asked_at, circuit.breaker.opened_at or 0.0)
         circuit.asked_at = now
         if circuit.breaker.probe_at is None and idle_s >= _IDLE_WINDOWS * rule.settings.window_s:
-            # A standby that recovered unseen must take a whole failover, not one probe.
-            self._update(rule, BreakerState(rule.settings.failures - 1), circuit.tenant)
+            self._close_provisionally(rule)  # a standby that recovered unseen
             return None
         admission = admit(circuit.breaker, rule.settings, now)
         self._update(rule, admission.after, rule.circuit.tenant)
@@ -126,6 +129,11 @@ class CircuitBreaker(_FilterMetadata):
         if admission.probe:
             self.probes.add(exchange)
         return None
+
+    def _close_provisionally(self, rule: CircuitRule) -> None:
+        """Let an open circuit take all requests instead of one probe, until one of them fails."""
+        if rule.circuit.breaker.opened_at is not None:
+            self._update(rule, BreakerState(rule.settings.failures - 1), rule.circuit.tenant)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Count a probe at its response head, since its body may stream for minutes."""

@@ -199,6 +199,7 @@ class RequestFailover:
         exchange.cluster = target.cluster
         exchange.candidate = target.stable_id
         exchange.trusts_unsent = target.trusts_unsent
+        exchange.listed_at = routing.overlays.listed_at.get(target.cluster, 0.0)
         exchange.credential = target.credential
         if target.is_hop:
             fields = exchange.request.fields

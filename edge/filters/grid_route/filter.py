@@ -95,6 +95,8 @@ class GridRoute(_FilterMetadata):
         )
         header = affinity.session_header.lower().encode() if affinity else b""
         routing = _build_state(options, affinity, context)
+        if file is not None:
+            routing.overlays = file.accepted
         if affinity and affinity.shared:
             routing.shared = _share_bindings(routing, context)
         stored, responses = options.stored_responses or StoredResponseOptions(), None

@@ -15,6 +15,7 @@ from edge.routing.bindings import BindingOutcome, SessionBindings
 from edge.routing.decision import Reason
 from edge.routing.ejection import Ejections
 from edge.routing.freshness import AgePolicy, may_serve
+from edge.routing.overlay_store import OverlayStore
 from edge.routing.placement import Placement, PlacementRules, Session, place
 from edge.routing.select import RouteQuery, Spread
 from edge.routing.snapshot import Snapshot
@@ -36,6 +37,7 @@ class RoutingState:
     rejects: an expired overlay rejects requests.
     model_header: the header in which json_body_field repeats the model.
     shared: set if bindings are shared through a store.
+    overlays: has never accepted one if the candidates are static.
     turns: the round-robin counter per model.
     """
 
@@ -56,6 +58,7 @@ class RoutingState:
     retry_budget: RetryBudget | None = None
     model_header: bytes = b"x-model"
     shared: SharedBindings | None = None
+    overlays: OverlayStore = field(default_factory=OverlayStore)
     turns: dict[str, int] = field(default_factory=dict)
     is_round_robin: bool = field(init=False)
     spreads_by_key: bool = field(init=False)
@@ -84,6 +87,7 @@ class RoutingState:
         """Select a candidate, avoiding ejected clusters if another is eligible. *now* is monotonic."""
         usable = not self.rejects or self.serves(snapshot)
         if self.ejections.until:
+            self.ejections.restore_relisted(self.overlays.listed_at)
             ejected = self._ejected_candidates(snapshot, query, now)
             if ejected:
                 narrower = replace(query, tried=(*query.tried, *ejected))
@@ -96,7 +100,8 @@ class RoutingState:
         """Apply *policy* to the cluster or candidate of the current attempt."""
         target = exchange.cluster if policy.eject == "cluster" else exchange.candidate
         if policy.eject is not None and target is not None:
-            self.ejections.eject(target, self.now(), seconds or policy.eject_s)
+            listed_at = self.overlays.listed_at.get(target, 0.0)
+            self.ejections.eject(target, self.now(), seconds or policy.eject_s, listed_at)
 
     def record_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Eject or restore the last attempt's target according to the response."""

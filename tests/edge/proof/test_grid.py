@@ -44,10 +44,6 @@ async def test_a_candidate_whose_cluster_is_not_configured_never_blocks_the_upda
         assert await made.clusters(await made.ask()) == [FAR]
         metrics = (await made.admin("/metrics")).text
         assert 'praxis_overlay_candidates{reach="unconfigured"} 1.0' in metrics
-        said = [
-            line for line in logged(made.edge.log) if line["msg"] == "candidates without a configured cluster"
-        ]
-        assert [line["count"] for line in said] == [1]
 
 
 @pytest.mark.slow

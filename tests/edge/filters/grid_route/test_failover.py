@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from edge.chain import Reply, Response
+from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.routing.decision import Reason
 from edge.routing.ejection import EJECTION_S
 from edge.wire.faults import Cause, RemoteFault
-from tests.edge.filters.grid_route.test_filter import REFUSED, Lab, lab
+from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, Lab, lab
 from tests.kit.filter_bench import field_of
 from tests.kit.overlays import candidate
 
@@ -123,3 +124,44 @@ def test_failover_is_bounded(lab: Lab, options: dict[str, Any], later_s: float) 
     lab.bench.clock.at += later_s
     assert exchange.next_upstream is not None
     assert exchange.next_upstream(REFUSED) is None
+
+
+@pytest.mark.parametrize("cause", [Cause.REFUSED, Cause.FIRST_BYTE_TIMEOUT], ids=["cluster", "candidate"])
+@pytest.mark.parametrize(
+    ("meanwhile", "to_near"),
+    [
+        pytest.param([], 5, id="it left the overlay"),
+        pytest.param([candidate("near-a", admission_state="none")], 5, id="it was closed"),
+        pytest.param([candidate("near-a", fresh=False)], 5, id="its site was silent"),
+        pytest.param([candidate("near-a", admission_state="existing_only")], 1, id="it was only busy"),
+        pytest.param([candidate("near-a")], 1, id="Grid saw nothing"),
+    ],
+)
+def test_a_provider_that_grid_saw_recover_takes_all_requests_at_once(lab, cause, meanwhile, to_near):
+    near, far = candidate("near-a"), candidate("far", rank=1, selection_tier="cross_region")
+    lab.write([near, far])
+    route = lab.filter(affinity=None)
+    rule = {"name": "*", "consecutive_failures": 1, "recovery_window_secs": 5}
+    breaker = CircuitBreaker.build(
+        CircuitBreaker.config.model_validate({"clusters": [rule]}), lab.bench.setup("breaker", CLUSTERS)
+    )
+    failed, _ = lab.ask(route)
+    breaker.on_body(failed)
+    failed.fault = RemoteFault(cause, unsent=False)
+    route.on_reply(failed, Reply(504, [], local=True))
+    breaker.on_end(failed)
+    for revision, candidates in enumerate(([*meanwhile, far], [near, far]), 43):
+        lab.bench.clock.at += 5
+        lab.write(candidates, revision=revision)
+        route.file.reload(route.routing.wall())
+
+    burst = [lab.ask(route)[0] for _ in range(5)]
+    admitted = [each.cluster for each in burst if breaker.on_body(each) is None]
+    assert admitted.count("gateway-near-a") == to_near
+
+    failed = burst[0]
+    failed.fault = RemoteFault(cause, unsent=False)
+    route.on_reply(failed, Reply(504, [], local=True))
+    breaker.on_end(failed)
+    assert lab.ask(route)[0].cluster == "gateway-far"
+    assert breaker.rules["gateway-near-a"].circuit.state() != "closed"
