@@ -58,7 +58,6 @@ compiled: $(TOOLS) ## compile the gateway into .native, for test-compiled and fo
 	@PRAXIS_COMPILE=1 $(WHEEL) --no-deps --wheel-dir .native/wheel .
 	@$(PIP) --no-deps --target $(NATIVE) .native/wheel/*.whl
 	@ln -s $(CURDIR)/tests $(CURDIR)/environments $(CURDIR)/docs $(CURDIR)/pyproject.toml $(NATIVE)/
-	@ln -s $(CURDIR)/../shared .native/shared
 	@printf '#!/bin/sh\nPYTHONPATH=%s exec %s "$$@"\n' $(CURDIR)/$(NATIVE) $(CURDIR)/$(BIN)/python > .native/python
 	@chmod +x .native/python
 
@@ -70,7 +69,7 @@ PYTEST   := $(BIN)/python -m tests.run
 PARALLEL := -n $(JOBS) --dist loadscope
 REAL     := docker or kind or apiserver or llama
 # In a network namespace with no way out; a missing tool is a failure, not a skip.
-ISOLATED := PRAXIS_TEST_DOCKER=require tests/real/isolated $(PYTEST)
+ISOLATED := PRAXIS_TEST_SKIPS=fail tests/real/isolated $(PYTEST)
 # These mostly wait for one small cluster to boot, so two run at a time. Labs get the whole machine.
 DRIVER   := tests/forge/host/clusters/kind/test_driver.py tests/forge/host/clusters/test_leftovers_in_kind.py
 

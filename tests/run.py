@@ -1,11 +1,11 @@
-"""Run the suite on all cores, then rerun the failures serially if there are only a few.
+"""Run pytest, and tell unsteady tests from failing ones by running the modules of a few failures again.
 
-Thousands of tests start real servers in parallel, possibly on a loaded machine. A test that passes only on
-the rerun is reported as flaky: a defect to fix in the test or the code, but not a regression. A second
-failure, or too many failures, fails the run.
+Thousands of tests start real servers in parallel, possibly on a loaded machine. A test that passes only the
+second time is reported as UNSTEADY: a defect to fix, but not a regression. The second run has the same
+arguments and takes whole modules, because a test may fail for what an earlier one left behind.
 
-Sources are compiled to bytecode first. Otherwise, under PYTHONDONTWRITEBYTECODE, each of the thousands of
-subprocesses would recompile its imports.
+There is no second run after a failed property, whose counterexample stands whatever happens next, or after a
+failed teardown, which is how fixtures report leaks.
 """
 
 from __future__ import annotations
@@ -15,41 +15,37 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 FEW = 5
 SOURCES = ("forge", "grid", "edge", "e2e", "tests")
-_LAST = Path(".pytest_cache/v/cache/lastfailed")
 
 
 def main(arguments: list[str]) -> int:
-    """Run pytest with *arguments* and return its exit code, or that of the rerun."""
-    for folder in SOURCES:
-        compileall.compile_dir(folder, quiet=1, workers=0)
+    """Run pytest with *arguments* and return its exit code, or that of the second run."""
+    # Under PYTHONDONTWRITEBYTECODE, each of the thousands of subprocesses would recompile its imports.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    _LAST.unlink(missing_ok=True)
-    code = subprocess.run([sys.executable, "-m", "pytest", *arguments], check=False).returncode
-    failed = _failed()
+    for folder in filter(os.path.isdir, SOURCES):
+        compileall.compile_dir(folder, quiet=1, workers=0)
+    command = [sys.executable, "-m", "pytest", "-p", "tests.kit.retryable", *arguments]
+    with tempfile.TemporaryDirectory() as folder:
+        record = Path(folder, "failed.json")
+        code = subprocess.run([*command, f"--record-retryable={record}"], check=False).returncode
+        failed = json.loads(record.read_text("utf-8")) if record.exists() else []
     if code != 1 or not 1 <= len(failed) <= FEW:
         return code
-    _say("once more, alone", failed)
-    alone = [sys.executable, "-m", "pytest", "-p", "no:xdist", "-p", "no:cacheprovider", *failed]
-    code = subprocess.run(alone, check=False).returncode
+    modules = sorted({test.partition("::")[0] for test in failed})
+    _say("once more", modules)
+    code = subprocess.run([*command, *(f"--only-module={each}" for each in modules)], check=False).returncode
     if code == 0:
-        _say("UNSTEADY, failed among the others and passed alone", failed)
+        _say("UNSTEADY, failed and then passed", failed)
     return code
 
 
-def _say(what: str, tests: list[str]) -> None:
-    sys.stdout.write("\n  ".join([f"\n{what}:", *tests]) + "\n")
+def _say(what: str, names: list[str]) -> None:
+    sys.stdout.write("\n  ".join([f"\n{what}:", *names]) + "\n")
     sys.stdout.flush()
-
-
-def _failed() -> list[str]:
-    try:
-        return sorted(json.loads(_LAST.read_text("utf-8")))
-    except OSError:
-        return []
 
 
 if __name__ == "__main__":

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 
 import pytest
 
@@ -38,7 +37,7 @@ def test_a_running_labs_keys_stay_out_of_the_wheel(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(shutil.which("curl") is None, reason="the guide uses curl")
+@pytest.mark.needs("curl")
 def test_the_first_lab_guide():
     """tests/e2e/test_grid_edge_kind.py follows it on KIND."""
     init, tour, remove = first_lab()

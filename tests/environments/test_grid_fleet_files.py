@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 
 import pytest
@@ -46,7 +45,7 @@ def test_doctor_names_the_missing_programs(tmp_path):
         assert f"install {program} with your package manager" in report
 
 
-@pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
+@pytest.mark.needs("promtool")
 def test_every_alert_fires_in_promtool():
     folder = FLEET / "monitoring"
     done = subprocess.run(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -140,7 +139,7 @@ def test_evidence_names_what_was_restarted(lab: Forge) -> None:
     assert {d["service"] for d in lab.data("evidence", "diff", "before", check=3)["differences"]} == {"web"}
 
 
-@pytest.mark.skipif(shutil.which("ss") is None, reason="ss is not installed")
+@pytest.mark.needs("ss")
 def test_published_on_loopback_only(lab: Forge) -> None:
     """On the host, the port is bound to the one address that the file names."""
     lab("up")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import secrets
-import shutil
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,7 +20,7 @@ from tests.kit.two_clusters import CLUSTERS, copied, replaced, said
 pytestmark = pytest.mark.slow
 
 WHOLE = "door > west > east"
-needs_kubectl = pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed")
+needs_kubectl = pytest.mark.needs("kubectl")
 
 
 def kubectl(lab: Forge, cluster: str, *words: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,7 +31,7 @@ GATEWAY = {
     },
 }
 
-pytestmark = pytest.mark.skipif(shutil.which("kubectl") is None, reason="no kubectl on this machine")
+pytestmark = pytest.mark.needs("kubectl")
 
 
 def resource(kind: str, name: str, spec: dict[str, Any]) -> dict[str, Any]:

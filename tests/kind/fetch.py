@@ -80,7 +80,7 @@ def kubectls() -> dict[str, str]:
 def unsupported() -> str | None:
     """Why this machine cannot have the Kubernetes packages, if it cannot."""
     machine = f"{platform.system()} {platform.machine()}"
-    return None if machine == "Linux x86_64" else f"conda-forge has no Kubernetes server for {machine}"
+    return None if machine == "Linux x86_64" else f"this machine is {machine}, not Linux x86_64"
 
 
 def kubernetes() -> Path:

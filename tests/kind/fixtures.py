@@ -12,7 +12,6 @@ import yaml
 
 from tests.kind import fetch, image, metallb
 from tests.kit.docker_api import DockerApi
-from tests.kit.docker_engine import unavailable
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +30,7 @@ def kind(docker: DockerApi) -> Kind:
     try:
         return prepare(docker)
     except fetch.CannotFetch as error:
-        unavailable(f"{error}; `make test-real` installs it")
+        pytest.skip(f"{error}; `make test-real` installs it")
 
 
 def prepare(engine: DockerApi) -> Kind:

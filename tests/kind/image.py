@@ -44,7 +44,7 @@ _ENTRYPOINTS = {
 def unsupported() -> str | None:
     """Why this machine cannot run the node, if it cannot."""
     if Path("/sys/fs/cgroup/cgroup.controllers").exists():
-        return "the KIND test node needs cgroup v1, and this machine has cgroup v2"
+        return "this machine has cgroup v2, and the KIND test node needs v1"
     return fetch.unsupported()
 
 

@@ -1,7 +1,7 @@
 """The `docker` fixture: a private dockerd per pytest worker, with its own data, socket and bridge.
 
 It leaves iptables, forwarding and docker0 alone, and cleans up after killed runs. Without root or dockerd,
-tests are skipped; with PRAXIS_TEST_DOCKER=require they fail. Mark tests that use it `docker`.
+tests are skipped; under `make test-real` they fail. Mark tests that use it `docker`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NoReturn
 
 import httpx
 import pytest
@@ -92,12 +91,12 @@ def docker() -> Iterator[DockerApi]:
     """The worker's own engine, started when the first test asks for it."""
     why_not = missing()
     if why_not is not None:
-        unavailable(why_not)
+        pytest.skip(why_not)
     sweep()
     try:
         home = start()
     except EngineStartError as reason:
-        unavailable(f"cannot start a test engine: {reason}")
+        pytest.skip(f"cannot start a test engine: {reason}")
     yield home.engine
     end(home)
 
@@ -112,13 +111,6 @@ def missing() -> str | None:
     if subprocess.run(["ip", "route", "show", "default"], capture_output=True, check=True).stdout:
         return "cannot start a test engine: packets could leave the machine; run under tests/real/isolated"
     return None
-
-
-def unavailable(why: str) -> NoReturn:
-    """Skip a test whose tools are missing, or fail it under `make test-real`."""
-    if os.environ.get("PRAXIS_TEST_DOCKER") == "require":
-        pytest.fail(f"{why} (PRAXIS_TEST_DOCKER=require)", pytrace=False)
-    pytest.skip(why)
 
 
 @contextlib.contextmanager

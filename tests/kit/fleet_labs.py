@@ -15,8 +15,7 @@ from tests.kit.images import import_tree, library_files, tar
 
 FLEET = ROOT / "environments" / "grid-fleet"
 PROGRAMS = ("haproxy", "redis-server", "prometheus")
-_MISSING = [name for name in PROGRAMS if shutil.which(name) is None]
-needs_programs = pytest.mark.skipif(bool(_MISSING), reason=f"not installed: {', '.join(_MISSING)}")
+needs_programs = pytest.mark.needs(*PROGRAMS)
 
 
 def copied(folder: Path) -> Path:

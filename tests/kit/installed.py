@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pip
+import pytest
 
 from tests.kit import wheelhouse
-from tests.kit.docker_engine import unavailable
 from tests.kit.guides import shell
 from tests.test_hatch_build import build
 
@@ -48,7 +48,7 @@ def installed(runtime: str) -> Iterator[User]:
     if os.geteuid() == 0:
         python = Path("/usr/bin", python.name)  # root's own Python may be in its home directory
     if not python.exists():
-        unavailable(f"there is no {python} for other users")
+        pytest.skip(f"this machine has no {python} for other users")
     with tempfile.TemporaryDirectory(prefix="praxis-home-") as home:  # others cannot enter tmp_path
         env = {"HOME": home, "PATH": f"{home}/venv/bin:{os.defpath}", "FORGE_RUNTIME": runtime}
         user = User(Path(home), env | {"US_PORT": "0", "EU_PORT": "0"})

@@ -2,7 +2,7 @@
 
     python -m tests.kit.oracle [TOPIC ...]
 
-The recordings and matcher are in ../shared. Each file replays in order on a new cluster, because its
+The recordings and matcher are in the test corpus. Each file replays in order on a new cluster, because its
 request/response pairs depend on each other. Every mismatch is printed, and counts as a bug unless
 docs/architecture/embedded-differences.md explains it.
 """
@@ -19,10 +19,10 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from tests.kit.embedded_cluster import running
+from tests.kit.skips import CORPUS, NO_CORPUS
 
-SHARED = Path(__file__).resolve().parents[3] / "shared"
-RECORDINGS = SHARED / "data" / "kubernetes-oracle"
-MATCHER = SHARED / "tools" / "oracle" / "replay.py"
+RECORDINGS = CORPUS / "data" / "kubernetes-oracle"
+MATCHER = CORPUS / "tools" / "oracle" / "replay.py"
 PREFIX = "kube-apiserver-1.32-"
 DIFFERENCES = Path(__file__).resolve().parents[2] / "docs" / "architecture" / "embedded-differences.md"
 # Some pairs wait a minute for what a node or a controller would do.
@@ -104,9 +104,9 @@ def _say(text: str) -> None:
 
 def main() -> int:
     """Print match rates and mismatches by topic. Fail on a rate below target or an undocumented mismatch."""
-    if not RECORDINGS.is_dir():
-        _say("no recordings beside the project: nothing to replay")
-        return 0
+    if not topics():
+        _say(f"nothing to replay: {NO_CORPUS}")
+        return 1
     outcomes, bugs, table = [], [], explained(DIFFERENCES.read_text(encoding="utf-8"))
     for topic in sys.argv[1:] or topics():
         outcome = replay(topic)

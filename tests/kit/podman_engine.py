@@ -48,11 +48,11 @@ def podman() -> Iterator[Engine]:
     if reason := fetch.unsupported():
         pytest.skip(reason)
     if reason := docker_engine.missing():
-        docker_engine.unavailable(reason)
+        pytest.skip(reason)
     try:
         prefix = fetch.podman()
     except fetch.CannotFetch as error:
-        docker_engine.unavailable(f"{error}; `make test-real` installs it")
+        pytest.skip(f"{error}; `make test-real` installs it")
     home = Path(tempfile.mkdtemp(prefix="praxis-podman-"))
     # Podman's default limits exceed what a machine without CAP_SYS_RESOURCE may grant.
     files, processes = (resource.getrlimit(r)[1] for r in (resource.RLIMIT_NOFILE, resource.RLIMIT_NPROC))

@@ -23,6 +23,7 @@ from tests.kit import processes
 from tests.kit.edges import Edge, edge
 from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
+from tests.kit.skips import not_installed
 
 PATIENT = {"timeout_ms": 30_000, "down_after_ms": 30_000, "sync_interval_ms": 10}
 """Store options with which a loaded machine is not mistaken for a slow store."""
@@ -73,7 +74,7 @@ class RedisServer:
 @contextmanager
 def redis_server(folder: Path, *arguments: str) -> Iterator[RedisServer]:
     if shutil.which("redis-server") is None:
-        pytest.skip("redis-server is not on PATH")
+        pytest.skip(not_installed("redis-server"))
     server = RedisServer(folder, free_port(), arguments)
     try:
         server.start()

@@ -16,7 +16,6 @@ import pytest
 from tests.kind import fetch
 from tests.kit.backends import free_port
 from tests.kit.certs import Authority
-from tests.kit.docker_engine import unavailable
 
 _START_S = 120
 
@@ -57,7 +56,7 @@ def control_plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlP
     try:
         fetch.kubernetes()
     except fetch.CannotFetch as error:
-        unavailable(f"{error}; `make test-real` installs it")
+        pytest.skip(f"{error}; `make test-real` installs it")
     with started(tmp_path_factory.mktemp("control-plane")) as cluster:
         yield cluster
 

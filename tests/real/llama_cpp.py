@@ -12,7 +12,6 @@ import httpx
 import pytest
 
 from tests.kind import fetch
-from tests.kit.docker_engine import unavailable
 from tests.kit.ports import free_port
 
 _START_S = 120
@@ -39,7 +38,7 @@ def llama_cpp(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LlamaCpp]:
     try:
         binary, model = fetch.llama_server(), fetch.model()
     except fetch.CannotFetch as error:
-        unavailable(f"{error}; `make test-real` installs it")
+        pytest.skip(f"{error}; `make test-real` installs it")
     server, log = LlamaCpp(free_port()), tmp_path_factory.mktemp("llama-cpp") / "server.log"
     flags = f"--port {server.port} --alias {server.model} --metrics --parallel 1 --threads 1 --ctx-size 2048"
     flags += " --threads-http 16"  # each queued request holds one, and /metrics needs another

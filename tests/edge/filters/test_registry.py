@@ -12,8 +12,9 @@ from edge.config.problems import ConfigRejected
 from edge.filters.registry import FILTERS
 from edge.server.config_dump import dump
 from tests.kit.edges import built, write
+from tests.kit.skips import CORPUS
 
-SAMPLES = Path(__file__).parents[3].parent / "shared" / "data" / "gateway-configs"
+SAMPLES = CORPUS / "data" / "gateway-configs"
 
 LISTENER = """
 listeners:
@@ -243,11 +244,9 @@ def filled(text: str) -> str:
     return re.sub(r"\{\{[^}]*\}\}", lambda place: f"filled-{number(place)}.test", text)
 
 
-@pytest.mark.shared
+@pytest.mark.corpus
 @pytest.mark.parametrize("name", samples() or ["(none)"])
 def test_the_references_files(tmp_path: Path, name: str) -> None:
-    if not SAMPLES.is_dir():
-        pytest.skip("../shared is absent")
     reason = UNSUPPORTED.get(name)
     if reason is not None and reason in FILTERS:
         reason = None

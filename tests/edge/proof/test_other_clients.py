@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -11,6 +10,7 @@ import pytest
 
 from tests.kit import simulators
 from tests.kit.edges import Edge, edge
+from tests.kit.skips import require
 
 TEXT = """
 listeners:
@@ -36,8 +36,7 @@ async def made(tmp_path: Path) -> AsyncIterator[Edge]:
 
 async def run(*argv: str) -> str:
     """Run a program, which must exist and succeed, and return its output."""
-    if shutil.which(argv[0]) is None:
-        pytest.skip(f"{argv[0]} is not on this machine")
+    require(argv[0])
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(*argv, stdout=pipe, stderr=pipe)
     async with asyncio.timeout(60):

@@ -14,8 +14,9 @@ import pytest
 from tests.kit import backends
 from tests.kit.backends import Received, Wire
 from tests.kit.edges import edge
+from tests.kit.skips import CORPUS
 
-STREAMS = Path(__file__).parents[3].parent / "shared" / "data" / "streams"
+STREAMS = CORPUS / "data" / "streams"
 
 TEXT = """
 listeners:
@@ -73,12 +74,10 @@ def _frames(body: dict[str, Any]) -> tuple[bytes, ...]:
     return (*pieces, b"data: [DONE]\n\n") if body["done"] else tuple(pieces)
 
 
-@pytest.mark.shared
+@pytest.mark.corpus
 @pytest.mark.parametrize("recorded", recordings())
 @pytest.mark.parametrize("cut", ["by event", "anywhere"])
 async def test_bytes_are_the_same(tmp_path: Path, recorded: Recorded | None, cut: str) -> None:
-    if recorded is None:
-        pytest.skip("../shared is absent")
     pieces = recorded.pieces if cut == "by event" else _anywhere(b"".join(recorded.pieces))
 
     async def replay(_: Received, wire: Wire) -> None:

@@ -19,6 +19,7 @@ from tests.edge.wire.smuggling import CORPUS, Row
 from tests.kit.backends import Backend, Received, Wire, backend, free_port
 from tests.kit.eventually import eventually
 from tests.kit.raw_http import client
+from tests.kit.skips import not_installed
 
 PEERS = {
     "nginx": """
@@ -87,7 +88,7 @@ STRICTER = {
 def _binary(name: str) -> str:
     found = shutil.which(name) or shutil.which(name, path="/usr/sbin")
     if found is None:
-        pytest.skip(f"{name} is not installed")
+        pytest.skip(not_installed(name))
     return found
 
 

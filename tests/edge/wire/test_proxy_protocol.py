@@ -1,7 +1,6 @@
 """The PROXY protocol, from byte tables and from a real HAProxy."""
 
 import asyncio
-import shutil
 import socket
 import ssl
 from contextlib import suppress
@@ -95,7 +94,7 @@ def is_listening(port):
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-@pytest.mark.skipif(not shutil.which("haproxy"), reason="haproxy is not installed")
+@pytest.mark.needs("haproxy")
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("version", ["send-proxy", "send-proxy-v2 proxy-v2-options crc32c"])
 async def test_the_client_address_survives_haproxy(tmp_path, scheme, version):

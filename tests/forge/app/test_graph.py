@@ -13,12 +13,12 @@ from forge.plan.interfaces.host import Host
 from forge.plan.values import Key
 from forge.render.graph import transitive_reduction
 from tests.kit.fake_host import FakeHost, Machine
+from tests.kit.skips import CORPUS
 
-TOPOLOGIES = Path(__file__).parents[4] / "shared" / "data" / "topologies"
+TOPOLOGIES = CORPUS / "data" / "topologies"
 
 pytestmark = [
-    pytest.mark.shared,
-    pytest.mark.skipif(not TOPOLOGIES.is_dir(), reason="the shared fixtures are not beside the project"),
+    pytest.mark.corpus,
 ]
 
 

@@ -13,13 +13,13 @@ from forge.plan.reports.text import plan_text
 from tests.kit.fake_adapters import FakeAdapters
 from tests.kit.fake_clusters import Fleet
 from tests.kit.fake_host import FakeHost, Machine
+from tests.kit.skips import CORPUS
 
-TOPOLOGIES = Path(__file__).parents[4] / "shared" / "data" / "topologies"
+TOPOLOGIES = CORPUS / "data" / "topologies"
 FILES = sorted(TOPOLOGIES.rglob("forge*.yaml"))
 
 pytestmark = [
-    pytest.mark.shared,
-    pytest.mark.skipif(not FILES, reason="the shared fixtures are not beside the project"),
+    pytest.mark.corpus,
 ]
 
 

@@ -11,10 +11,8 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
-import pytest
 import yaml
 
 from forge.embedded.api.patch.errors import PatchRejected
@@ -27,12 +25,10 @@ from forge.embedded.api.schema.structural import SchemaInvalid, parse
 from forge.embedded.api.schema.validate import validate
 from forge.embedded.api.ssa.apply import ApplyRejected, ApplyResult, WriteContext, apply, track_update
 from forge.embedded.api.ssa.reset import reset_fields
+from tests.kit.skips import CORPUS
 
-FOLDER = Path(__file__).parents[4] / "shared" / "data" / "kubernetes-oracle"
+FOLDER = CORPUS / "data" / "kubernetes-oracle"
 NOW = "2024-01-01T00:00:00Z"
-needs_recordings = pytest.mark.skipif(
-    not FOLDER.is_dir(), reason="the recordings beside the project are absent"
-)
 SYSTEM = ("uid", "resourceVersion", "creationTimestamp", "generation", "managedFields", "namespace", "name",
           "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")  # fmt: skip
 MERGE, JSON_PATCH = "application/merge-patch+json", "application/json-patch+json"

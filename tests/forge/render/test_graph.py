@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from collections.abc import Mapping
 
@@ -110,7 +109,7 @@ def test_an_empty_graph_renders(style: str) -> None:
     assert isinstance(graph_lines({}, style), tuple)
 
 
-@pytest.mark.skipif(shutil.which("dot") is None, reason="Graphviz is not here")
+@pytest.mark.needs("dot")
 def test_graphviz_accepts_the_output() -> None:
     source = "\n".join(graph_lines(LAB, "dot"))
     done = subprocess.run(

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 
 from forge.spec.files import Found
 from forge.spec.load import load_text
 from forge.spec.problems import ConfigErrors, Problem
+from tests.kit.skips import CORPUS
 
-SHARED = Path(__file__).resolve().parents[4] / "shared" / "data" / "topologies"
+SHARED = CORPUS / "data" / "topologies"
 """Files of other people's environments, beside the project; may be absent."""
 
 HEAD = """\

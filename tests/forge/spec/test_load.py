@@ -122,7 +122,7 @@ def test_any_replaced_value_loads_or_reports_problems(data: st.DataObject) -> No
     assert all(p.message for p in problems("", head=yaml_text(tree)))
 
 
-@pytest.mark.shared
+@pytest.mark.corpus
 @pytest.mark.parametrize(
     "file", sorted(SHARED.rglob("forge*.yaml")), ids=lambda f: f"{f.parent.name}/{f.name}"
 )
@@ -130,8 +130,6 @@ def test_every_topology_loads_unmodified(file: Path) -> None:
     assert load(file).environment.metadata.name
 
 
-@pytest.mark.shared
+@pytest.mark.corpus
 def test_the_topology_fixtures_exist() -> None:
-    if not SHARED.is_dir():
-        pytest.skip("../shared is not here")
     assert len(list(SHARED.rglob("forge*.yaml"))) >= 8

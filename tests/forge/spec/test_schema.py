@@ -99,7 +99,7 @@ def test_the_schema_rejects_invalid_configs(service: dict[str, object], made: di
     assert list(_misfits({**file, "spec": {"runtime": {}, "services": [service]}}, made, made))
 
 
-@pytest.mark.shared
+@pytest.mark.corpus
 @pytest.mark.parametrize(
     "file", sorted(SHARED.rglob("forge*.yaml")), ids=lambda f: f"{f.parent.name}/{f.name}"
 )

@@ -109,7 +109,7 @@ def test_an_ambiguous_string_is_quoted(text: str) -> None:
     assert plain(root) == {"a": text}
 
 
-@pytest.mark.shared
+@pytest.mark.corpus
 @pytest.mark.parametrize(
     "file", sorted(SHARED.rglob("forge*.yaml")), ids=lambda f: f"{f.parent.name}/{f.name}"
 )

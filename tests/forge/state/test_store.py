@@ -118,7 +118,7 @@ def test_a_full_disk_leaves_the_file_as_it_was(store: StateStore) -> None:
     assert sorted(p.name for p in store.directory.iterdir()) == [".gitignore", "state.json"]
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root may write anywhere")
+@pytest.mark.skipif(os.geteuid() == 0, reason="this machine's user is root, who may write anywhere")
 def test_a_permission_error_is_reported(store: StateStore) -> None:
     store.write(STATE)
     store.directory.chmod(0o500)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -15,9 +14,10 @@ from grid.contract.overlay import Admission, Format, Scope, Tier
 from grid.contract.parse import parse
 from grid.contract.reasons import OverlayRejected, RejectReason
 from tests.kit.overlays import GENERATED_AT, GENERATED_AT_S, encoded
+from tests.kit.skips import CORPUS
 
 R = RejectReason
-SHARED = Path(__file__).parents[4] / "shared" / "data" / "overlay-contract"
+SHARED = CORPUS / "data" / "overlay-contract"
 EAST = {"kind": "inference_model", "name": "m", "site": "east", "cluster": "gw-east", "stable_id": "east1234"}
 WEST = {"kind": "inference_model", "name": "m", "site": "west", "cluster": "gw-west", "stable_id": "west5678"}
 
@@ -160,8 +160,7 @@ def _verdicts() -> dict[str, dict[str, str]]:
     return found
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not SHARED.exists(), reason="../shared/data/overlay-contract is not here")
+@pytest.mark.corpus
 @pytest.mark.parametrize(("name", "verdict"), _verdicts().items())
 def test_the_published_fixtures_get_their_manifests_verdicts(name: str, verdict: dict[str, str]) -> None:
     data = (SHARED / name).read_bytes()

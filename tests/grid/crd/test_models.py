@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,8 +13,9 @@ from grid.crd.network import read_network
 from grid.crd.provider import read_provider
 from grid.crd.site import read_site
 from tests.kit.resources import gateway, network, provider, resource, site
+from tests.kit.skips import CORPUS
 
-SAMPLES = Path(__file__).parents[4] / "shared" / "data" / "topologies"
+SAMPLES = CORPUS / "data" / "topologies"
 READERS: dict[str, Callable[[Mapping[str, Any]], ResourceModel]] = {
     "GridNetwork": read_network,
     "GridSite": read_site,
@@ -143,8 +143,7 @@ def test_an_object_without_a_name_says_so(document: Mapping[str, Any]) -> None:
         read_site(document)
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not SAMPLES.exists(), reason="../shared/data/topologies is not here")
+@pytest.mark.corpus
 def test_published_resources_are_read() -> None:
     found = [
         READERS[document["kind"]](document)

@@ -10,10 +10,11 @@ import pytest
 import yaml
 
 from grid.crd.schema import definitions, text
+from tests.kit.skips import CORPUS
 
 ROOT = Path(__file__).parents[3]
 COMMITTED = ROOT / "grid" / "deploy" / "crds"
-PUBLISHED = ROOT.parent / "shared" / "data" / "crds"
+PUBLISHED = CORPUS / "data" / "crds"
 BY_PLURAL = {made["spec"]["names"]["plural"]: made for made in definitions()}
 
 Json = dict[str, Any]
@@ -85,8 +86,7 @@ def test_descriptions_use_the_resource_field_names() -> None:
     assert "local_site_name" not in described
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not PUBLISHED.exists(), reason="../shared/data/crds is not here")
+@pytest.mark.corpus
 @pytest.mark.parametrize(
     ("file", "plural"),
     [("gridnetwork", "gridnetworks"), ("gridsite", "gridsites"), ("inferenceprovider", "inferenceproviders")],

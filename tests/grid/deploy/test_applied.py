@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from tests.kit.certs import Authority, Leaf
-from tests.kit.embedded_node import KUBECTL, EmbeddedNode, eventually, running_node
+from tests.kit.embedded_node import EmbeddedNode, eventually, running_node
 from tests.kit.resources import gateway, network, provider, site
 
 DEPLOY = Path(__file__).parents[3] / "grid" / "deploy"
@@ -29,7 +29,7 @@ LAB: dict[str, Any] = {
     "admissionPolicy": {"pressure": {"minimumStateDuration": "1s", "recoveryHoldDown": "3s"}},
 }
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not KUBECTL, reason="no kubectl on this machine")]
+pytestmark = [pytest.mark.slow, pytest.mark.needs("kubectl")]
 
 
 def secret(name: str, **data: bytes) -> dict[str, Any]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -41,7 +40,7 @@ async def api(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Embedde
 
 
 pytestmark = [
-    pytest.mark.skipif(shutil.which("kubectl") is None, reason="no kubectl on this machine"),
+    pytest.mark.needs("kubectl"),
     pytest.mark.asyncio(loop_scope="module"),
 ]
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ import pytest
 
 from tests.kit.eventually import eventually
 from tests.kit.mesh_processes import PORT, MeshCommand, all_started, is_one
+from tests.kit.skips import require
 
 COUNT = 5
 NETEM = ("tc", "qdisc", "add", "dev", "eth0", "root", "netem", "loss", "5%", "delay", "5ms", "4ms")
@@ -89,12 +89,13 @@ class Hosts:
 
 @pytest.fixture
 def hosts() -> Iterator[Hosts]:
-    if os.getuid() or shutil.which("ip") is None:
-        pytest.skip("network namespaces need root and iproute2")
+    if os.getuid():
+        pytest.skip("this machine's user is not root, so it cannot make network namespaces")
+    require("ip")
     made = Hosts(f"pg{os.getpid()}")
     try:
         if not made.make():
-            pytest.skip("this kernel makes no network namespaces with bridges")
+            pytest.skip("this machine's kernel makes no network namespaces with bridges")
         yield made
     finally:
         made.remove()
@@ -122,13 +123,14 @@ async def test_five_hosts_recover_from_a_partition(hosts: Hosts) -> None:
 @pytest.mark.parametrize(
     ("argv", "missing"),
     [
-        pytest.param(NETEM, "sch_netem (tc) is not in this kernel", id="tc netem"),
-        pytest.param(STATISTIC, "xt_statistic (iptables) is not in this kernel", id="iptables statistic"),
+        pytest.param(NETEM, "this machine's kernel has no sch_netem", id="tc netem"),
+        pytest.param(STATISTIC, "this machine's kernel has no xt_statistic", id="iptables statistic"),
     ],
 )
 @pytest.mark.slow
 async def test_five_hosts_hold_together_under_loss(hosts: Hosts, argv: tuple[str, ...], missing: str) -> None:
-    if shutil.which(argv[0]) is None or not hosts.lose(*argv):
+    require(argv[0])
+    if not hosts.lose(*argv):
         pytest.skip(missing)
     async with all_started(hosts.starts()) as five:
         await eventually(lambda: is_one(five), "everybody knows everybody", within_s=60)

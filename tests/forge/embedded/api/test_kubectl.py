@@ -13,6 +13,7 @@ import pytest
 
 from tests.kind import fetch
 from tests.kit.embedded_cluster import EmbeddedCluster, running
+from tests.kit.skips import not_installed
 
 CM = """
 apiVersion: v1
@@ -55,7 +56,7 @@ spec: {color: red}
 
 
 _PARAMETERS = [pytest.param(binary, id=version) for version, binary in fetch.kubectls().items()]
-_MISSING = pytest.param("", marks=pytest.mark.skip("kubectl is missing"), id="none")
+_MISSING = pytest.param("", marks=pytest.mark.skip(not_installed("kubectl")), id="none")
 
 
 @pytest.fixture(scope="module", params=_PARAMETERS or [_MISSING])

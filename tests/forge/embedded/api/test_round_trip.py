@@ -16,7 +16,7 @@ from forge.embedded.api.cluster import SYSTEM
 from forge.embedded.api.handlers.messages import ApiRequest, ApiResponse
 from forge.embedded.api.handlers.paths import parse
 from tests.forge.embedded.api.test_fuzz import spoilt
-from tests.forge.embedded.recorded import needs_recordings, pairs
+from tests.forge.embedded.recorded import pairs
 from tests.kit.embedded_machine import InProcessApi
 
 TOPICS = (
@@ -71,8 +71,7 @@ def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessApi
     machine.journal.close()
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 @settings(deadline=None, max_examples=200, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     number=st.integers(0, 100_000),
@@ -89,8 +88,7 @@ def test_a_recorded_write_with_one_corrupt_field_gets_a_response(
     assert reply.code < 400 or furnished.cluster.store.version == before
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 def test_every_stored_object_round_trips(furnished: InProcessApi) -> None:
     resources = {r.storage: r for r in furnished.cluster.registry if r.storage_group is None}
     seen = 0

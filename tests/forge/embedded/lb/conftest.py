@@ -7,11 +7,12 @@ from collections.abc import Iterator
 import pytest
 
 from tests.kit.embedded_node import KUBECTL, EmbeddedNode, running_node
+from tests.kit.skips import not_installed
 
 
 @pytest.fixture(scope="package")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedNode]:
     if not KUBECTL:
-        pytest.skip("kubectl is missing")
+        pytest.skip(not_installed("kubectl"))
     with running_node(tmp_path_factory.mktemp("node")) as started:
         yield started

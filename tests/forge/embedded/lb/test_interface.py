@@ -34,7 +34,7 @@ def test_an_address_is_added_and_removed_with_its_service() -> None:
     argv = ["unshare", "--net", sys.executable, "-c", SCRIPT]
     done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60)
     if "unshare" in done.stderr:
-        pytest.skip(f"no network namespace of one's own: {done.stderr.strip()}")
+        pytest.skip(f"this machine gives no network namespace: {done.stderr.strip()}")
     absent = "Cannot assign requested address"
     assert done.stdout.strip() == str([{}, "bound", {}, {}, absent, "bound", ["198.51.100.8"]]), done.stderr
 

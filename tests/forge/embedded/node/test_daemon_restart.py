@@ -22,12 +22,13 @@ from tests.kit.embedded_node import (
     service,
     shell,
 )
+from tests.kit.skips import not_installed
 
 
 @pytest.fixture
 def mortal(tmp_path: Path) -> Iterator[EmbeddedNode]:
     if not KUBECTL:
-        pytest.skip("kubectl is missing")
+        pytest.skip(not_installed("kubectl"))
     with running_node(tmp_path) as started:
         yield started
 

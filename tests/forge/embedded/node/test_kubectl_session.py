@@ -14,9 +14,10 @@ from tests.forge.embedded.node import session
 from tests.forge.embedded.node.session import Step
 from tests.kind import fetch
 from tests.kit.embedded_node import EmbeddedNode, running_node
+from tests.kit.skips import not_installed
 
 _FOUND = [pytest.param(binary, id=version) for version, binary in fetch.kubectls().items()]
-_NONE = [pytest.param("", marks=pytest.mark.skip("kubectl is missing"), id="none")]
+_NONE = [pytest.param("", marks=pytest.mark.skip(not_installed("kubectl")), id="none")]
 EDITOR = '#!/bin/sh\nsed -i s/green/gold/ "$1"\n'
 
 

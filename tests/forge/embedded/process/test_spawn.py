@@ -103,7 +103,7 @@ def test_a_child_dies_with_its_parent() -> None:
     eventually(lambda: is_gone(pid))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root may add a group")
+@pytest.mark.skipif(os.geteuid() != 0, reason="this machine's user is not root, so it cannot add a group")
 def test_groups_are_added_to_the_supervisors_own() -> None:
     child = spawn.start("web", ("id", "-G"), {"PATH": PATH}, "/", groups=(54321,))
     readable, _, _ = select.select([child.exited], [], [], DEADLINE_S)

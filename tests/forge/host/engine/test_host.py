@@ -120,7 +120,7 @@ def test_duplicate_networks_are_removed_together(
     try:
         docker.post("/networks/create", body=body)
     except httpx.HTTPStatusError:
-        pytest.skip("this engine (API 1.44 or newer) lets no two networks have one name")
+        pytest.skip("this machine's engine (API 1.44 or newer) lets no two networks have one name")
     lab.host.remove_network(lab.host.observe(lab.owner, {})[NETWORK])
     assert lab.host.observe(lab.owner, {NETWORK: network.name}) == {}
 

@@ -19,7 +19,7 @@ from forge.host.kube.client import open_kube
 from forge.kinds.steps.run import HANDLERS
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.spec.steps import ForEachStep, Step
-from tests.kit.embedded_node import KUBECTL, PORT, eventually, fetch
+from tests.kit.embedded_node import PORT, eventually, fetch
 from tests.kit.kube_contract import deployment, thing, widget_definition
 from tests.kit.step_lab import StepLab
 
@@ -115,7 +115,7 @@ def test_template_manifest(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "t-east")["data"] == {"r": "us-east"}
 
 
-@pytest.mark.skipif(not KUBECTL, reason="kubectl is missing")
+@pytest.mark.needs("kubectl")
 def test_kustomize(lab: StepLab) -> None:
     lab.write("k/kustomization.yaml", "namePrefix: pre-\nresources: [cm.yaml]\n")
     lab.write("k/cm.yaml", CONFIG % "k")
@@ -123,7 +123,7 @@ def test_kustomize(lab: StepLab) -> None:
     assert get(lab, "ConfigMap", "pre-k") is not None
 
 
-@pytest.mark.skipif(not KUBECTL, reason="kubectl is missing")
+@pytest.mark.needs("kubectl")
 def test_an_invalid_kustomization_reports_the_kubectl_error(lab: StepLab) -> None:
     lab.write("k/kustomization.yaml", "resources: [none.yaml]\n")
     with pytest.raises(OperationFailed, match="FG0740") as caught:
@@ -320,7 +320,7 @@ def test_exec_has_cluster_access_and_masks_secrets(lab: StepLab) -> None:
     assert secret not in said + repr(vars(caught.value))
 
 
-@pytest.mark.skipif(not KUBECTL, reason="kubectl is missing")
+@pytest.mark.needs("kubectl")
 def test_reference_kubectl_commands_work(lab: StepLab) -> None:
     lab.write("conf/praxis.yaml", "a: b\n")
     script = (

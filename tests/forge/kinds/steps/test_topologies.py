@@ -43,13 +43,11 @@ def without_tools(environment: Environment) -> set[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.shared
+@pytest.mark.corpus
 @pytest.mark.parametrize("name", sorted(APPLIED))
 def test_third_party_stacks_apply(
     name: str, lab: StepLab, node: EmbeddedNode, kube: KubernetesClient
 ) -> None:
-    if not SHARED.is_dir():
-        pytest.skip("../shared is not here")
     shutil.copytree(SHARED / name, lab.folder / "lab", dirs_exist_ok=True, symlinks=True)
     environment = load(lab.folder / "lab" / "forge.yaml", environ=os.environ).environment
     images = {str(v) for c in environment.spec.clusters for v in c.properties.values() if ":" in str(v)}

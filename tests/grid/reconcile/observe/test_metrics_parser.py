@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,8 +12,9 @@ from grid.crd.provider import MetricsConfig
 from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, read_exposition
 from grid.reconcile.observed_state import ScrapeReason
 from grid.scoring.signals import Signals
+from tests.kit.skips import CORPUS
 
-SHARED = Path(__file__).parents[5] / "shared" / "data" / "prometheus"
+SHARED = CORPUS / "data" / "prometheus"
 
 VLLM = """\
 # HELP vllm:num_requests_waiting Waiting.
@@ -316,8 +316,7 @@ def test_any_bytes_are_signals_or_refused(data: bytes) -> None:
         return
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not SHARED.exists(), reason="../shared/data/prometheus is not here")
+@pytest.mark.corpus
 def test_published_expositions_are_read() -> None:
     epp = read_exposition((SHARED / "llmd-epp.prom").read_bytes(), config(poolName="pool-a", queueCapacity=7))
     assert (epp.signals, epp.healthy) == (Signals(0.5, 0.25), True)

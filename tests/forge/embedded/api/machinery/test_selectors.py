@@ -17,7 +17,7 @@ from forge.embedded.api.machinery.selectors import (
     parse_fields,
     parse_labels,
 )
-from tests.forge.embedded.recorded import needs_recordings, pairs
+from tests.forge.embedded.recorded import pairs
 
 X = {"app": "x", "tier": "2"}
 LABELS = [
@@ -119,8 +119,7 @@ def test_any_text_is_a_selector_or_is_refused(text: str) -> None:
             assert read(text) is not None
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 def test_errors_match_the_recording() -> None:
     compared = 0
     for pair in pairs("kube-apiserver-1.32-cr-list"):

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from forge.embedded.api.openapi.document import ResourceSpec, SubresourceSpec, document
-from tests.forge.embedded.recorded import needs_recordings, pairs
+from tests.forge.embedded.recorded import pairs
 
 VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 LEASES = ResourceSpec("leases", "Lease", "LeaseList", True, VERBS)
@@ -89,8 +89,7 @@ def equal(mine: Any, theirs: Any, path: str = "") -> list[str]:
     return [] if mine == theirs else [path]
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 def test_the_recorded_document_of_leases() -> None:
     (pair,) = [p for p in pairs("kube-apiserver-1.32-discovery") if p["id"] == "openapi-v3-lease"]
     found = equal(document("coordination.k8s.io", "v1", (LEASES,), release="1.32"), pair["response"]["body"])
@@ -98,8 +97,7 @@ def test_the_recorded_document_of_leases() -> None:
     assert {path for path in found if "/watch/" not in path} == set()
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 def test_the_recorded_document_of_a_custom_resource() -> None:
     recorded = pairs("kube-apiserver-1.32-cr-openapi")
     (pair,) = [p for p in recorded if p["id"] == "group"]

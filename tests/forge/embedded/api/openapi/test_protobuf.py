@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from forge.embedded.api.openapi.protobuf import MAGIC, ProtobufRejected, decode
 from forge.embedded.api.openapi.wire import WireFormatError, entries, to_signed
-from tests.forge.embedded.recorded import FOLDER, needs_recordings
+from tests.forge.embedded.recorded import FOLDER
 
 
 def varint(value: int) -> bytes:
@@ -150,8 +150,7 @@ def sent() -> Iterator[tuple[str, bytes, Any]]:
                     yield command["id"], base64.b64decode(made["body_protobuf_base64"]), made["body"]
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 def test_recorded_requests_of_both_kubectls(record_property: Callable[[str, object], None]) -> None:
     compared, foreign = 0, set()
     for name, body, want in sent():

@@ -11,7 +11,7 @@ import pytest
 from forge.embedded.api.openapi import gnostic, swagger, wire
 from forge.embedded.api.openapi.document import ResourceSpec
 from tests.forge.embedded.api.openapi.test_document import LEASES, NODES, PODS, VERBS, references
-from tests.forge.embedded.recorded import needs_recordings, pairs
+from tests.forge.embedded.recorded import pairs
 
 GROUPS = [("", "v1", (PODS, NODES)), ("coordination.k8s.io", "v1", (LEASES,))]
 
@@ -135,8 +135,7 @@ _NUMBERS: dict[int, tuple[str, Callable[[Any], Any]]] = {
 }
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 def test_the_recorded_definition_of_a_custom_resource() -> None:
     recorded = pairs("kube-apiserver-1.32-cr-openapi")
     expected = next(p for p in recorded if p["id"] == "v2")["response"]["body"]

@@ -15,7 +15,7 @@ from forge.embedded.api.openapi.builtin import builtin
 from forge.embedded.api.patch.errors import PatchRejected
 from forge.embedded.api.patch.strategic import apply_strategic
 from forge.embedded.api.schema.model import JSON, Schema
-from tests.forge.embedded.recorded import needs_recordings, pairs
+from tests.forge.embedded.recorded import pairs
 
 RECORDING = "kube-apiserver-1.32-strategic-merge"
 STRATEGIC = "application/strategic-merge-patch+json"
@@ -63,8 +63,7 @@ def removed_in(mine: Any, theirs: Any) -> bool:
     return True
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 def test_every_recorded_patch_of_a_deployment_and_a_service_account(
     record_property: Callable[[str, object], None],
 ) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.forge.embedded.recorded import different, names, needs_recordings, replay, share
+from tests.forge.embedded.recorded import different, names, replay, share
 
 # Exchanges handled by other layers: content negotiation, versions, paths and printing.
 ELSEWHERE = {
@@ -24,8 +24,7 @@ LEAST = {
 }
 
 
-@pytest.mark.shared
-@needs_recordings
+@pytest.mark.corpus
 @pytest.mark.parametrize("name", list(names()))
 def test_recorded_pairs_of_custom_resources(
     name: str, record_property: Callable[[str, object], None]

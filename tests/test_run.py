@@ -1,0 +1,112 @@
+"""The test runner never turns a real failure green, and no skip goes unseen."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.kit.release import ROOT
+
+HEAD = """
+from pathlib import Path
+
+import pytest
+
+
+def failed_before():
+    mark = Path("failed")
+    try:
+        return mark.exists()
+    finally:
+        mark.touch()
+"""
+ONCE = "def test_it(): assert failed_before()"
+GIVEN = "from hypothesis import given, strategies"
+CONFTEST = "def pytest_addoption(parser): parser.addoption('--harsh', action='store_true')"
+
+
+def run(folder, tests, *arguments, **env):
+    (folder / "pytest.ini").write_text("")
+    (folder / "conftest.py").write_text(CONFTEST)
+    (folder / "test_toy.py").write_text(f"{HEAD}\n{tests}\n")
+    (folder / "test_other.py").write_text("def test_other(): open('other', 'a').write('x')")
+    inherited = {k: v for k, v in os.environ.items() if not k.startswith(("PRAXIS_TEST", "PYTEST"))}
+    done = subprocess.run(
+        [sys.executable, "-m", "tests.run", "-p", "tests.kit.skips", "-rfE", *arguments],
+        cwd=folder,
+        env=inherited | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", **env},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return done.returncode, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("arguments", [(), ("-p", "xdist", "-n", "1")], ids=["serial", "xdist"])
+def test_a_test_that_fails_once_is_named_and_only_its_module_runs_again(tmp_path, arguments):
+    code, output = run(tmp_path, ONCE, *arguments)
+    assert (code, (tmp_path / "other").read_text()) == (0, "x")
+    assert output.endswith("UNSTEADY, failed and then passed:\n  test_toy.py::test_it\n")
+
+
+@pytest.mark.parametrize(
+    ("tests", "arguments"),
+    [
+        pytest.param("def test_it(request): assert not request.config.option.harsh", ["--harsh"], id="it depends on an argument"),
+        pytest.param("left = []\ndef test_a(): left.append(1)\ndef test_b(): assert not left", [], id="an earlier test causes it"),
+        pytest.param("@pytest.fixture(scope='module')\ndef lab():\n yield\n assert failed_before()\ndef test_it(lab): ...", [], id="a teardown"),
+        pytest.param(f"{GIVEN}\nFIXED = failed_before()\n@given(strategies.none())\ndef test_it(x): assert FIXED", [], id="a property"),
+        pytest.param(f"{GIVEN}\ndef test_it():\n fixed = failed_before()\n @given(strategies.none())\n def law(x): assert fixed\n law()", [], id="an inner property"),
+        pytest.param("@pytest.mark.parametrize('seed', [1])\ndef test_it(seed): assert failed_before()", [], id="a seeded property"),
+        pytest.param("FIXED = failed_before()\n@pytest.mark.parametrize('n', range(6))\ndef test_it(n): assert FIXED", [], id="many failures"),
+        pytest.param(f"{ONCE}\ndef test_later(): ...", ["-x"], id="the run stopped early"),
+    ],
+)  # fmt: skip
+def test_failures_that_stay_red(tmp_path, tests, arguments):
+    code, output = run(tmp_path, tests, *arguments)
+    assert code == pytest.ExitCode.TESTS_FAILED, output
+
+
+SKIPS = """
+@pytest.mark.needs("sh", "no-such-program")
+@pytest.mark.parametrize("n", [1, 2])
+def test_program(n): ...
+
+@pytest.mark.corpus
+def test_corpus(): ...
+
+@pytest.mark.skipif(True, reason="later")
+def test_unexplained(): ...
+
+@pytest.mark.xfail
+def test_known(): assert False
+"""
+
+
+def test_the_run_ends_with_the_skips_and_their_remedies(tmp_path):
+    code, output = run(tmp_path, SKIPS)
+    assert code == 0
+    assert [line for line in output.splitlines() if line.strip()][-4:-1] == [
+        "    2  no-such-program is not on PATH: install the package no-such-program",
+        "    1  this machine has no test corpus: set PRAXIS_TEST_CORPUS; see docs/testing.md",
+        "    1  later",
+    ]
+
+
+def test_ci_allows_only_the_skips_that_the_machine_forces(tmp_path):
+    code, output = run(tmp_path, SKIPS, PRAXIS_TEST_SKIPS="fail")
+    assert code == pytest.ExitCode.TESTS_FAILED
+    assert "1 skipped, 1 xfailed, 3 errors" in output
+
+
+def test_a_misspelt_corpus_is_refused(tmp_path):
+    code, output = run(tmp_path, SKIPS, PRAXIS_TEST_CORPUS="nowhere")
+    assert (code, "correct or unset it" in output) == (pytest.ExitCode.USAGE_ERROR, True)
+
+
+def test_replaying_no_recordings_fails():
+    env = {k: v for k, v in os.environ.items() if k != "PRAXIS_TEST_CORPUS"}
+    argv = [sys.executable, "-m", "tests.kit.oracle"]
+    done = subprocess.run(argv, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
+    assert (done.returncode, "set PRAXIS_TEST_CORPUS" in done.stdout) == (1, True)
