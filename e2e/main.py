@@ -124,7 +124,9 @@ Inputs = Annotated[
     list[str] | None, typer.Option("--set", metavar="INPUT=VALUE", help="Set one of spec.inputs.")
 ]
 Keep = Annotated[bool, typer.Option("--keep", help="Leave the lab running afterwards.")]
-Verbose = Annotated[bool, typer.Option("-v", "--verbose", help="Print the evidence of passed steps too.")]
+Verbose = Annotated[
+    bool, typer.Option("-v", "--verbose", help="Print Forge's steps, and the evidence of passed steps.")
+]
 Out = Annotated[Path, typer.Option(help="Directory for the report.")]
 Bounds = Annotated[
     list[str] | None,
@@ -229,8 +231,9 @@ def _run(lab: GridLab, job: _Job, console: Console, cancel: threading.Event) -> 
     if job.needs_fleet and not is_fleet(lab):
         raise LabUnavailable(f"{lab.config} has no traffic manager; pass -c {_FLEET_CONFIG}")
     created_here = not (lab.state / "state.json").is_file()
+    quiet = not (job.verbose or console.is_terminal)  # on a terminal, Forge shows live progress
     try:
-        _bring_up(lab, console)
+        _bring_up(lab, console, cancel, quiet=quiet)
         result = _run_scenarios(lab, job, partial(print_step, console, verbose=job.verbose), cancel)
         _save_report(lab, result, job.out)
     except ForgeCommandFailed as failed:
@@ -241,7 +244,7 @@ def _run(lab: GridLab, job: _Job, console: Console, cancel: threading.Event) -> 
         return FAILED
     finally:
         if created_here and not job.keep:
-            _take_down(lab, console)
+            _take_down(lab, console, quiet=quiet)
     print_summary(console, result, job.out)
     if job.keep or not created_here:
         print_next_steps(lab, console)
@@ -264,12 +267,12 @@ def _save_report(lab: GridLab, result: RunReport, out: Path) -> None:
         save_logs(lab, out / "logs")
 
 
-def _take_down(lab: GridLab, console: Console) -> None:
+def _take_down(lab: GridLab, console: Console, *, quiet: bool) -> None:
     if not (lab.state / "state.json").is_file():
         return
     console.print("taking the lab down")
     try:
-        lab.forge.run_attached("down")
+        lab.forge.run_attached("down", quiet=quiet)
     except ForgeCommandFailed as failed:
         console.print(f"[red]cannot remove the lab completely:[/] {escape(str(failed))}")
         console.print(f"to try again:  {forge_command(lab)} down")
@@ -320,13 +323,16 @@ def _check_is_grid_lab(lab: GridLab) -> None:
         )
 
 
-def _bring_up(lab: GridLab, console: Console) -> None:
+def _bring_up(lab: GridLab, console: Console, cancel: threading.Event, *, quiet: bool) -> None:
     """Run `praxis-forge up` unless the lab is already healthy. Raises ForgeCommandFailed."""
     if (lab.state / "state.json").is_file() and lab.describe()["ok"]:
         console.print(f"the lab is up: {escape(str(lab.config))}")
         return
-    console.print("bringing the lab up")
-    lab.forge.run_attached("up")
+    console.print("bringing the lab up" + "; --verbose shows each step" * quiet)
+    started = time.monotonic()
+    lab.forge.run_attached("up", quiet=quiet, cancel=cancel)
+    if quiet:
+        console.print(f"the lab is up after {time.monotonic() - started:.0f} s")
 
 
 def _run_scenarios(lab: GridLab, job: _Job, on_step: StepCallback, cancel: threading.Event) -> RunReport:

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
+import tempfile
+import threading
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+_WARNING = re.compile(r"[\d: ]*warning\b")
+_POLL_S = 0.2
+_OWN_SIGNAL_S = 2.0
 
 
 class ForgeCommandFailed(Exception):
@@ -47,11 +55,24 @@ class ForgeCli:
         """Return the `data` field of the command's JSON output."""
         return json.loads(self(*arguments, "--output", "json", timeout_s=timeout_s, codes=codes))["data"]
 
-    def run_attached(self, *arguments: str) -> None:
-        """Run the command with its output on the user's terminal. Raises ForgeCommandFailed."""
-        process = subprocess.run(self.argv(arguments), env=self._environ(), check=False)
-        if process.returncode:
-            raise ForgeCommandFailed(arguments, process.returncode, "see above")
+    def run_attached(
+        self, *arguments: str, quiet: bool = False, cancel: threading.Event | None = None
+    ) -> None:
+        """Run the command with its output on ours, and interrupt it on *cancel*. Raises ForgeCommandFailed.
+
+        quiet: show only its warnings, unless it fails.
+        """
+        with tempfile.TemporaryFile("w+", errors="replace") as held:
+            output = held if quiet else None
+            process = subprocess.Popen(
+                self.argv(arguments), env=self._environ(), stdout=output, stderr=output
+            )
+            code = _wait(process, cancel or threading.Event())
+            held.seek(0)
+            with suppress(OSError):  # a closed pipe must not abort the run
+                sys.stderr.writelines(line for line in held if code or _WARNING.match(line))
+        if code:
+            raise ForgeCommandFailed(arguments, code, "see above")
 
     def argv(self, arguments: tuple[str, ...]) -> list[str]:
         runtime = ("--runtime", self.runtime) if self.runtime is not None else ()
@@ -70,3 +91,14 @@ class ForgeCli:
     @staticmethod
     def _environ() -> dict[str, str]:
         return {k: v for k, v in os.environ.items() if k != "GITHUB_ACTIONS"}
+
+
+def _wait(process: subprocess.Popen[bytes], cancel: threading.Event) -> int:
+    """Return the exit code. Ctrl-C reaches Forge too, so it gets time to stop before it is sent a signal."""
+    while not cancel.is_set():
+        with suppress(subprocess.TimeoutExpired):
+            return process.wait(_POLL_S)
+    with suppress(subprocess.TimeoutExpired):
+        return process.wait(_OWN_SIGNAL_S)
+    process.terminate()
+    return process.wait()
