@@ -9,6 +9,12 @@ JOBS   ?= auto
 LAB_RUNTIME ?= embedded
 # An editable install is never compiled, so do not download mypyc for it.
 PIP    := PRAXIS_COMPILE=0 $(BIN)/python -m pip install --quiet --disable-pip-version-check
+# uv is several times faster. It does not read pip's settings, so it is told pip's index, and pip is the fallback.
+INDEX   = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
+install = (index=$(INDEX); [ -z "$$index" ] || export UV_DEFAULT_INDEX="$$index"; \
+  PRAXIS_COMPILE=0 $(BIN)/uv pip install --quiet --python $(BIN)/python $(1) $(2)) || $(PIP) $(1)
+# Without bytecode, each of a lab's processes would compile its imports again.
+unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help lab lab-down image lock compiled real-tools test test-slow test-real test-compiled test-long test-real-long lint docs format bench bench-edge oracle clean
@@ -19,14 +25,15 @@ help: ## list the targets
 $(READY): pyproject.toml requirements/runtime.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 	  || { echo "Python 3.11 or newer is needed; say which one with: make PYTHON=python3.12 ..." >&2; exit 1; }
-	@echo "preparing $(VENV) (once; a minute or two)"
+	@echo "preparing $(VENV) (once)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(PIP) -c requirements/runtime.txt --editable .
+	@$(PIP) 'uv>=0.8' || true
+	@$(call install,-c requirements/runtime.txt --editable .)
 	@touch $@
 
 $(TOOLS): $(READY) requirements/dev.txt
 	@echo "installing development tools (once)"
-	@$(PIP) -r requirements/dev.txt
+	@$(call install,-r requirements/dev.txt,--compile-bytecode)
 	@touch $@
 
 lab: $(READY) ## start the lab and run the failover scenario
