@@ -5,4 +5,4 @@ supervised local processes. It knows nothing about the applications in a lab. do
 describes the packages.
 """
 
-__version__ = "0.1.0"
+__version__ = "0.3.0.dev0"

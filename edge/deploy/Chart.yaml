@@ -1,4 +1,4 @@
 apiVersion: v2
 name: praxis-gateway
 description: The Praxis Grid gateway, as an edge, consumer or provider
-version: 0.1.0
+version: 0.3.0-dev

@@ -1,4 +1,4 @@
 apiVersion: v2
 name: grid-operator
 description: The Praxis Grid operator, with its CRDs
-version: 0.1.0
+version: 0.3.0-dev

@@ -1,4 +1,4 @@
-"""A mesh of the last release's operators keeps working while they are upgraded one by one."""
+"""A mesh of a release's operators keeps working while they are upgraded one by one."""
 
 from functools import partial
 
@@ -10,8 +10,9 @@ from tests.kit.grids import EAST, WEST, grid
 
 
 @pytest.mark.slow
-async def test_a_rolling_upgrade_to_signed_state(tmp_path):
-    old = {"PYTHONPATH": str(release.unpack(tmp_path / "release")), "PYTHONSAFEPATH": "1"}
+@pytest.mark.parametrize("version", release.COMMITS)
+async def test_a_rolling_upgrade(tmp_path, version):
+    old = {"PYTHONPATH": str(release.unpack(tmp_path / "release", version)), "PYTHONSAFEPATH": "1"}
     offered = []
     async with grid(tmp_path, swim_port=7948) as mesh:
 
@@ -33,10 +34,14 @@ async def test_a_rolling_upgrade_to_signed_state(tmp_path):
         await new_providers_arrive()
         await restart(mesh.east)
         await new_providers_arrive()
-        assert await signature(EAST) == ""  # the old operator read signed state
+        if version == "0.1.0":
+            assert await signature(EAST) == ""  # the old operator read signed state
         await restart(mesh.control)
         await new_providers_arrive()
         await soon(partial(signature, EAST), "SignatureVerified")
+        if version != "0.1.0":
+            await soon(partial(signature, WEST), "SignatureVerified")
+            return
         await soon(partial(signature, WEST), "UnsignedAccepted")
 
         await mesh.east.operator.stop()

@@ -1,4 +1,4 @@
-"""The last release's public functions, classes and `python -m` entry points still work as they were called."""
+"""Each release's public functions, classes and `python -m` entry points still work as they were called."""
 
 from __future__ import annotations
 
@@ -12,19 +12,34 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
+import forge
 from tests.kit import release
 
-MODULES = (
+ALWAYS = (
     *("forge/errors.py", "forge/spec/load.py", "forge/spec/model.py"),
     *("forge/plan/diff.py", "forge/plan/order.py", "forge/plan/values.py"),
     *("grid/contract/*.py", "grid/crdt/*.py", "grid/scoring/gates.py"),
-    *("grid/mesh/udp.py", "grid/seal/aead.py", "grid/swim/node.py", "grid/swim/tuning.py"),
-    *("grid/reconcile/meshing.py", "grid/reconcile/gossip.py", "grid/reconcile/remembered.py"),
-    *("grid/reconcile/marking.py", "grid/reconcile/swim_keys.py", "grid/reconcile/own_place.py"),
-    *("edge/chain.py", "edge/routing/select.py", "edge/wire/chunks.py", "edge/wire/framing.py"),
-    *("edge/wire/messages.py", "edge/wire/repeats.py"),
+    *("edge/chain.py", "edge/routing/select.py", "edge/wire/framing.py"),
 )
+MODULES = {
+    "0.1.0": (
+        *ALWAYS,
+        *("grid/mesh/udp.py", "grid/seal/aead.py", "grid/swim/node.py", "grid/swim/tuning.py"),
+        *("grid/reconcile/meshing.py", "grid/reconcile/gossip.py", "grid/reconcile/remembered.py"),
+        *("grid/reconcile/marking.py", "grid/reconcile/swim_keys.py", "grid/reconcile/own_place.py"),
+        *("edge/wire/chunks.py", "edge/wire/messages.py", "edge/wire/repeats.py"),
+    ),
+    "0.2.0": (
+        *ALWAYS,
+        *("forge/host/command.py", "forge/host/engine/create_args.py", "forge/host/images/pull.py"),
+        *("forge/host/kube/api_client.py", "forge/host/kube/kubeconfig.py", "forge/host/system/probe.py"),
+        *("forge/jsonpath.py", "forge/kinds/steps/helm.py", "forge/state/migrations.py"),
+        *("grid/kube/leader_election.py", "grid/reconcile/observe/metrics_scraper.py"),
+        *("edge/overlay_reload.py", "edge/shared_memory.py", "edge/filters/circuit_breaker/*.py"),
+    ),
+}
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),
     *("edge", "edge.main", "edge.simulator", "edge.simulator.main", "e2e.main"),
@@ -32,8 +47,10 @@ PROGRAMS = (
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory) -> Path:
-    return release.unpack(tmp_path_factory.mktemp("release"))
+def released(tmp_path_factory) -> dict[str, Path]:
+    return {
+        version: release.unpack(tmp_path_factory.mktemp("release"), version) for version in release.COMMITS
+    }
 
 
 def breaks(definition: ast.Module | ast.ClassDef, current: object, path: str) -> Iterator[str]:
@@ -71,12 +88,12 @@ def accepts(function: object, old: ast.arguments) -> bool:
     )
 
 
-@pytest.mark.parametrize("pattern", MODULES)
-def test_released_names_and_signatures_are_kept(released: Path, pattern: str) -> None:
-    files, found = sorted(released.glob(pattern)), []
+@pytest.mark.parametrize(("version", "pattern"), [(v, p) for v in release.COMMITS for p in MODULES[v]])
+def test_released_names_and_signatures_are_kept(released, version, pattern) -> None:
+    files, found = sorted(released[version].glob(pattern)), []
     assert files
     for file in files:
-        name = ".".join(file.relative_to(released).with_suffix("").parts).removesuffix(".__init__")
+        name = ".".join(file.relative_to(released[version]).with_suffix("").parts).removesuffix(".__init__")
         found += breaks(ast.parse(file.read_bytes()), importlib.import_module(name), name)
     assert not found, "\n".join(found)
 
@@ -86,8 +103,15 @@ def test_a_removed_name_or_changed_parameter_is_noticed(old: str) -> None:
     assert len(list(breaks(ast.parse(old), release, "release"))) == 1
 
 
-def test_scripts_that_the_release_installed_still_find_their_function(released: Path) -> None:
-    for target in tomllib.loads((released / "pyproject.toml").read_text())["project"]["scripts"].values():
+def test_the_version_differs_from_every_release() -> None:
+    assert Version(forge.__version__) > max(map(Version, release.COMMITS))
+
+
+@pytest.mark.parametrize("version", release.COMMITS)
+def test_scripts_that_a_release_installed_still_find_their_function(released, version) -> None:
+    for target in tomllib.loads((released[version] / "pyproject.toml").read_text())["project"][
+        "scripts"
+    ].values():
         module, function = target.split(":")
         assert callable(getattr(importlib.import_module(module), function))
 

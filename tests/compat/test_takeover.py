@@ -1,4 +1,4 @@
-"""A lab that the last release brought up survives an in-place upgrade of the checkout."""
+"""A lab that a release brought up survives an in-place upgrade of the checkout."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ BASE = "praxis.test/echo-base:dev"
 class Checkout:
     """An editable install of the release, so that the daemons it starts run the release's code too."""
 
-    def __init__(self, folder: Path, env: dict[str, str]) -> None:
-        self.source = release.unpack(folder / "source")
+    def __init__(self, folder: Path, version: str, env: dict[str, str]) -> None:
+        self.source = release.unpack(folder / "source", version)
         self.lab = self.source / "environments" / "two-clusters"
         self.env = {**os.environ, "XDG_STATE_HOME": str(folder / "xdg"), **env}
         self.python = folder / "venv" / "bin" / "python"
@@ -70,8 +70,9 @@ class Checkout:
         pytest.param("docker", marks=[pytest.mark.kind, pytest.mark.long]),
     ],
 )
-def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, request, tmp_path) -> None:
-    checkout = Checkout(tmp_path, {"FORGE_RUNTIME": runtime, "ECHO_BASE": BASE})
+@pytest.mark.parametrize("version", release.COMMITS)
+def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, request, tmp_path) -> None:
+    checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": runtime, "ECHO_BASE": BASE})
     file, port = checkout.lab / "forge.yaml", free_port()
     document = yaml.safe_load(file.read_text())
     document["metadata"]["name"] = f"old-{secrets.token_hex(3)}"
