@@ -72,7 +72,8 @@ test-compiled: compiled ## run the gateway's tests against the compiled build: T
 	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m edge --version | grep compiled
 	cd $(NATIVE) && $(CURDIR)/$(BIN)/python -m tests.run -q -n $(JOBS) --dist loadscope -m 'not long' $(TESTED)
 
-PYTEST   := $(BIN)/python -m tests.run
+# ARGS go to pytest: make test ARGS='tests/grid -k gossip'
+PYTEST   := $(BIN)/python -m tests.run $(ARGS)
 PARALLEL := -n $(JOBS) --dist loadscope
 REAL     := docker or kind or apiserver or llama
 # In a network namespace with no way out; a missing tool is a failure, not a skip.

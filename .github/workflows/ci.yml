@@ -1,19 +1,41 @@
 name: ci
 on:
-  push: {branches: [main]}
+  push:
+    branches: [main]
   pull_request:
-permissions: {contents: read}
+  schedule:
+    - cron: "17 2 * * *"
+permissions:
+  contents: read
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
-  test:
-    # Hosted runners use cgroup v2, where the KIND tests skip; see docs/testing.md.
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    container:
-      image: python:3.11-bookworm
-      options: --privileged --init --volume /tmp
-    steps:
-      - uses: actions/checkout@v4
-        with: {fetch-depth: 0}  # the compatibility tests run the last release
-      - uses: mamba-org/setup-micromamba@v2
-      - run: git config --global --add safe.directory "$PWD"
-      - run: .ci/run
+  stages:
+    uses: ./.github/workflows/stage.yml
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lint, test, slow, real]
+    with:
+      stage: ${{ matrix.stage }}
+      python: "3.11"
+  pythons:
+    uses: ./.github/workflows/stage.yml
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.12", "3.13", "3.14", "3.15"]
+    with:
+      stage: test
+      python: ${{ matrix.python }}
+  nightly:
+    if: github.event_name == 'schedule'
+    uses: ./.github/workflows/stage.yml
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [long, real-long]
+    with:
+      stage: ${{ matrix.stage }}
+      python: "3.12"

@@ -1,4 +1,4 @@
-"""actionlint accepts this repository's workflow and the one in the CI guide."""
+"""actionlint accepts this repository's workflows and the one in the CI guide."""
 
 import subprocess
 
@@ -15,6 +15,8 @@ def lint(text):
 
 
 def test_workflows_are_valid():
-    for text in ((ROOT / ".github/workflows/ci.yml").read_text(), *blocks("docs/guides/ci.md", "yaml")):
+    ours = [path.read_text() for path in (ROOT / ".github/workflows").iterdir()]
+    assert ours
+    for text in (*ours, *blocks("docs/guides/ci.md", "yaml")):
         assert (done := lint(text)).returncode == 0, done.stdout
-        assert lint(text.replace("runs-on", "run-on")).returncode == 1
+        assert lint(text.replace("jobs:", "job:")).returncode == 1

@@ -1,0 +1,50 @@
+name: release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: read
+jobs:
+  wheels:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/checkout@v4
+      - run: pipx run cibuildwheel --output-dir dist
+        env:
+          CIBW_BUILD: cp311-* cp312-* cp313-* cp314-*
+          CIBW_SKIP: "*-musllinux_*"
+          CIBW_ENVIRONMENT: PRAXIS_COMPILE=1
+          CIBW_TEST_COMMAND: praxis-edge --version | grep compiled
+      - uses: actions/upload-artifact@v4
+        with:
+          name: wheels-${{ matrix.runner }}
+          path: dist
+  image-and-charts:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+      - name: Check that the tag is the version
+        run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" forge/__init__.py
+      - run: helm package --version "${GITHUB_REF_NAME#v}" --destination dist grid/deploy edge/deploy
+      - run: make image PRAXIS_COMPILE=1
+      - run: docker save praxis-grid/praxis:dev | gzip > dist/praxis-image-amd64.tar.gz
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image-and-charts
+          path: dist
+  draft:
+    needs: [wheels, image-and-charts]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          path: dist
+          merge-multiple: true
+      - run: gh release create "$GITHUB_REF_NAME" --draft --repo "$GITHUB_REPOSITORY" dist/*
+        env:
+          GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,36 @@
+name: stage
+on:
+  workflow_call:
+    inputs:
+      stage:
+        description: An argument of .ci/run
+        type: string
+        required: true
+      python:
+        type: string
+        required: true
+permissions:
+  contents: read
+jobs:
+  run:
+    # Hosted runners use cgroup v2, where the KIND tests skip; see docs/testing.md.
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ endsWith(inputs.stage, 'long') && 300 || 60 }}
+    container:
+      image: python:${{ inputs.python }}-bookworm
+      options: --privileged --init --volume /tmp
+    env:
+      STAGE: ${{ inputs.stage }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # the compatibility tests run each release
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/praxis-grid
+            ~/.cache/uv
+          key: ${{ inputs.python }}-${{ inputs.stage }}-${{ hashFiles('requirements/*.txt', 'tests/kind/**') }}
+      - run: git config --global --add safe.directory "$PWD"
+      - run: .ci/run "$STAGE"
