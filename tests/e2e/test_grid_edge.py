@@ -24,7 +24,7 @@ from tests.kit.grid_labs import brought_up, copied, run_one, substitute, transcr
 from tests.kit.guides import blocks
 from tests.kit.praxis_forge import processes_with
 
-QUICK = ("failover", "boundary", "location", "drain")
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
@@ -46,13 +46,10 @@ def test_up_twice_changes_nothing(lab: GridLab) -> None:
 
 
 def runs():
-    """Every scenario twice on the one lab. CI repeats the loss of a region."""
+    """Every scenario twice on the one lab."""
     for scenario in SCENARIOS:
-        yield pytest.param(
-            scenario, id=scenario.name, marks=() if scenario.name in QUICK else pytest.mark.slow
-        )
-        again = pytest.mark.slow if scenario.name == "loss" else pytest.mark.long
-        yield pytest.param(scenario, id=f"{scenario.name}-again", marks=again)
+        yield pytest.param(scenario, id=scenario.name)
+        yield pytest.param(scenario, id=f"{scenario.name}-again", marks=pytest.mark.long)
 
 
 @pytest.mark.parametrize("scenario", list(runs()))
@@ -104,7 +101,6 @@ def test_exported_logs_cover_the_lab_and_hold_no_secret(lab, tmp_path):
     assert {secret.read_bytes() in exported for secret in lab.state.glob("secrets/*/value")} == {False}
 
 
-@pytest.mark.slow
 async def test_the_readmes_three_lines_add_a_region_to_the_running_lab(lab):
     """This changes the lab, so it comes last."""
     leaf, site, cluster = blocks("environments/grid-edge/README.md", "text")[-1].splitlines()

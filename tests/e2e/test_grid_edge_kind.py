@@ -75,8 +75,10 @@ def test_the_first_lab_guide(user):
     "name",
     [
         "boundary",
-        "control_plane_outage",
-        *(pytest.param(n, marks=pytest.mark.long) for n in ("site_join", "workload_ingress", "api_fallback")),
+        *(
+            pytest.param(n, marks=pytest.mark.long)
+            for n in ("control_plane_outage", "site_join", "workload_ingress", "api_fallback")
+        ),
     ],
 )
 def test_scenario_passes(user, name):

@@ -73,10 +73,10 @@ def ignore_overlay_age(run):
 ROLLOUT = {"spec": {"template": {"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}}}}}
 SAMPLE = {
     "no-retries": Sabotage("loss", TRAFFIC, r"requests failed: \d+ x 503", (EDGE_CONFIG, r"max_attempts: \d+", "max_attempts: 1")),
-    "slow-reload": Sabotage("drain", TIMES, "propagation took", (EDGE_CONFIG, r"debounce_ms: \d+", "debounce_ms: 3200")),
-    "model-without-auth": Sabotage("boundary", "The model server gets", "client key: got 200", ("manifests/sim.yaml", r", --bearer-file=[\w/]+", "")),
 }  # fmt: skip
 OTHERS = {
+    "slow-reload": Sabotage("drain", TIMES, "propagation took", (EDGE_CONFIG, r"debounce_ms: \d+", "debounce_ms: 3200")),
+    "model-without-auth": Sabotage("boundary", "The model server gets", "client key: got 200", ("manifests/sim.yaml", r", --bearer-file=[\w/]+", "")),
     "no-new-overlay": Sabotage("failover", "6.", "still open", before=("5.", stop_operator(CONTROL))),
     "no-overlay-sync": Sabotage("failover", "7.", "overlay-sync", before=("5.", forge("fault", "stop", SYNC))),
     "edge-restarted": Sabotage("failover", "10.", rf"^{EDGE}: \w+ \S+ -> ", before=("10.", forge("service", "restart", EDGE))),

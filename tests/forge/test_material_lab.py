@@ -12,6 +12,8 @@ import pytest
 from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge
 
+pytestmark = pytest.mark.slow
+
 FILE = """\
 apiVersion: forge.praxis.dev/v1alpha1
 kind: Environment

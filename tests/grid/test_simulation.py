@@ -193,6 +193,7 @@ async def simulate(seed, folder, monkeypatch):
             assert overlays[-1] == grid.steady | (grid.edited if grid.healthy else set()), what
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in range(1, 20))])
 def test_healthy_providers_stay_open_and_edits_arrive(seed, tmp_path, monkeypatch):
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:

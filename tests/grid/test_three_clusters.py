@@ -24,6 +24,8 @@ from tests.kit import simulators
 from tests.kit.grids import CONTROL, EAST, EDGE, KEY, WEST, ClusterSite, Grid, declare, grid, pins, seal
 from tests.kit.operators import overlay_of
 
+pytestmark = pytest.mark.slow
+
 DEADLINE_S = 150.0
 """Six processes share a machine that may have much else to do."""
 
@@ -262,7 +264,6 @@ async def rekeyed(site: ClusterSite) -> float:
     return await counted(site, 'grid_mesh_events{event="rekeyed",network="production"}')
 
 
-@pytest.mark.slow
 async def test_an_operator_restart_removes_no_routes(three: Grid) -> None:
     before = await overlay_of(three.control.api, EDGE)
     assert before is not None
@@ -283,7 +284,6 @@ async def test_an_operator_restart_removes_no_routes(three: Grid) -> None:
     assert after.revision == (before.revision or 0) + 1, "nothing but west-b was news"
 
 
-@pytest.mark.slow
 async def test_routes_survive_a_restart_of_all_operators_with_one_late(three: Grid) -> None:
     await asyncio.gather(
         *(site.operator.stop() for site in (three.control, three.east, three.west) if site.operator)
@@ -295,7 +295,6 @@ async def test_routes_survive_a_restart_of_all_operators_with_one_late(three: Gr
     await soon(three.told, ["gateway-east-a", "gateway-east-b"])
 
 
-@pytest.mark.slow
 async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinned(tmp_path: Path) -> None:
     async with grid(tmp_path, declared=False) as made:
         await asyncio.gather(made.east.start(), made.west.start(), made.control.start())
@@ -324,7 +323,6 @@ async def test_a_site_nobody_declared_is_found_and_trusted_only_once_it_is_pinne
         await soon(lambda: made.control.certificate(WEST), made.west.leaf.certificate.read_text())
 
 
-@pytest.mark.slow
 async def test_a_malformed_key_is_reported_and_the_site_does_not_join(tmp_path: Path) -> None:
     async with grid(tmp_path) as made:
         await seal(made.west.client, b"too short")
@@ -334,7 +332,6 @@ async def test_a_malformed_key_is_reported_and_the_site_does_not_join(tmp_path: 
         await soon(made.control.members, {EAST: "alive"})
 
 
-@pytest.mark.slow
 async def test_a_lost_site_gets_no_traffic(three: Grid) -> None:
     assert three.west.operator is not None
     await three.doors[WEST].aclose()
@@ -344,7 +341,6 @@ async def test_a_lost_site_gets_no_traffic(three: Grid) -> None:
     await soon(lambda: three.control.phase(WEST), "Unreachable")
 
 
-@pytest.mark.slow
 async def test_a_site_with_a_lost_operator_and_live_gateway_keeps_sessions_for_a_while(
     three: Grid,
 ) -> None:
@@ -358,7 +354,6 @@ async def test_a_site_with_a_lost_operator_and_live_gateway_keeps_sessions_for_a
     await soon(three.control.members, {EAST: "alive", WEST: "alive"})
 
 
-@pytest.mark.slow
 async def test_a_leader_paused_past_its_lease_removes_no_routes(three: Grid) -> None:
     """With no other candidate, it regains the Lease and rejoins the mesh."""
     assert three.control.operator is not None
@@ -378,7 +373,6 @@ async def test_a_leader_paused_past_its_lease_removes_no_routes(three: Grid) -> 
     await soon(knows, (True, {EAST: "alive", WEST: "alive"}))
 
 
-@pytest.mark.slow
 async def test_two_operators_killed_together_rejoin(three: Grid) -> None:
     assert three.west.operator is not None
     assert three.east.operator is not None

@@ -21,7 +21,7 @@ SLOWEST_FIRST: Final = (
     "tests/forge/test_cluster_commands.py",
     "tests/grid/reconcile/test_operator.py",
     "tests/edge/proof/",
-    "tests/forge/cli/test_output.py",
+    "tests/forge/cli/test_streams.py",
     "tests/grid/test_simulation.py",
 )
 RUNS_AFTER: Final = {

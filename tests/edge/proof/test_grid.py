@@ -13,6 +13,8 @@ from tests.edge.proof.lab import ALL, EAST_A, EAST_B, KEY, WEST, Lab, body, lab,
 from tests.edge.proof.load import loaded
 from tests.kit.overlays import candidate
 
+pytestmark = pytest.mark.slow
+
 A, B, FAR = "gateway-provider-east-a", "gateway-provider-east-b", "gateway-provider-west"
 CUSTOMER = {"Authorization": f"Bearer {KEY}"}
 CORPUS = tuple(f"conversation-{n}" for n in range(48))
@@ -46,7 +48,6 @@ async def test_a_candidate_whose_cluster_is_not_configured_never_blocks_the_upda
         assert 'praxis_overlay_candidates{reach="unconfigured"} 1.0' in metrics
 
 
-@pytest.mark.slow
 async def test_expiry_may_refuse_new_requests_and_cuts_no_stream(tmp_path: Path) -> None:
     async with lab(tmp_path, itl_ms=1_500) as made:
         made.reconfigure("hard_expiry: serve", "hard_expiry: reject")
@@ -172,7 +173,6 @@ async def test_provider_killed_under_load_only_in_flight_requests_fail(tmp_path:
 @pytest.mark.parametrize(
     "times", [pytest.param(2, id="a sample"), pytest.param(30, id="many", marks=pytest.mark.long)]
 )
-@pytest.mark.slow
 async def test_a_graceful_provider_gateway_restart_under_load_fails_no_request(
     tmp_path: Path, times: int
 ) -> None:
@@ -186,7 +186,6 @@ async def test_a_graceful_provider_gateway_restart_under_load_fails_no_request(
         assert {A, B, FAR} <= {line.get("cluster") for line in logged(made.edge.log)}
 
 
-@pytest.mark.slow
 async def test_a_graceful_edge_restart_breaks_no_accepted_connection(tmp_path: Path) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         async with loaded(made, 16) as load:
@@ -321,7 +320,6 @@ async def test_readiness_reflects_overlay_age_and_draining(tmp_path: Path) -> No
     "sessions",
     [pytest.param(1_500, id="a sample"), pytest.param(25_000, id="20,000 and more", marks=pytest.mark.long)],
 )
-@pytest.mark.slow
 async def test_session_state_is_bounded(tmp_path: Path, sessions: int) -> None:
     async with lab(tmp_path, ttft_ms=0, itl_ms=0) as made:
         await placed(made, CORPUS[:8])

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge
 
 FILE = (
@@ -29,7 +30,7 @@ FILE = (
 @pytest.fixture
 def lab(tmp_path: Path) -> Iterator[Forge]:
     (tmp_path / "forge.yaml").write_text(FILE)
-    forge = Forge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg")})
+    forge = ForkedForge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg")})
     yield forge
     if (tmp_path / ".forge").exists():
         forge("down", check=None)
@@ -40,7 +41,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Forge]:
     """One running lab for all tests that leave the service `one` alone."""
     folder = tmp_path_factory.mktemp("running")
     (folder / "forge.yaml").write_text(FILE.replace("name: output", "name: output-shared"))
-    forge = Forge(folder, {"XDG_STATE_HOME": str(folder / "xdg")})
+    forge = ForkedForge(folder, {"XDG_STATE_HOME": str(folder / "xdg")})
     try:
         forge("up")
         yield forge

@@ -25,6 +25,8 @@ from tests.kit.operators import DEADLINE_S, free_port, identity, operator, overl
 from tests.kit.resources import gateway
 from tests.real.grid_api import grid_control_plane, real_api  # noqa: F401 - a fixture
 
+pytestmark = pytest.mark.slow
+
 EAST, WEST = "provider-east", "provider-west"
 EDGES = ("edge-us-east", "edge-eu-west")
 HERE, THERE = ["gateway-sim-a", "gateway-sim-b"], ["gateway-sim-c", "gateway-sim-d"]

@@ -11,9 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.kind import fetch
 from tests.kit.embedded_cluster import EmbeddedCluster, running
-from tests.kit.skips import not_installed
+from tests.kit.kubectls import KUBECTLS
 
 CM = """
 apiVersion: v1
@@ -55,11 +54,7 @@ spec: {color: red}
 """
 
 
-_PARAMETERS = [pytest.param(binary, id=version) for version, binary in fetch.kubectls().items()]
-_MISSING = pytest.param("", marks=pytest.mark.skip(not_installed("kubectl")), id="none")
-
-
-@pytest.fixture(scope="module", params=_PARAMETERS or [_MISSING])
+@pytest.fixture(scope="module", params=KUBECTLS)
 def kubectl(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Callable[..., str]]:

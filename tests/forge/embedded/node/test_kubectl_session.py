@@ -12,16 +12,15 @@ import pytest
 
 from tests.forge.embedded.node import session
 from tests.forge.embedded.node.session import Step
-from tests.kind import fetch
 from tests.kit.embedded_node import EmbeddedNode, running_node
-from tests.kit.skips import not_installed
+from tests.kit.kubectls import KUBECTLS
 
-_FOUND = [pytest.param(binary, id=version) for version, binary in fetch.kubectls().items()]
-_NONE = [pytest.param("", marks=pytest.mark.skip(not_installed("kubectl")), id="none")]
+pytestmark = pytest.mark.slow
+
 EDITOR = '#!/bin/sh\nsed -i s/green/gold/ "$1"\n'
 
 
-@pytest.fixture(scope="module", params=_FOUND or _NONE)
+@pytest.fixture(scope="module", params=KUBECTLS)
 def kubectl(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[EmbeddedNode]:
