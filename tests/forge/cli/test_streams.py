@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit.forked_forge import ForkedForge
 from tests.kit.praxis_forge import Forge
 
 FILE = (
@@ -28,7 +29,7 @@ FILE = (
 @pytest.fixture
 def lab(tmp_path: Path) -> Iterator[Forge]:
     (tmp_path / "forge.yaml").write_text(FILE)
-    forge = Forge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg")})
+    forge = ForkedForge(tmp_path, {"XDG_STATE_HOME": str(tmp_path / "xdg")})
     yield forge
     forge("down", check=None)
 
