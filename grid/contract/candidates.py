@@ -46,6 +46,7 @@ def strict(item: fields.Json, _place: int) -> Candidate:
         weight=fields.bounded(item, "traffic_weight", 1, MAX_WEIGHT),
         ramp_percent=fields.bounded(item, "ramp_percent", FULL_PERCENT, FULL_PERCENT),
         region=fields.optional_identifier(item, "region"),
+        external=fields.optional_flag(item, "external"),
     )
     if found.stable_id != stable_id(*found.identity):
         raise OverlayRejected(RejectReason.STABLE_ID_MISMATCH)

@@ -83,6 +83,11 @@ def flag(owner: Json, field: str, default: bool) -> bool:
     return value
 
 
+def optional_flag(owner: Json, field: str) -> bool | None:
+    """Read a flag, or return None if it is missing. Anything but false counts as true."""
+    return None if owner.get(field) is None else owner[field] is not False
+
+
 def score(owner: Json) -> float | None:
     value = owner.get("score")
     if value is None:

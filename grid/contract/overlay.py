@@ -81,7 +81,8 @@ class Candidate:
     score: informational only.
     weight: its share of new work relative to equal candidates.
     ramp_percent: the percentage of new work for which it is eligible while it ramps up.
-    region: the site's region; empty if unknown.
+    region: where its requests are served; empty if unknown.
+    external: it leads outside the grid; None if the document does not say.
     """
 
     kind: str
@@ -98,10 +99,18 @@ class Candidate:
     weight: int = 1
     ramp_percent: int = FULL_PERCENT
     region: str = ""
+    external: bool | None = None
 
     @property
     def identity(self) -> tuple[str, str, str, str]:
         return (self.kind, self.name, self.site, self.cluster)
+
+    @property
+    def may_be_external(self) -> bool:
+        """Apply the default of `external`: operators of 0.2.0 give an API no tier, and 0.1.0 no region."""
+        if self.external is None:
+            return not self.region or self.tier is Tier.UNKNOWN
+        return self.external
 
 
 @dataclass(frozen=True, slots=True)

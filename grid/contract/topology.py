@@ -81,7 +81,11 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
 
 
 class ProviderRoute(Struct, frozen=True, omit_defaults=True):
-    """The cluster to which a provider gateway forwards one candidate. `model` may be a tool's name."""
+    """The cluster to which a provider gateway forwards one candidate. `model` may be a tool's name.
+
+    candidate_id: a stable id. If another network has the same one, it follows the topology's grid id and a
+    slash, so that a gateway that does not tell networks apart matches neither.
+    """
 
     candidate_id: str
     model: str
@@ -90,13 +94,14 @@ class ProviderRoute(Struct, frozen=True, omit_defaults=True):
 
 
 class Topology(Struct, frozen=True):
-    """A gateway's clusters. Only a provider gateway has routes."""
+    """A gateway's clusters. Only a provider gateway has routes, which serve the network with `grid_id`."""
 
     api_version: Literal["topology.grid.praxis.fast/v1alpha1"]
     network: str
     gateway: str
     clusters: tuple[Upstream, ...]
     routes: tuple[ProviderRoute, ...] = ()
+    grid_id: str | msgspec.UnsetType = msgspec.UNSET
 
     def __post_init__(self) -> None:
         names = {cluster.name for cluster in self.clusters}

@@ -23,13 +23,16 @@ _SCORE_DIGITS = 4
 def routed_text(candidate: Candidate) -> str:
     """Return a candidate's RFC 8785 JSON, omitting the score and unset fields."""
     credential = "" if candidate.credential is None else f'"credential":{_credential(candidate.credential)},'
+    external = (
+        "" if candidate.external is None else f'"external":{"true" if candidate.external else "false"},'
+    )
     tier = "" if candidate.tier is None else f'"selection_tier":"{candidate.tier}",'
     ramp = "" if candidate.ramp_percent == FULL_PERCENT else f'"ramp_percent":{candidate.ramp_percent},'
     region = f'"region":{quoted(candidate.region)},' if candidate.region else ""
     weight = "" if candidate.weight == 1 else f',"traffic_weight":{candidate.weight}'
     return (
         f'{{"admission_state":"{candidate.admission}","cluster":{quoted(candidate.cluster)},{credential}'
-        f'"fresh":{"true" if candidate.fresh else "false"},"kind":{quoted(candidate.kind)},'
+        f'{external}"fresh":{"true" if candidate.fresh else "false"},"kind":{quoted(candidate.kind)},'
         f'"name":{quoted(candidate.name)},{ramp}"rank":{candidate.rank},{region}{tier}'
         f'"site":{quoted(candidate.site)},"stable_id":{quoted(candidate.stable_id)}{weight}}}'
     )
