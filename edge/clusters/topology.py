@@ -25,8 +25,22 @@ class TopologyFiles:
     problems: list[ConfigProblem] = field(default_factory=list)
 
     def upstreams(self) -> dict[str, Upstream]:
-        """Return the clusters by name. The first file that defines a name wins."""
-        return {each.name: each for topology in reversed(self.parsed.values()) for each in topology.clusters}
+        """Return the clusters by name. The first file that defines a name wins, unless it is contested."""
+        contested = self.contested()
+        clusters = (each for topology in reversed(self.parsed.values()) for each in topology.clusters)
+        return {each.name: each for each in clusters if each.name not in contested}
+
+    def contested(self) -> set[str]:
+        """Return the cluster names that lead to different places in different networks."""
+        first: dict[str, tuple[str, object]] = {}
+        names = set()
+        for topology in self.parsed.values():
+            for each in topology.clusters:
+                # A site's new address reaches one file before the other.
+                network, place = first.setdefault(each.name, (topology.network, each.site or each))
+                if network != topology.network and place != (each.site or each):
+                    names.add(each.name)
+        return names
 
     def is_current(self) -> bool:
         """Check that no file has changed since it was read. Raises OSError."""
@@ -44,7 +58,7 @@ class TopologyFiles:
         upstreams = self.upstreams()
         return GeneratedRouting(
             {name: each for name, each in upstreams.items() if name in generated or not each.provider_hop},
-            tuple(route for topology in self.parsed.values() for route in topology.routes),
+            tuple(self.parsed.values()),
             Path(options.credentials_dir),
         )
 
@@ -71,6 +85,8 @@ def read_topologies(loaded: LoadedConfig, previous: Mapping[Path, Topology]) -> 
             why = f"is not a valid topology: {rejected}"
         if why:
             files.problems.append(loaded.document.problem(("topology", "files", index), f"{path} {why}"))
+    for name in sorted(files.contested()):
+        log.error("cluster left out: two networks define it differently, rename one", extra={"cluster": name})
     return files
 
 

@@ -20,7 +20,7 @@ from edge.store.settings import StorePlan
 from edge.telemetry.log_writer import AccessLogSink
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster
-from grid.contract.topology import ProviderRoute, Upstream
+from grid.contract.topology import Topology, Upstream
 
 T = TypeVar("T")
 
@@ -89,7 +89,7 @@ class GeneratedRouting:
     """The clusters and provider routes of the topology files, and the directory of mounted Secrets."""
 
     upstreams: Mapping[str, Upstream]
-    routes: tuple[ProviderRoute, ...]
+    topologies: tuple[Topology, ...]
     credentials_dir: Path
 
     def provider_hops(self) -> set[str]:

@@ -1,4 +1,4 @@
-"""Derive the snapshot that one tenant routes by: only its allowed regions, plus the logical models.
+"""Derive the snapshot that one tenant routes by: the candidates that it may use, plus the logical models.
 
 Selection, failover, stored responses and model listings all read the derived snapshot, so none of them can
 reach an excluded candidate.
@@ -21,17 +21,23 @@ Regions = frozenset[str] | None
 
 @dataclass(frozen=True, slots=True)
 class RouteClass:
-    """Where a logical model may be served. `max_tier` is the farthest allowed locality tier."""
+    """Where a tenant or a logical model may be served. `max_tier` is the farthest allowed locality tier."""
 
     regions: Regions = None
     sites: frozenset[str] | None = None
     max_tier: Tier = Tier.UNKNOWN
+    external_egress: bool = True
 
     def allows(self, candidate: Candidate) -> bool:
+        external = candidate.may_be_external
+        # An operator that does not mark an API gives it the region of its site.
+        region = "" if external and candidate.external is None else candidate.region
+        tier = Tier.UNKNOWN if candidate.external or candidate.tier is None else candidate.tier
         return (
-            (self.regions is None or candidate.region in self.regions)
+            (self.external_egress or not external)
+            and (self.regions is None or region in self.regions)
             and (self.sites is None or candidate.site in self.sites)
-            and TIER_ORDER[candidate.tier or Tier.UNKNOWN] <= TIER_ORDER[self.max_tier]
+            and TIER_ORDER[tier] <= TIER_ORDER[self.max_tier]
         )
 
 
@@ -45,33 +51,38 @@ class LogicalModel:
 
 @dataclass(slots=True)
 class Restrictions:
-    """Each tenant's regions and the logical models, with the snapshots derived from the current one."""
+    """The tenants' gates and the logical models, with the snapshots derived from the current one.
 
-    tenant_regions: Mapping[str, Regions]
-    default_regions: Regions
+    default: the gates of all other tenants; None if they have none.
+    """
+
+    tenants: Mapping[str, RouteClass]
+    default: RouteClass | None
     logical_models: Mapping[str, LogicalModel]
     _source: Snapshot | None = None
-    _derived: dict[Regions, Snapshot] = field(default_factory=dict)
+    _derived: dict[int, Snapshot] = field(default_factory=dict)
 
     def snapshot_for(self, snapshot: Snapshot, tenant: str | None, model: str | None) -> Snapshot:
         """Return the snapshot for a request; *snapshot* itself if no restriction can apply to it."""
-        regions = self.tenant_regions.get(tenant or "", self.default_regions)
-        if regions is None and model is not None and model not in self.logical_models:
+        allowed = self.tenants.get(tenant or "", self.default)
+        if allowed is None and model is not None and model not in self.logical_models:
             return snapshot
         if self._source is not snapshot:
             self._source, self._derived = snapshot, {}
-        if regions not in self._derived:
-            self._derived[regions] = restrict(snapshot, regions, self.logical_models)
-        return self._derived[regions]
+        key = id(allowed)  # tenants with equal gates share one object, and hashing it would be slower
+        if key not in self._derived:
+            self._derived[key] = restrict(snapshot, allowed, self.logical_models)
+        return self._derived[key]
 
 
-def restrict(snapshot: Snapshot, regions: Regions, logical_models: Mapping[str, LogicalModel]) -> Snapshot:
-    """Add a route for each logical model, and drop the candidates outside *regions*."""
+def restrict(
+    snapshot: Snapshot, allowed: RouteClass | None, logical_models: Mapping[str, LogicalModel]
+) -> Snapshot:
+    """Add a route for each logical model, and drop the candidates that are not *allowed*."""
     routes = dict(snapshot.routes)
     for name, logical in logical_models.items():
         routes[INFERENCE_MODEL, name] = _logical_route(snapshot.routes, name, logical)
-    if regions is not None:
-        allowed = RouteClass(regions)
+    if allowed is not None:
         routes = {capability: _narrow(route, allowed) for capability, route in routes.items()}
     return replace(snapshot, routes=routes, is_derived=True)
 

@@ -11,6 +11,7 @@ from edge.filters.grid_route.options import Options
 from edge.routing.restrictions import LogicalModel, RouteClass, restrict
 from edge.routing.select import RouteQuery, select
 from edge.routing.snapshot import index
+from grid.contract.overlay import Tier
 from grid.contract.parse import parse
 from tests.edge.test_stored_responses import PATH, cancel, create, store
 from tests.kit.capabilities import announce
@@ -54,6 +55,48 @@ async def test_a_tenant_stays_in_its_region_whatever_others_use_or_it_claims(tmp
         assert await listed(hops, "acme") == ["shared-model"]
         assert await listed(hops, "other") == ["shared-model", "us-only"]
         assert (await hops.post(body=b'{"model":"us-only"}')).status == 503
+
+
+@pytest.mark.parametrize(
+    "route",
+    [
+        {"tenant_external_egress": {"acme": "deny"}},
+        {"default_external_egress": "deny", "tenant_external_egress": {"other": "allow"}},
+        {"default_external_egress": "deny", "tenant_external_egress": {"other": "allow"}} | EU_ONLY,
+    ],
+)
+async def test_a_tenant_without_external_egress_never_fails_over_to_an_api(tmp_path, route):
+    async with TwoHops(tmp_path) as hops:
+        await hops.add_gateway(dead_port())
+        api = await hops.add_provider()
+        candidates = [site(0, region="eu"), site(1, region="eu", external=True)]
+        await hops.start_edge(route=route, candidates=candidates)
+        assert (await hops.statuses(3), api.received) == ([503] * 3, [])
+        assert (await hops.post(tenant=b"other")).status == 200
+
+
+@pytest.mark.parametrize(
+    ("fields", "inside", "in_eu", "near"),
+    [
+        pytest.param({}, True, True, True, id="owned"),
+        pytest.param(
+            {"selection_tier": "unknown", "external": False}, True, True, False, id="owned, no tier"
+        ),
+        pytest.param({"region": None, "external": False}, True, False, True, id="owned, no region"),
+        pytest.param({"external": True}, False, True, False, id="a managed service that states its region"),
+        pytest.param({"external": "no"}, False, True, False, id="a malformed mark"),
+        pytest.param({"selection_tier": "unknown"}, False, False, False, id="an API as 0.2.0 writes it"),
+        pytest.param({"region": None}, False, False, True, id="anything as 0.1.0 writes it"),
+    ],
+)
+def test_a_candidate_is_inside_the_grid_only_if_the_overlay_shows_it(fields, inside, in_eu, near):
+    (found,) = parse(encoded(document([site(0, **{"region": "eu"} | fields)]))).candidates
+    gates = (
+        RouteClass(external_egress=False),
+        RouteClass(frozenset({"eu"})),
+        RouteClass(max_tier=Tier.SAME_REGION),
+    )
+    assert [each.allows(found) for each in gates] == [inside, in_eu, near]
 
 
 async def test_a_failover_never_leaves_the_region(tmp_path):
@@ -151,7 +194,9 @@ def test_every_attempt_passes_both_gates_and_none_is_left_out(seed):
     overlay = parse(encoded(document(given)))
     snapshot = index(overlay, {each["cluster"] for each in given}, GENERATED_AT_S)
     tenant, route_class = (frozenset(rng.sample(regions[:3], 2)) for _ in range(2))
-    derived = restrict(snapshot, tenant, {"chat": LogicalModel(("big", "small"), RouteClass(route_class))})
+    derived = restrict(
+        snapshot, RouteClass(tenant), {"chat": LogicalModel(("big", "small"), RouteClass(route_class))}
+    )
     tried = []
     while chosen := select(derived, RouteQuery("inference_model", "chat", tried=tuple(tried))).candidate:
         tried.append(chosen.stable_id)

@@ -7,7 +7,7 @@ from typing import Final
 from edge.chain import Exchange
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.state import RoutingState
-from edge.filters.grid_route.targets import CANDIDATE, REQUEST_ID, REVISION, ModelTargets, RouteTarget
+from edge.filters.grid_route.targets import CANDIDATE, GRID, REQUEST_ID, REVISION, ModelTargets, RouteTarget
 from edge.filters.model_field import replace_model
 from edge.routing.attempts import AttemptBudget
 from edge.routing.bindings import BindingOutcome
@@ -204,9 +204,10 @@ class RequestFailover:
         if target.is_hop:
             fields = exchange.request.fields
             fields[CANDIDATE] = target.candidate_header
+            fields[GRID] = target.grid
             fields[REQUEST_ID] = routing.new_id().encode()
             fields[REVISION] = target.revision
         elif self._attempts is not None:  # the previous target may have been a provider gateway
             fields = exchange.request.fields
-            for name in (CANDIDATE, REQUEST_ID, REVISION):
+            for name in (CANDIDATE, GRID, REQUEST_ID, REVISION):
                 fields.pop(name, None)

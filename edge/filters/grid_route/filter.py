@@ -88,7 +88,9 @@ class GridRoute(_FilterMetadata):
             if file
             else OverlayView(context.clusters, static_snapshot(options, context))
         )
-        needs_tenant = options.tenant_regions or (affinity and affinity.secret_file)
+        needs_tenant = (
+            options.tenant_regions or options.tenant_external_egress or (affinity and affinity.secret_file)
+        )
         traits = Traits(
             reads=frozenset({"model", "tenant"} if needs_tenant else {"model"}),
             writes=frozenset({"cluster", "candidate", "session", "decision", "credential"}),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Annotated, Literal
 
 from pydantic import Field, model_validator
@@ -19,6 +20,7 @@ from grid.contract.overlay import Tier
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 ModelName = Annotated[str, Field(pattern=r"^[!-~]{1,256}$")]
+Egress = Literal["allow", "deny"]
 Seconds = Annotated[float, Field(gt=0, le=1e9)]
 
 
@@ -29,6 +31,7 @@ class StaticCandidate(StrictModel):
     cluster: Text
     fresh: bool = True
     region: str = ""
+    external: bool | None = None
 
 
 class OverlayScope(StrictModel):
@@ -153,6 +156,8 @@ class Options(StrictModel):
     model_header: json_body_field's header, which is updated when a logical model is resolved.
     tenant_regions: the regions that may serve each tenant.
     default_regions: the regions for all other tenants; any if unset.
+    tenant_external_egress: whether providers outside the grid may serve each tenant.
+    default_external_egress: the same for all other tenants.
     logical_models, route_classes: names that clients may use in place of a model, and where each is served.
     """
 
@@ -177,17 +182,28 @@ class Options(StrictModel):
     stored_responses: StoredResponseOptions | None = None
     tenant_regions: dict[Text, list[Text]] = Field(default_factory=dict)
     default_regions: list[Text] | None = None
+    tenant_external_egress: dict[Text, Egress] = Field(default_factory=dict)
+    default_external_egress: Egress = "allow"
     logical_models: dict[ModelName, LogicalModelOptions] = Field(default_factory=dict, max_length=1024)
     route_classes: dict[Text, RouteClassOptions] = Field(default_factory=dict)
 
     def restrictions(self) -> Restrictions | None:
-        """Build the region gate and the logical models; None if neither is configured."""
-        if not self.tenant_regions and self.default_regions is None and not self.logical_models:
+        """Build the tenants' gates and the logical models; None if neither is configured."""
+        shared = cache(RouteClass)
+
+        def gates(tenant: str) -> RouteClass:
+            regions = _as_set(self.tenant_regions.get(tenant, self.default_regions))
+            egress = self.tenant_external_egress.get(tenant, self.default_external_egress)
+            return shared(regions, external_egress=egress == "allow")
+
+        tenants = {tenant: gates(tenant) for tenant in (*self.tenant_regions, *self.tenant_external_egress)}
+        default = None if gates("") == RouteClass() else gates("")
+        if not tenants and default is None and not self.logical_models:
             return None
         classes = {name: given.route_class for name, given in self.route_classes.items()}
         return Restrictions(
-            {tenant: frozenset(regions) for tenant, regions in self.tenant_regions.items()},
-            _as_set(self.default_regions),
+            tenants,
+            default,
             {
                 name: LogicalModel(
                     tuple(dict.fromkeys(given.models)), classes.get(given.route_class or "", RouteClass())

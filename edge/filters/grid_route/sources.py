@@ -75,6 +75,7 @@ def static_snapshot(options: Options, context: FilterContext) -> Snapshot:
             rank=rank,
             fresh=given.fresh,
             region=given.region,
+            external=given.external,
         )
         for rank, given in enumerate(options.candidates)
     )

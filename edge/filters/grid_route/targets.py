@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
+from urllib.parse import quote
 
 from edge.routing.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
@@ -16,6 +17,7 @@ from grid.telemetry.metrics import Cell
 
 _HOP: Final = b"x-ai-routing-"
 CANDIDATE: Final = _HOP + b"candidate"
+GRID: Final = _HOP + b"grid"
 REQUEST_ID: Final = _HOP + b"request-id"
 REVISION: Final = _HOP + b"revision"
 
@@ -24,7 +26,7 @@ REVISION: Final = _HOP + b"revision"
 class RouteTarget:
     """The values needed to forward a request to one candidate.
 
-    is_hop: the cluster is a provider gateway, which receives `candidate_header` and `revision`.
+    is_hop: the cluster is a provider gateway, which receives `candidate_header`, `grid` and `revision`.
     trusts_unsent: its `x-ai-provider-unsent` header is trusted.
     credential: the credential to inject; None for a provider gateway.
     selected: the selection counter; None until the model and site are registered as labels.
@@ -38,6 +40,7 @@ class RouteTarget:
     trusts_unsent: bool
     credential: str | None
     candidate_header: bytes
+    grid: bytes
     revision: bytes
     selected: Cell | None
     log_fields: dict[BindingOutcome, str] = field(default_factory=dict)
@@ -85,6 +88,7 @@ def build_target(
         is_hop and clusters[candidate.cluster].tls is not None,
         None if is_hop else _reference(candidate),
         candidate_header,
+        quote(snapshot.overlay.grid_id).encode(),
         snapshot.overlay.label.encode(),
         metrics.selections.cell(candidate.name, candidate.site) if is_counted else None,
     )

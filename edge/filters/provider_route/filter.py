@@ -1,4 +1,4 @@
-"""Map the edge's candidate, model and path to a private backend by exact match.
+"""Map the edge's network, candidate, model and path to a private backend by exact match.
 
 An unknown candidate gets 403, and an unknown model or path 404. Routing headers and the caller's credential
 are stripped. The backend sees the provider's attribution headers and the token from `credential_inject`.
@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final
+from urllib.parse import quote
 
 from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
@@ -20,6 +21,7 @@ from grid.contract.names import MCP_TOOL
 _STRIPPED: Final = (b"x-ai-routing-", b"x-ai-provider-", b"x-grid-peer-")
 _CANDIDATE, _REQUEST_ID = b"x-ai-routing-candidate", b"x-ai-routing-request-id"
 _REVISION: Final = b"x-ai-routing-revision"
+_GRID: Final = b"x-ai-routing-grid"
 _MCP_PATHS: Final = frozenset((b"/mcp",))
 _UNSENT: Final = b"x-ai-provider-unsent"
 # Depending on the overlay format, a revision is a counter or a digest with an optional algorithm.
@@ -35,6 +37,10 @@ class BackendRoute:
     cluster: str
     credential: str | None
     base_path: bytes = b""
+
+
+Routes = dict[str, dict[bytes | None, dict[str, BackendRoute]]]
+"""Routes by stable ID, grid ID and model. The grid ID is b"" for an edge that names none, or None for any."""
 
 
 class _FilterMetadata:
@@ -53,10 +59,10 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True)
 class ProviderRoute(_FilterMetadata):
-    """The provider route filter. `routes` is keyed by stable ID, then by model."""
+    """The provider route filter."""
 
     provider_id: bytes
-    routes: Mapping[str, Mapping[str, BackendRoute]]
+    routes: Routes
     emits_attribution: bool
 
     @classmethod
@@ -70,22 +76,26 @@ class ProviderRoute(_FilterMetadata):
                 raise FilterConfigError(f"no cluster {given.cluster!r}", "routes", at, "cluster")
             paths = frozenset(path.encode() for path in given.paths)
             route = BackendRoute(paths, given.cluster, _reference(given.credential))
-            routes.setdefault(given.stable_id, {})[given.model] = route
+            by_grid = routes.setdefault(given.stable_id, {})
+            by_grid.setdefault(None, {})
+            for served in by_grid.values():
+                served[given.model] = route
         return cls(options.provider_id.encode(), routes, options.emit_demo_attribution)
 
     def on_body(self, exchange: Exchange) -> Response | None:
         if exchange.next_upstream is not None:
             exchange.clear_route()
         fields = exchange.request.fields
-        candidate, request_id, revision = (
-            fields.get(name, b"") for name in (_CANDIDATE, _REQUEST_ID, _REVISION)
+        candidate, grid, request_id, revision = (
+            fields.get(name, b"") for name in (_CANDIDATE, _GRID, _REQUEST_ID, _REVISION)
         )
         for name in [name for name in fields if name.startswith(_STRIPPED)]:
             del fields[name]
         fields.pop(b"authorization", None)
         if not _IS_REQUEST_ID(request_id) or not _IS_REVISION(revision):
             return refuse(exchange, 403, "routing_context_required")
-        served = self.routes.get(candidate.decode("latin-1"))
+        by_grid = self.routes.get(candidate.decode("latin-1"), {})
+        served = by_grid.get(grid) or by_grid.get(None)
         if served is None:
             return refuse(exchange, 403, "candidate_not_served")
         wanted = exchange.model if exchange.mcp is None else exchange.mcp.tool
@@ -122,20 +132,30 @@ class ProviderRoute(_FilterMetadata):
             reply.set(b"x-ai-demo-provider-gateway", self.provider_id)
 
 
-def _generated_routes(options: Options, topology: GeneratedRouting) -> dict[str, dict[str, BackendRoute]]:
+def _generated_routes(options: Options, generated: GeneratedRouting) -> Routes:
+    """Give each network the routes of its own topologies. Within a network, the first file wins."""
     paths = frozenset(path.encode() for path in options.topology_paths)
-    return {
-        route.candidate_id: {
-            route.model: BackendRoute(
-                _MCP_PATHS if route.kind == MCP_TOOL else paths,
-                route.cluster,
-                None,
-                backend.base_path.encode(),
-            )
-        }
-        for route in reversed(topology.routes)  # the first file wins
-        if (backend := topology.upstreams.get(route.cluster)) and not backend.provider_hop
-    }
+    found: Routes = {}
+    networks: dict[tuple[str, bytes | None], set[str]] = {}
+    for topology in generated.topologies:
+        grid_id = topology.grid_id or topology.network
+        for route in topology.routes:
+            candidate = route.candidate_id.removeprefix(f"{grid_id}/")
+            grids: list[bytes | None] = [quote(grid_id).encode()]
+            if candidate == route.candidate_id:
+                # Edges up to 0.2.0 name no network, and the topologies of those operators have no grid ID.
+                grids.append(b"" if topology.grid_id else None)
+            backend = generated.upstreams.get(route.cluster)
+            for grid in grids:
+                networks.setdefault((candidate, grid), set()).add(topology.network)
+                if backend and not backend.provider_hop:
+                    allowed = _MCP_PATHS if route.kind == MCP_TOOL else paths
+                    served = BackendRoute(allowed, route.cluster, None, backend.base_path.encode())
+                    found.setdefault(candidate, {}).setdefault(grid, {route.model: served})
+    for (candidate, grid), claimants in networks.items():
+        if len(claimants) > 1:
+            found.get(candidate, {}).pop(grid, None)
+    return found
 
 
 def _reference(credential: CredentialRef | None) -> str | None:

@@ -11,7 +11,7 @@ from aiohttp.test_utils import RawTestServer
 from edge.config.problems import ConfigRejected
 from tests.kit.certs import Authority, client_context
 from tests.kit.edges import built, edge
-from tests.kit.topologies import backend, credential, route, topology
+from tests.kit.topologies import backend, credential, hop, route, topology
 
 CONFIG = """
 listeners:
@@ -32,7 +32,7 @@ filter_chains:
       - {{filter: circuit_breaker, clusters: [{{name: "*", consecutive_failures: 3, recovery_window_secs: 600}}]}}
       - {{filter: credential_inject, credentials: [{{name: d, file: keys/token}}], default: default/d/token}}
       - {{filter: load_balancer}}
-topology: {{files: [one.json, two.json], optional: true, credentials_dir: ., cluster_defaults: {{max_connections: 7}}}}
+topology: {{files: [one.json, two.json], optional: true, credentials_dir: ., certs_dir: ., cluster_defaults: {{max_connections: 7}}}}
 clusters: [{{name: replaced, endpoints: ["127.0.0.1:{port}"]}}]
 """
 
@@ -49,17 +49,18 @@ class Site:
     def __init__(self, gateway, client, port, tls_port):
         self.gateway, self.client, self.port, self.tls_port = gateway, client, port, tls_port
 
-    async def publish(self, *clusters, file="one.json"):
+    async def publish(self, *clusters, file="one.json", **changes):
         routes = [route("s", "c", each["name"], each["name"]) for each in clusters]
-        self.gateway.file.with_name(file).write_bytes(topology(*clusters, routes=routes))
+        self.gateway.file.with_name(file).write_bytes(topology(*clusters, **{"routes": routes} | changes))
         assert await self.gateway.reloader.reload(), self.gateway.reloader.last_rejection
 
-    async def ask(self, model, path="/v1/chat/completions"):
+    async def ask(self, model, path="/v1/chat/completions", grid=None):
         headers = {
             "x-ai-routing-candidate": route("s", "c", model, model)["candidate_id"],
             "x-ai-routing-request-id": "r",
             "x-ai-routing-revision": "1",
             "authorization": "Bearer customer",
+            **({"x-ai-routing-grid": grid} if grid else {}),
         }
         return await self.client.post(path, json={"model": model}, headers=headers)
 
@@ -82,6 +83,8 @@ async def site(tmp_path, authority):
     leaf = authority.leaf("site", names=("127.0.0.1", "api.test"), organizations=("grid",))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(leaf.certificate, leaf.key)
+    for name, source in (("ca.crt", authority.path), ("tls.crt", leaf.certificate), ("tls.key", leaf.key)):
+        (tmp_path / name).write_bytes(source.read_bytes())
     (tmp_path / "keys").mkdir()
     (tmp_path / "keys/token").write_text("secret\n")
     async with (
@@ -149,6 +152,34 @@ async def test_a_missing_credential_fails_only_its_backend_until_it_appears(site
 async def test_a_configured_cluster_replaces_the_generated_one(site):
     await site.publish(backend("replaced", site.tls_port, credential=credential()))
     assert (await site.ask("replaced")).json()["authorization"] == "Bearer secret"
+
+
+@pytest.mark.parametrize(
+    ("networks", "has_grid_id", "reached"),
+    [
+        pytest.param(["red", "blue"], True, ["red", "blue", 403], id="two networks"),
+        pytest.param(["red"], True, ["red", 403, "red"], id="one network"),
+        pytest.param(["red", "blue"], False, ["red", "blue", 403], id="two networks of an older operator"),
+        pytest.param(["red"], False, ["red"] * 3, id="one network of an older operator"),
+    ],
+)
+async def test_networks_with_one_candidate_reach_their_own_backends(site, networks, has_grid_id, reached):
+    for name, file in zip(networks, ("one.json", "two.json"), strict=False):
+        scope = {"network": f"local-{name}", "grid_id": name} if has_grid_id else {"network": name}
+        cluster = backend(name, site.port, base_path=f"/{name}")
+        await site.publish(cluster, file=file, routes=[route("s", "c", name, "m")], **scope)
+    replies = [await site.ask("m", grid=grid) for grid in ("red", "blue", None)]
+    assert [r.json()["target"].split("/")[1] if r.is_success else r.status_code for r in replies] == reached
+
+
+async def test_a_cluster_that_two_networks_define_differently_is_left_out(site, caplog):
+    for name, file in (("red", "one.json"), ("blue", "two.json")):
+        moving = hop("gateway-s", "s", f"{name}.test:8443")
+        clusters = backend("pool", site.port, base_path=f"/{name}"), backend("same", site.port), moving
+        site.gateway.file.with_name(file).write_bytes(topology(*clusters, network=name))
+    assert await site.gateway.reloader.reload(), site.gateway.reloader.last_rejection
+    assert set(site.gateway.server.config.clusters) == {"replaced", "same", "gateway-s"}
+    assert [each.cluster for each in caplog.records if "two networks" in each.message][-1:] == ["pool"]
 
 
 async def test_each_generated_cluster_has_its_own_circuit(site):

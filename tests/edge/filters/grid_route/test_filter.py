@@ -79,6 +79,7 @@ def test_a_request_goes_to_the_top_candidate_with_hop_headers(lab: Lab) -> None:
     assert field_of(exchange, "x-ai-routing-candidate") == near_a
     assert field_of(exchange, "x-ai-routing-request-id") == "id-1"
     assert field_of(exchange, "x-ai-routing-revision") == "42"
+    assert field_of(exchange, "x-ai-routing-grid") == "grid-1"
 
 
 def test_spoofed_routing_headers_are_ignored_and_stripped(lab: Lab) -> None:
