@@ -122,7 +122,9 @@ class GatewayRef(ResourceModel):
     """A gateway that receives a routing overlay.
 
     namespace: the namespace of its overlay ConfigMap.
-    local_site_name: the GridSite from which locality is measured.
+    local_site_name: the GridSite that gives its locality and sovereignty zone. It gets no candidates while
+    that site is missing.
+    external_egress: `Deny` keeps providers outside the grid out of its overlay.
     profile: `external` sends no new sessions to providers of unknown load or health; `workload` does.
     status_endpoint: the https URL of the gateway's /status.
     max_age: how long an overlay stays valid unless the operator renews it.
@@ -131,6 +133,7 @@ class GatewayRef(ResourceModel):
     name: str
     namespace: str
     local_site_name: str | None = None
+    external_egress: Literal["Allow", "Deny"] | None = None
     profile: Literal["external", "workload"] = "external"
     status_endpoint: Annotated[str, Field(max_length=2048, pattern="^https://.+")] | None = None
     max_age: Duration = "5m"

@@ -22,6 +22,7 @@ from grid.crd.base import (
 
 KIND = "InferenceProvider"
 Threshold = Annotated[int, Field(ge=1, le=100)]
+Place = Annotated[str, Field(max_length=256)]
 
 
 class AccessPolicy(ResourceModel):
@@ -128,7 +129,9 @@ class ProviderSpec(ResourceModel):
     provider_kind: informational, except that for `tgi` an empty metrics page means idle.
     site_selector: the sites that host the provider; empty means the operator's own site.
     routing_cluster_ref: the gateways' upstream cluster for it; defaults to `gateway-<site>`.
-    backend_kind: local, remote, cloud_managed or api_provider.
+    backend_kind: local, remote, cloud_managed or api_provider. All but the first two are outside the grid.
+    region, sovereignty_zone: where a provider outside the grid runs. Each counts only if its site, which
+    relays the requests, has the same.
     capacity_weight: its share of new traffic relative to equal providers; 1 if unset.
     tools: MCP tools served at `/mcp`. agents: announced to other sites, but not routed.
     """
@@ -138,6 +141,8 @@ class ProviderSpec(ResourceModel):
     backend_kind: str
     endpoint: str
     models: tuple[Model, ...] = ()
+    region: Place | None = None
+    sovereignty_zone: Place | None = None
     routing_cluster_ref: str | None = None
     site_selector: SiteSelector = Field(default_factory=SiteSelector)
     access_policy: AccessPolicy = Field(default_factory=AccessPolicy)

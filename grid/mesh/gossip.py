@@ -289,6 +289,8 @@ def _without_metrics(capacity: ProviderCapacity) -> tuple[object, ...]:
         capacity.category,
         capacity.phase,
         capacity.access,
+        capacity.region,
+        capacity.sovereignty_zone,
         capacity.drain,
         capacity.measured,
         capacity.reading is None,

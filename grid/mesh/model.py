@@ -31,6 +31,7 @@ class ProviderCapacity:
     measured: it has a metricsConfig.
     reading: the latest sample's sequence number; None before the first.
     signals: the latest sample, plus cost.
+    region, sovereignty_zone: where an external provider says that it runs.
     age_s: the report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
 
@@ -53,6 +54,13 @@ class ProviderCapacity:
     weight: int = 1
     tools: tuple[str, ...] = ()
     agents: tuple[str, ...] = ()
+    region: str = ""
+    sovereignty_zone: str = ""
+
+    @property
+    def external(self) -> bool:
+        """Whether it may run outside the grid, as one with a misspelt backendKind may."""
+        return self.category not in (BackendKind.LOCAL, BackendKind.REMOTE)
 
 
 class Membership(StrEnum):

@@ -14,6 +14,7 @@ from typing import Annotated
 
 import msgspec
 
+from grid.contract.names import GROUP
 from grid.contract.overlay import MAX_WEIGHT, is_identifier
 from grid.mesh.lanes import MAX_RECORD
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
@@ -28,9 +29,12 @@ MAX_STATE = MAX_PAYLOAD - 8 * 1024
 # An upper bound on a record's metrics, revision and framing.
 _RECORD_OVERHEAD = 80
 _Names = Annotated[list[str], msgspec.Meta(max_length=256)]
+_Place = Annotated[str, msgspec.Meta(max_length=256)]
 _Measure = Annotated[float, msgspec.Meta(ge=0)] | None
 # Two decimals are enough for ranking and make updates less frequent.
 _DIGITS = 2
+# An access label for operators that lack the residency gate of external providers. Decoding drops it.
+EGRESS_GUARD = (f"{GROUP}/external-egress", "allow")
 
 
 class _Record(msgspec.Struct, array_like=True, frozen=True):
@@ -53,6 +57,8 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     weight: Annotated[int, msgspec.Meta(ge=1, le=MAX_WEIGHT)] = 1
     tools: _Names = []
     agents: _Names = []
+    region: _Place = ""
+    sovereignty_zone: _Place = ""
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -128,6 +134,8 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         capacity.weight,
         list(capacity.tools),
         list(capacity.agents),
+        capacity.region,
+        capacity.sovereignty_zone,
     )
 
 
@@ -154,7 +162,7 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         cluster=record.cluster,
         category=record.category,
         phase=record.phase,
-        access=tuple(sorted(record.access)),
+        access=tuple(sorted(label for label in record.access if label != EGRESS_GUARD)),
         drain=record.drain,
         measured=record.measured,
         reading=record.reading,
@@ -165,4 +173,6 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         weight=record.weight,
         tools=tuple(record.tools),
         agents=tuple(record.agents),
+        region=record.region,
+        sovereignty_zone=record.sovereignty_zone,
     )

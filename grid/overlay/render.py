@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from operator import attrgetter, is_
 
 from grid.contract.names import INFERENCE_MODEL
-from grid.contract.overlay import MAX_CANDIDATES, Candidate, Format, Overlay, is_identifier
+from grid.contract.overlay import MAX_CANDIDATES, Candidate, Format, Overlay, Tier, is_identifier
 from grid.contract.write import digest_of, routed_text
 from grid.overlay.target import OverlayTarget, RenderedOverlay
 from grid.scoring.distance import TierCache
@@ -33,7 +33,9 @@ PreviousOrder = tuple[str, ...]
 # Leaves room for metadata within a ConfigMap's 1 MiB limit.
 MAX_ROUTED_BYTES = 900_000
 _MAX_UNAVAILABLE_BYTES = 32_000
-_FORBIDDEN = frozenset({Refusal.ACCESS_POLICY, Refusal.RESIDENCY})
+_FORBIDDEN = frozenset(
+    {Refusal.ACCESS_POLICY, Refusal.GATEWAY_SITE_UNKNOWN, Refusal.RESIDENCY, Refusal.EXTERNAL_EGRESS}
+)
 _RANK = attrgetter("rank")
 
 
@@ -219,7 +221,9 @@ def _previous_orders(previous: Overlay | None) -> dict[Capability, PreviousOrder
 
 
 def _candidate(scored: ScoredOffer, place: int) -> Candidate:
-    offer = scored.offer
+    offer, region = scored.offer, scored.offer.runs_at.region
+    region = region if is_identifier(region) else ""
+    is_implied = offer.external is False and region and scored.tier is not Tier.UNKNOWN
     return Candidate(
         kind=offer.kind,
         name=offer.name,
@@ -234,7 +238,8 @@ def _candidate(scored: ScoredOffer, place: int) -> Candidate:
         credential=offer.credential,
         weight=offer.weight,
         ramp_percent=offer.ramp_percent,
-        region=offer.place.region if is_identifier(offer.place.region) else "",
+        region=region,
+        external=None if is_implied else offer.external,
     )
 
 

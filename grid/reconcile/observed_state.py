@@ -181,6 +181,9 @@ class ObservedState:
             site for site in self.sites if network in site.networks or site.metadata.name == self.site
         )
 
+    def site_named(self, name: str) -> GridSite | None:
+        return next((site for site in self.sites if site.metadata.name == name), None)
+
     def mesh_key(self, site: GridSite) -> tuple[str, str]:
         """Return the (network, site) that a site's status follows: the network where it is most alive."""
         name = site.metadata.name

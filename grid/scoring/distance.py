@@ -22,6 +22,14 @@ class SiteLocation:
     zone: str = ""
     sovereignty_zone: str = ""
 
+    def narrowed(self, region: str, sovereignty_zone: str) -> SiteLocation:
+        """Return where a request stays that goes through this site and on to the given place."""
+        return SiteLocation(
+            self.site,
+            region if region == self.region else "",
+            sovereignty_zone=sovereignty_zone if sovereignty_zone == self.sovereignty_zone else "",
+        )
+
 
 # The location of a gateway without a GridSite. Every provider is in the unknown tier from here.
 UNKNOWN_LOCATION = SiteLocation("")

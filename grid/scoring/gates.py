@@ -1,6 +1,6 @@
 """Hard gates that exclude a provider from a gateway's overlay regardless of its score.
 
-    access policy -> residency -> trust -> lifecycle -> freshness -> admission
+    access policy -> residency -> external egress -> trust -> lifecycle -> freshness -> admission
 
 The first gate that rejects an offer supplies the reason.
 """
@@ -23,7 +23,9 @@ class Refusal(StrEnum):
     """The gate that rejected an offer, shown by `explain` and in conditions."""
 
     ACCESS_POLICY = "access_policy"
+    GATEWAY_SITE_UNKNOWN = "gateway_site_unknown"
     RESIDENCY = "residency"
+    EXTERNAL_EGRESS = "external_egress"
     SITE_NOT_ACTIVE = "site_not_active"
     PROVIDER_UNAVAILABLE = "provider_unavailable"
     STATE_EXPIRED = "state_expired"
@@ -40,8 +42,15 @@ def access_policy(offer: Offer, view: GatewayView) -> Refusal | None:
 
 def residency(offer: Offer, view: GatewayView) -> Refusal | None:
     """Restrict a gateway in a sovereignty zone to providers that declare the same zone."""
+    if view.site_error:
+        return Refusal.GATEWAY_SITE_UNKNOWN
     zone = view.place.sovereignty_zone
-    return Refusal.RESIDENCY if zone and zone != offer.place.sovereignty_zone else None
+    return Refusal.RESIDENCY if zone and zone != offer.runs_at.sovereignty_zone else None
+
+
+def external_egress(offer: Offer, view: GatewayView) -> Refusal | None:
+    """Restrict a gateway without external egress to providers that are known to be inside the grid."""
+    return None if view.external_egress or offer.external is False else Refusal.EXTERNAL_EGRESS
 
 
 def trust(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG001 (common gate signature)
@@ -65,11 +74,13 @@ def admission(offer: Offer, view: GatewayView) -> Refusal | None:
 
 def refuse(offer: Offer, view: GatewayView) -> Refusal | None:
     """Return the first gate's rejection, or None if the offer passes all gates."""
-    if not offer.access and not view.place.sovereignty_zone and _is_open(offer):
+    is_confined = view.place.sovereignty_zone or view.site_error or not view.external_egress
+    if not offer.access and not is_confined and _is_open(offer):
         return None  # fast path for the common case
     return (
         access_policy(offer, view)
         or residency(offer, view)
+        or external_egress(offer, view)
         or trust(offer, view)
         or lifecycle(offer, view)
         or freshness(offer, view)

@@ -38,6 +38,8 @@ class Offer:
     access: labels that a gateway's site must have; empty allows all.
     trusted: the provider's site is Active.
     base: the score without locality.
+    external: it leads outside the grid; None for a stored candidate that does not say.
+    residence: where its requests stay, if that is not `place`.
     """
 
     kind: str
@@ -58,12 +60,23 @@ class Offer:
     credential: Credential | None = None
     weight: int = 1
     ramp_percent: int = FULL_PERCENT
+    external: bool | None = False
+    residence: SiteLocation | None = None
+
+    @property
+    def runs_at(self) -> SiteLocation:
+        return self.residence or self.place
 
 
 @dataclass(frozen=True, slots=True)
 class GatewayView:
-    """A gateway's location, site labels and profile. Without a GridSite, location and labels are empty."""
+    """A gateway's location, site labels and profile. Without a GridSite, location and labels are empty.
+
+    site_error: why its sovereignty zone is unknown, or "".
+    """
 
     place: SiteLocation
     labels: Mapping[str, str] = field(default_factory=dict)
     profile: GatewayProfile = GatewayProfile.EXTERNAL
+    external_egress: bool = True
+    site_error: str = ""

@@ -75,10 +75,11 @@ spec:
                 default: []
                 items:
                   description: 'A gateway that receives a routing overlay. namespace: the namespace of its overlay
-                    ConfigMap. localSiteName: the GridSite from which locality is measured. profile: `external`
-                    sends no new sessions to providers of unknown load or health; `workload` does. statusEndpoint:
-                    the https URL of the gateway''s /status. maxAge: how long an overlay stays valid unless the
-                    operator renews it.'
+                    ConfigMap. localSiteName: the GridSite that gives its locality and sovereignty zone. It gets
+                    no candidates while that site is missing. externalEgress: `Deny` keeps providers outside the
+                    grid out of its overlay. profile: `external` sends no new sessions to providers of unknown load
+                    or health; `workload` does. statusEndpoint: the https URL of the gateway''s /status. maxAge:
+                    how long an overlay stays valid unless the operator renews it.'
                   type: object
                   required:
                   - name
@@ -90,6 +91,12 @@ spec:
                       type: string
                     localSiteName:
                       type: string
+                      nullable: true
+                    externalEgress:
+                      type: string
+                      enum:
+                      - Allow
+                      - Deny
                       nullable: true
                     profile:
                       type: string

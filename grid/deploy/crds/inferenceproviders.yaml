@@ -53,9 +53,10 @@ spec:
             description: 'Desired state of an InferenceProvider. providerKind: informational, except that for `tgi`
               an empty metrics page means idle. siteSelector: the sites that host the provider; empty means the
               operator''s own site. routingClusterRef: the gateways'' upstream cluster for it; defaults to `gateway-<site>`.
-              backendKind: local, remote, cloud_managed or api_provider. capacityWeight: its share of new traffic
-              relative to equal providers; 1 if unset. tools: MCP tools served at `/mcp`. agents: announced to other
-              sites, but not routed.'
+              backendKind: local, remote, cloud_managed or api_provider. All but the first two are outside the grid.
+              region, sovereigntyZone: where a provider outside the grid runs. Each counts only if its site, which
+              relays the requests, has the same. capacityWeight: its share of new traffic relative to equal providers;
+              1 if unset. tools: MCP tools served at `/mcp`. agents: announced to other sites, but not routed.'
             type: object
             required:
             - gridNetworkRef
@@ -93,6 +94,14 @@ spec:
                       minimum: 0
                       maximum: 4294967295
                       nullable: true
+              region:
+                type: string
+                maxLength: 256
+                nullable: true
+              sovereigntyZone:
+                type: string
+                maxLength: 256
+                nullable: true
               routingClusterRef:
                 type: string
                 nullable: true

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from grid.contract.names import label_value, overlay_configmap
+from grid.contract.names import LABEL_AUTO_DISCOVERED, label_value, overlay_configmap
 from grid.contract.overlay import Overlay, Scope, is_identifier
 from grid.crd.durations import seconds
 from grid.crd.network import GatewayRef, GridNetwork
@@ -63,7 +63,8 @@ class Gateway:
 
     @property
     def site_known(self) -> bool:
-        return self.target.view.place is not UNKNOWN_LOCATION
+        view = self.target.view
+        return view.place is not UNKNOWN_LOCATION and not view.site_error
 
 
 def resolve_gateways(
@@ -74,7 +75,7 @@ def resolve_gateways(
     unserved: list[str] = []
     foreign = _foreign_configmaps(network, observed)
     for ref in network.spec.gateway_refs:
-        gateway = gateway_of(network, ref, sites)
+        gateway = gateway_of(network, ref, sites, observed)
         if not has_valid_names(gateway):
             unserved.append(f"{ref.name[:64]!r}: its names are not valid in an overlay or ConfigMap")
         elif ref.namespace in observed.forbidden_namespaces:
@@ -110,14 +111,18 @@ def _foreign_configmaps(network: GridNetwork, observed: ObservedState) -> dict[t
     return foreign
 
 
-def gateway_of(network: GridNetwork, ref: GatewayRef, sites: Mapping[str, GridSite]) -> Gateway:
-    """Resolve a gatewayRef. If its GridSite is missing, its location is unknown and no provider is local."""
+def gateway_of(
+    network: GridNetwork, ref: GatewayRef, sites: Mapping[str, GridSite], observed: ObservedState
+) -> Gateway:
+    """Resolve a gatewayRef. If its GridSite is missing, its location is unknown."""
     name = ref.local_site_name or network.metadata.name
     site = sites.get(name)
     view = GatewayView(
         place=location_of(site) if site else UNKNOWN_LOCATION,
         labels=site.metadata.labels if site else {},
         profile=GatewayProfile(ref.profile),
+        external_egress=ref.external_egress != "Deny",
+        site_error=_site_error(name, site, ref, observed),
     )
     target = OverlayTarget(
         grid_id=network.grid_id,
@@ -128,6 +133,28 @@ def gateway_of(network: GridNetwork, ref: GatewayRef, sites: Mapping[str, GridSi
         max_age_s=max(SHORTEST_MAX_AGE_S, seconds(ref.max_age, DEFAULT_MAX_AGE_S)),
     )
     return Gateway(network, ref, target)
+
+
+def _site_error(name: str, site: GridSite | None, ref: GatewayRef, observed: ObservedState) -> str:
+    """Return why a gateway's sovereignty zone is unknown and what to do about it, or ""."""
+    if site is not None:
+        # Discovery recreates a deleted GridSite without the zone that an administrator gave it.
+        is_found = site.metadata.labels.get(LABEL_AUTO_DISCOVERED) == "true" and site.spec.trust is None
+        if is_found and not site.spec.sovereignty_zone and _may_have_zones(observed):
+            return f"GridSite {name} was discovered without a sovereigntyZone; set one, or pin the site"
+        return ""
+    if f"GridSite {name}" in observed.unreadable:
+        return f"GridSite {name} is invalid; see the condition SpecHonoured"
+    if observed.site_named(name):
+        return f"GridSite {name} is in another network; add this one to its additionalNetworkRefs"
+    if ref.local_site_name or _may_have_zones(observed):
+        return f"GridSite {name} does not exist; create it or correct localSiteName"
+    return ""
+
+
+def _may_have_zones(observed: ObservedState) -> bool:
+    is_unsure = any(name.startswith("GridSite ") for name in observed.unreadable)
+    return is_unsure or any(site.spec.sovereignty_zone for site in observed.sites)
 
 
 def has_valid_names(gateway: Gateway) -> bool:

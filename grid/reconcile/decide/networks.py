@@ -71,6 +71,9 @@ def network_context(
     awaited: set[str] = set()
     for gateway in gateways:
         state = previous.get(gateway.key) or restore_state(gateway, stored.get(gateway.configmap))
+        if state.overlay is not None and state.overlay.site != gateway.target.site:
+            # Its candidates passed the access policies for another site.
+            state = OverlayState(last_revision=state.overlay.revision or 0)
         if state.retained.candidates:
             awaited.update(candidate.site for candidate in state.retained.candidates)
             retained = retention.update(state.retained, observed, name, local, rules.ttl_s, now)

@@ -14,6 +14,7 @@ from grid.contract.digest import stable_id
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Admission
 from grid.mesh.model import Drain, Membership, ProviderCapacity, SiteMember
+from grid.reconcile.decide.sharing import with_shared_gates
 from grid.scoring.admission import (
     AdmissionLimit,
     AdmissionReason,
@@ -221,6 +222,8 @@ def _offers(
     weights: Weights,
 ) -> list[Offer]:
     base = base_score(capacity.signals, weights)
+    place, external = site_context.place, capacity.external
+    residence = place.narrowed(capacity.region, capacity.sovereignty_zone) if external else None
     reason = admitted.reason
     if reason is AdmissionReason.AWAITING_SAMPLE:
         # Workload gateways open a provider that only lacks a sample, so a drain must not look like that.
@@ -230,7 +233,7 @@ def _offers(
         Offer(
             kind=kind,
             name=name,
-            place=site_context.place,
+            place=place,
             cluster=capacity.cluster,
             stable_id=stable_id(kind, name, capacity.site, capacity.cluster),
             provider=capacity.provider,
@@ -245,6 +248,8 @@ def _offers(
             base=base,
             credential=capacity.credential,
             weight=capacity.weight,
+            external=external,
+            residence=residence,
         )
         for kind, names in ((INFERENCE_MODEL, capacity.models), (MCP_TOOL, capacity.tools))
         for name in names
@@ -259,4 +264,4 @@ def by_capability(
     for provider in previous.values():
         for offer in provider.offers:
             found.setdefault((offer.kind, offer.name), []).append(offer)
-    return {capability: tuple(same) for capability, same in found.items()}
+    return {capability: with_shared_gates(same) for capability, same in found.items()}

@@ -21,6 +21,7 @@ from grid.reconcile.decide.networks import network_context
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey
 from grid.reconcile.decide.overlays import OverlayResult, orphaned_overlays, render_overlays
 from grid.reconcile.decide.providers import evaluate_providers
+from grid.reconcile.decide.sharing import guard_egress, shared_candidates, sharing_warnings
 from grid.reconcile.decide.sites import evaluate_sites
 from grid.reconcile.decide.statuses.network import network_status, summarise
 from grid.reconcile.decide.statuses.provider import provider_statuses
@@ -68,6 +69,7 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
     sites = evaluate_sites(observed)
     providers = evaluate_providers(observed)
     local = [capacity for provider in providers for capacity in provider.capacities]
+    shared = shared_candidates(local)
 
     actions: list[Action] = []
     admissions: dict[ProviderKey, ProviderAdmission] = {}
@@ -83,7 +85,7 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
         admitted = admit_providers(context, previous.providers, now)
         overlays = render_overlays(context, admitted, wall_time)
         actions += [overlay.write for overlay in overlays if overlay.write]
-        topologies = render_topologies(context, admitted, overlays)
+        topologies = render_topologies(context, admitted, overlays, shared)
         actions += topologies.writes
         actions += network_status(network, overlays, summarise(context, topologies.statuses), wall_time)
         admissions |= admitted
@@ -91,7 +93,7 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
 
     site_actions, site_cache = site_statuses(observed, sites, local, previous.site_statuses, wall_time)
     actions += site_actions
-    actions += provider_statuses(providers, admissions, wall_time)
+    actions += provider_statuses(providers, admissions, sharing_warnings(shared), wall_time)
 
     results = [overlay for overlays in outcomes.values() for overlay in overlays]
     configmaps = frozenset(result.gateway.configmap for result in results)
@@ -102,5 +104,6 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
 
     overlay_states = {result.gateway.key: result.overlay_state for result in results}
     state = ReconcileState(admissions, overlay_states, configmaps, site_cache, ledgers)
-    published = tuple(capacity for capacity in local if capacity.site == observed.site)
+    own = [capacity for capacity in local if capacity.site == observed.site]
+    published = tuple(guard_egress(own, shared, observed.site_named(observed.site)))
     return Decision(tuple(actions), state, published, outcomes, spend)

@@ -102,6 +102,8 @@ def _network_warnings(
 ) -> Iterator[str]:
     if capacity.fresh_for_s <= interval_s:
         yield "metricsConfig.staleMetricsSeconds must exceed the network's metricsRefreshInterval"
+    if capacity.region or capacity.sovereignty_zone:
+        yield from _place_warnings(capacity, observed)
     mesh = observed.meshes.get(capacity.network)
     if mesh is not None and capacity.provider in mesh.omitted:
         yield "not published to other sites: a site gossips at most 1,024 providers and 1 MiB, smallest first"
@@ -110,6 +112,18 @@ def _network_warnings(
             "not published to other sites: gossip allows at most 256 models, tools or agents, "
             "64 accessPolicy labels of up to 256 printable bytes, and 64 KiB per provider"
         )
+
+
+def _place_warnings(capacity: ProviderCapacity, observed: ObservedState) -> Iterator[str]:
+    if not capacity.external:
+        yield "region and sovereigntyZone are ignored for a local or remote provider: set them on its site"
+    elif site := observed.site_named(capacity.site):
+        for field, stated, actual in (
+            ("region", capacity.region, site.spec.region),
+            ("sovereigntyZone", capacity.sovereignty_zone, site.spec.sovereignty_zone),
+        ):
+            if stated and actual and stated != actual:
+                yield f"{field} is ignored: GridSite {capacity.site} relays the requests, and is in {actual}"
 
 
 def spec_warnings(provider: InferenceProvider) -> Iterator[str]:
@@ -132,7 +146,7 @@ def spec_warnings(provider: InferenceProvider) -> Iterator[str]:
     )
     if provider.spec.backend_kind not in _CATEGORIES:
         kinds = "local, remote, cloud_managed or api_provider"
-        yield f"backendKind is not {kinds}, so locality is not scored"
+        yield f"backendKind is not {kinds}, so the provider counts as outside the grid"
 
 
 def matching_sites(provider: InferenceProvider, sites: tuple[GridSite, ...], own: str) -> tuple[str, ...]:
@@ -307,6 +321,8 @@ def _capacity(
         weight=spec.capacity_weight or 1,
         tools=tuple(dict.fromkeys(tool.name for tool in spec.tools or ())),
         agents=tuple(dict.fromkeys(agent.name for agent in spec.agents or ())),
+        region=spec.region or "",
+        sovereignty_zone=spec.sovereignty_zone or "",
     )
 
 

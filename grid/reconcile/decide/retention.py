@@ -112,7 +112,13 @@ def add_stored_offers(
         place = location_of(site) if site else SiteLocation(candidate.site)
         tier = distance(view.place, place)
         # Overlays omit the backend kind, but only an API provider has no tier at a known location.
-        is_api = candidate.tier is Tier.UNKNOWN and tier is not Tier.UNKNOWN
+        is_api = (
+            candidate.external is not False and candidate.tier is Tier.UNKNOWN and tier is not Tier.UNKNOWN
+        )
+        external = (is_api or candidate.external) if candidate.may_be_external else False
+        # They omit sovereignty zones too, so an external provider has none until its site reports.
+        region = "" if is_api and not candidate.external else candidate.region
+        residence = place.narrowed(region, "" if external else place.sovereignty_zone)
         category = BackendKind.API_PROVIDER if is_api else BackendKind.REMOTE
         locality = preference.weights.locality * LOCALITY[category][tier]
         is_open = candidate.admission is Admission.NEW_AND_EXISTING
@@ -132,6 +138,8 @@ def add_stored_offers(
             credential=candidate.credential,
             weight=candidate.weight,
             ramp_percent=candidate.ramp_percent,
+            external=external,
+            residence=None if external is False else residence,
         )
         found.setdefault((offer.kind, offer.name), []).append(offer)
     return found

@@ -77,24 +77,28 @@ def test_gates(what: Offer, view: GatewayView, refusal: Refusal | None) -> None:
 def test_the_first_gate_in_the_documents_order_gives_the_reason() -> None:
     hopeless = offer(
         access=GOLD,
+        external=True,
         trusted=False,
         phase=ProviderPhase.UNAVAILABLE,
         freshness=Freshness.EXPIRED,
         admission=Admission.NONE,
     )
+    view = dataclasses.replace(EU_EDGE, external_egress=False)
     found = []
     for repair in (
         {"access": ()},
         {"place": SiteLocation("p", "eu", "", "eu")},
+        {"external": False},
         {"trusted": True},
         {"phase": ProviderPhase.AVAILABLE},
         {"freshness": Freshness.FRESH},
         {"admission": Admission.NEW_AND_EXISTING},
     ):
-        found.append(refuse(hopeless, EU_EDGE))
+        found.append(refuse(hopeless, view))
         hopeless = dataclasses.replace(hopeless, **repair)
+    assert refuse(hopeless, view) is None
+    found.insert(1, refuse(hopeless, GatewayView(UNKNOWN_LOCATION, site_error="missing")))
     assert found == list(Refusal)
-    assert refuse(hopeless, EU_EDGE) is None
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ from grid.crd.network import GridNetwork, NetworkStatus
 from grid.mesh.model import MeshStatus
 from grid.reconcile.actions import Emit, WriteStatus
 from grid.reconcile.decide import policy
+from grid.reconcile.decide.gateways import Gateway
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.overlays import OverlayResult
 from grid.reconcile.decide.sites import SiteState
@@ -117,19 +118,28 @@ def network_conditions(
         if outcome.phase == "Rendered"
     ]
     unserved, problems = summary.unserved, summary.problems
-    ready = phase in {"Active", "Degraded"} and not waiting and not unserved
-    reason = "GatewaysNotServed" if unserved else "OverlaysWaiting" if waiting else phase
+    gateways = [outcome.gateway for outcome in outcomes if not outcome.gateway.site_known]
+    lost = [f"{gateway.ref.name}: {_site_message(gateway)}" for gateway in gateways]
+    closed = lost if any(gateway.target.view.site_error for gateway in gateways) else []
+    ready = phase in {"Active", "Degraded"} and not (waiting or unserved or closed)
+    reason = (
+        "GatewaysNotServed"
+        if unserved
+        else "OverlaysWaiting"
+        if waiting
+        else "GridSiteMissing"
+        if closed
+        else phase
+    )
     yield ConditionUpdate(
         "Ready",
         ready,
         reason,
-        join_names([*unserved, *waiting]) or _phase_message(phase, summary.site_states),
+        join_names([*unserved, *waiting, *closed]) or _phase_message(phase, summary.site_states),
     )
     yield ConditionUpdate(
         "GatewaysServed", not unserved, "GatewaysNotServed" if unserved else "AllServed", join_names(unserved)
     )
-    gateways = [outcome.gateway for outcome in outcomes if not outcome.gateway.site_known]
-    lost = [f"{gateway.ref.name}: GridSite {gateway.target.site} does not exist" for gateway in gateways]
     yield ConditionUpdate(
         "ConsumerSitesKnown", not lost, "GridSiteMissing" if lost else "AllKnown", join_names(lost)
     )
@@ -148,6 +158,12 @@ def network_conditions(
     yield ConditionUpdate(
         "SpecHonoured", not problems, "SpecInvalid" if problems else "AllHonoured", join_names(problems)
     )
+
+
+def _site_message(gateway: Gateway) -> str:
+    if error := gateway.target.view.site_error:
+        return f"gets no candidates because {error}"
+    return f"GridSite {gateway.target.site} does not exist"
 
 
 def _phase_message(phase: str, site_states: Mapping[str, SiteState]) -> str:
@@ -179,7 +195,7 @@ def mesh_conditions(
 def _overlay_status(outcome: OverlayResult) -> dict[str, Any]:
     overlay, gateway = outcome.rendered.overlay, outcome.gateway
     namespace, name = gateway.configmap
-    reason, message = "" if gateway.site_known else "GridSiteMissing", ""
+    reason, message = ("", "") if gateway.site_known else ("GridSiteMissing", _site_message(gateway))
     if outcome.unroutable:
         reason = "ClustersNotConfigured"
         message = f"the gateway has no upstream cluster for candidates of {join_names(outcome.unroutable)}"

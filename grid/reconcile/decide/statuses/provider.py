@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 from grid.crd.conditions import ConditionUpdate, conditions
@@ -17,12 +18,17 @@ from grid.scoring.health import ProviderPhase
 
 
 def provider_statuses(
-    providers: Iterable[ProviderState], admissions: Mapping[ProviderKey, ProviderAdmission], now: float
+    providers: Iterable[ProviderState],
+    admissions: Mapping[ProviderKey, ProviderAdmission],
+    sharing: Mapping[str, str],
+    now: float,
 ) -> Iterator[WriteStatus | Emit]:
     """Yield the status actions for local providers. One at several sites shows its first site's admission."""
     for provider in providers:
         first = admissions.get(key_of(provider.capacities[0])) if provider.capacities else None
-        yield from provider_status(provider, first.admitted if first else None, now)
+        warning = sharing.get(provider.provider.metadata.name)
+        state = replace(provider, warnings=(*provider.warnings, warning)) if warning else provider
+        yield from provider_status(state, first.admitted if first else None, now)
 
 
 def provider_status(

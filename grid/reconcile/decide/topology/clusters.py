@@ -82,11 +82,14 @@ def consumer_clusters(
 
 def _claims(context: NetworkContext, result: OverlayResult) -> dict[str, set[str]]:
     """Map each cluster name to the sites that use it and may get this gateway's requests."""
-    zone, claims = result.gateway.target.view.place.sovereignty_zone, defaultdict(set)
+    view, claims = result.gateway.target.view, defaultdict(set)
+    zone = view.place.sovereignty_zone
     allowed = {
         name
         for name, site in context.sites.items()
-        if context.site_states[name].verified and zone in {"", site.spec.sovereignty_zone}
+        if context.site_states[name].verified
+        and not view.site_error
+        and zone in {"", site.spec.sovereignty_zone}
     }
     for capacity in (*context.local, *context.remote):
         if capacity.site in allowed:

@@ -14,6 +14,7 @@ from grid.reconcile.actions import RemoveOverlay, WriteTopology
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey
 from grid.reconcile.decide.overlays import OverlayResult
+from grid.reconcile.decide.sharing import SharedCandidates
 from grid.reconcile.decide.topology.clusters import TopologyDraft, consumer_clusters
 from grid.reconcile.decide.topology.routes import provider_routes
 from grid.reconcile.decide.topology.workload_config import CONFIG_KEY, workload_config
@@ -47,7 +48,14 @@ class NetworkTopologies:
             self.report(target, "Error", "ConsumerConfigError", why)
             return
         clusters = tuple(draft.clusters[name] for name in sorted(draft.clusters))
-        topology = Topology(TOPOLOGY_V1ALPHA1, target.network, target.gateway, clusters, tuple(draft.routes))
+        topology = Topology(
+            TOPOLOGY_V1ALPHA1,
+            target.network,
+            target.gateway,
+            clusters,
+            tuple(draft.routes),
+            self.context.network.grid_id,
+        )
         data = {TOPOLOGY_KEY: write_topology(topology), **extra}
         stored = observed.topologies.get(target.configmap)
         if stored is None or not stored.data.items() >= data.items():
@@ -78,6 +86,7 @@ def render_topologies(
     context: NetworkContext,
     admissions: Mapping[ProviderKey, ProviderAdmission],
     overlays: Sequence[OverlayResult],
+    shared: SharedCandidates,
 ) -> NetworkTopologies:
     """Render the topology of every gateway of a network that asks for one."""
     topologies, network = NetworkTopologies(context), context.network.metadata.name
@@ -95,7 +104,7 @@ def render_topologies(
         extra = {CONFIG_KEY: workload_config(result.gateway.target, config)} if is_workload else {}
         topologies.publish(target, draft, extra)
     if provider := _provider_target(context.network):
-        topologies.publish(provider, provider_routes(context, admissions, provider.configmap[0]), {})
+        topologies.publish(provider, provider_routes(context, admissions, provider.configmap[0], shared), {})
     return topologies
 
 

@@ -13,13 +13,17 @@ from grid.contract.topology import ProviderRoute
 from grid.crd.provider import InferenceProvider
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.offers import ProviderAdmission, ProviderKey, key_of
+from grid.reconcile.decide.sharing import SharedCandidates
 from grid.reconcile.decide.topology.clusters import RENDER_FAILED, TopologyDraft
 from grid.scoring.offer import Freshness, Offer
 from grid.scoring.signals import BackendKind
 
 
 def provider_routes(
-    context: NetworkContext, admissions: Mapping[ProviderKey, ProviderAdmission], namespace: str
+    context: NetworkContext,
+    admissions: Mapping[ProviderKey, ProviderAdmission],
+    namespace: str,
+    shared: SharedCandidates,
 ) -> TopologyDraft:
     """Render the topology of the local provider gateway, which runs in *namespace*."""
     draft, observed = TopologyDraft(), context.observed
@@ -28,13 +32,21 @@ def provider_routes(
     for capacity in context.local:
         if capacity.site == observed.site and (admission := admissions.get(key_of(capacity))):
             _add_provider(draft, providers[capacity.provider], namespace)
-            if _cluster(capacity.provider) in draft.clusters:
-                offers += admission.offers
+            offers += admission.offers
+    unrestricted = {offer.stable_id for offer in offers if not offer.access}
     routes: dict[str, ProviderRoute] = {}
     for offer in sorted(offers, key=_preference):
-        routes.setdefault(
-            offer.stable_id, ProviderRoute(offer.stable_id, offer.name, _cluster(offer.provider), offer.kind)
-        )
+        # Older operators give every edge a candidate that has an unrestricted provider.
+        if _cluster(offer.provider) not in draft.clusters or (
+            offer.access and offer.stable_id in unrestricted
+        ):
+            continue
+        networks = {
+            each.network for each in shared.get((offer.kind, offer.name, observed.site, offer.cluster), ())
+        }
+        scope = f"{context.network.grid_id}/" if len(networks) > 1 else ""
+        route = ProviderRoute(scope + offer.stable_id, offer.name, _cluster(offer.provider), offer.kind)
+        routes.setdefault(offer.stable_id, route)
     draft.routes = [routes[candidate] for candidate in sorted(routes)]
     return draft
 
@@ -43,10 +55,9 @@ def _cluster(provider: str) -> str:
     return f"backend-{provider}"
 
 
-def _preference(offer: Offer) -> tuple[bool, int, bool, bool, str]:
-    """Order providers of the same candidate. A route serves every edge, so restricted ones go last."""
+def _preference(offer: Offer) -> tuple[int, bool, bool, str]:
+    """Order providers of the same candidate."""
     return (
-        bool(offer.access),
         ADMISSION_ORDER[offer.admission],
         offer.freshness is not Freshness.FRESH,
         offer.category is BackendKind.API_PROVIDER,

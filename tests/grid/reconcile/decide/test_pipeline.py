@@ -326,15 +326,17 @@ def test_a_stale_candidate_is_removed_after_its_ttl() -> None:
     assert seen == {1: [WEST, f"={EAST}"], 2: [WEST, f"={EAST}"], 31: [WEST, f"={EAST}"], 32: [WEST]}
 
 
-def test_a_gateway_at_an_unknown_site_has_no_locality_and_reports_it() -> None:
+def test_a_gateway_that_names_no_site_in_a_grid_without_zones_has_no_locality_and_reports_it() -> None:
     base = lab()
-    lost = dataclasses.replace(base, sites=tuple(s for s in base.sites if s.metadata.name != "edge-us-east"))
+    lost = dataclasses.replace(
+        base, networks=(read_network(network("production", gateway(localSiteName=None))),)
+    )
     world, _ = settle(lost)
-    assert {candidate.tier for candidate in overlay(world).candidates} == {"unknown"}
+    assert {candidate.tier for candidate in world.stored[0].overlay.candidates} == {"unknown"}
     assert condition(world, "ConsumerSitesKnown") == (
         "False",
         "GridSiteMissing",
-        "edge-us-east: GridSite edge-us-east does not exist",
+        "edge-us-east: GridSite production does not exist",
     )
     assert condition(settle(base)[0], "ConsumerSitesKnown") == ("True", "AllKnown", "")
 

@@ -235,7 +235,9 @@ def test_unsupported_provider_settings_are_reported() -> None:
         pytest.param({"backendKind": "cloud_managed"}, [], id="a known kind"),
         pytest.param(
             {"backendKind": "Local"},
-            ["backendKind is not local, remote, cloud_managed or api_provider, so locality is not scored"],
+            [
+                "backendKind is not local, remote, cloud_managed or api_provider, so the provider counts as outside the grid"
+            ],
             id="a kind by another name",
         ),
         pytest.param(

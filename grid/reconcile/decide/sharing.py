@@ -1,0 +1,99 @@
+"""Keep providers that yield the same candidate from leading around each other's gates.
+
+A candidate is a kind, name, site and cluster. Its site's gateway picks the provider behind it, and knows
+nothing about the gates of the gateway that sent the request.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
+from grid.crd.site import GridSite
+from grid.mesh.model import ProviderCapacity
+from grid.mesh.state_codec import EGRESS_GUARD
+from grid.scoring.offer import Offer
+
+# The providers of each candidate that has several, by (kind, name, site, cluster).
+SharedCandidates = Mapping[tuple[str, str, str, str], Sequence[ProviderCapacity]]
+
+
+def shared_candidates(capacities: Iterable[ProviderCapacity]) -> SharedCandidates:
+    """Find the candidates with several providers, in one network or across networks."""
+    found = defaultdict(list)
+    for each in capacities:
+        for kind, names in ((INFERENCE_MODEL, each.models), (MCP_TOOL, each.tools)):
+            for name in names:
+                found[kind, name, each.site, each.cluster].append(each)
+    return {identity: same for identity, same in found.items() if len(same) > 1}
+
+
+def sharing_warnings(shared: SharedCandidates) -> dict[str, str]:
+    """Return a warning for each provider that shares a candidate with one that has other gates."""
+    warnings: dict[str, str] = {}
+    for (_, name, _, _), same in shared.items():
+        by_gates = {_gates(each): each for each in same}
+        for each in same:
+            other = next((one for gates, one in by_gates.items() if gates != _gates(each)), None)
+            if other is None:
+                continue
+            effect = (
+                "so gateways must pass the gates of both"
+                if other.network == each.network
+                else f"in network {other.network}, which older gateways and manual routes cannot tell apart"
+            )
+            why = (
+                f"shares a candidate for {name} with {other.provider}, {effect}: give one a routingClusterRef"
+            )
+            warnings.setdefault(each.provider, why)
+    return warnings
+
+
+def _gates(capacity: ProviderCapacity) -> tuple[object, ...]:
+    return capacity.network, capacity.access, capacity.external, capacity.region, capacity.sovereignty_zone
+
+
+def with_shared_gates(offers: Sequence[Offer]) -> tuple[Offer, ...]:
+    """Give each offer of one capability the gates of all the providers to which its candidate may lead."""
+    if len(offers) == len({offer.stable_id for offer in offers}):
+        return tuple(offers)
+    by_id = defaultdict(list)
+    for offer in offers:
+        by_id[offer.stable_id].append(offer)
+    return tuple(offer for same in by_id.values() for offer in _strictest(same))
+
+
+def _strictest(same: Sequence[Offer]) -> Iterator[Offer]:
+    access = tuple(sorted({label for offer in same for label in offer.access}))
+    external = any(offer.external for offer in same)
+    residence = same[0].runs_at
+    for offer in same:
+        residence = residence.narrowed(offer.runs_at.region, offer.runs_at.sovereignty_zone)
+    for offer in same:
+        if access or external:
+            yield replace(offer, access=access, external=external, residence=residence)
+        else:
+            yield offer
+
+
+def guard_egress(
+    capacities: Iterable[ProviderCapacity], shared: SharedCandidates, site: GridSite | None
+) -> Iterator[ProviderCapacity]:
+    """Hide the providers that lead out of their site's sovereignty zone from older operators.
+
+    Operators up to 0.2.0 place every provider in its site's zone, but they do enforce access labels.
+    """
+    zone = site.spec.sovereignty_zone if site else None
+
+    def leaves(capacity: ProviderCapacity) -> bool:
+        return bool(zone) and capacity.external and capacity.sovereignty_zone != zone
+
+    beside: set[str] = set()
+    for same in shared.values():
+        networks = {each.network for each in same if leaves(each)}
+        beside.update(each.provider for each in same if each.network in networks)
+    for each in capacities:
+        is_guarded = leaves(each) or each.provider in beside
+        yield replace(each, access=(*each.access, EGRESS_GUARD)) if is_guarded else each
