@@ -16,6 +16,7 @@ from e2e.scenarios import (
     loss,
     operator_restart,
     partition,
+    residency,
     rolling_restart,
     shared_state,
     site_join,
@@ -38,7 +39,7 @@ DEFAULT_SCENARIOS: tuple[Scenario, ...] = (
     control_plane_outage.SCENARIO,
 )
 
-SCENARIOS = (*DEFAULT_SCENARIOS, loss.SCENARIO)
+SCENARIOS = (*DEFAULT_SCENARIOS, loss.SCENARIO, residency.SCENARIO)
 
 FLEET_SCENARIOS: tuple[Scenario, ...] = (
     edge_loss.SCENARIO,

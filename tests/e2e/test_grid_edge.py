@@ -63,7 +63,7 @@ def test_scenario_passes(lab, scenario):
         assert lab.kube(EAST).items(path, LABEL) == []
     for path in temporary.COLLECTIONS.values():
         assert not any(lab.kube(cluster).items(path, temporary.LABEL) for cluster in CLUSTERS)
-    if scenario.name == "site_join":
+    if scenario.name in ("site_join", "residency"):
         assert lab.forge.data("plan")["changes"] == []
 
 

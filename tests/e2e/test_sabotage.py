@@ -104,6 +104,7 @@ OTHERS = {
     "secret-leaked": Sabotage("boundary", "No secret", "demo-api-key is visible in provider-west ConfigMap", before=("No secret", leak_api_key)),
     "topology-not-synced": Sabotage("site_join", "Without its", "still has gateway-provider-west", before=("Without its", forge("fault", "stop", SYNC))),
     "api-secret-not-mounted": Sabotage("api_fallback", "Add two APIs", "status 503", ("manifests/provider-gateway.yaml", "secretName: api-credentials", "secretName: other")),
+    "zones-ignored": Sabotage("residency", "Set sovereignty", "it has gateway-provider-east", before=("Set sovereignty", stop_operator(CONTROL))),
     "workload-not-trusted": Sabotage("workload_ingress", "Deploy", "no request succeeded", (PROVIDER_CONFIG, r" +- \{name: workload.*\n", "")),
     "wrong-key-accepted": Sabotage("boundary", "The edge rejects", "status 200, expected 401", ("configs/api-keys.json", r"\[", f'[{{"sha256": "{WRONG_KEY_HASH}", "tenant": "demo"}}, ')),
 }  # fmt: skip
