@@ -32,6 +32,7 @@ class ProviderCapacity:
     reading: the latest sample's sequence number; None before the first.
     signals: the latest sample, plus cost.
     region, sovereignty_zone: where an external provider says that it runs.
+    scopes_routes: its operator keeps the routes of networks apart, as those up to 0.2.0 do not.
     age_s: the report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
 
@@ -56,6 +57,7 @@ class ProviderCapacity:
     agents: tuple[str, ...] = ()
     region: str = ""
     sovereignty_zone: str = ""
+    scopes_routes: bool = True
 
     @property
     def external(self) -> bool:

@@ -59,6 +59,7 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     agents: _Names = []
     region: _Place = ""
     sovereignty_zone: _Place = ""
+    scopes_routes: bool = False
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -136,6 +137,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         list(capacity.agents),
         capacity.region,
         capacity.sovereignty_zone,
+        capacity.scopes_routes,
     )
 
 
@@ -175,4 +177,5 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         agents=tuple(record.agents),
         region=record.region,
         sovereignty_zone=record.sovereignty_zone,
+        scopes_routes=record.scopes_routes,
     )

@@ -12,6 +12,7 @@ from grid.mesh.model import ProviderCapacity
 from grid.reconcile.decide import policy, retention
 from grid.reconcile.decide.gateways import Gateway, GatewayKey, OverlayState, resolve_gateways, restore_state
 from grid.reconcile.decide.offers import AdmissionRules
+from grid.reconcile.decide.sharing import routable_capacities
 from grid.reconcile.decide.sites import SiteState
 from grid.reconcile.decide.spend import NetworkSpend, network_spend
 from grid.reconcile.observed_state import ObservedState, StoredOverlay
@@ -24,6 +25,7 @@ class NetworkContext:
 
     sites: the network's own. `site_states` covers all networks.
     unserved: a message for each gatewayRef that gets no overlay.
+    withheld: a message for each candidate that is left out of `remote`.
     stored: the overlay ConfigMaps by (namespace, name).
     grace: the start-up grace period is running.
     awaited: the sites that had retained candidates when this reconcile began.
@@ -37,6 +39,7 @@ class NetworkContext:
     remote: Sequence[ProviderCapacity]
     gateways: tuple[Gateway, ...]
     unserved: tuple[str, ...]
+    withheld: Sequence[str]
     overlay_states: Mapping[GatewayKey, OverlayState]
     stored: Mapping[tuple[str, str], StoredOverlay]
     rules: AdmissionRules
@@ -79,15 +82,19 @@ def network_context(
             retained = retention.update(state.retained, observed, name, local, rules.ttl_s, now)
             state = replace(state, retained=retained)
         states[gateway.key] = state
+    remote, withheld = routable_capacities(
+        [each for each in observed.capacities if each.site != observed.site], name
+    )
     return NetworkContext(
         observed=observed,
         network=network,
         sites=sites,
         site_states=site_states,
         local=[each for each in local if each.network == name],
-        remote=[each for each in observed.capacities if each.network == name and each.site != observed.site],
+        remote=remote,
         gateways=gateways,
         unserved=unserved,
+        withheld=withheld,
         overlay_states=states,
         stored=stored,
         rules=rules,

@@ -55,6 +55,26 @@ def _gates(capacity: ProviderCapacity) -> tuple[object, ...]:
     return capacity.network, capacity.access, capacity.external, capacity.region, capacity.sovereignty_zone
 
 
+def routable_capacities(
+    heard: Sequence[ProviderCapacity], network: str
+) -> tuple[list[ProviderCapacity], list[str]]:
+    """Return a network's capacities without what an older site may send to another network, and why."""
+    own = {(each.site, each.provider): each for each in heard if each.network == network}
+    older = [each for each in heard if not each.scopes_routes] if len(own) < len(heard) else []
+    problems = []
+    for (_, name, site, _), same in shared_candidates(older).items():
+        keys = [(site, each.provider) for each in same if each.network == network]
+        if 0 < len(keys) < len(same):
+            why = "give it a routingClusterRef there, or upgrade that site"
+            problems.append(f"{name} at {site} is left out because another network has that candidate: {why}")
+            for key in keys:
+                models, tools = (
+                    tuple(n for n in names if n != name) for names in (own[key].models, own[key].tools)
+                )
+                own[key] = replace(own[key], models=models, tools=tools)
+    return list(own.values()), problems
+
+
 def with_shared_gates(offers: Sequence[Offer]) -> tuple[Offer, ...]:
     """Give each offer of one capability the gates of all the providers to which its candidate may lead."""
     if len(offers) == len({offer.stable_id for offer in offers}):

@@ -47,7 +47,7 @@ class NetworkSummary:
 def summarise(context: NetworkContext, topologies: Sequence[Mapping[str, Any]]) -> NetworkSummary:
     """Collect a network's site states and warnings for its status."""
     observed, network = context.observed, context.network
-    problems = list(policy.spec_warnings(network, observed.namespace))
+    problems = [*context.withheld, *policy.spec_warnings(network, observed.namespace)]
     if observed.site not in context.site_states:
         problems.append(f"the operator's own GridSite {observed.site} does not exist")
     problems += [f"{name}: {'; '.join(errors)}" for name, errors in observed.unreadable.items()]

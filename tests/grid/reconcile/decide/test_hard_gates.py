@@ -6,17 +6,18 @@ import subprocess
 import sys
 from dataclasses import replace
 
+import msgspec
 import pytest
 
 from grid.contract.names import LABEL_AUTO_DISCOVERED
 from grid.crd.network import read_network
 from grid.crd.site import read_site
 from grid.mesh.gossip import GossipPublisher
-from grid.mesh.state_codec import encode_capacities
+from grid.mesh.state_codec import decode_capacities, encode_capacities
 from tests.kit import release
 from tests.kit.capabilities import publish, receive
 from tests.kit.resources import gateway, network, provider, site
-from tests.kit.worlds import NOW, lab, provider_site, settle, with_provider
+from tests.kit.worlds import NOW, capacity, lab, provider_site, settle, with_provider
 
 EAST, EDGE = "provider-east", "edge-us-east"
 EU = {"sovereigntyZone": "eu"}
@@ -134,6 +135,19 @@ def test_a_candidate_of_two_networks_is_reported_and_matches_no_route_of_an_olde
         scopes = {each["model"]: each["candidate_id"].partition("sha256:")[0] for each in stored["routes"]}
         assert (stored["grid_id"], scopes) == (name, {"shared": f"{name}/", f"only-{name}": ""})
         assert f"in network {other}" in complaint(found, "SpecHonoured")
+
+
+@pytest.mark.parametrize(
+    ("fields", "models"), [(19, ["alone"]), (None, ["alone", "shared"])], ids=["0.2.0", "now"]
+)
+def test_a_candidate_of_two_networks_at_an_older_site_is_left_out(fields, models):
+    heard = []
+    for name, offered in (("production", ("alone", "shared")), ("research", ("shared",))):
+        (record,) = msgspec.msgpack.decode(encode_capacities([capacity(provider=name, models=offered)], NOW))
+        heard += decode_capacities(msgspec.msgpack.encode([record[:fields]]), name, EAST, 0, NOW)
+    world, _ = settle(lab(*heard))
+    assert [each.name for each in world.stored[0].overlay.candidates] == models
+    assert (f"shared at {EAST} is left out" in complaint(world.networks[0], "SpecHonoured")) is bool(fields)
 
 
 @pytest.mark.parametrize(
