@@ -94,7 +94,7 @@ class ProviderRoute(Struct, frozen=True, omit_defaults=True):
 
 
 class Topology(Struct, frozen=True):
-    """A gateway's clusters. Only a provider gateway has routes, which serve the network with `grid_id`."""
+    """A gateway's clusters. Only a provider gateway has routes, which serve only `grid_id` if it is set."""
 
     api_version: Literal["topology.grid.praxis.fast/v1alpha1"]
     network: str

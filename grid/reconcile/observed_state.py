@@ -118,6 +118,7 @@ class StoredTopology:
     gateway: str
     data: Mapping[str, str]
     clusters: Mapping[str, Upstream]
+    has_grid_id: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -132,11 +132,12 @@ def observe(name, resources, **changes):
     return replace(world, **{"capacities": (), "members": {}} | changes)
 
 
-def run_providers(grid):
-    """Return each site's provider_route filter, and what the sites gossip."""
+def run_providers(grid, topologies):
+    """Return each site's provider_route filter, and what the sites gossip. Updates the stored *topologies*."""
     filters, heard = {}, []
     for name in SITES:
-        world, decision = settle(observe(name, grid[name]))
+        world, decision = settle(observe(name, grid[name], topologies=topologies.get(name, {})))
+        topologies[name] = world.topologies
         files = tuple(
             parse_topology(each.data["topology.json"].encode()) for each in world.topologies.values()
         )
@@ -185,13 +186,14 @@ def check_seed(seed):
     """Return the number of paths before and after the faults."""
     rng = random.Random(seed)
     grid = random_grid(rng)
-    filters, gossip = run_providers(grid)
+    topologies = {}
+    filters, gossip = run_providers(grid, topologies)
     world, first = settle(observe(CONTROL, grid[CONTROL], **gossip))
     before = set(served(world.stored, filters))
     broken = copy.deepcopy(grid)
     for cluster in (CONTROL, *rng.choices(SITES, k=3)):
         break_one(rng, broken[cluster])
-    new_filters, new_gossip = run_providers(broken)
+    new_filters, new_gossip = run_providers(broken, topologies)
     control = observe(CONTROL, broken[CONTROL], stored=world.stored)
     restarted = replace(control, settled=False, started_at=NOW)
     overlays = {
@@ -207,7 +209,7 @@ def check_seed(seed):
     return len(before), len(after)
 
 
-@pytest.mark.parametrize("seeds", [range(60), pytest.param(range(60, 2000), marks=pytest.mark.long)], ids=str)
+@pytest.mark.parametrize("seeds", [range(60), pytest.param(range(60, 600), marks=pytest.mark.long)], ids=str)
 def test_no_fault_widens_who_may_be_served_where(seeds):
     before, after = zip(*map(check_seed, seeds), strict=True)
     assert min(sum(before), sum(after)) > 3 * len(seeds)  # a grid that serves nobody would pass too

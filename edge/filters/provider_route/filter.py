@@ -143,7 +143,7 @@ def _generated_routes(options: Options, generated: GeneratedRouting) -> Routes:
             candidate = route.candidate_id.removeprefix(f"{grid_id}/")
             grids: list[bytes | None] = [quote(grid_id).encode()]
             if candidate == route.candidate_id:
-                # Edges up to 0.2.0 name no network, and the topologies of those operators have no grid ID.
+                # Edges up to 0.2.0 name no network, and a topology without a grid ID serves any.
                 grids.append(b"" if topology.grid_id else None)
             backend = generated.upstreams.get(route.cluster)
             for grid in grids:

@@ -20,15 +20,16 @@ def read_topologies(
         labels, key = metadata.get("labels", {}), (metadata["namespace"], metadata["name"])
         if LABEL_TOPOLOGY in labels:
             before = previous.get(key)
-            clusters = before.clusters if before and before.data == data else _clusters(data)
+            parsed = (before.clusters, before.has_grid_id) if before and before.data == data else _parse(data)
             found[key] = StoredTopology(
-                labels.get(LABEL_NETWORK, ""), labels.get(LABEL_GATEWAY, ""), data, clusters
+                labels.get(LABEL_NETWORK, ""), labels.get(LABEL_GATEWAY, ""), data, *parsed
             )
     return found
 
 
-def _clusters(data: Mapping[str, str]) -> dict[str, Upstream]:
+def _parse(data: Mapping[str, str]) -> tuple[Mapping[str, Upstream], bool]:
     try:
-        return {each.name: each for each in parse_topology(data.get(TOPOLOGY_KEY, "").encode()).clusters}
+        topology = parse_topology(data.get(TOPOLOGY_KEY, "").encode())
     except TopologyRejected:
-        return {}
+        return {}, True  # a damaged topology must not lose its scope
+    return {each.name: each for each in topology.clusters}, bool(topology.grid_id)

@@ -26,6 +26,7 @@ class TopologyDraft:
     clusters: dict[str, Upstream] = field(default_factory=dict)
     routes: list[ProviderRoute] = field(default_factory=list)
     problems: list[tuple[str, str]] = field(default_factory=list)
+    grid_id: str = ""
 
     def add(self, name: str, **fields: object) -> None:
         try:

@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec import UNSET
+
 from grid.contract.names import OVERLAY_PREFIX, label_value
 from grid.contract.topology import TOPOLOGY_KEY, TOPOLOGY_V1ALPHA1, Topology, write_topology
 from grid.crd.network import GridNetwork
@@ -54,7 +56,7 @@ class NetworkTopologies:
             target.gateway,
             clusters,
             tuple(draft.routes),
-            self.context.network.grid_id,
+            draft.grid_id or UNSET,
         )
         data = {TOPOLOGY_KEY: write_topology(topology), **extra}
         stored = observed.topologies.get(target.configmap)
@@ -104,8 +106,22 @@ def render_topologies(
         extra = {CONFIG_KEY: workload_config(result.gateway.target, config)} if is_workload else {}
         topologies.publish(target, draft, extra)
     if provider := _provider_target(context.network):
-        topologies.publish(provider, provider_routes(context, admissions, provider.configmap[0], shared), {})
+        draft = provider_routes(context, admissions, provider.configmap[0], shared)
+        draft.grid_id = context.network.grid_id if _is_scoped(provider, context.observed) else ""
+        topologies.publish(provider, draft, {})
     return topologies
+
+
+def _is_scoped(target: TopologyTarget, observed: ObservedState) -> bool:
+    """Check whether routes serve only their own grid id. A lone network without gossip may use several.
+
+    A scope outlasts the other networks, whose edges may keep their overlays.
+    """
+    stored = observed.topologies.get(target.configmap)
+    has_others = len(observed.networks) > 1 or any(
+        name.startswith("GridNetwork ") for name in observed.unreadable
+    )
+    return has_others or observed.has_mesh(target.network) or (stored is not None and stored.has_grid_id)
 
 
 def orphaned_topologies(observed: ObservedState) -> Iterator[RemoveOverlay]:

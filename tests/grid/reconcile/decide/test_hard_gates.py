@@ -127,6 +127,16 @@ def test_a_restarted_operator_keeps_the_marks_of_stored_candidates():
     assert [each.name for each in candidates(replace(restarted, networks=denied))] == ["a"]
 
 
+def test_routes_stay_with_their_grid_once_the_site_has_had_a_second_network():
+    alone, both = east(provider())[0], east(provider(), networks=("production", "research"))[0]
+    left = settle(replace(both, networks=alone.networks))[0]
+    routes = [each.topologies["grid-system", "grid-routes-production"] for each in (alone, both, left)]
+    assert [json.loads(each.data["topology.json"]).get("grid_id") for each in routes] == [
+        None,
+        *["production"] * 2,
+    ]
+
+
 def test_a_candidate_of_two_networks_is_reported_and_matches_no_route_of_an_older_gateway():
     names = ("blue", "red")
     world, _ = east(*(provider(n, "shared", f"only-{n}", gridNetworkRef=n) for n in names), networks=names)
