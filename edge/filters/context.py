@@ -70,17 +70,17 @@ class SecretReader:
 
     seen: set[Path] = field(default_factory=set)
 
-    def read(self, path: str, *at: str | int) -> bytes:
-        """Read a file of at most 64 KiB. Raises FilterConfigError, which never quotes the content."""
+    def read(self, path: str, *at: str | int, limit: int = _MAX_SECRET) -> bytes:
+        """Read a file of at most *limit* bytes. Raises FilterConfigError, which never quotes the content."""
         file = Path(path)
         self.seen.add(file)
         try:
             with file.open("rb") as opened:
-                content = opened.read(_MAX_SECRET + 1)
+                content = opened.read(limit + 1)
         except OSError as error:
             raise FilterConfigError(f"{path} cannot be read: {error.strerror}", *at) from None
-        if len(content) > _MAX_SECRET:
-            raise FilterConfigError(f"{path} is larger than {_MAX_SECRET} bytes", *at)
+        if len(content) > limit:
+            raise FilterConfigError(f"{path} is larger than {limit} bytes", *at)
         return content
 
 

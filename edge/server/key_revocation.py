@@ -17,6 +17,7 @@ from edge.config.expand import FilePath, LoadContext
 from edge.config.load import LoadedConfig, load_partial
 from edge.config.problems import ConfigRejected
 from edge.filters.api_key_auth.filter import ApiKeyAuth
+from edge.filters.api_key_auth.options import MAX_FILE_BYTES
 from edge.filters.context import FilterConfigError, SecretReader
 from edge.server.runtime_config import RuntimeConfig
 
@@ -70,7 +71,8 @@ def _file_digests(file: object, load_context: LoadContext) -> set[bytes] | None:
     if file is None:
         return set()
     try:
-        content = json.loads(SecretReader().read(_FILE_PATH.validate_python(file, context=load_context)))
+        path = _FILE_PATH.validate_python(file, context=load_context)
+        content = json.loads(SecretReader().read(path, limit=MAX_FILE_BYTES))
     except (FilterConfigError, ValueError, RecursionError):
         return None
     has_list = isinstance(content, dict) and isinstance(content.get("keys"), list)

@@ -18,7 +18,7 @@ from typing import ClassVar, Final
 from pydantic import ValidationError
 
 from edge.chain import Exchange, Response, Traits, refuse
-from edge.filters.api_key_auth.options import ApiKey, FailureLimit, KeyFile, Options
+from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, FailureLimit, KeyFile, Options
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.token_bucket import TokenBuckets, address_key, token_buckets
 
@@ -159,13 +159,14 @@ def _by_digest(keys: Iterable[ApiKey]) -> dict[bytes, str]:
         digest = bytes.fromhex(key.sha256)
         known = tenants.setdefault(digest, key.tenant)
         if not hmac.compare_digest(known, key.tenant):
-            raise FilterConfigError(f"one key belongs to two tenants, {known} and {key.tenant}", "keys")
+            why = f"one key belongs to two tenants: see the entries whose sha256 starts with {key.sha256[:8]}"
+            raise FilterConfigError(why, "keys")  # this is logged, so it names no tenant
     return tenants
 
 
 def _read(context: FilterContext, file: str) -> list[ApiKey]:
     try:
-        return KeyFile.model_validate(json.loads(context.files.read(file, "file"))).keys
+        return KeyFile.model_validate(json.loads(context.files.read(file, "file", limit=MAX_FILE_BYTES))).keys
     except ValidationError as error:
         places = ", ".join(
             ".".join(map(str, e["loc"])) or "the top level" for e in error.errors(include_input=False)[:8]

@@ -11,6 +11,9 @@ from edge.config.expand import FilePath
 from edge.config.headers import HeaderName
 from edge.config.strict import StrictModel
 
+MAX_FILE_BYTES = 8 * 1024 * 1024
+"""Room for 10,000 keys with the longest tenant names, however the JSON is indented."""
+
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 
 

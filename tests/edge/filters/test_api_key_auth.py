@@ -95,7 +95,7 @@ def test_keys_come_from_a_file_too(tmp_path: Path) -> None:
         pytest.param('{"keys": [{"sha256": "canary", "tenant": "a"}]}', "see keys.0.sha256", id="not a hash"),
         pytest.param("{}", "see keys", id="no list"),
         pytest.param(
-            json.dumps({"keys": [KEYS[0], {"sha256": digest("key-a"), "tenant": "b"}]}),
+            json.dumps({"keys": [KEYS[0], {"sha256": digest("key-a"), "tenant": "canary"}]}),
             "two tenants",
             id="one key twice",
         ),

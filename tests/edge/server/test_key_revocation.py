@@ -44,6 +44,15 @@ async def accepted(gateway):
     return found
 
 
+async def test_a_file_holds_ten_thousand_keys_and_one_can_be_revoked(tmp_path):
+    many = entries(f"{n:0128}" for n in range(10_000))
+    async with edge(tmp_path, configure(tmp_path, "file", many + entries("ab"))) as gateway:
+        assert await accepted(gateway) == "ab"
+        write(tmp_path, configure(tmp_path, "file", many + entries("b")).replace("status", "staus"))
+        assert not await gateway.reloader.reload()
+        assert await accepted(gateway) == "b"
+
+
 @both_sources
 async def test_the_last_key_can_be_revoked(tmp_path, source):
     async with edge(tmp_path, configure(tmp_path, source, entries("a"))) as gateway:
