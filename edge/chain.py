@@ -24,7 +24,8 @@ from typing import Any
 
 from edge.filter_traits import Filter, Traits
 from edge.routing.mcp_message import McpMessage
-from edge.telemetry.token_usage import Tokens, parse_usage
+from edge.telemetry.model_calls import runs_model
+from edge.telemetry.token_usage import Tokens, UsageReader
 from edge.wire.errors import error_response
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
 from edge.wire.handler import WAIT, Handler, Peer
@@ -126,6 +127,7 @@ class Exchange(Handler):
         "trusts_unsent",
         "unsent",
         "upstream",
+        "usage",
     )
 
     def __init__(self, chain: Chain, request: Request, peer: Peer, clock: Callable[[], float]) -> None:
@@ -158,9 +160,12 @@ class Exchange(Handler):
         self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen cluster as up
         self.record: Callable[[], str] | None = None  # grid_route: the decision as JSON log fields
         self.rewriter = None  # grid_route: replaces Responses API IDs
+        self.usage: UsageReader | None = None  # quota; otherwise set when a model's response begins
         self.unsent = False  # the response is local and no byte reached a backend
 
         self.body_limit = 10 * 1024 * 1024
+        self.is_forwarded = False
+        self.observer = None
         self.reply_at: float | None = None
         self.status: int | None = None
         self.refusal: str | None = None
@@ -303,6 +308,10 @@ class Exchange(Handler):
         self._checkpoint = None  # or a long stream would keep the request body in memory
         self.reply_at = self.clock()
         self.status = reply.status
+        if reply.status < 300 and not reply.local:
+            if self.usage is None and runs_model(self.request, self.model):
+                self.usage = UsageReader()
+            self.observer = self.usage
         for on_reply in self._chain.reply:
             try:
                 on_reply(self, reply)
@@ -320,12 +329,16 @@ class Exchange(Handler):
         self.first_event_at = self.clock()
 
     def on_end(self, end: End, sent_bytes: int, tail: bytes = b"") -> None:
-        """Run the end phase, once."""
+        """Run the end phase, once. tail: the response body, from a caller other than the engine."""
         self.ended_at = self.clock()
         self.end = end
         self.sent_bytes = sent_bytes
-        if self.model is not None and self.status == 200:
-            self.tokens = parse_usage(tail)
+        usage = self.usage
+        if usage is not None:
+            if tail:
+                usage.observe(tail, is_framed=False)
+            usage.finish()
+            self.tokens = usage.tokens
         for on_end in self._chain.end:
             try:
                 on_end(self)

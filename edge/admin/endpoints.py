@@ -1,4 +1,4 @@
-"""Admin HTTP endpoints: `/livez`, `/readyz`, `/metrics`, `/status`, `/details`, `/config` and `/drain`.
+"""Admin HTTP endpoints: probes, `/metrics`, `/status`, `/details`, `/usage`, `/config` and `/drain`.
 
 `POST /drain` fails readiness while requests are still served, so a traffic manager can move clients away.
 `DELETE /drain` restores it. `/readyz` can have its own address for the traffic manager, and `/status` its own
@@ -8,10 +8,13 @@ TLS address for the operator.
 from __future__ import annotations
 
 import ssl
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
+
+import msgspec
 
 from edge.admin.readiness import Readiness
 from edge.admin.status import status
@@ -19,6 +22,7 @@ from edge.config.model import split_address
 from edge.config.redact import redact
 from edge.server.runtime_config import RuntimeConfig
 from edge.telemetry.metrics import EdgeMetrics
+from edge.telemetry.usage_ledger import UsageLedger
 from edge.version import BUILD, version
 from grid.contract.status import write_status
 from grid.telemetry import admin
@@ -72,6 +76,7 @@ class AdminEndpoints:
     reloader: ReloaderView
     readiness: Readiness
     metrics: EdgeMetrics
+    started_at: float = field(default_factory=time.time)
 
     def pages(self) -> Iterator[AdminRoute]:
         yield admin.livez()
@@ -79,6 +84,7 @@ class AdminEndpoints:
         yield admin.scrape(self.metrics.metrics)
         yield self.status()
         yield AdminRoute("/details", lambda _: admin.as_json(details(self.server, self.reloader)))
+        yield AdminRoute("/usage", lambda _: usage_page(self.metrics.usage, self.started_at))
         yield AdminRoute("/config", lambda _: admin.as_json(redacted_config(self.server)))
         yield AdminRoute("/drain", lambda _: self.drain(enabled=True), "POST")
         yield AdminRoute("/drain", lambda _: self.drain(enabled=False), "DELETE")
@@ -96,6 +102,11 @@ class AdminEndpoints:
         self.server.draining = enabled
         self.readiness.log_changes()
         return admin.text("draining" if enabled else "serving", 202)
+
+
+def usage_page(ledger: UsageLedger, started_at: float) -> AdminResponse:
+    page = msgspec.json.encode({"since": started_at, "usage": ledger.report()})
+    return AdminResponse(200, page + b"\n", "application/json")
 
 
 def details(server: ServerView, reloader: ReloaderView) -> dict[str, object]:

@@ -86,6 +86,11 @@ class RequestMetrics(_FilterMetadata):
             self.metrics.errors.add("internal" if exchange.refusal == "internal_error" else "filter_reject")
         elif exchange.upstream is not None and exchange.reply_at is not None:
             self._count_response(exchange, series, exchange.reply_at, ended_at)
+        if exchange.tokens is not None:
+            self._count_tokens(exchange.tokens, series)
+        usage = exchange.usage
+        if usage is not None and (exchange.observer is not None or usage.estimated[0]):
+            self.metrics.usage.add(exchange.tenant or "", exchange.model or "", usage)
         if exchange.end is not _COMPLETE and exchange.end in (End.CLIENT_GONE, End.CLIENT_STALLED):
             self.metrics.errors.add("downstream")
 
@@ -98,8 +103,6 @@ class RequestMetrics(_FilterMetadata):
         series.stream.values.append(ended_at - reply_at)
         if exchange.first_event_at is not None:
             series.first_token.values.append(exchange.first_event_at - exchange.started_at)
-        if exchange.tokens is not None:
-            self._count_tokens(exchange.tokens, series)
 
     def _count_tokens(self, tokens: Tokens, series: RequestSeries) -> None:
         prompt, completion = series.prompt, series.completion

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from edge.routing.bindings import BindingOutcome as Binding
 from edge.routing.decision import Reason
 from edge.routing.overlay_store import ReloadOutcome as Reload
+from edge.telemetry.usage_ledger import UsageLedger
 from edge.wire.faults import Cause
 from grid.contract.reasons import RejectReason
 from grid.telemetry.metrics import Cell, Label, Metrics, Reading
@@ -75,6 +76,7 @@ class EdgeMetrics:
 
     def __init__(self) -> None:
         self.metrics = registry = Metrics()
+        self.usage = UsageLedger()  # by tenant, so not in the registry
         self.cluster = Label("cluster", {"none"})
         self.listener = Label("listener")
         method, status_class = Label("method", set(METHODS)), Label("status_class", set(CLASSES))

@@ -1,62 +1,182 @@
-"""Read token counts from the `usage` objects of OpenAI and Anthropic responses.
+"""Read the tokens that a provider reports, for quotas, spend, metrics, logs and traces alike.
 
-Usage normally comes last. llama.cpp's embeddings put it first, and a Messages stream reports its input tokens
-in the first event. So only the start and end of a response are searched. Missing counts are not estimated.
+The body is read as the provider sent it, by its structure: a JSON object, or the `data:` lines of an event
+stream. Pieces are collected and read in batches, so that relaying one costs an append.
 """
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
-_NAME: Final = b'"usage"'
-_IS_TEXT: Final = re.compile(rb'"usage"\s*(?::\s*"|[,}\]])')
-_IN: Final = re.compile(rb'"(?:prompt|input)_tokens"\s*:\s*([0-9]{1,9})')
-_OUT: Final = re.compile(rb'"(?:completion|output)_tokens"\s*:\s*([0-9]{1,9})')
-
-# Common layouts, parsed without a regex. vLLM puts the total between the two counts.
-_PROMPT: Final = b'"usage":{"prompt_tokens":'
-_TOTAL: Final = b',"total_tokens":'
-_COMPLETION: Final = b',"completion_tokens":'
-_MAX_DIGITS: Final = 9
-
+from edge.telemetry.model_text import body_tokens, event_tokens
+from edge.telemetry.usage_fields import (
+    INVALID,
+    Usage,
+    read_body,
+    read_event,
+    read_json,
+    scanned_usage,
+    usage_of,
+)
+from edge.telemetry.usage_scanner import UsageScanner
+from edge.wire.chunks import chunk_payloads
+from edge.wire.handler import BodyObserver
 
 Tokens = tuple[int, int]
 """(prompt, completion) token counts. Embeddings have 0 completion tokens."""
 
+USAGE_HINT: Final = b"_tokens"
+"""Every usage object has this, and few other events do."""
 
-def parse_usage(tail: bytes) -> Tokens | None:
-    """Return the token counts in the *tail* of a response, or None if it has none."""
-    at = tail.rfind(_NAME)
-    if at < 0:
-        return None
-    usage = tail[at:]
-    if usage.startswith(_PROMPT):
-        prompt, end = _number(usage, len(_PROMPT))
-        if usage[end : end + len(_TOTAL)] == _TOTAL:
-            end = _number(usage, end + len(_TOTAL))[1]
-        begin = end + len(_COMPLETION)
-        if usage[end:begin] == _COMPLETION:
-            completion, end = _number(usage, begin)
-            if prompt >= 0 and completion >= 0:
-                return prompt, completion
-    while at > 0 and _IS_TEXT.match(tail, at):  # the client's own metadata, echoed after the usage
-        at = max(0, tail.rfind(_NAME, 0, at))
-        usage = tail[at:]
-    found = _IN.search(usage) or _IN.search(tail, tail.find(_NAME))
-    if found is None:
-        return None
-    out = _OUT.search(usage)
-    return int(found[1]), 0 if out is None else int(out[1])
+_BATCH_BYTES: Final = 8 * 1024
+_MAX_PARSED: Final = 1024 * 1024  # a larger body or event is scanned as it passes
+_BRACE: Final = 0x7B
+_FAILURES: Final = ("error", "response.failed")
+_SEPARATE_ITERATIONS: Final = ("compaction", "advisor_message")  # not in Anthropic's top-level counts
 
 
-def _number(text: bytes, at: int) -> tuple[int, int]:
-    """Parse the digits at *at* and return (value, end). The value is -1 for no digits or too many."""
-    end, last, value = at, min(len(text), at + _MAX_DIGITS + 1), 0
-    while end < last:
-        digit = text[end] - 0x30
-        if digit < 0 or digit > 9:
-            break
-        value = value * 10 + digit
-        end += 1
-    return (value if 0 < end - at <= _MAX_DIGITS else -1), end
+class UsageReader(BodyObserver):
+    """One response's usage, complete after `finish`.
+
+    bytes_per_token: for `unreported`; 0 if no estimate is wanted.
+    tokens: as last reported. The prompt includes `cache_read` and `cache_write`.
+    unreported: the estimated output since the last report; None if the body's text could not be read.
+    is_object, has_failed: the body is a JSON object; the stream had an error event.
+    estimated: what a quota charged on top of `tokens`.
+    """
+
+    def __init__(self, bytes_per_token: int = 0) -> None:
+        self.bytes_per_token = bytes_per_token
+        self.tokens: Tokens | None = None
+        self.cache_read = self.cache_write = 0
+        self.unreported: int | None = None
+        self.has_failed = False
+        self.estimated: Tokens = (0, 0)
+        self._reported: Usage | None = None
+        self._pieces: list[bytes] = []
+        self._are_framed = self._is_stream = self.is_object = False
+        self._room = _BATCH_BYTES
+        self._unread = b""  # an unfinished body or line
+        self._scanner: UsageScanner | None = None
+
+    def observe(self, data: bytes, is_framed: bool) -> None:
+        if is_framed != self._are_framed:
+            if self._pieces:
+                self._read(is_last=False)
+            self._are_framed = is_framed
+        self._pieces.append(data)
+        self._room -= len(data)
+        if self._room < 0:
+            self._read(is_last=False)
+
+    def finish(self) -> None:
+        self._read(is_last=True)
+
+    def _read(self, is_last: bool) -> None:
+        data = b"".join(self._pieces)
+        self._pieces.clear()
+        if self._are_framed:
+            data = b"".join(chunk_payloads(data))
+        if not self._is_stream and not self.is_object:
+            data = data.lstrip()
+            self.is_object = len(data) > 0 and data[0] == _BRACE
+            self._is_stream = len(data) > 0 and not self.is_object
+        data, self._unread = self._unread + data, b""
+        if self._is_stream:
+            data = self._read_lines(data + b"\n" if is_last else data)
+        if self._scanner is None and len(data) > _MAX_PARSED:
+            self._scanner = UsageScanner()
+        if self._scanner is not None:
+            self._scanner.feed(data)
+            if is_last:
+                self._report(scanned_usage(self._scanner))
+        elif is_last and self.is_object:
+            self._read_object(data)
+        else:
+            self._unread = data
+        self._room = max(_BATCH_BYTES, len(self._unread))  # doubling keeps the copying linear
+
+    def _read_object(self, text: bytes) -> None:
+        self._report(read_body(text))
+        if self.bytes_per_token and self.tokens is None:
+            try:
+                self.unreported = body_tokens(read_json(text), self.bytes_per_token)
+            except INVALID:
+                self.unreported = None
+
+    def _read_lines(self, data: bytes) -> bytes:
+        """Read the complete lines, and return the rest."""
+        end = data.rfind(b"\n") + 1
+        end = max(end, data.rfind(b"\r", end) + 1)
+        scanner, size = self._scanner, self.bytes_per_token
+        if end and (size or scanner is not None or USAGE_HINT in data):
+            lines = data[:end].splitlines()
+            if scanner is not None:
+                scanner.feed(lines.pop(0))
+                self._report(scanned_usage(scanner))
+                self._scanner = None
+            for line in lines:
+                if line.startswith(b"data:") and (size or USAGE_HINT in line) and _BRACE in line:
+                    self._read_event(line[5:])
+        return data[end:]
+
+    def _read_event(self, text: bytes) -> None:
+        event = read_event(text)
+        if self.bytes_per_token:
+            self.unreported = (self.unreported or 0) + event_tokens(event, self.bytes_per_token)
+        if event.choices is None:
+            self.has_failed = self.has_failed or event.error is not None or event.type in _FAILURES
+            self._report(usage_of(event))
+        else:
+            self._report(event.usage)
+
+    def _report(self, usage: Usage | None) -> None:
+        """Take a report. Those of a stream are cumulative, and `message_delta` omits what has not changed."""
+        if usage is None:
+            return
+        if self._reported is not None:
+            _inherit(usage, self._reported)
+        prompt, output, cache_read, cache_write = _counts(usage)
+        for iteration in usage.iterations or ():
+            if iteration.type in _SEPARATE_ITERATIONS:
+                more = _counts(iteration)
+                prompt, output = prompt + more[0], output + more[1]
+                cache_read, cache_write = cache_read + more[2], cache_write + more[3]
+        if prompt or output:  # servers that do not count send zeros
+            if self.tokens is None or output > self.tokens[1]:
+                self.unreported = 0 if output else self.unreported or 0
+            self._reported, self.tokens = usage, (prompt, output)
+            self.cache_read, self.cache_write = cache_read, cache_write
+
+
+def _inherit(usage: Usage, earlier: Usage) -> None:
+    has_prompt = bool(
+        usage.input_tokens or usage.cache_read_input_tokens or usage.cache_creation_input_tokens
+    )
+    if usage.input_tokens is None or not has_prompt:
+        usage.input_tokens = earlier.input_tokens
+    if usage.cache_read_input_tokens is None or not has_prompt:
+        usage.cache_read_input_tokens = earlier.cache_read_input_tokens
+    if usage.cache_creation_input_tokens is None or not has_prompt:
+        usage.cache_creation_input_tokens = earlier.cache_creation_input_tokens
+    usage.prompt_tokens = usage.prompt_tokens or earlier.prompt_tokens
+    usage.iterations = usage.iterations or earlier.iterations
+
+
+def _counts(usage: Usage) -> tuple[int, int, int, int]:
+    """Return the prompt, the output, and the parts of the prompt read from and written to a cache."""
+    prompt = usage.prompt_tokens or usage.input_tokens or 0
+    output = usage.completion_tokens or usage.output_tokens or 0
+    read, written = usage.cache_read_input_tokens or 0, usage.cache_creation_input_tokens or 0
+    details = usage.prompt_tokens_details or usage.input_tokens_details
+    if details is not None:
+        read, written = details.cached_tokens or read, details.cache_write_tokens or written
+    elif not usage.prompt_tokens:  # Anthropic's input_tokens leaves out the cached parts
+        prompt += read + written
+    rest = (usage.total_tokens or 0) - prompt - output
+    if rest > 0 and prompt:  # some servers count reasoning only in the total
+        output += rest
+    elif rest > 0:  # rerankers report nothing else
+        prompt = rest
+    read = min(read, prompt)
+    return prompt, output, read, min(written, prompt - read)

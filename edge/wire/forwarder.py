@@ -1,6 +1,6 @@
 """Forward one request upstream, with timeouts, retries and failover.
 
-`may_have_sent` is set just before the first write. Until then other endpoints and clusters may be tried,
+`Handler.is_forwarded` is set just before the first write. Until then other endpoints and clusters are tried,
 within `caps.attempts` and `timeouts.attempts_s`. Afterwards there is one retry case: a safe method (RFC 9110,
 9.2.1 and 9.2.2) on a stale pooled connection that closed without any response byte. A POST is never replayed.
 The flag is cleared again if the upstream proves that it processed nothing.
@@ -16,7 +16,7 @@ from edge.wire.connector import Connector
 from edge.wire.encoder import request_head
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.framing import BodyFraming
-from edge.wire.handler import BodyRewriter
+from edge.wire.handler import BodyObserver, BodyRewriter
 from edge.wire.messages import Response
 from edge.wire.pool import Cluster, Endpoint
 from edge.wire.response_parser import ResponseParser
@@ -31,7 +31,7 @@ _MAX_ATTEMPTS: Final = 16
 
 
 class Forwarder(UpstreamRequest):
-    """One request's upstream attempts. `may_have_sent` means that a byte may have reached an upstream."""
+    """One request's upstream attempts."""
 
     __slots__ = (
         "_attempts",
@@ -48,7 +48,6 @@ class Forwarder(UpstreamRequest):
         "_upstream",
         "_wheel",
         "_writer",
-        "may_have_sent",
     )
 
     def __init__(
@@ -71,7 +70,7 @@ class Forwarder(UpstreamRequest):
         self._attempts = self._response_bytes = 0
         self._max_response_bytes = max_response_bytes
         self._max_attempts = cluster.caps.attempts
-        self._replying = self.may_have_sent = False
+        self._replying = False
 
     def attempt(self, last: Cause | None = None) -> None:
         """Try the cluster's next endpoint. *last* is why the previous attempt failed."""
@@ -138,8 +137,10 @@ class Forwarder(UpstreamRequest):
             return
         if not self._replying and not self._begin_reply(reader):
             return
-        rewriter = writer.handler.rewriter
-        if rewriter is not None and not _rewrite(rewriter, reader):
+        observer, rewriter = writer.handler.observer, writer.handler.rewriter
+        if rewriter is None:
+            _observe(observer, reader)
+        elif not _rewrite(rewriter, observer, reader):
             self._fail(Cause.TOO_LARGE)
             return
         raw, pieces = reader.raw, reader.pieces
@@ -180,7 +181,7 @@ class Forwarder(UpstreamRequest):
     def on_certificate_rejected(self) -> None:
         """Try elsewhere: the server failed its side of the handshake, so it never read the request."""
         self._end_upstream(ok=False)
-        self.may_have_sent = False
+        self._writer.handler.is_forwarded = False
         self._next(Cause.TLS)
 
     def on_timeout(self) -> None:
@@ -227,7 +228,7 @@ class Forwarder(UpstreamRequest):
     def _send(self, upstream: UpstreamConnection) -> None:
         cluster, request = self._cluster, self._writer.request
         self._upstream = upstream
-        self.may_have_sent = True
+        self._writer.handler.is_forwarded = True
         upstream.send(self, request.method, request_head(request, cluster.host_line), request.body)
         self._arm(upstream, cluster.timeouts.first_byte_s)
 
@@ -246,9 +247,9 @@ class Forwarder(UpstreamRequest):
 
     def _give_up(self, cause: Cause) -> None:
         """Leave this cluster: fail over if nothing was sent, otherwise respond with an error."""
-        fault = RemoteFault(cause, unsent=not self.may_have_sent, endpoint=self._name())
         handler = self._writer.handler
-        if self.may_have_sent or self._is_exhausted():
+        fault = RemoteFault(cause, unsent=not handler.is_forwarded, endpoint=self._name())
+        if handler.is_forwarded or self._is_exhausted():
             self._writer.respond(handler.on_failed(fault))
             return
         outcome = handler.on_unsent(fault)
@@ -262,7 +263,7 @@ class Forwarder(UpstreamRequest):
     def _fail_over_unsent(self, cause: Cause) -> None:
         """Fail over after a trusted provider gateway reported that it forwarded nothing."""
         self._end_upstream(ok=None)
-        self.may_have_sent = False
+        self._writer.handler.is_forwarded = False
         self._response_bytes = 0
         self._give_up(cause)
 
@@ -307,9 +308,21 @@ class Forwarder(UpstreamRequest):
         return str(self._tried[-1]) if self._tried else None
 
 
-def _rewrite(rewriter: BodyRewriter, reader: ResponseParser) -> bool:
+def _observe(observer: BodyObserver | None, reader: ResponseParser) -> None:
+    if observer is None:
+        return
+    if reader.raw is not None:
+        observer.observe(reader.raw, is_framed=True)
+    else:
+        for piece in reader.pieces:
+            observer.observe(piece, is_framed=False)
+
+
+def _rewrite(rewriter: BodyRewriter, observer: BodyObserver | None, reader: ResponseParser) -> bool:
     """Replace the newly parsed body data. Return False if the rewriter's buffer is full."""
-    pieces = reader.pieces if reader.raw is None else chunk_payloads(reader.raw)
-    data = rewriter.rewrite(b"".join(pieces), last=reader.complete)
+    received = b"".join(reader.pieces if reader.raw is None else chunk_payloads(reader.raw))
+    if observer is not None:
+        observer.observe(received, is_framed=False)
+    data = rewriter.rewrite(received, last=reader.complete)
     reader.raw, reader.pieces = None, [data] if data else []
     return data is not None

@@ -46,15 +46,26 @@ class BodyRewriter(Protocol):
         """Return the bytes to send now, or None if too much would have to be buffered."""
 
 
+class BodyObserver:
+    """Reads an upstream response body, before any rewriter. A base class for the same reason as Handler."""
+
+    def observe(self, data: bytes, is_framed: bool) -> None:
+        """Take the next piece. is_framed: it consists of HTTP chunks that `scan_chunks` accepted."""
+        raise NotImplementedError
+
+
 class Handler:
     """Callbacks that decide one request. A base class, not a Protocol, so that mypyc calls them directly.
 
     body_limit: after `on_head` the engine lowers it to the listener's limit; a larger body gets 413.
+    is_forwarded: set by the engine while a backend may have received the request.
     """
 
-    __slots__ = ("body_limit", "rewriter")
+    __slots__ = ("body_limit", "is_forwarded", "observer", "rewriter")
 
     body_limit: int
+    is_forwarded: bool
+    observer: BodyObserver | None
     rewriter: BodyRewriter | None
 
     def on_head(self) -> Response | None:
@@ -97,13 +108,8 @@ class Handler:
         """Note that the first server-sent event is about to be written."""
         raise NotImplementedError
 
-    def on_end(self, end: End, sent_bytes: int, tail: bytes) -> None:
-        """Finish the request.
-
-        sent_bytes: body bytes written to the client, excluding chunk framing.
-        tail: up to the last 2 KiB of the upstream body, without framing. If the body is longer, up to 1 KiB
-            of its start and a NUL come first.
-        """
+    def on_end(self, end: End, sent_bytes: int) -> None:
+        """Finish the request. sent_bytes: body bytes written to the client, excluding chunk framing."""
         raise NotImplementedError
 
 

@@ -24,7 +24,7 @@ _LENGTH: Final = BodyFraming.LENGTH
 _HEAD: Final = BodyFraming.HEAD
 
 _TAIL_BYTES: Final = 1024
-"""Kept from the first and the last two response pieces; a usage event takes about 300 bytes."""
+"""Kept of the last two response pieces, to tell whether a broken stream ended between events."""
 
 
 class ResponseWriter:
@@ -35,7 +35,6 @@ class ResponseWriter:
         "_downstream",
         "_ended",
         "_ends_by_close",
-        "_first",
         "_forwarder",
         "_is_encoded",
         "_keep_alive",
@@ -60,7 +59,7 @@ class ResponseWriter:
         self._forwarder: UpstreamRequest | None = None
         self.wants_body = self._chunked = self._ends_by_close = False
         self._keep_alive = self._streams_events = self._is_encoded = self._ended = False
-        self._first = self._previous = self._last = b""
+        self._previous = self._last = b""
         self._previous_framed = self._last_framed = False
         self._sent = self._limit = 0
 
@@ -168,10 +167,8 @@ class ResponseWriter:
 
     def _track(self, piece: bytes) -> None:
         """Count a piece of the body and keep its tail."""
-        if not self._sent:
-            self._first = piece if len(piece) <= _TAIL_BYTES else piece[:_TAIL_BYTES]
-            if self._streams_events:
-                self.handler.on_first_event()
+        if self._streams_events and not self._sent:
+            self.handler.on_first_event()
         self._sent += len(piece)
         self._previous, self._previous_framed = self._last, self._last_framed
         self._last, self._last_framed = piece if len(piece) <= _TAIL_BYTES else piece[-_TAIL_BYTES:], False
@@ -181,10 +178,8 @@ class ResponseWriter:
         if len(chunks) > _TAIL_BYTES:
             self._track(b"".join(chunk_payloads(chunks)))
             return
-        if not self._sent:
-            self._first = chunks
-            if self._streams_events:
-                self.handler.on_first_event()
+        if self._streams_events and not self._sent:
+            self.handler.on_first_event()
         self._sent += data_bytes
         self._previous, self._previous_framed = self._last, self._last_framed
         self._last, self._last_framed = chunks, True
@@ -231,12 +226,7 @@ class ResponseWriter:
             return
         self._ended = True
         self._forwarder = None
-        tail = _payload(self._last, self._last_framed)
-        if self._previous:
-            tail = _payload(self._previous, self._previous_framed) + tail
-        if self._sent > len(tail):
-            tail = b"%b\0%b" % (self._first, tail)
-        self.handler.on_end(end, self._sent, tail)
+        self.handler.on_end(end, self._sent)
         self._downstream.on_request_done(keep=self._keep_alive, reset=reset)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import reduce
@@ -10,11 +11,11 @@ from typing import Any
 from prometheus_client import generate_latest
 from prometheus_client.metrics_core import Metric
 
-from edge.admin.endpoints import config_details
+from edge.admin.endpoints import config_details, usage_page
 from edge.config.redact import redact
 from edge.server.config_reload import ConfigReloader
 from edge.workers.merge import merge_details, merge_families, merge_status, to_metric
-from edge.workers.messages import Family, GetMetrics, GetState, State
+from edge.workers.messages import Family, GetMetrics, GetState, State, TakeUsage
 from edge.workers.pool import WorkerPool
 from grid.contract.status import NotReady, write_status
 from grid.telemetry import admin
@@ -34,6 +35,7 @@ class SupervisorEndpoints:
     families: Callable[[], list[Family]]
     set_draining: Callable[[bool], None]
     _states: list[State] = field(default_factory=list)
+    _started_at: float = field(default_factory=time.time)
 
     def pages(self) -> Iterator[AdminRoute]:
         yield admin.livez()
@@ -41,6 +43,7 @@ class SupervisorEndpoints:
         yield AdminRoute("/metrics", lambda _: self._scrape(), refresh=self._refresh_metrics)
         yield self.status()
         yield AdminRoute("/details", lambda _: admin.as_json(self._details()), refresh=self._refresh_states)
+        yield AdminRoute("/usage", lambda _: self._usage(), refresh=self._refresh_usage)
         yield AdminRoute("/config", lambda _: admin.as_json(redact(self.reloader.config.effective())))
         yield AdminRoute("/drain", lambda _: self._drain(enabled=True), "POST")
         yield AdminRoute("/drain", lambda _: self._drain(enabled=False), "DELETE")
@@ -75,6 +78,9 @@ class SupervisorEndpoints:
             "workers": [worker.pid for worker in self.pool.workers],
         }
 
+    def _usage(self) -> AdminResponse:
+        return usage_page(self.pool.usage, self._started_at)
+
     def _drain(self, *, enabled: bool) -> AdminResponse:
         self.set_draining(enabled)
         return admin.text("draining" if enabled else "serving", 202)
@@ -82,6 +88,9 @@ class SupervisorEndpoints:
     async def _refresh_states(self) -> None:
         results = await self.pool.poll(GetState(), _STATE_WAIT_S)
         self._states = [result for result in results if isinstance(result, State)]
+
+    async def _refresh_usage(self) -> None:
+        await self.pool.poll(TakeUsage(), _METRICS_WAIT_S)
 
     async def _refresh_metrics(self) -> None:
         await self.pool.poll(GetMetrics(), _METRICS_WAIT_S)

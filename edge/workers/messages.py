@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import Struct
 
 from edge.shared_memory import Region
+from edge.telemetry.usage_ledger import Totals
 from grid.contract.status import GatewayStatus
 
 
@@ -53,9 +54,13 @@ class GetMetrics(Struct, tag=True):
     pass
 
 
+class TakeUsage(Struct, tag=True):
+    """Hand over the usage counted since the last TakeUsage."""
+
+
 Change = Prepare | Commit | Revoke | OfferOverlay | Stop
 """Commands that take time. A worker runs them in order, and answers the others meanwhile."""
-Command = Change | SetDraining | GetState | GetMetrics
+Command = Change | SetDraining | GetState | GetMetrics | TakeUsage
 
 
 class Prepared(Struct, tag=True):
@@ -84,4 +89,8 @@ class Families(Struct, tag=True):
     families: list[Family]
 
 
-Result = Prepared | State | Families | None
+class NewUsage(Struct, tag=True):
+    totals: Totals
+
+
+Result = Prepared | State | Families | NewUsage | None

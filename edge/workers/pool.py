@@ -10,10 +10,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import count
 
+from edge.telemetry.usage_ledger import UsageLedger
 from edge.workers import channel
 from edge.workers.channel import ChannelEnd
 from edge.workers.merge import merge_families
-from edge.workers.messages import Command, Families, Family, GetMetrics, Result
+from edge.workers.messages import Command, Families, Family, GetMetrics, NewUsage, Result, TakeUsage
 
 log = logging.getLogger("edge.workers")
 
@@ -51,12 +52,14 @@ class WorkerProcess:
         if not self.has_exited:
             os.kill(self.pid, signal.SIGKILL)
 
-    async def wait(self) -> int:
-        """Deliver results until the worker exits. Return its exit code, or the negated signal."""
+    async def wait(self, usage: UsageLedger) -> int:
+        """Deliver results and *usage* until the worker exits. Return its exit code, or the negated signal."""
         async for number, result in channel.receive(self.reader, Result):
             self.missed = 0
             if isinstance(result, Families):
                 self.metrics = result.families
+            elif isinstance(result, NewUsage):
+                usage.merge(result.totals)
             if not (future := self._pending.pop(number)).done():
                 future.set_result(result)
         self.has_exited = True
@@ -76,6 +79,7 @@ class WorkerPool:
 
     workers: list[WorkerProcess] = field(default_factory=list)
     retired: list[Family] = field(default_factory=list)
+    usage: UsageLedger = field(default_factory=UsageLedger)
 
     def send(self, command: Command) -> list[asyncio.Future[Result]]:
         return [worker.ask(command) for worker in self.workers]
@@ -109,3 +113,4 @@ class WorkerPool:
                     worker.kill()
                 worker.missed += 1
             self.send(GetMetrics())
+            self.send(TakeUsage())

@@ -124,7 +124,7 @@ class Supervisor:
                 continue
             if worker is None:
                 return
-            code = await worker.wait()
+            code = await worker.wait(self.pool.usage)
             self.pool.retire(worker)
             self.shared.release(index)
             if code or not self._stops:

@@ -64,6 +64,8 @@ class SupervisorLink:
             return messages.State(status(self.readiness), server_details(self.server))
         if isinstance(command, messages.GetMetrics):
             return messages.Families(to_families(self.server.process.metrics.metrics.collect()))
+        if isinstance(command, messages.TakeUsage):
+            return messages.NewUsage(self.server.process.metrics.usage.take())
         if isinstance(command, messages.SetDraining):
             self.server.draining = command.enabled
             self.readiness.log_changes()

@@ -163,13 +163,13 @@ async def test_a_broken_stream_raises_a_clean_error(hops, header, data, has_erro
 @pytest.mark.parametrize(
     ("start", "end", "completion"),
     [
-        (b"", b'"usage":{"input_tokens":11,"input_tokens_details":{"cached_tokens":0},"output_tokens":7}', 7),
+        (b'{"output":[', b'],"usage":{"input_tokens":11,"output_tokens":7}}', 7),
         (
-            b'"usage":{"cache_read_input_tokens":0,"input_tokens":11,"output_tokens":1}',
-            b'"usage":{"output_tokens":7}',
+            b'data: {"message":{"usage":{"input_tokens":11,"output_tokens":1}}}\n\n',
+            b'\ndata: {"usage":{"output_tokens":7}}\n\n',
             7,
         ),
-        (b'"usage":{"prompt_tokens":11,"total_tokens":11}', b"", 0),
+        (b'{"usage":{"prompt_tokens":11,"total_tokens":11},"data":[', b"]}", 0),
     ],
     ids=["responses", "messages stream", "usage first"],
 )

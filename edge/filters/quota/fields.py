@@ -1,60 +1,33 @@
-"""Decode the few fields of requests and stream events that token counts depend on."""
+"""Read what a request says about its cost, and make a stream report its usage."""
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import Final
 
 import msgspec
 
 from edge.filters.json_object import Members, encoded, read_members
+from edge.telemetry.model_text import text_tokens
+from edge.telemetry.usage_fields import INVALID, read_json
 
-_Count = Annotated[int, msgspec.Meta(ge=0, le=10**9)] | None
-
-
-class _Usage(msgspec.Struct):
-    prompt_tokens: _Count = None
-    completion_tokens: _Count = None
-    input_tokens: _Count = None
-    output_tokens: _Count = None
+_LIMITS: Final = ("max_tokens", "max_completion_tokens", "max_output_tokens")
+_TRUE: Final = ("true", "1", "1.0", "yes", "on", "t", "y")  # as pydantic, and so vLLM, reads a boolean
+_MAX_CONTAINERS: Final = 100_000  # decoding more would stall the other requests
 
 
-class _Nested(msgspec.Struct):
-    usage: _Usage | None = None
-
-
-class _Event(msgspec.Struct):
-    usage: _Usage | None = None
-    response: _Nested | None = None
-    message: _Nested | None = None
-    choices: list[msgspec.Raw] | None = None
-
-
-class _Request(msgspec.Struct):
-    """Any type is accepted, since validation is the provider's job."""
-
-    stream: object = None
-    n: object = None
-    max_tokens: object = None
-    max_completion_tokens: object = None
-    max_output_tokens: object = None
-
-
-_EVENT: Final = msgspec.json.Decoder(_Event).decode
-_REQUEST: Final = msgspec.json.Decoder(_Request).decode
-_INVALID: Final = (ValueError, msgspec.DecodeError, RecursionError)
-
-
-def read_request(body: bytes | bytearray) -> tuple[bool, int, int]:
-    """Return whether a request streams, its output limit (0 if it has none) and its number of choices."""
-    try:
-        request = _REQUEST(body)
-    except _INVALID:
-        request = _read_leniently(body)
-    limit = 0
-    for value in (request.max_tokens, request.max_completion_tokens, request.max_output_tokens):
-        if type(value) is int and value > limit:
-            limit = value
-    return request.stream is True, limit, request.n if type(request.n) is int and request.n > 1 else 1
+def read_request(body: bytes | bytearray, bytes_per_token: int) -> tuple[bool, int, int, int]:
+    """Return whether a request streams, its estimated prompt, its output limit or 0, and its choices."""
+    request = None
+    if len(body) <= 2 * _MAX_CONTAINERS or body.count(b"[") + body.count(b"{") <= _MAX_CONTAINERS:
+        request = _decoded(body)
+    if isinstance(request, dict):
+        prompt = text_tokens(request, bytes_per_token)
+    else:
+        members, prompt = _members(body), -(-len(body) // bytes_per_token)
+        request = {name: _decoded(bytes(members.get(name, b"0"))[:32]) for name in ("stream", "n", *_LIMITS)}
+    stream, limit = request.get("stream"), max([_count(request.get(name)) for name in _LIMITS])
+    streams = stream is True or (isinstance(stream, str | int | float) and str(stream).lower() in _TRUE)
+    return streams, prompt, limit, _count(request.get("n")) or 1
 
 
 def with_usage(body: bytes | bytearray) -> bytes | None:
@@ -70,30 +43,20 @@ def with_usage(body: bytes | bytearray) -> bytes | None:
         return None
 
 
-def read_usage(data: bytes) -> tuple[int, int, bool] | None:
-    """Return an event's prompt and output tokens, 0 where absent, and whether it also has choices."""
-    try:
-        event = _EVENT(data)
-    except _INVALID:
-        return None
-    usage = (event.response or event.message or event).usage
-    if usage is None:
-        return None
-    prompt, output = usage.prompt_tokens or usage.input_tokens, usage.completion_tokens or usage.output_tokens
-    return prompt or 0, output or 0, bool(event.choices)
+def _count(value: object) -> int:
+    """Validation is the provider's job."""
+    return value if type(value) is int and value > 0 else 0
 
 
-def _read_leniently(body: bytes | bytearray) -> _Request:
-    """Read a body that msgspec rejects but a provider may accept, such as one with a lone surrogate."""
-    wanted = {name: raw for name, raw in _members(body).items() if name in _Request.__struct_fields__}
+def _decoded(text: bytes | bytearray) -> object:
     try:
-        return _REQUEST(msgspec.json.encode(wanted))
-    except _INVALID:
-        return _Request()
+        return read_json(text)
+    except INVALID:
+        return None
 
 
 def _members(text: bytes | bytearray | msgspec.Raw) -> Members:
     try:
         return read_members(text)
-    except _INVALID:
+    except INVALID:
         return {}

@@ -2,7 +2,8 @@
 
 A request is admitted while the tenant is under both limits. It reserves its likely tokens at once and settles
 when it ends, so parallel streams cannot all spend the same remainder. With a store, a process admits a
-bounded amount on its own; a request beyond that waits until the store has counted it.
+bounded amount on its own; a request beyond that waits until the store has counted it. A request
+that is refused gets back all that it was charged, and a free one is neither checked nor counted.
 """
 
 from __future__ import annotations
@@ -14,13 +15,16 @@ from typing import ClassVar, Final
 
 from edge.chain import WAIT, Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterContext
+from edge.filters.quota.fields import with_usage
 from edge.filters.quota.meter import TokenMeter
 from edge.filters.quota.options import Limits, Options
 from edge.filters.quota.spend import SpendCounter
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync
+from edge.filters.quota.usage_event import UsageEventRemover
 from edge.filters.quota.worker_counts import WorkerCounts
 from edge.telemetry.metrics import EdgeMetrics
+from edge.telemetry.model_calls import is_free, runs_model
 from edge.telemetry.token_usage import Tokens
 from edge.wire.messages import HeaderPrefixCache
 
@@ -32,22 +36,33 @@ class Charge:
 
     usage: None for a tenant without limits.
     requests_before, tokens_before: this process's counts just before the request.
+    requests, reserved: what the request has added to `usage` and may get back.
     """
 
-    __slots__ = ("allowance", "meter", "requests_before", "reserved", "tokens_before", "usage")
+    __slots__ = (
+        "allowance",
+        "meter",
+        "requests",
+        "requests_before",
+        "reserved",
+        "runs_model",
+        "tokens_before",
+        "usage",
+    )
 
-    def __init__(self, allowance: Allowance, usage: Usage | None) -> None:
-        self.allowance, self.usage = allowance, usage
+    def __init__(self, allowance: Allowance, usage: Usage | None, runs_model: bool) -> None:
+        self.allowance, self.usage, self.runs_model = allowance, usage, runs_model
         self.requests_before = 0 if usage is None else usage.requests
         self.tokens_before = 0 if usage is None else usage.tokens
         self.meter: TokenMeter | None = None
-        self.reserved = 0
+        self.requests = self.reserved = 0
 
     def exceeded(self, usage: Usage) -> str | None:
         """Return the limit that was used up before this request, if any."""
         if self.requests_before + usage.other_requests >= self.allowance.requests:
             return "request"
-        return "token" if self.tokens_before + usage.other_tokens >= self.allowance.tokens else None
+        has_tokens = self.tokens_before + usage.other_tokens < self.allowance.tokens
+        return None if has_tokens or not self.runs_model else "token"
 
 
 class _FilterMetadata:
@@ -97,24 +112,25 @@ class Quota(_FilterMetadata):
 
     def on_body(self, exchange: Exchange) -> Response | None:
         tenant = exchange.tenant or ""
-        allowance, usage = self.tenants.get(tenant, self.default), None
+        allowance, usage, sync = self.tenants.get(tenant, self.default), None, self.sync
+        costs_nothing = is_free(exchange.request)
         if allowance.requests != UNLIMITED or allowance.tokens != UNLIMITED:
             usage = self.counts.usage(tenant, self.wall())
             if usage is None or (self.workers is not None and not self.workers.read(usage)):
-                return _unavailable(exchange)
-        charge = self.charges[exchange] = Charge(allowance, usage)
-        sync = self.sync
-        if usage is not None:
-            refusal = self._check(exchange, charge, usage)
-            if refusal is not None:
-                return refusal
-        if exchange.model is not None and (allowance.tokens != UNLIMITED or self.spend is not None):
-            self._start_meter(exchange, charge)
+                return None if costs_nothing else _unavailable(exchange)
+        charge = Charge(allowance, usage, runs_model(exchange.request, exchange.model))
+        self.charges[exchange] = charge
+        if costs_nothing:
+            return None
+        refusal = None if usage is None else self._check(exchange, charge, usage)
+        if refusal is not None:
+            return refusal
+        if charge.runs_model and (allowance.tokens != UNLIMITED or self.spend is not None):
+            charge.meter = self._meter(exchange)
         if usage is None:
             return None
-        usage.add(1, charge.reserved)
-        if self.workers is not None:
-            self.workers.add(usage, 1, charge.reserved)
+        charge.requests, charge.reserved = 1, 0 if charge.meter is None else charge.meter.reserved
+        self._add(usage, 1, charge.reserved, charge.reserved)
         if sync is not None and sync.store.is_usable and usage.is_ahead(allowance, 2):
             if usage.is_ahead(allowance):
                 sync.wait(usage, partial(self._resume, exchange, charge, usage))
@@ -127,10 +143,8 @@ class Quota(_FilterMetadata):
         charge = self.charges.get(exchange)
         if charge is None:
             return
-        meter, rewriter = charge.meter, exchange.rewriter
-        displaced = meter is not None and rewriter is not None and rewriter is not meter
-        if displaced and meter is not None and not reply.local and meter.begin(reply):
-            meter.inner, exchange.rewriter = rewriter, meter
+        if reply.status >= 400 and not (reply.local and exchange.is_forwarded):  # or the model may have run
+            self._settle(charge, 0, refund=True)
         usage, allowance = charge.usage, charge.allowance
         if usage is None:
             return
@@ -147,23 +161,38 @@ class Quota(_FilterMetadata):
     def on_end(self, exchange: Exchange) -> None:
         """Replace the reservation with what the request used."""
         charge = self.charges.pop(exchange, None)
-        if charge is None or charge.meter is None:
+        if charge is None:
             return
-        tokens, is_reported = charge.meter.result(exchange)
-        used, tenant = tokens[0] + tokens[1], exchange.tenant or ""
-        if used:
-            self._record(exchange, charge.meter, tokens, is_reported)
-        if charge.usage is None:
+        meter, used = charge.meter, 0
+        if meter is not None:
+            tokens = meter.settle(exchange)
+            used = tokens[0] + tokens[1]
+            if used:
+                self._record(exchange, meter, tokens)
+        self._settle(charge, used, refund=exchange.status is None and not exchange.is_forwarded)
+
+    def _settle(self, charge: Charge, used: int, *, refund: bool) -> None:
+        """Release the reservation, charge *used* tokens, and with *refund* take back the request."""
+        requests, reserved = -charge.requests if refund else 0, charge.reserved
+        if charge.usage is None or not (requests or reserved or used):
             return
-        usage, change = self.counts.usage(tenant, self.wall()), used - charge.reserved
-        if usage is not None and (usage is charge.usage or change > 0):  # a later window pays only the excess
-            usage.add(0, change)
-            if self.workers is not None:
-                self.workers.add(usage, 0, change)
-            if self.sync is not None:
-                self.sync.mark(usage)
-                if usage.is_ahead(charge.allowance, 2):
-                    self.sync.store.wake()
+        charge.requests = charge.reserved = 0
+        usage = self.counts.usage(charge.usage.tenant, self.wall())
+        if usage is None:
+            return
+        if usage is charge.usage:
+            self._add(usage, requests, used - reserved, -reserved)
+        elif used > reserved:  # a later window pays only the excess
+            self._add(usage, 0, used - reserved, 0)
+        if self.sync is not None and usage.is_ahead(charge.allowance, 2):
+            self.sync.store.wake()
+
+    def _add(self, usage: Usage, requests: int, tokens: int, held: int) -> None:
+        usage.add(requests, tokens, held)
+        if self.workers is not None:
+            self.workers.add(usage, requests, tokens, held)
+        if self.sync is not None:
+            self.sync.mark(usage)
 
     def _check(self, exchange: Exchange, charge: Charge, usage: Usage) -> Response | None:
         """Refuse a request by what this process knows already."""
@@ -171,32 +200,38 @@ class Quota(_FilterMetadata):
         if sync is not None:
             sync.mark(usage)
         if exceeded is not None:
-            return self._refuse(exchange, exceeded)
+            return self._refuse(exchange, exceeded, charge, usage)
         if sync is not None and not sync.store.is_usable and self.options.on_store_failure == "reject":
             return _unavailable(exchange)
         return None
 
-    def _record(self, exchange: Exchange, meter: TokenMeter, tokens: Tokens, is_reported: bool) -> None:
+    def _record(self, exchange: Exchange, meter: TokenMeter, tokens: Tokens) -> None:
         """Add to the metrics and to spend, once per request however many quotas it passed."""
         if not meter.is_counted:
             meter.is_counted = True
-            self.metrics.quota_tokens.add("reported" if is_reported else "estimated", by=sum(tokens))
-        if is_reported:
-            exchange.tokens = tokens  # the log and metrics cannot see a hidden usage event
+            estimated = sum(meter.estimated)
+            self.metrics.quota_tokens.add("reported", by=sum(tokens) - estimated)
+            self.metrics.quota_tokens.add("estimated", by=estimated)
         if self.spend is not None and not meter.is_priced:
             prices = self.options.prices
             price = prices.get(exchange.model or "") or prices.get("*")
-            meter.is_priced = price is not None and self.spend.add(exchange.tenant or "", tokens, price)
+            meter.is_priced = price is not None and self.spend.add(
+                exchange.tenant or "", tokens, meter, price
+            )
             if not meter.is_priced:
                 self.metrics.unpriced_tokens.add(by=sum(tokens))
 
-    def _start_meter(self, exchange: Exchange, charge: Charge) -> None:
+    def _meter(self, exchange: Exchange) -> TokenMeter:
         """Attach a meter, or share that of an earlier quota in the chain."""
-        options, meter = self.options, exchange.rewriter
-        if not isinstance(meter, TokenMeter):
-            size, output = options.bytes_per_token, options.reserve_output_tokens
-            meter = exchange.rewriter = TokenMeter(exchange.request, size, output, ask=options.request_usage)
-        charge.meter, charge.reserved = meter, meter.reserved
+        options, request, meter = self.options, exchange.request, exchange.usage
+        if isinstance(meter, TokenMeter):
+            return meter
+        meter = exchange.usage = TokenMeter(request, options.bytes_per_token, options.reserve_output_tokens)
+        request.fields.pop(b"accept-encoding", None)
+        body = with_usage(request.body) if options.request_usage and meter.can_ask else None
+        if body is not None:
+            request.body, exchange.rewriter = body, UsageEventRemover()
+        return meter
 
     def _resume(self, exchange: Exchange, charge: Charge, usage: Usage, is_answered: bool) -> None:
         exchange.resume(partial(self._confirm, exchange, charge, usage, is_answered))
@@ -204,17 +239,18 @@ class Quota(_FilterMetadata):
     def _confirm(
         self, exchange: Exchange, charge: Charge, usage: Usage, is_answered: bool
     ) -> Response | None:
-        """Decide a request that waited for the store, and refund it if it is refused."""
+        """Decide a request that waited for the store."""
         exceeded = charge.exceeded(usage)
         if exceeded is None and (is_answered or self.options.on_store_failure == "local"):
             return None
-        usage.add(-1, -charge.reserved)
-        charge.meter = None
-        if self.sync is not None:
-            self.sync.mark(usage)
-        return _unavailable(exchange) if exceeded is None else self._refuse(exchange, exceeded)
+        self._settle(charge, 0, refund=True)
+        return _unavailable(exchange) if exceeded is None else self._refuse(exchange, exceeded, charge, usage)
 
-    def _refuse(self, exchange: Exchange, limit: str) -> Response:
+    def _refuse(self, exchange: Exchange, limit: str, charge: Charge, usage: Usage) -> Response:
+        used = usage.tokens + usage.other_tokens - usage.held - usage.other_held
+        if limit == "token" and used < charge.allowance.tokens:
+            why = "Your running requests have reserved the rest of your token quota. Try again when one ends."
+            return refuse(exchange, 429, "quota_exceeded", why, retry_after_s=1)
         wait_s = self.counts.reset_s(self.wall())
         why = f"Your {limit} quota is used up. Try again in {_duration(wait_s).decode()}."
         return refuse(exchange, 429, "quota_exceeded", why, retry_after_s=wait_s)

@@ -21,10 +21,12 @@ class Limits(StrictModel):
 
 
 class Price(StrictModel):
-    """USD per million tokens."""
+    """USD per million tokens. Prompt tokens read from or written to a cache cost `input` unless priced."""
 
     input: Usd
     output: Usd = 0.0
+    cache_read: Usd | None = None
+    cache_write: Usd | None = None
 
 
 class Options(StrictModel):

@@ -28,13 +28,16 @@ class Usage:
     """One tenant's use of one window.
 
     requests, tokens: through this process, including the reservations of running requests.
+    held: those reservations alone, which end with this process.
     other_*: through all other processes, as of the store's last answer.
     unsynced_*: charged here since the counts that the store last confirmed.
     is_synced: the store has answered at least once.
     """
 
     __slots__ = (
+        "held",
         "is_synced",
+        "other_held",
         "other_requests",
         "other_tokens",
         "requests",
@@ -48,11 +51,12 @@ class Usage:
     def __init__(self, tenant: str, window: int) -> None:
         self.tenant, self.window = tenant, window
         self.requests = self.tokens = self.other_requests = self.other_tokens = 0
-        self.unsynced_requests = self.unsynced_tokens = 0
+        self.held = self.other_held = self.unsynced_requests = self.unsynced_tokens = 0
         self.is_synced = False
 
-    def add(self, requests: int, tokens: int) -> None:
-        """Charge, or refund with negative amounts."""
+    def add(self, requests: int, tokens: int, held: int) -> None:
+        """Charge, or refund with negative amounts. held: the part of *tokens* that is a reservation."""
+        self.held += held
         self.requests += requests
         self.tokens += tokens
         if requests > 0:

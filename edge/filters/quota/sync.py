@@ -2,6 +2,12 @@
 
 A window is one hash with each tenant's totals and each process's share of them. A process writes its share as
 an absolute value, so a repeated command counts nothing twice, and a store that lost its data is refilled.
+
+The fields are `r:`, `t:` and `h:` with the tenant, for requests, tokens and the reservations among those
+tokens. A share has the writer in front. `leases` has a deadline for each writer with reservations, and the
+writer's `held` lists their tenants. Any process releases those of a writer whose deadline has passed; if that
+writer was only slow, it restores them. The script uses the commands of 0.2.0, so that an ACL needs no change.
+Gateways of 0.2.0 know only `r:` and `t:`, and see such a release as a lower total.
 """
 
 from __future__ import annotations
@@ -19,21 +25,43 @@ from edge.store.settings import Command
 _MAX_BATCH: Final = 512  # tenants per exchange
 _REFRESH_S: Final = 1.0
 _GRACE_S: Final = 60  # a window's hash outlives it, for gateways whose clocks are behind
+_LEASE_S: Final = 5  # renewed by every command
 
-# ARGV: writer, TTL, then (tenant, requests, tokens)... Returns the other writers' (requests, tokens)...
+# ARGV: writer, TTL, now, deadline, then (tenant, requests, tokens, held)...
+# Returns the other writers' (requests, tokens, held)...
 _SCRIPT: Final = """
-local others = {}
-for i = 3, #ARGV, 3 do
-  for j, kind in ipairs({'r:', 't:'}) do
-    local total, own = kind .. ARGV[i], ARGV[1] .. kind .. ARGV[i]
-    local found = redis.call('HMGET', KEYS[1], total, own)
-    local rest = (tonumber(found[1]) or 0) - (tonumber(found[2]) or 0)
-    if found[2] ~= ARGV[i + j] then
-      redis.call('HSET', KEYS[1], own, ARGV[i + j], total, string.format('%.0f', rest + ARGV[i + j]))
+local me, now = ARGV[1], tonumber(ARGV[3])
+local function get(field) return redis.call('HMGET', KEYS[1], field)[1] end
+local function share(writer, field, value)
+  local found = redis.call('HMGET', KEYS[1], field, writer .. field)
+  local own = tonumber(found[2])
+  local rest = (tonumber(found[1]) or 0) - (own or 0)
+  if value and value ~= own then
+    redis.call('HSET', KEYS[1], writer .. field, string.format('%.0f', value),
+      field, string.format('%.0f', rest + value))
+  end
+  return rest, own or 0
+end
+local leases, holding = cjson.decode(get('leases') or '{}'), cjson.decode(get(me .. 'held') or '{}')
+for writer, deadline in pairs(leases) do
+  if deadline < now and writer ~= me then
+    for tenant in pairs(cjson.decode(get(writer .. 'held') or '{}')) do
+      local _, held = share(writer, 'h:' .. tenant, 0)
+      local _, tokens = share(writer, 't:' .. tenant)
+      share(writer, 't:' .. tenant, tokens - held)
     end
-    others[#others + 1] = rest
+    leases[writer] = nil
   end
 end
+local others = {}
+for i = 5, #ARGV, 4 do
+  for j, kind in ipairs({'r:', 't:', 'h:'}) do
+    others[#others + 1] = share(me, kind .. ARGV[i], tonumber(ARGV[i + j]))
+  end
+  holding[ARGV[i]] = ARGV[i + 3] ~= '0' or nil
+end
+leases[me] = next(holding) and tonumber(ARGV[4]) or nil
+redis.call('HSET', KEYS[1], 'leases', cjson.encode(leases), me .. 'held', cjson.encode(holding))
 redis.call('EXPIRE', KEYS[1], ARGV[2])
 return others
 """
@@ -91,17 +119,18 @@ class QuotaSync:
         return list(due)
 
     def _command(self, window: int, batch: list[_Sent]) -> Command:
-        self._counts.writer = self._counts.writer or secrets.token_hex(8)
-        key, ttl_s = b"%b:%d" % (self._key, window), self._counts.reset_s(self._wall()) + _GRACE_S
-        arguments: list[bytes | str | int] = ["EVAL", _SCRIPT, 1, key, self._counts.writer, ttl_s]
+        writer = self._counts.writer = self._counts.writer or secrets.token_hex(8)
+        now = int(self._wall())
+        key, ttl_s = b"%b:%d" % (self._key, window), self._counts.reset_s(now) + _GRACE_S
+        arguments: list[bytes | str | int] = ["EVAL", _SCRIPT, 1, key, writer, ttl_s, now, now + _LEASE_S]
         for usage, *_ in batch:
-            arguments += usage.tenant.encode(errors="surrogatepass"), usage.requests, usage.tokens
+            arguments += usage.tenant.encode(errors="surrogatepass"), usage.requests, usage.tokens, usage.held
         return Command(arguments, partial(self._done, batch))
 
     def _done(self, batch: list[_Sent], others: list[int] | None) -> None:
         for at, (usage, requests, tokens, waiters) in enumerate(batch):
             if others is not None:
-                usage.other_requests, usage.other_tokens = others[2 * at], others[2 * at + 1]
+                usage.other_requests, usage.other_tokens, usage.other_held = others[3 * at : 3 * at + 3]
                 usage.unsynced_requests -= requests
                 usage.unsynced_tokens -= tokens
                 usage.is_synced = True

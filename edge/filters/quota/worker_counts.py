@@ -7,30 +7,39 @@ from edge.shared_memory import SharedMemory
 
 
 class WorkerCounts:
-    """Every worker's counts by window and tenant. A dead worker's successor adds to its counts."""
+    """Every worker's counts by window and tenant.
+
+    A dead worker's successor adds to its counts. Reservations have their own table, which ends with a worker.
+    """
 
     def __init__(self, memory: SharedMemory, name: str) -> None:
         self._memory = memory
-        self._table = memory.table(name, 2 * MAX_TENANTS)
+        self._used = memory.table(name, 2 * MAX_TENANTS)
+        self._held = memory.table(f"{name}/held", MAX_TENANTS, held=True)
         self._window: int | None = None
 
     def read(self, usage: Usage) -> bool:
         """Update the other workers' share of *usage*. Return False if the table is full."""
-        requests, tokens = self._rows(usage)
-        if requests < 0 or tokens < 0:
+        requests, tokens, held = self._rows(usage)
+        if min(requests, tokens, held) < 0:
             return False
-        usage.other_requests = max(0, int(self._table.total(requests)) - usage.requests)
-        usage.other_tokens = max(0, int(self._table.total(tokens)) - usage.tokens)
+        all_held = int(self._held.total(held))  # first: `add` moves tokens from here to the other table
+        usage.other_requests = max(0, int(self._used.total(requests)) - usage.requests)
+        usage.other_tokens = max(0, int(self._used.total(tokens)) + all_held - usage.tokens)
+        usage.other_held = max(0, all_held - usage.held)
         return True
 
-    def add(self, usage: Usage, requests: int, tokens: int) -> None:
-        for row, amount in zip(self._rows(usage), (requests, tokens), strict=True):
+    def add(self, usage: Usage, requests: int, tokens: int, held: int) -> None:
+        """Add amounts as `Usage.add` does."""
+        tables, amounts = (self._used, self._used, self._held), (requests, tokens - held, held)
+        for table, row, amount in zip(tables, self._rows(usage), amounts, strict=True):
             if row >= 0:
-                self._table.add(row, amount)
+                table.add(row, amount)
 
-    def _rows(self, usage: Usage) -> tuple[int, int]:
-        if self._window not in (None, usage.window):
-            self._table.clear(self._memory.worker)  # frees the rows of past windows
+    def _rows(self, usage: Usage) -> tuple[int, int, int]:
+        if self._window not in (None, usage.window):  # free the rows of past windows
+            self._used.clear(self._memory.worker)
+            self._held.clear(self._memory.worker)
         self._window = usage.window
         key = f"{usage.window}/{usage.tenant}"
-        return self._table.row(f"r{key}", 0.0), self._table.row(f"t{key}", 0.0)
+        return self._used.row(f"r{key}", 0.0), self._used.row(f"t{key}", 0.0), self._held.row(key, 0.0)

@@ -41,7 +41,7 @@ def test_load_shedding() -> None:
     assert isinstance(response, Response)
     assert (response.status, response.close, dict(response.fields)[b"retry-after"]) == (503, True, b"1")
     handler.on_reply(Reply(response.status, list(response.fields), local=True))
-    handler.on_end(End.COMPLETE, 0, b"")
+    handler.on_end(End.COMPLETE, 0)
     assert bench.metrics.active["main",].value == 0
     assert bench.metrics.overload.value("memory") == 1
     assert bench.metrics.requests.value("GET", "5xx", "main", "none") == 1

@@ -8,18 +8,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.chain import Reply
 from edge.config.problems import ConfigRejected
 from edge.filters.quota.filter import Quota
 from edge.filters.quota.meter import TokenMeter
-from edge.telemetry.token_usage import parse_usage
-from edge.wire.faults import End
+from edge.filters.quota.usage_event import UsageEventRemover
 from tests.kit import exchanges, simulators
 from tests.kit.backends import backend
 from tests.kit.edges import built, write
 from tests.kit.eventually import eventually
 from tests.kit.filter_bench import FilterHarness, on_body, run_reply, status_of
-from tests.kit.stores import LONG_WINDOW_S, USES_100, chat, front, gateway_config, json_reply, quota_config
+from tests.kit.model_apis import Call, sse
+from tests.kit.ports import dead_port
+from tests.kit.stores import LONG_WINDOW_S, USES_100, front, gateway_config, json_reply, quota_config
 
 SSE = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n"
 WORD = b'data: {"choices":[{"delta":{"content":"word"}}]}\n\n'
@@ -27,6 +27,7 @@ USAGE = b'data: {"choices":[],"usage":{"prompt_tokens":7,"completion_tokens":9}}
 DONE = b"data: [DONE]\n\n"
 ROUTER = {"filter": "router", "routes": [{"path_prefix": "/", "cluster": "models"}]}
 MANY = {"tokens": 100_000}
+PROMPT = 4  # the estimate for "count to three"
 
 
 async def charged(gateway) -> tuple[float, float]:
@@ -34,10 +35,6 @@ async def charged(gateway) -> tuple[float, float]:
     metrics = gateway.edge.process.metrics
     await eventually(lambda: not metrics.active["main",].value, "requests have ended")
     return metrics.quota_tokens.value("reported"), metrics.quota_tokens.value("estimated")
-
-
-def prompt_estimate(**more) -> int:
-    return -(-len(json.dumps(chat(**more))) // 4)
 
 
 async def test_each_tenant_has_its_own_limits_and_inherits_the_rest(tmp_path) -> None:
@@ -119,101 +116,144 @@ async def test_hanging_up_is_charged_for_the_prompt_and_what_was_sent(tmp_path) 
         front(tmp_path, quota_config(models.port, default={"tokens": 200})) as gateway,
     ):
         await gateway.hang_up(b": end", stream=True)
-        assert await charged(gateway) == (0, prompt_estimate(stream=True) + 200)
+        assert await charged(gateway) == (0, PROMPT + 200)
         assert await gateway.statuses(1) == [429]
 
 
-async def test_a_running_request_holds_its_tokens_and_pays_them_if_it_hangs_up(tmp_path) -> None:
+async def test_a_running_request_holds_its_tokens_and_pays_its_prompt_if_it_hangs_up(tmp_path) -> None:
     async with (
         backend(lambda _, wire: wire.until_closed()) as models,
         front(tmp_path, quota_config(models.port, default={"tokens": 1000})) as gateway,
     ):
         _, writer = await gateway.send(max_tokens=500, n=2)
         await eventually(lambda: len(models.received) == 1, "the provider has it")
-        assert await gateway.statuses(1) == [429]
+        refused = await gateway.ask()
+        assert (refused.status_code, refused.headers["retry-after"]) == (429, "1")
         writer.close()
-        assert await charged(gateway) == (0, prompt_estimate(max_tokens=500, n=2) + 1000)
+        assert await charged(gateway) == (0, PROMPT)
 
 
-async def test_an_error_costs_no_tokens(tmp_path) -> None:
+@pytest.mark.parametrize("status", [400, 500, None], ids=["invalid", "failed", "unreachable"])
+async def test_an_error_costs_nothing(tmp_path, status) -> None:
+    async with backend(json_reply({}, status or 200)) as models:
+        config = quota_config(models.port if status else dead_port(), default={"requests": 1, "tokens": 1})
+        async with front(tmp_path, config) as gateway:
+            assert await gateway.statuses(3) == [status or 502] * 3
+            assert (await gateway.ask()).headers["x-ratelimit-remaining-requests"] == "1"
+
+
+async def test_a_request_refused_by_one_quota_does_not_use_up_another(tmp_path) -> None:
+    quotas = [{"filter": "quota", "window_secs": LONG_WINDOW_S, "default": {"requests": n}} for n in (3, 1)]
     async with (
-        backend(json_reply({}, 500)) as models,
-        front(tmp_path, quota_config(models.port, default={"tokens": 1})) as gateway,
+        backend(USES_100) as models,
+        front(tmp_path, gateway_config([*quotas, ROUTER], {"models": models.port}, None)) as gateway,
     ):
-        assert await gateway.statuses(3) == [500] * 3
+        assert await gateway.statuses(5) == [200, 429, 429, 429, 429]
+        assert (await gateway.ask()).headers["x-ratelimit-limit-requests"] == "1"
 
 
-async def test_a_response_without_usage_is_charged_its_reservation(tmp_path) -> None:
+@pytest.mark.parametrize(
+    ("method", "path", "status"),
+    [
+        ("GET", "/v1/models", 200),
+        ("GET", "/v1/responses/resp_1", 200),
+        ("DELETE", "/v1/responses/resp_1", 200),
+        ("POST", "/v1/responses/resp_1/cancel", 200),
+        ("POST", "/v1/responses/input_tokens", 200),
+        ("POST", "/v1/messages/count_tokens?beta=true", 200),
+        ("POST", "/v1/responses/compact", 429),
+        ("POST", "/v1/messages;/count_tokens", 429),
+        ("POST", "/v1/messages?/count_tokens", 429),
+    ],
+)
+def test_an_exhausted_quota_blocks_only_what_costs(method, path, status) -> None:
+    harness = FilterHarness()
+    exchange = harness.exchange(harness.build(Quota, default={"requests": 0, "tokens": 0}), method=method)
+    exchange.request.set_target(path.encode())
+    exchange.model = "m"
+    assert (status_of(on_body(exchange)) or 200) == status
+
+
+@pytest.mark.parametrize(("path", "status"), [("/v1/chat/completions", 429), ("/mcp", None)])
+def test_a_request_that_names_no_model_needs_tokens_only_at_a_model_api(path, status) -> None:
+    harness = FilterHarness()
+    exchange = harness.exchange(harness.build(Quota, default={"tokens": 0}), target=path)
+    assert status_of(on_body(exchange)) == status
+
+
+@pytest.mark.parametrize(
+    ("path", "reply", "estimate"),
+    [
+        pytest.param("/v1/completions", json_reply({"choices": [{"text": "word"}]}), PROMPT + 1, id="text"),
+        pytest.param("/v1/responses", json_reply({"status": "queued", "output": []}), PROMPT + 700, id="queued"),
+        pytest.param("/v1/images/generations", json_reply({"data": ["A" * 9000]}), PROMPT, id="an image"),
+        pytest.param("/generate", json_reply({"said": "A" * 3988}), PROMPT + 1000, id="an unknown API"),
+        pytest.param("/v1/messages", SSE + sse({"type": "error", "error": {}}), 0, id="an error event"),
+    ],
+)  # fmt: skip
+async def test_a_response_without_usage_is_estimated(tmp_path, path, reply, estimate) -> None:
+    async def answer(_, wire):
+        await wire.send(reply)
+        wire.finish()
+
     async with (
-        backend(json_reply({})) as models,
+        backend(answer) as models,
         front(tmp_path, quota_config(models.port, default=MANY, request_usage=False)) as gateway,
     ):
-        await gateway.ask(stream=True, max_tokens=700)
-        assert (await charged(gateway))[1] > 700
+        await gateway.ask(path=path, stream=True, max_tokens=700)
+        assert await charged(gateway) == (0, estimate)
     assert b"include_usage" not in models.received[0].body
     assert b"accept-encoding" not in models.received[0].fields
 
 
+@pytest.mark.parametrize(("cache", "micro_usd"), [({}, 680), ({"cache_read": 1, "cache_write": 12}, 555)])
+async def test_cached_tokens_are_priced_and_listed(tmp_path, cache, micro_usd) -> None:
+    prices = {"*": {"input": 10, "output": 20, **cache}}
+    async with (
+        backend(json_reply(Call("messages").body())) as models,
+        front(tmp_path, quota_config(models.port, prices=prices)) as gateway,
+    ):
+        await gateway.ask(path="/v1/messages")
+        assert (await gateway.admin("/status")).json()["spend"][0]["micro_usd"] == {"acme": micro_usd}
+        (row,) = (await gateway.admin("/usage")).json()["usage"]
+    assert row == {
+        "tenant": "acme",
+        "model": "shared-model",
+        "requests": 1,
+        "input_tokens": 50,
+        "output_tokens": 9,
+        "cache_read_tokens": 15,
+        "cache_write_tokens": 5,
+        "estimated_tokens": 0,
+    }
+
+
 @pytest.mark.parametrize(
-    ("body", "output", "asks"),
+    ("body", "reserved", "asks"),
     [
         (b'{"max_completion_tokens":10,"n":3}', 30, False),
-        (b'{"max_tokens":-5,"n":"2","stream":"yes"}', 256, False),
+        (b'{"max_tokens":-5,"n":"2","stream":"yes"}', 4 + 256, True),
         (b'{"max_tokens":1' + b"0" * 15 + b"}", 10_000_000, False),
-        (b'{"stream":true,"max_tokens":7,"prompt":"\\ud83d"}', 7, True),
+        (b'{"stream":true,"max_tokens":7,"prompt":"\\ud83d"}', 3 + 7, True),
         (b'{"stream":true,"stream_options":[1]}', 256, True),
-        (b"[", 256, False),
+        (b"[", 1 + 256, False),
+        pytest.param(
+            b'{"stream":true,"n":2,"x":[%b0]}' % (b"[]," * 100_000), 300_029 + 512, True, id="dense"
+        ),
     ],
 )
-def test_odd_requests_still_reserve_tokens(body, output, asks) -> None:
-    request = exchanges.request(body=body)
-    assert TokenMeter(request, 1, 256, ask=True).reserved == len(body) + output
-    assert (b'"include_usage":true' in request.body) is asks
+def test_odd_requests_still_reserve_tokens(body, reserved, asks) -> None:
+    meter = TokenMeter(exchanges.request(body=body), 1, 256)
+    assert (meter.reserved, meter.can_ask) == (reserved, asks)
 
 
-def test_echoed_metadata_cannot_hide_the_usage() -> None:
-    tail = b'{"usage":{"input_tokens":7,"output_tokens":9},"metadata":{"usage":"x","a":"usage"}}'
-    assert parse_usage(tail) == (7, 9)
-
-
-STREAMS = {
-    "chat": (WORD * 3 + USAGE + DONE, WORD * 3 + DONE, ((7, 9), True)),
-    "chat with CRLF": ((WORD + USAGE + DONE).replace(b"\n", b"\r\n"), None, ((7, 9), True)),
-    "no usage": (WORD * 3 + DONE, WORD * 3 + DONE, ((4, 3), False)),
-    "usage in generated text": (
-        b'data: {"choices":[{"delta":{"content":"\\"usage\\":{}"}}]}\n\n',
-        None,
-        ((4, 3), False),
-    ),
-    "responses": (
-        b'data: {"response":{"usage":{"input_tokens":7,"output_tokens":9},"metadata":{"usage":"1"}}}\n\n',
-        None,
-        ((7, 9), True),
-    ),
-    "messages cut short": (
-        b'data: {"message":{"usage":{"input_tokens":7,"output_tokens":1}}}\n\ndata: {"delta":{"text":"12345678"}}\n\n',
-        None,
-        ((7, 3), False),
-    ),
-}
-
-
-@pytest.mark.parametrize("name", STREAMS)
-@given(cuts=st.lists(st.integers(0, 300), max_size=6))
-def test_the_meter_reads_a_stream_however_it_is_split(name, cuts) -> None:
-    stream, shown, result = STREAMS[name]
-    request = exchanges.request(body=b'{"stream":true}')
-    meter, exchange = TokenMeter(request, 4, 256, ask=shown is not None), exchanges.exchange(request)
-    assert meter.begin(Reply(200, [(b"content-type", b"text/event-stream")]))
+@given(st.lists(st.integers(0, 300), max_size=6), st.sampled_from([b"\n", b"\r\n"]))
+def test_only_the_usage_event_is_removed_however_the_stream_is_split(cuts, newline) -> None:
+    before = WORD + sse({"choices": [{"text": USAGE.decode()}], "usage": {"prompt_tokens": 7}})
+    stream, remover = (before + USAGE + DONE).replace(b"\n", newline), UsageEventRemover()
     ends = [*sorted(cuts), len(stream)]
-    sent = b"".join(meter.rewrite(stream[a:b], last=False) for a, b in zip([0, *ends], ends, strict=False))
-    assert sent + meter.rewrite(b"", last=True) == (shown or stream)
-    exchange.status, exchange.upstream, exchange.end = (
-        200,
-        FilterHarness().setup().clusters["east"],
-        End.COMPLETE,
-    )
-    assert meter.result(exchange) == result
+    sent = b"".join(remover.rewrite(stream[a:b], last=False) for a, b in zip([0, *ends], ends, strict=False))
+    assert sent + remover.rewrite(b"", last=True) == (before + DONE).replace(b"\n", newline)
 
 
 @pytest.mark.parametrize(

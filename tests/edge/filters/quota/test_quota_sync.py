@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import re
+import time
 from contextlib import AsyncExitStack
 
 import pytest
 
+from edge.filters.quota.sync import _SCRIPT
+from tests.kit import release
 from tests.kit.backends import backend
 from tests.kit.eventually import eventually
 from tests.kit.stores import PATIENT, USES_100, front, quota_config, redis_server
@@ -69,6 +73,35 @@ async def test_tokens_used_at_one_gateway_count_at_a_new_one(start, server) -> N
     assert await second.statuses(2) == [200, 429]
     await eventually(lambda: stored(server, "t:acme") == 300, "the second has settled")
     assert await first.statuses(1) == [429]
+
+
+async def test_a_lapsed_reservation_is_released_and_a_running_one_is_restored(tmp_path, server) -> None:
+    """The other gateway is the last release's script, which must see and keep the same totals."""
+    source = (release.unpack(tmp_path / "release", "0.2.0") / "edge/filters/quota/sync.py").read_text()
+    old_script, store = (
+        re.findall(r'_SCRIPT: Final = """(.*?)"""', source, re.DOTALL)[0],
+        {"url": server.url, **PATIENT},
+    )
+    async with (
+        backend(lambda _, wire: wire.until_closed()) as models,
+        front(tmp_path / "a", quota_config(models.port, store, default={"tokens": 1000})) as first,
+        front(tmp_path / "b", quota_config(models.port, store, default={"tokens": 1000})) as second,
+    ):
+        _, writer = await first.send(max_tokens=896)
+        await eventually(lambda: stored(server, "t:acme") == 900, "it is reserved")
+        (key,) = server.call("KEYS", "praxis:quota:*")
+        assert server.call("EVAL", old_script, 1, key, "0" * 16, 600, "acme", 2, 300) == [1, 900]
+        refused = await second.ask()
+        assert (refused.status_code, refused.headers["retry-after"]) == (429, "1")
+
+        later = int(time.time()) + 60
+        others = server.call("EVAL", _SCRIPT, 1, key, "1" * 16, 600, later, later, "acme", 0, 0, 0)
+        assert others[1:] == [300, 0]
+        await eventually(lambda: stored(server, "t:acme") == 1200, "its gateway is alive after all")
+        writer.close()
+        await eventually(lambda: stored(server, "t:acme") == 304, "it is settled")
+        assert server.call("EVAL", old_script, 1, key, "0" * 16, 600, "acme", 2, 300) == [1, 4]
+        assert server.call("HGET", key, "leases") == b"{}"
 
 
 async def test_a_stopping_gateway_writes_its_last_counts(tmp_path, server) -> None:

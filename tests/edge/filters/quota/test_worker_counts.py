@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import httpx
@@ -9,15 +10,21 @@ import httpx
 from edge.filters.quota.state import Usage
 from edge.filters.quota.worker_counts import WorkerCounts
 from edge.shared_memory import SharedMemory
+from tests.kit.backends import backend
 from tests.kit.edges import write
-from tests.kit.ports import dead_port, free_port
-from tests.kit.stores import chat, quota_config
+from tests.kit.ports import free_port
+from tests.kit.stores import USES_100, chat, quota_config
 from tests.kit.workers import gateway_process
 
 
-def test_workers_share_a_quota_that_outlives_each_of_them(tmp_path) -> None:
+async def test_workers_share_a_quota_that_outlives_each_of_them(tmp_path) -> None:
+    async with backend(USES_100) as models:
+        await asyncio.to_thread(share_a_quota, tmp_path, models.port)
+
+
+def share_a_quota(tmp_path, backend_port: int) -> None:
     port, admin = free_port(), free_port()
-    config = json.loads(quota_config(dead_port(), default={"requests": 5}))
+    config = json.loads(quota_config(backend_port, default={"requests": 5}))
     config["listeners"][0]["address"], config["admin"]["address"] = f"127.0.0.1:{port}", f"127.0.0.1:{admin}"
     file = write(tmp_path / "config", json.dumps({**config, "runtime": {"threads": 2}}))
 
@@ -43,9 +50,9 @@ def test_tokens_are_shared_within_a_window_only() -> None:
         return usage.other_requests, usage.other_tokens
 
     memory.worker = 0
-    first.add(Usage("acme", 7), 1, 300)
-    first.add(Usage("acme", 7), 0, -200)
+    first.add(Usage("acme", 7), 1, 300, 300)
+    first.add(Usage("acme", 7), 0, -200, -300)
     assert (seen(7), seen(8)) == ((1, 100), (0, 0))
     memory.worker = 0
-    first.add(Usage("acme", 8), 1, 5)
+    first.add(Usage("acme", 8), 1, 5, 0)
     assert (seen(8), seen(7)) == ((1, 5), (0, 0))

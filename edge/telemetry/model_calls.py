@@ -1,0 +1,38 @@
+"""Tell the requests that run a model from those that do not."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from edge.config.paths import normalise
+from edge.wire.messages import Request
+
+_CHAT: Final = b"/v1/chat/completions"
+_READS: Final = frozenset((b"GET", b"HEAD", b"OPTIONS", b"DELETE"))
+_FREE: Final = (
+    b"/count_tokens",
+    b"/input_tokens",
+    b"/tokenize",
+    b"/detokenize",
+    b"/apply-template",
+    b"/cancel",
+)
+MODEL_APIS: Final = (b"/completions", b"/embeddings", b"/responses", b"/responses/compact", b"/v1/messages")
+
+
+def api_path(request: Request) -> bytes:
+    """Return the path as a backend would route it."""
+    return _CHAT if request.path == _CHAT else normalise(request.path).rstrip(b"/")
+
+
+def is_free(request: Request) -> bool:
+    """Return whether a request only lists, retrieves, deletes, cancels or counts tokens."""
+    path = request.path
+    if request.method in _READS:
+        return True
+    return path != _CHAT and path.endswith(_FREE) and normalise(path) == path
+
+
+def runs_model(request: Request, model: str | None) -> bool:
+    """Return whether a request uses tokens. A server with one model does not need it named."""
+    return not is_free(request) and (model is not None or api_path(request).endswith(MODEL_APIS))

@@ -1,0 +1,94 @@
+"""Estimate the tokens of the text that a model read or generated.
+
+Media is recognised by its place in a message, never by how it looks, so text cannot pass for an image.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from edge.telemetry.usage_fields import Event
+
+# Members that hold messages or their parts. In any other, such as a tool's schema, everything is text.
+_PARTS: Final = frozenset((
+    "audio", "choices", "content", "function", "function_call", "input", "message", "messages", "output",
+    "outputs", "prompt", "reasoning_details", "source", "summary", "system", "tool_calls", "variables",
+))  # fmt: skip
+_MEDIA: Final = frozenset((
+    "audio_url", "data", "encrypted_content", "file", "file_data", "file_url", "image", "image_embeds",
+    "image_url", "images", "input_audio", "mask", "media_type", "multimodal_data", "prompt_embeds", "result",
+    "signature", "url", "video_url",
+))  # fmt: skip
+_LABELS: Final = frozenset((
+    "cache_control", "finish_reason", "id", "logprobs", "metadata", "model", "previous_response_id",
+    "prompt_cache_key", "safety_identifier", "status", "stop_reason", "stop_sequence", "stream_options",
+    "type", "user",
+))  # fmt: skip
+_SKIPPED: Final = _MEDIA | _LABELS
+_ROLES: Final = ("user", "assistant", "system", "developer", "tool")  # a template may print any other
+_OUTPUTS: Final = ("choices", "output", "content")
+_UNFINISHED: Final = ("queued", "in_progress")
+
+
+def text_tokens(value: object, bytes_per_token: int) -> int:
+    """Estimate a decoded request, or a part of a response. A number in a list is a token ID."""
+    size = 0
+    pending: list[tuple[object, bool]] = [(value, True)]
+    while pending:
+        value, is_part = pending.pop()
+        if isinstance(value, str):
+            size += _size(value)
+        elif isinstance(value, list):
+            for item in value:
+                if isinstance(item, int):
+                    size += bytes_per_token
+                else:
+                    pending.append((item, is_part))
+        elif isinstance(value, dict):
+            for key, item in value.items():
+                if not is_part:
+                    size += _size(key)
+                    pending.append((item, False))
+                elif _is_text(value, key):
+                    is_arguments = key == "input" and "name" in value and "type" in value and "id" in value
+                    pending.append((item, key in _PARTS and not is_arguments))
+    return -(-size // bytes_per_token)
+
+
+def body_tokens(body: object, bytes_per_token: int) -> int | None:
+    """Estimate the output in a decoded response; None if it shows none, as a background response does."""
+    if isinstance(body, dict) and body.get("status") not in _UNFINISHED:
+        for name in _OUTPUTS:
+            if name in body:
+                return text_tokens(body[name], bytes_per_token)
+    return None
+
+
+def event_tokens(event: Event, bytes_per_token: int) -> int:
+    """Estimate the output that is new in a stream event. Events that repeat text have no delta."""
+    choices = event.choices
+    if choices is None:
+        is_audio = event.type is not None and event.type.endswith("audio.delta")
+        return 0 if is_audio else _delta_tokens(event.delta or event.content, bytes_per_token)
+    tokens = 0
+    for choice in choices:
+        tokens += _delta_tokens(choice.delta or choice.text, bytes_per_token)
+    return tokens
+
+
+def _is_text(part: dict[str, object], key: str) -> bool:
+    if key == "role":
+        return part[key] not in _ROLES
+    return key not in _SKIPPED or (key == "data" and part.get("type") == "text")
+
+
+def _delta_tokens(delta: object, bytes_per_token: int) -> int:
+    if isinstance(delta, dict) and len(delta) == 1:  # nearly every event of a chat
+        content = delta.get("content")
+        if isinstance(content, str):
+            return -(-_size(content) // bytes_per_token)
+    return text_tokens(delta, bytes_per_token)
+
+
+def _size(text: str) -> int:
+    return len(text) if text.isascii() else len(text.encode("utf-8", "surrogatepass"))

@@ -1,0 +1,115 @@
+"""The members of response bodies and stream events that usage depends on, in OpenAI's and Anthropic's APIs.
+
+Apart from `token_usage`, because mypyc cannot compile a Struct.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Annotated, Final
+
+import msgspec
+
+from edge.telemetry.usage_scanner import UsageScanner
+
+_Count = Annotated[int, msgspec.Meta(ge=0, le=10**9)] | None
+
+
+class Details(msgspec.Struct, gc=False):
+    """OpenAI's breakdown of a prompt. The prompt's count includes these."""
+
+    cached_tokens: _Count = None
+    cache_write_tokens: _Count = None
+
+
+class Usage(msgspec.Struct, gc=False):
+    """A `usage` object, or one of the `iterations` in Anthropic's, which have a `type`."""
+
+    prompt_tokens: _Count = None
+    completion_tokens: _Count = None
+    total_tokens: _Count = None
+    prompt_tokens_details: Details | None = None
+    input_tokens: _Count = None
+    output_tokens: _Count = None
+    input_tokens_details: Details | None = None
+    cache_read_input_tokens: _Count = None
+    cache_creation_input_tokens: _Count = None
+    iterations: list[Usage] | None = None
+    type: str | None = None
+
+
+class Nested(msgspec.Struct, gc=False):
+    """The response in a Responses event, or the message in `message_start`."""
+
+    usage: Usage | None = None
+
+
+class Body(msgspec.Struct, gc=False):
+    usage: Usage | None = None
+    response: Nested | str | None = None
+    message: Nested | str | None = None
+
+
+class Choice(msgspec.Struct, gc=False):
+    delta: object = None
+    text: object = None
+
+
+class Event(Body, gc=False):
+    type: str | None = None
+    choices: list[Choice] | None = None
+    delta: object = None
+    content: object = None  # in llama.cpp's own API
+    error: object = None
+
+
+INVALID: Final = (ValueError, msgspec.DecodeError, RecursionError)
+_BODY: Final = msgspec.json.Decoder(Body, strict=False).decode
+_EVENT: Final = msgspec.json.Decoder(Event, strict=False).decode
+_USAGE: Final = msgspec.json.Decoder(Usage, strict=False).decode
+
+
+def read_body(text: bytes) -> Usage | None:
+    """Return the usage in a response body, also if the body is cut short or is not strict JSON."""
+    try:
+        return usage_of(_BODY(text))
+    except INVALID:
+        return _scan(text)
+
+
+def read_event(text: bytes) -> Event:
+    """Decode an event. A client can cause what msgspec rejects: lone surrogates, -Infinity, deep nesting."""
+    try:
+        return _EVENT(text)
+    except INVALID:
+        pass
+    try:
+        return msgspec.convert(read_json(text), Event, strict=False)
+    except INVALID:
+        return Event(_scan(text))
+
+
+def read_json(text: bytes | bytearray) -> object:
+    """Decode JSON as leniently as a provider may. Raises one of INVALID."""
+    try:
+        return msgspec.json.decode(text)
+    except INVALID:
+        return json.loads(text.decode(errors="replace"), strict=False)
+
+
+def usage_of(body: Body) -> Usage | None:
+    nested = body.response or body.message
+    return body.usage or (nested.usage if isinstance(nested, Nested) else None)
+
+
+def scanned_usage(scanner: UsageScanner) -> Usage | None:
+    try:
+        return _USAGE(scanner.found)
+    except INVALID:
+        return None
+
+
+def _scan(text: bytes) -> Usage | None:
+    scanner = UsageScanner()
+    scanner.feed(text)
+    return scanned_usage(scanner)

@@ -1,0 +1,74 @@
+"""Usage by tenant and model for the admin listener, since no metric or log line may name a tenant."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from edge.telemetry.token_usage import UsageReader
+
+OTHER: Final = "*"
+MAX_ROWS: Final = 100_000
+MAX_MODELS: Final = 256  # per tenant, which may invent names if a backend answers to any
+_COLUMNS: Final = (
+    "requests",
+    "input_tokens",
+    "output_tokens",
+    "cache_read_tokens",
+    "cache_write_tokens",
+    "estimated_tokens",
+)
+
+Totals = dict[str, dict[str, list[int]]]
+"""The values of `_COLUMNS` by tenant and model."""
+
+
+class UsageLedger:
+    """Totals since the process started. Past a limit, new names are added up under OTHER."""
+
+    def __init__(self) -> None:
+        self._totals: Totals = {}
+        self._rows = 0
+
+    def add(self, tenant: str, model: str, usage: UsageReader) -> None:
+        row, tokens, estimated = self._row(tenant, model), usage.tokens, usage.estimated
+        row[0] += 1
+        if tokens is not None:
+            row[1] += tokens[0]
+            row[2] += tokens[1]
+            row[3] += usage.cache_read
+            row[4] += usage.cache_write
+        if estimated[0] or estimated[1]:
+            row[1] += estimated[0]
+            row[2] += estimated[1]
+            row[5] += estimated[0] + estimated[1]
+
+    def take(self) -> Totals:
+        """Hand the totals over to another ledger, and start again."""
+        totals, self._totals, self._rows = self._totals, {}, 0
+        return totals
+
+    def merge(self, totals: Totals) -> None:
+        for tenant, models in totals.items():
+            for model, amounts in models.items():
+                row = self._row(tenant, model)
+                for column, amount in enumerate(amounts):
+                    row[column] += amount
+
+    def report(self) -> list[dict[str, object]]:
+        return [
+            {"tenant": tenant or None, "model": model or None, **dict(zip(_COLUMNS, row, strict=True))}
+            for tenant in sorted(self._totals)
+            for model, row in sorted(self._totals[tenant].items())
+        ]
+
+    def _row(self, tenant: str, model: str) -> list[int]:
+        models = self._totals.get(tenant)
+        if models is None:
+            models = self._totals.setdefault(tenant if self._rows < MAX_ROWS else OTHER, {})
+        row = models.get(model)
+        if row is None:
+            if self._rows >= MAX_ROWS or len(models) >= MAX_MODELS:
+                model = OTHER
+            self._rows += model not in models
+            row = models.setdefault(model, [0] * len(_COLUMNS))
+        return row
