@@ -1,7 +1,8 @@
 """Replace the client's credential with the provider's at the last hop.
 
-A cluster from a topology brings its own credential. Otherwise the route names one as `namespace/name/key`, or
-the default applies. Secrets are read when the configuration is built and never appear in a repr or log.
+A cluster from a topology brings its own credential. Otherwise the route names one as `namespace/name/key`, a
+credential lists the cluster, or the default applies. Secrets are read when the configuration is built and
+never appear in a repr or log.
 """
 
 from __future__ import annotations
@@ -36,13 +37,17 @@ class CredentialInject(_FilterMetadata):
     """The credential filter.
 
     fields: maps a credential reference to the header to set.
-    by_cluster: the same for topology clusters with a credential; None if its file is unusable.
+    listed: the reference of the credential that lists a cluster.
+    restricted: those references, which no other cluster gets.
+    by_cluster: the header for topology clusters with a credential; None if its file is unusable.
     generated: all topology clusters. They never get the default credential.
     """
 
     fields: Mapping[str, tuple[bytes, bytes]] = field(repr=False)
     default: str | None
     traits: Traits
+    listed: Mapping[str, str]
+    restricted: frozenset[str]
     by_cluster: Mapping[str, tuple[bytes, bytes] | None] = field(default_factory=dict, repr=False)
     generated: frozenset[str] = frozenset()
 
@@ -52,16 +57,23 @@ class CredentialInject(_FilterMetadata):
             each.reference: _field(each, each.file, context.files, "credentials", index, "file")
             for index, each in enumerate(options.credentials)
         }
-        traits = Traits(
-            reads=frozenset({"cluster", "credential"} if options.default is None else {"cluster"})
-        )
-        if topology := context.topology:
-            return cls(
-                fields, options.default, traits, _cluster_fields(topology), frozenset(topology.upstreams)
-            )
-        if not fields:
+        listed = {name: each.reference for each in options.credentials for name in each.clusters}
+        for index, each in enumerate(options.credentials):
+            for name in each.clusters:
+                if not context.may_have_cluster(name):
+                    raise FilterConfigError(f"no cluster {name!r}", "credentials", index, "clusters")
+        topology, needs_route = context.topology, options.default is None and not listed
+        if not fields and not topology:
             raise FilterConfigError("is required unless the gateway has a topology", "credentials")
-        return cls(fields, options.default, traits)
+        return cls(
+            fields,
+            options.default,
+            Traits(reads=frozenset({"cluster", "credential"} if needs_route else {"cluster"})),
+            listed,
+            frozenset(listed.values()),
+            _cluster_fields(topology) if topology else {},
+            frozenset(topology.upstreams if topology else ()),
+        )
 
     def on_body(self, exchange: Exchange) -> Response | None:
         fields, cluster = exchange.request.fields, exchange.cluster or ""
@@ -71,10 +83,11 @@ class CredentialInject(_FilterMetadata):
             if pair is None:
                 exchange.skip_candidate(Cause.NO_ENDPOINT)
         else:
-            reference = exchange.credential or (None if cluster in self.generated else self.default)
+            own = self.listed.get(cluster)
+            reference = exchange.credential or own or (None if cluster in self.generated else self.default)
             if reference is None:
                 return None
-            pair = self.fields.get(reference)
+            pair = None if reference != own and reference in self.restricted else self.fields.get(reference)
         if pair is None:
             return refuse(exchange, 503, "credential_unavailable", retry_after_s=1)
         fields[pair[0]] = pair[1]

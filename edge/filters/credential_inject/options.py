@@ -14,7 +14,11 @@ Part = Annotated[str, Field(min_length=1, max_length=256, pattern=r"^[A-Za-z0-9.
 
 
 class Credential(StrictModel):
-    """A token file. `header` applies to the api_key strategy; bearer_token always sets Authorization."""
+    """A token file.
+
+    header: for the api_key strategy; bearer_token always sets Authorization.
+    clusters: these get it unless the route names another, and no other cluster ever does.
+    """
 
     name: Part
     namespace: Part = "default"
@@ -22,6 +26,7 @@ class Credential(StrictModel):
     strategy: Literal["bearer_token", "api_key"] = "bearer_token"
     header: HeaderName = "x-api-key"
     file: FilePath
+    clusters: Annotated[list[str], Field(min_length=1, max_length=1024)] = Field(default_factory=list)
 
     @property
     def reference(self) -> str:
@@ -43,4 +48,9 @@ class Options(StrictModel):
             raise ValueError("a credential appears twice")
         if self.default is not None and self.default not in references:
             raise ValueError(f"default {self.default!r} is not one of {', '.join(references[:8])}")
+        clusters = [cluster for credential in self.credentials for cluster in set(credential.clusters)]
+        if len(set(clusters)) != len(clusters):
+            raise ValueError("a cluster appears in two credentials")
+        if any(each.clusters and each.reference == self.default for each in self.credentials):
+            raise ValueError("the default goes to every cluster, so it cannot list clusters")
         return self

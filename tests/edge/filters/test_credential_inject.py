@@ -47,6 +47,37 @@ def test_a_default_is_for_routes_that_name_none(token: Path) -> None:
     assert field_of(exchange, "authorization") == "Bearer canary-token"
 
 
+@pytest.mark.parametrize(
+    ("cluster", "named", "status", "sent"),
+    [
+        ("east", None, None, "Bearer canary-token"),
+        ("east", "grid/sim/token", None, "Bearer canary-token"),
+        ("west", None, None, None),
+        ("west", "grid/sim/token", 503, None),
+    ],
+)
+def test_a_credential_that_lists_clusters_goes_only_to_them(token, cluster, named, status, sent) -> None:
+    bench = FilterHarness()
+    exchange = bench.exchange(bench.build(CredentialInject, **options(token, clusters=["east"])))
+    exchange.cluster, exchange.credential = cluster, named
+    assert (status_of(on_body(exchange)), field_of(exchange, "authorization")) == (status, sent)
+
+
+@pytest.mark.parametrize(
+    ("lists", "default", "said"),
+    [
+        ([["nowhere"]], None, "no cluster 'nowhere'"),
+        ([[]], None, "at least 1 item"),
+        ([["east"], ["east"]], None, "in two credentials"),
+        ([["east"]], "default/0/token", "cannot list clusters"),
+    ],
+)
+def test_an_unclear_list_of_clusters_is_refused(token, lists, default, said) -> None:
+    credentials = [{"name": str(n), "file": str(token), "clusters": each} for n, each in enumerate(lists)]
+    with pytest.raises((FilterConfigError, ValueError), match=said):
+        FilterHarness().build(CredentialInject, credentials=credentials, default=default)
+
+
 def test_an_api_key_has_its_own_header(token: Path) -> None:
     bench = FilterHarness()
     made = bench.build(CredentialInject, default="grid/sim/token", **options(token, strategy="api_key"))
