@@ -25,8 +25,16 @@ _PROBE_S: Final = 0.5
 _RETRY_S: Final = 0.25
 _FEED_BLOCK_MS: Final = 2_000
 _FEED_BATCH: Final = 512
-# A scripted write, because a replica, a full server or a narrow ACL still answers PING.
+# A scripted write, because a replica, a full server or a narrow ACL still answers PING. It names two
+# keys of different slots, which even a cluster of one node refuses.
 _PROBE: Final = "return redis.call('SET', KEYS[1], 1, 'PX', 10000)"
+
+
+def _check(replies: list[object]) -> None:
+    from edge.store.connection import StoreFailure
+
+    if None in replies:
+        raise StoreFailure("write_refused")
 
 
 class Waiter:
@@ -125,17 +133,17 @@ class Store:
                 self._woken.clear()
                 try:
                     if not self._is_up or time.monotonic() - probed_at >= _PROBE_S:
-                        if await connection.execute([("EVAL", _PROBE, 1, plan.key("probe"))]) == [None]:
-                            raise StoreFailure("write_refused")
+                        await self._probe(connection, self._plan or plan)
                         probed_at = time.monotonic()
-                        self._mark_up()
                     await self._send_batch(connection)
+                    self._mark_up()
                 except Exception as error:  # neither a reply nor a bug may stop the gateway
                     reason = str(error)
                     if not isinstance(error, StoreFailure):
                         reason = "protocol"
                         log.exception("store exchange failed")
                     self._mark_down(reason)
+                    await connection.close()  # after a failover, the address leads to another server
                     if self._is_stopping:
                         return
                     await asyncio.sleep(_RETRY_S)
@@ -147,6 +155,10 @@ class Store:
                 timer.cancel()
         finally:
             await connection.close()
+
+    async def _probe(self, connection: StoreConnection, plan: StorePlan) -> None:
+        own = "EVAL", _PROBE, 2, plan.key("probe"), plan.key("probe:{slot}")
+        _check(await connection.execute([own, *plan.probes]))
 
     async def _send_batch(self, connection: StoreConnection) -> None:
         users = self._plan.users if self._plan else ()
@@ -162,6 +174,7 @@ class Store:
             for command, reply in zip(commands, replies, strict=True):
                 self.metrics.store_commands.add("failed" if reply is None else "ok")
                 command.done(reply)
+        _check(replies)
 
     async def _follow(self, plan: StorePlan) -> None:
         """Read the change feed on a second connection, resuming after an outage where it left off."""
@@ -185,6 +198,7 @@ class Store:
                     if streams or time.monotonic() - began > _RETRY_S:
                         continue
                     self.metrics.store_commands.add("failed")  # XREAD was rejected, or it would have blocked
+                    await connection.close()
                 except StoreFailure:
                     pass  # the other connection reports outages
                 except Exception:

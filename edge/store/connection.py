@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from redis import exceptions
@@ -17,7 +19,7 @@ class StoreFailure(Exception):
 
 
 class StoreConnection:
-    """Connects on first use and after each failure."""
+    """Connects on first use and after each failure, with the TLS files as they are then."""
 
     def __init__(self, settings: StoreSettings) -> None:
         options = settings.options
@@ -27,7 +29,7 @@ class StoreConnection:
             "ssl_keyfile": options.key_file,
             "ssl_check_hostname": True,
         }
-        pool = ConnectionPool.from_url(
+        self._pool = ConnectionPool.from_url(
             options.url,
             password=settings.password,
             protocol=2,
@@ -35,11 +37,15 @@ class StoreConnection:
             socket_connect_timeout=None,
             **(tls if options.url.startswith("rediss://") else {}),
         )
-        self._connection = pool.make_connection()  # type: ignore[no-untyped-call]
+        self._files = [file for file in (options.ca_file, options.cert_file, options.key_file) if file]
+        self._versions: list[object] | None = None
+        self._connection: Any = None
         self._timeout_s = options.down_after_ms / 1000
 
     async def execute(self, commands: Sequence[Arguments], blocks_s: float = 0.0) -> list[Any]:
         """Return the replies, with None for a command that the server rejected. Raises StoreFailure."""
+        if self._connection is None or not self._connection.is_connected:
+            self._renew()
         connection = self._connection
         try:
             async with asyncio.timeout(self._timeout_s + blocks_s):
@@ -50,13 +56,32 @@ class StoreConnection:
             raise StoreFailure(_reason(error)) from None
 
     async def close(self) -> None:
-        await self._connection.disconnect(nowait=True)
+        if self._connection is not None:
+            await self._connection.disconnect(nowait=True)
+
+    def _renew(self) -> None:
+        """A redis-py connection keeps its TLS context, which is too slow to build for every attempt."""
+        versions: list[object] = []
+        for file in self._files:
+            with suppress(OSError):
+                found = Path(file).stat()
+                versions.append((found.st_ino, found.st_mtime_ns, found.st_size))
+        if versions != self._versions:
+            self._versions = versions
+            self._connection = self._pool.make_connection()  # type: ignore[no-untyped-call]
 
     async def _read(self) -> Any:
         try:
             return await self._connection.read_response()
-        except exceptions.ResponseError:
+        except exceptions.ResponseError as error:
+            if _is_cluster(error):
+                raise
             return None
+
+
+def _is_cluster(error: Exception) -> bool:
+    kinds = exceptions.AskError, exceptions.ClusterCrossSlotError, exceptions.ClusterDownError
+    return isinstance(error, kinds) or "in cluster mode" in str(error)
 
 
 def _reason(error: Exception) -> str:
@@ -64,4 +89,6 @@ def _reason(error: Exception) -> str:
         return "timeout"
     if isinstance(error, exceptions.AuthenticationError):
         return "authentication"
+    if _is_cluster(error):
+        return "cluster_mode"
     return "connection" if isinstance(error, OSError | exceptions.ConnectionError) else "protocol"

@@ -39,11 +39,13 @@ class StorePlan:
     """What one configuration wants from the store. Filters add themselves while they are built.
 
     followers: called with the key and value of each entry that any gateway appends to the change feed.
+    probes: commands that must succeed before the store is up; they use what the users' commands need.
     """
 
     settings: StoreSettings
     users: list[StoreUser] = field(default_factory=list)
     followers: list[Callable[[bytes, bytes], None]] = field(default_factory=list)
+    probes: list[Arguments] = field(default_factory=list)
 
     def key(self, name: str) -> bytes:
         return f"{self.settings.options.key_prefix}:{name}".encode()

@@ -208,7 +208,10 @@ class EdgeMetrics:
         self.store_failures = registry.counter(
             "praxis_store_failures_total",
             "Failed attempts to reach the shared store.",
-            Label("reason", {"timeout", "connection", "authentication", "write_refused", "protocol"}),
+            Label(
+                "reason",
+                {"timeout", "connection", "authentication", "write_refused", "cluster_mode", "protocol"},
+            ),
         )
         self.store_commands = registry.counter(
             "praxis_store_commands_total",

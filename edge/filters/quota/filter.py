@@ -20,7 +20,7 @@ from edge.filters.quota.meter import TokenMeter
 from edge.filters.quota.options import Limits, Options
 from edge.filters.quota.spend import SpendCounter
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
-from edge.filters.quota.sync import QuotaSync
+from edge.filters.quota.sync import QuotaSync, probe
 from edge.filters.quota.usage_event import UsageEventRemover
 from edge.filters.quota.worker_counts import WorkerCounts
 from edge.telemetry.metrics import EdgeMetrics
@@ -101,6 +101,7 @@ class Quota(_FilterMetadata):
                 key.decode(), QuotaSync, partial(QuotaSync, store, counts, key, context.wall)
             )
             plan.users.append(sync)
+            plan.probes.append(probe(plan.key("probe:quota")))
         elif state.shared is not None:
             workers = state.get_or_create(name, WorkerCounts, partial(WorkerCounts, state.shared, name))
         if options.prices:

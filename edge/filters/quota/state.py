@@ -32,6 +32,7 @@ class Usage:
     other_*: through all other processes, as of the store's last answer.
     unsynced_*: charged here since the counts that the store last confirmed.
     is_synced: the store has answered at least once.
+    stored: the store's last settled requests and tokens, in total and then of this process.
     """
 
     __slots__ = (
@@ -41,6 +42,7 @@ class Usage:
         "other_requests",
         "other_tokens",
         "requests",
+        "stored",
         "tenant",
         "tokens",
         "unsynced_requests",
@@ -53,6 +55,7 @@ class Usage:
         self.requests = self.tokens = self.other_requests = self.other_tokens = 0
         self.held = self.other_held = self.unsynced_requests = self.unsynced_tokens = 0
         self.is_synced = False
+        self.stored: tuple[int, int, int, int] = (0, 0, 0, 0)
 
     def add(self, requests: int, tokens: int, held: int) -> None:
         """Charge, or refund with negative amounts. held: the part of *tokens* that is a reservation."""

@@ -8,6 +8,10 @@ tokens. A share has the writer in front. `leases` has a deadline for each writer
 writer's `held` lists their tenants. Any process releases those of a writer whose deadline has passed; if that
 writer was only slow, it restores them. The script uses the commands of 0.2.0, so that an ACL needs no change.
 Gateways of 0.2.0 know only `r:` and `t:`, and see such a release as a lower total.
+
+After a loss of data, the shares of processes that have ended are missing. So each process also reports the
+total that it last read (`seen`) and its own part of it (`claimed`). The highest total, less all claims, is
+the share of the writer `lost`.
 """
 
 from __future__ import annotations
@@ -20,14 +24,14 @@ from typing import Final
 
 from edge.filters.quota.state import Usage, WindowCounts
 from edge.store.client import Store, Waiter
-from edge.store.settings import Command
+from edge.store.settings import Arguments, Command
 
 _MAX_BATCH: Final = 512  # tenants per exchange
 _REFRESH_S: Final = 1.0
 _GRACE_S: Final = 60  # a window's hash outlives it, for gateways whose clocks are behind
 _LEASE_S: Final = 5  # renewed by every command
 
-# ARGV: writer, TTL, now, deadline, then (tenant, requests, tokens, held)...
+# ARGV: writer, TTL, now, deadline, then (tenant, requests, tokens, held, *Usage.stored)...
 # Returns the other writers' (requests, tokens, held)...
 _SCRIPT: Final = """
 local me, now = ARGV[1], tonumber(ARGV[3])
@@ -54,7 +58,16 @@ for writer, deadline in pairs(leases) do
   end
 end
 local others = {}
-for i = 5, #ARGV, 4 do
+for i = 5, #ARGV, 8 do
+  if not get(me .. 'r:' .. ARGV[i]) and (ARGV[i + 4] ~= '0' or ARGV[i + 5] ~= '0') then
+    for j, kind in ipairs({'r:', 't:'}) do
+      local field = kind .. ARGV[i]
+      local seen = math.max(tonumber(get('seen' .. field)) or 0, tonumber(ARGV[i + 3 + j]))
+      local claimed = (tonumber(get('claimed' .. field)) or 0) + ARGV[i + 5 + j]
+      redis.call('HSET', KEYS[1], 'seen' .. field, seen, 'claimed' .. field, claimed)
+      share('lost', field, math.max(0, seen - claimed))
+    end
+  end
   for j, kind in ipairs({'r:', 't:', 'h:'}) do
     others[#others + 1] = share(me, kind .. ARGV[i], tonumber(ARGV[i + j]))
   end
@@ -66,7 +79,13 @@ redis.call('EXPIRE', KEYS[1], ARGV[2])
 return others
 """
 
-_Sent = tuple[Usage, int, int, list[Waiter]]
+_Sent = tuple[Usage, int, int, tuple[int, int], list[Waiter]]
+"""A tenant in a batch: its unsynced requests and tokens, its settled ones, and who waits."""
+
+
+def probe(key: bytes) -> Arguments:
+    """Return a command that runs the script on a scratch *key*."""
+    return "EVAL", _SCRIPT, 1, key, "probe", 10, 0, 0
 
 
 class QuotaSync:
@@ -95,7 +114,8 @@ class QuotaSync:
         by_window: dict[int, list[_Sent]] = {}
         for usage in self._due():
             self._changed.pop(usage, None)
-            sent = usage, usage.unsynced_requests, usage.unsynced_tokens, self._waiting.pop(usage, [])
+            settled, waiters = (usage.requests, usage.tokens - usage.held), self._waiting.pop(usage, [])
+            sent = usage, usage.unsynced_requests, usage.unsynced_tokens, settled, waiters
             by_window.setdefault(usage.window, []).append(sent)
         if self._waiting or self._changed:
             self.store.wake()
@@ -125,14 +145,19 @@ class QuotaSync:
         arguments: list[bytes | str | int] = ["EVAL", _SCRIPT, 1, key, writer, ttl_s, now, now + _LEASE_S]
         for usage, *_ in batch:
             arguments += usage.tenant.encode(errors="surrogatepass"), usage.requests, usage.tokens, usage.held
+            arguments += usage.stored
         return Command(arguments, partial(self._done, batch))
 
     def _done(self, batch: list[_Sent], others: list[int] | None) -> None:
-        for at, (usage, requests, tokens, waiters) in enumerate(batch):
-            if others is not None:
+        for at, (usage, requests, tokens, settled, waiters) in enumerate(batch):
+            if others is None:
+                self.mark(usage)
+            else:
                 usage.other_requests, usage.other_tokens, usage.other_held = others[3 * at : 3 * at + 3]
                 usage.unsynced_requests -= requests
                 usage.unsynced_tokens -= tokens
                 usage.is_synced = True
+                all_tokens = settled[1] + usage.other_tokens - usage.other_held
+                usage.stored = settled[0] + usage.other_requests, all_tokens, settled[0], settled[1]
             for waiter in waiters:
                 waiter.finish("failed" if others is None else "answered")

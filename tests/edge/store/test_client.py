@@ -109,6 +109,71 @@ async def test_a_server_that_refuses_writes_is_down(tmp_path) -> None:
             await gateway.sees_store(up=True)
 
 
+async def test_a_demoted_primary_is_left_for_a_new_connection(tmp_path) -> None:
+    """The address is a link to a Unix socket, which moves as a Service's endpoint does."""
+    with (
+        tempfile.TemporaryDirectory() as short,
+        redis_server(tmp_path, "--unixsocket", f"{short}/old") as old,
+        redis_server(tmp_path, "--unixsocket", f"{short}/new") as new,
+    ):
+        address = Path(short) / "primary"
+        address.symlink_to("old")
+        async with front(
+            tmp_path, quota_config(1, {"url": f"unix://{address}", **PATIENT}, default=LIMIT)
+        ) as gateway:
+            await gateway.sees_store(up=True)
+            old.call("REPLICAOF", "127.0.0.1", dead_port())
+            await gateway.sees_store(up=False)
+            address.unlink()
+            address.symlink_to("new")
+            await gateway.sees_store(up=True)
+            assert new.call("EXISTS", "praxis:probe")
+
+
+async def test_the_store_is_up_only_if_it_can_count(tmp_path) -> None:
+    with redis_server(tmp_path) as server:
+        needed = ("+eval", "+set", "+hmget", "+expire", "+acl", "+@connection")
+        server.call("ACL", "SETUSER", "default", "-@all", *needed)
+        async with front(tmp_path, quota_config(1, {"url": server.url, **PATIENT}, default=LIMIT)) as gateway:
+            await gateway.sees_store(up=False)
+            assert gateway.edge.process.store.status().last_failure == "write_refused"
+            server.call("ACL", "SETUSER", "default", "+hset")
+            await gateway.sees_store(up=True)
+
+
+@pytest.mark.parametrize(("database", "has_slots"), [(0, False), (0, True), (1, False)])
+async def test_cluster_mode_is_refused_by_name(tmp_path, database, has_slots) -> None:
+    with redis_server(tmp_path, "--cluster-enabled", "yes", "--cluster-port", str(free_port())) as server:
+        if has_slots:
+            server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        store = {"url": f"redis://127.0.0.1:{server.port}/{database}", **PATIENT}
+        async with front(tmp_path, quota_config(1, store, default=LIMIT)) as gateway:
+            await gateway.sees_store(up=False)
+            assert gateway.edge.process.store.status().last_failure == "cluster_mode"
+
+
+async def test_rotated_certificates_are_used_without_a_reload(tmp_path) -> None:
+    def issue() -> list[str]:
+        authority = Authority(tmp_path)
+        leaf = authority.leaf("127.0.0.1", file="both")
+        return [str(leaf.certificate), str(leaf.key), str(authority.path)]
+
+    port, files = free_port(), issue()
+    flags = zip(("--tls-cert-file", "--tls-key-file", "--tls-ca-cert-file"), files, strict=True)
+    store = dict(zip(("cert_file", "key_file", "ca_file"), files, strict=True))
+    store |= {"url": f"rediss://127.0.0.1:{port}", **PATIENT}
+    with redis_server(
+        tmp_path, "--tls-port", str(port), *(word for pair in flags for word in pair)
+    ) as server:
+        async with front(tmp_path, quota_config(1, store, default=LIMIT)) as gateway:
+            await gateway.sees_store(up=True)
+            server.kill()
+            await gateway.sees_store(up=False)
+            assert issue() == files
+            server.start()
+            await gateway.sees_store(up=True)
+
+
 @pytest.mark.parametrize(("name", "up"), [("127.0.0.1", True), ("another.test", False)])
 async def test_tls_verifies_the_servers_name(tmp_path, name, up) -> None:
     authority, port = Authority(tmp_path), free_port()

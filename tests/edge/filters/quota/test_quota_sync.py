@@ -95,13 +95,34 @@ async def test_a_lapsed_reservation_is_released_and_a_running_one_is_restored(tm
         assert (refused.status_code, refused.headers["retry-after"]) == (429, "1")
 
         later = int(time.time()) + 60
-        others = server.call("EVAL", _SCRIPT, 1, key, "1" * 16, 600, later, later, "acme", 0, 0, 0)
+        others = server.call("EVAL", _SCRIPT, 1, key, "1" * 16, 600, later, later, "acme", *[0] * 7)
         assert others[1:] == [300, 0]
         await eventually(lambda: stored(server, "t:acme") == 1200, "its gateway is alive after all")
         writer.close()
         await eventually(lambda: stored(server, "t:acme") == 304, "it is settled")
         assert server.call("EVAL", old_script, 1, key, "0" * 16, 600, "acme", 2, 300) == [1, 4]
         assert server.call("HGET", key, "leases") == b"{}"
+
+
+async def test_a_store_that_lost_its_data_gets_back_the_share_of_a_stopped_gateway(
+    tmp_path, start, server
+) -> None:
+    options = {"default": {"requests": 9, "tokens": 10**6}, "overshoot_percent": 0}
+    config = quota_config(start.models.port, {"url": server.url, **PATIENT}, **options)
+    async with front(tmp_path / "stopped", config) as stopped:
+        await stopped.statuses(4)
+    gateways = [await start(**options), await start(**options)]
+    for total in (6, 8):
+        assert [await each.statuses(1) for each in gateways] == [[200], [200]]
+        await eventually(lambda n=total: stored(server, "t:acme") == 100 * n, "all is settled")
+        server.call("FLUSHALL")
+
+        def restored(n=total) -> bool:
+            totals = [stored(server, field) for field in ("claimedr:acme", "r:acme", "t:acme")]
+            return totals == [n - 4, n, 100 * n]
+
+        await eventually(restored, "both have refilled it, and nothing counts twice")
+    assert await gateways[0].statuses(2) == [200, 429]
 
 
 async def test_a_stopping_gateway_writes_its_last_counts(tmp_path, server) -> None:
