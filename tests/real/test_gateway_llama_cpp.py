@@ -68,7 +68,8 @@ async def test_the_anthropic_client_streams_a_message(grid):
         message = await stream.get_final_message()
     assert "Paris" in message.content[0].text
     (line,) = await grid.access_log(1)
-    assert tokens(line) == (message.usage.input_tokens, message.usage.output_tokens)
+    prompt = message.usage.input_tokens + (message.usage.cache_read_input_tokens or 0)
+    assert tokens(line) == (prompt, message.usage.output_tokens)
 
 
 async def test_the_engines_own_error_reaches_the_client(client):

@@ -144,6 +144,8 @@ async def test_the_store_is_up_only_if_it_can_count(tmp_path) -> None:
 @pytest.mark.parametrize(("database", "has_slots"), [(0, False), (0, True), (1, False)])
 async def test_cluster_mode_is_refused_by_name(tmp_path, database, has_slots) -> None:
     with redis_server(tmp_path, "--cluster-enabled", "yes", "--cluster-port", str(free_port())) as server:
+        if database and "valkey_version" in server.call("INFO"):
+            pytest.skip("a Valkey cluster says only that it has no such database")
         if has_slots:
             server.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         store = {"url": f"redis://127.0.0.1:{server.port}/{database}", **PATIENT}
