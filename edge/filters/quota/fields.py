@@ -13,13 +13,12 @@ from edge.telemetry.usage_fields import INVALID, read_json
 _LIMITS: Final = ("max_tokens", "max_completion_tokens", "max_output_tokens")
 _TRUE: Final = ("true", "1", "1.0", "yes", "on", "t", "y")  # as pydantic, and so vLLM, reads a boolean
 _MAX_CONTAINERS: Final = 100_000  # decoding more would stall the other requests
+_MAX_COMMAS: Final = 500_000
 
 
 def read_request(body: bytes | bytearray, bytes_per_token: int) -> tuple[bool, int, int, int]:
     """Return whether a request streams, its estimated prompt, its output limit or 0, and its choices."""
-    request = None
-    if len(body) <= 2 * _MAX_CONTAINERS or body.count(b"[") + body.count(b"{") <= _MAX_CONTAINERS:
-        request = _decoded(body)
+    request = None if _is_dense(body) else _decoded(body)
     if isinstance(request, dict):
         prompt = text_tokens(request, bytes_per_token)
     else:
@@ -41,6 +40,12 @@ def with_usage(body: bytes | bytearray) -> bytes | None:
         return msgspec.json.encode({**members, "stream_options": asked})
     except UnicodeError:  # a key with a lone surrogate
         return None
+
+
+def _is_dense(body: bytes | bytearray) -> bool:
+    if len(body) <= 2 * _MAX_CONTAINERS:
+        return False
+    return body.count(b"[") + body.count(b"{") > _MAX_CONTAINERS or body.count(b",") > _MAX_COMMAS
 
 
 def _count(value: object) -> int:

@@ -237,6 +237,7 @@ async def test_cached_tokens_are_priced_and_listed(tmp_path, cache, micro_usd) -
         (b'{"stream":true,"max_tokens":7,"prompt":"\\ud83d"}', 3 + 7, True),
         (b'{"stream":true,"stream_options":[1]}', 256, True),
         (b"[", 1 + 256, False),
+        pytest.param(b'{"x":[%b0]}' % (b"0," * 500_001), 1_000_011 + 256, False, id="long"),
         pytest.param(
             b'{"stream":true,"n":2,"x":[%b0]}' % (b"[]," * 100_000), 300_029 + 512, True, id="dense"
         ),
