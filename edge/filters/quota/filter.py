@@ -112,6 +112,10 @@ class Quota(_FilterMetadata):
         return cls(options, default, tenants, counts, sync, workers, spend, context.metrics, context.wall)
 
     def on_body(self, exchange: Exchange) -> Response | None:
+        return self._admit(exchange, may_ask=True)
+
+    def _admit(self, exchange: Exchange, *, may_ask: bool) -> Response | None:
+        """may_ask: reservations elsewhere may have ended, so ask the store before they refuse a request."""
         tenant = exchange.tenant or ""
         allowance, usage, sync = self.tenants.get(tenant, self.default), None, self.sync
         costs_nothing = is_free(exchange.request)
@@ -123,7 +127,7 @@ class Quota(_FilterMetadata):
         self.charges[exchange] = charge
         if costs_nothing:
             return None
-        refusal = None if usage is None else self._check(exchange, charge, usage)
+        refusal = None if usage is None else self._check(exchange, charge, usage, may_ask)
         if refusal is not None:
             return refusal
         if charge.runs_model and (allowance.tokens != UNLIMITED or self.spend is not None):
@@ -195,11 +199,15 @@ class Quota(_FilterMetadata):
         if self.sync is not None:
             self.sync.mark(usage)
 
-    def _check(self, exchange: Exchange, charge: Charge, usage: Usage) -> Response | None:
-        """Refuse a request by what this process knows already."""
+    def _check(self, exchange: Exchange, charge: Charge, usage: Usage, may_ask: bool) -> Response | None:
+        """Refuse a request by what this process knows already, or have it checked again."""
         sync, exceeded = self.sync, charge.exceeded(usage)
         if sync is not None:
             sync.mark(usage)
+            is_certain = usage.tokens + usage.other_tokens - usage.other_held >= charge.allowance.tokens
+            if exceeded == "token" and not is_certain and may_ask and sync.store.is_usable:
+                sync.wait(usage, partial(self._ask_again, exchange))
+                return WAIT
         if exceeded is not None:
             return self._refuse(exchange, exceeded, charge, usage)
         if sync is not None and not sync.store.is_usable and self.options.on_store_failure == "reject":
@@ -233,6 +241,9 @@ class Quota(_FilterMetadata):
         if body is not None:
             request.body, exchange.rewriter = body, UsageEventRemover()
         return meter
+
+    def _ask_again(self, exchange: Exchange, _is_answered: bool) -> None:
+        exchange.resume(partial(self._admit, exchange, may_ask=False))
 
     def _resume(self, exchange: Exchange, charge: Charge, usage: Usage, is_answered: bool) -> None:
         exchange.resume(partial(self._confirm, exchange, charge, usage, is_answered))

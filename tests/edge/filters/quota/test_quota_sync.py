@@ -125,6 +125,20 @@ async def test_a_store_that_lost_its_data_gets_back_the_share_of_a_stopped_gatew
     assert await gateways[0].statuses(2) == [200, 429]
 
 
+async def test_a_reservation_that_ended_elsewhere_refuses_nobody(start, server) -> None:
+    gateway = await start({"sync_interval_ms": 10_000}, default={"tokens": 1000}, overshoot_percent=0)
+    assert await gateway.statuses(1) == [200]
+    (key,) = server.call("KEYS", "praxis:quota:*")
+
+    def hold_elsewhere(tokens: int) -> None:
+        server.call("EVAL", _SCRIPT, 1, key, "other", 600, 0, 2**40, "acme", 1, tokens, tokens, 0, 0, 0, 0)
+
+    hold_elsewhere(5000)
+    assert await gateway.statuses(3) == [429] * 3
+    hold_elsewhere(0)
+    assert await gateway.statuses(1) == [200]
+
+
 async def test_a_stopping_gateway_writes_its_last_counts(tmp_path, server) -> None:
     store = {"url": server.url, **PATIENT, "sync_interval_ms": 10_000}
     async with (
