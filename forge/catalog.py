@@ -17,6 +17,7 @@ from forge.kinds import (
     network,
     secret,
     service,
+    volume,
 )
 from forge.kinds.steps import kind as step
 from forge.plan.interfaces.files import Files
@@ -33,6 +34,7 @@ Resolver: TypeAlias = "Callable[[Environment, PlanContext, Key], Desired]"
 KINDS: Mapping[str, ResourceKind] = {
     "network": network,
     "image": image,
+    "volume": volume,
     "authority": authority,
     "certificate": certificate,
     "secret": secret,

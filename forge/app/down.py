@@ -22,11 +22,12 @@ from forge.app.reconcile.journal import Journal
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.up import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
+from forge.plan.data import is_named_volume, with_data_loss
 from forge.plan.diff import removal
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.order import removal_order
 from forge.plan.reports.run import RunOutcome
-from forge.plan.values import Key, Observed, Plan
+from forge.plan.values import Key, Observed, Plan, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.state import registry
 from forge.state.lock import sweep as sweep_directory
@@ -65,15 +66,17 @@ def down(
         return None
     factories = request.factories(lab, state.owner)
     if dry_run:
-        plan, _ = _plan(state, factories)
+        plan, _ = _plan(lab, state, factories)
         listener.plan(plan)
+        _note_kept(plan, listener)
         return replace(plan, steps=()), RunOutcome((), {}, {}, {})
     with lab.locked(state.owner.environment, "praxis-forge down", listener.note, cancel.is_set):
         state = lab.store.read()
         if state is None:
             return None
-        plan, observed = _plan(state, factories)
+        plan, observed = _plan(lab, state, factories)
         listener.plan(plan)
+        _note_kept(plan, listener)
         return plan, _run(lab, state, plan, observed, listener, cancel, parallel, factories)
 
 
@@ -86,7 +89,7 @@ def plan_cluster_deletion(
     if name not in clusters:
         hint = f"available clusters: {', '.join(clusters) or 'none'}"
         raise UsageError("FG0784", f"this lab has no cluster called {name!r}", hint=hint, changed=False)
-    return _plan(state, request.factories(lab, state.owner), name)
+    return _plan(lab, state, request.factories(lab, state.owner), name)
 
 
 def delete_cluster(
@@ -107,7 +110,7 @@ def delete_cluster(
 
 
 def _plan(
-    state: State, factories: RuntimeFactories, cluster: str | None = None
+    lab: Lab, state: State, factories: RuntimeFactories, cluster: str | None = None
 ) -> tuple[Plan, dict[Key, Observed]]:
     name = state.owner.environment
     if not state.runtime:
@@ -115,8 +118,24 @@ def _plan(
     observed = observe_lab(_observed_state(state, factories), {}, {})
     if cluster is not None:
         observed = {k: o for k, o in observed.items() if k.cluster == cluster or k == Key("cluster", cluster)}
+    observed |= {key: replace(observed[key], kept=True) for key in _newly_kept(lab, observed)}
+    changes = tuple(with_data_loss(removal(state.owner, observed), observed, state.resources))
     made_at = {key: record.at for key, record in state.resources.items()}
-    return Plan(name, state.runtime, removal_order(removal(state.owner, observed), made_at)), observed
+    steps = removal_order((change for change in changes if change.verb is Verb.REMOVE), made_at)
+    return Plan(name, state.runtime, steps, tuple(c for c in changes if c.verb is Verb.KEEP)), observed
+
+
+def _newly_kept(lab: Lab, observed: Collection[Key]) -> set[Key]:
+    """Find the volumes that forge.yaml keeps, even if no `up` has recorded that."""
+    with suppress(ForgeError):
+        if named := set(filter(is_named_volume, observed)):
+            return named & {Key("volume", v.name) for v in lab.load().environment.spec.volumes if v.keep}
+    return set()
+
+
+def _note_kept(plan: Plan, listener: RunListener) -> None:
+    for change in plan.kept:
+        listener.note(f"keeping {change.key}: {change.cause}")
 
 
 def _observed_state(state: State, factories: RuntimeFactories) -> ObservedState:
@@ -149,6 +168,8 @@ def _run(
         journal.end_operation("failed")
         raise
     left = observe_lab(_observed_state(journal.state, factories), {}, {})
+    for change in plan.kept:
+        left.pop(change.key, None)
     if any(instance.owner == state.owner for instance in left.values()):
         journal.end_operation("failed")
         return replace(outcome, skipped=dict.fromkeys(left, "it reappeared while `down` ran"))
@@ -197,7 +218,10 @@ def _delete_state(store: StateStore, kept: Collection[str]) -> None:
                     folder.rmdir()
     for file in (store.path, store.backup, store.log):
         file.unlink(missing_ok=True)
-    store.remove_gitignore()
+    with suppress(OSError):  # missing, or holds kept volumes
+        (store.directory / "volumes").rmdir()
+    if not (store.directory / "volumes").exists():
+        store.remove_gitignore()
 
 
 def sweep(lab: Lab) -> None:

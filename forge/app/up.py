@@ -386,7 +386,7 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
     kept = {c.key for c in prepared.plan.kept} | {
         s.change.key for s in prepared.plan.steps if s.change.verb is Verb.WAIT
     }
-    for key in kept:
+    for key in kept & wanted.keys():
         instance, record = prepared.observed.get(key), journal.state.resources.get(key)
         if instance is not None and (record is None or record.phase is not RecordPhase.CREATED):
             journal.mark_created(wanted[key], ApplyResult(instance.id))

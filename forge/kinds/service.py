@@ -7,6 +7,7 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from forge.errors import UsageError
+from forge.kinds.volume import location
 from forge.plan.fingerprint import fingerprint
 from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
@@ -72,21 +73,25 @@ def services_with_address(spec: Environment, runtime: str) -> tuple[str, ...]:
 def _desired(service: Service, spec: Environment, context: PlanContext) -> Desired:
     resource = _resource(service, spec, context)
     attached = context.runtime == "embedded" or resource.network is NetworkMode.ENVIRONMENT
+    volumes = [Key("volume", volume.name) for volume in service.volumes if volume.name]
+    bases = tuple(dict.fromkeys([_LAB, *volumes] if attached else volumes))
     return Desired(
         key=Key(KIND, service.name),
         name=resource.container,
         fingerprint=fingerprint(resource),
         resource=resource,
-        needs=_needs(service, spec, context, attached=attached),
+        needs=_needs(service, spec, context, bases),
         start=service.auto_start,
         gated=service.health_check is not None and service.health_gate,
-        replaces_with=(_LAB,) if attached else (),
-        watched=tuple(_mount(v, context).source for v in service.volumes if v.restart_on_change),
+        replaces_with=bases,
+        watched=tuple(_mount(v, spec, context).source for v in service.volumes if v.restart_on_change),
     )
 
 
-def _needs(service: Service, spec: Environment, context: PlanContext, *, attached: bool) -> tuple[Need, ...]:
-    needs = [Need(_LAB)] if attached else []
+def _needs(
+    service: Service, spec: Environment, context: PlanContext, bases: tuple[Key, ...]
+) -> tuple[Need, ...]:
+    needs = list(map(Need, bases))
     if context.runtime != "embedded":
         needs.append(Need(Key("image", service.image)))
     services = {s.name: s for s in spec.spec.services}
@@ -108,7 +113,7 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
         pull=PullPolicy.MISSING if image is None else PullPolicy(image.pull),
         args=service.args,
         env={key: Secret(value) for key, value in service.env.items()},
-        mounts=tuple(_mount(volume, context) for volume in service.volumes),
+        mounts=tuple(_mount(volume, spec, context) for volume in service.volumes),
         ports=port_bindings(service, context.allocation.ports),
         network=mode,
         network_name=f"{name}-net" if mode is NetworkMode.ENVIRONMENT else None,
@@ -121,8 +126,11 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
     )
 
 
-def _mount(volume: Volume, context: PlanContext) -> Mount:
+def _mount(volume: Volume, spec: Environment, context: PlanContext) -> Mount:
     """Resolve a volume's source against the root, mapping `.forge/` to the state directory."""
+    if volume.source is None:
+        place = location(str(volume.name), spec, context)
+        return Mount(place, volume.target, volume.read_only, volume=context.runtime != "embedded")
     path = PurePosixPath(volume.source)
     inside = path.parts[:1] == (".forge",)
     source = (

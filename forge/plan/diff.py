@@ -6,15 +6,19 @@ operation, a passed health gate, or a stop that the user requested.
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from forge.errors import NotOurs
+from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase, Verb
 
 _KIND_ORDER = (
     "network",
     "image",
+    "volume",
     "authority",
     "certificate",
     "secret",
@@ -44,7 +48,11 @@ def diff(
     changes = {key: _change(d, observed.get(key), recorded.get(key)) for key, d in wanted.items()}
     for key, live in observed.items():
         if live.owner == owner and key not in wanted:
-            changes[key] = Change(Verb.REMOVE, key, "no longer in forge.yaml")
+            changes[key] = (
+                Change(Verb.KEEP, key, "only `down` deletes volumes")
+                if key.kind == "volume"
+                else Change(Verb.REMOVE, key, "no longer in forge.yaml")
+            )
     changes = _skip_deleted_clusters(changes, observed)
     _propagate_replacements(wanted, observed, changes)
     _propagate_updates(wanted, changes)
@@ -53,13 +61,19 @@ def diff(
         _propagate_updates(wanted, changes)
     changes = with_causes(changes, triggers)
     _recheck_health(wanted, observed, changes)
+    _note_swapped_volumes(wanted, observed, changes)
     return tuple(sorted(changes.values(), key=lambda c: _sort_key(c.key)))
 
 
 def removal(owner: Owner, observed: Mapping[Key, Observed]) -> tuple[Change, ...]:
-    """Return the changes for `down`: remove exactly the resources that this environment owns."""
+    """Return the changes for `down`: remove what this environment owns, except volumes to keep."""
     mine = [key for key, live in observed.items() if live.owner == owner]
-    changes = {key: Change(Verb.REMOVE, key, "down") for key in sorted(mine, key=_sort_key)}
+    changes = {
+        key: Change(Verb.KEEP, key, f"its data stays in {observed[key].id}")
+        if key.kind == "volume" and observed[key].kept
+        else Change(Verb.REMOVE, key, "down")
+        for key in sorted(mine, key=_sort_key)
+    }
     return tuple(_skip_deleted_clusters(changes, observed).values())
 
 
@@ -227,6 +241,19 @@ def _recheck_health(
         is_running = key in observed and observed[key].phase is Phase.RUNNING
         if wanted[key].gated and is_running and changes[key].verb is Verb.KEEP:
             changes[key] = Change(Verb.WAIT, key, f"{cluster} starts")
+
+
+def _note_swapped_volumes(
+    wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed], changes: dict[Key, Change]
+) -> None:
+    """Say so when a service will find other data at a path where it has a volume now."""
+    for key, desired in wanted.items():
+        if isinstance(desired.resource, ServiceResource) and key in observed:
+            now, change = observed[key].volumes, changes[key]
+            for mount in desired.resource.mounts:
+                if (old := now.get(posixpath.normpath(mount.target), mount.source)) != mount.source:
+                    note = f"the data now at {mount.target} is not copied, and stays in volume {old}"
+                    change = changes[key] = replace(change, cause=f"{change.cause}; {note}")
 
 
 def _is_changing(change: Change | None) -> bool:

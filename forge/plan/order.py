@@ -99,6 +99,8 @@ def _is_used_by(key: Key, user: Key) -> bool:
     match key.kind:
         case "network":
             return user.kind in ("service", "cluster")
+        case "volume":
+            return user.kind == "service"
         case "cluster":
             return user.kind == "service" or user.cluster == key.name
         case _:

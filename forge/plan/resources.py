@@ -128,12 +128,13 @@ class PortBinding:
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """A bind mount between absolute paths. With `create`, a missing source is created as a directory."""
+    """With `create`, a missing source is created as a directory. With `volume`, it is an engine volume."""
 
     source: str
     target: str
     read_only: bool = False
     create: bool = False
+    volume: bool = False
 
 
 class ProbeType(StrEnum):

@@ -136,9 +136,9 @@ class Observed:
     """The live state of one resource.
 
     owner, fingerprint: from its labels, if any. id: the engine's id. started_at: Unix seconds. exit_code:
-    of the last run. address: on the lab network. detail: a one-line explanation. kept: an `existing`
-    cluster, from which only Forge's additions are removed. image_id: the image that a container was created
-    from.
+    of the last run. address: on the lab network. detail: a one-line explanation. kept: it outlives
+    `down`, as an `existing` cluster does. image_id: the image that a container was created from. volumes:
+    mount path -> engine volume.
     """
 
     key: Key
@@ -154,6 +154,7 @@ class Observed:
     detail: str = ""
     kept: bool = False
     image_id: str = ""
+    volumes: Mapping[str, str] = field(default_factory=dict)
 
 
 class RecordPhase(StrEnum):
@@ -215,12 +216,13 @@ class Change:
     """An action on a resource, with its cause.
 
     UPDATE reconciles in place and may find nothing to do. WAIT only awaits the health gate; KEEP does
-    nothing.
+    nothing. data_loss: the stored data that it deletes, as a phrase.
     """
 
     verb: Verb
     key: Key
     cause: str
+    data_loss: str = ""
 
 
 @dataclass(frozen=True, slots=True)

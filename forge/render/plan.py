@@ -66,6 +66,7 @@ def plan_json(plan: Plan) -> dict[str, Any]:
                 "kind": step.change.key.kind,
                 "name": step.change.key.name,
                 "cause": step.change.cause,
+                "dataLoss": step.change.data_loss or None,
                 "after": [need_text(need) for need in step.after],
             }
             for step in plan.steps
@@ -83,7 +84,8 @@ def plan_json(plan: Plan) -> dict[str, Any]:
 def _line(change: Change, width: int, style: Style) -> str:
     colour = _COLOURS[change.verb]
     mark = style.paint(f"{MARKS[change.verb]:>3}", colour)
-    return f"{mark} {change.key!s:<{width}}  {style.paint(f'{change.verb:<8}', colour)} {change.cause}"
+    line = f"{mark} {change.key!s:<{width}}  {style.paint(f'{change.verb:<8}', colour)} {change.cause}"
+    return f"{line}; {style.paint(change.data_loss, 'red')}" if change.data_loss else line
 
 
 def _plural(count: int, noun: str) -> str:

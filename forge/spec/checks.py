@@ -35,6 +35,7 @@ RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     references.stacks_exist,
     references.clusters_exist,
     references.stacks_waited_for_are_applied,
+    references.volumes_exist,
     references.authorities_exist,
     references.secrets_exist,
     references.generated_files_are_declared,

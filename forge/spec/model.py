@@ -28,7 +28,7 @@ from forge.spec.fields import (
     field_error,
 )
 from forge.spec.images import Image
-from forge.spec.services import PortMapping, Service
+from forge.spec.services import NamedVolume, PortMapping, Service
 from forge.spec.steps import Stack
 
 API_VERSION = "forge.praxis.dev/v1alpha1"
@@ -128,6 +128,7 @@ class EnvironmentSpec(SpecModel):
     network: Network | None = Field(default=None, description="The lab's own network.")
     clusters: tuple[Cluster, ...] = Field(default=(), description="Kubernetes clusters.")
     services: tuple[Service, ...] = Field(default=(), description="Services outside the clusters.")
+    volumes: tuple[NamedVolume, ...] = Field(default=(), description="Named volumes for services.")
     images: tuple[Image, ...] = Field(default=(), description="Image builds, loads and embedded commands.")
     certificates: Certificates | None = Field(default=None, description="Certificates to issue.")
     secrets: tuple[GeneratedSecret, ...] = Field(default=(), description="Secrets to generate.")

@@ -116,18 +116,34 @@ class PortMapping(SpecModel):
         return _or_string(handler(core), handler, "[[ADDRESS:][HOST]:]CONTAINER[/udp]")
 
 
-class Volume(SpecModel):
-    """A host file or directory mounted into the service."""
+class NamedVolume(SpecModel):
+    """Storage that services mount by name. It survives every replacement of a service."""
 
-    source: RelativePath = Field(
-        description="Path relative to this file; .forge/ refers to the state directory."
+    name: Label = Field(description="Name, unique in the file. On the engine it is <environment>_<name>.")
+    keep: Flag = Field(default=False, description="Whether it outlives `down`, for the next `up` to reuse.")
+
+
+class Volume(SpecModel):
+    """A host file, a host directory or a named volume mounted into the service."""
+
+    source: RelativePath | None = Field(
+        default=None, description="Path relative to this file; .forge/ refers to the state directory."
     )
+    name: Label | None = Field(default=None, description="An entry of spec.volumes, instead of `source`.")
     target: AbsolutePath = Field(description="Absolute path inside the service.")
     read_only: Flag = Field(default=False, description="Whether the mount is read-only.")
     restart_on_change: Flag = Field(
         default=False,
         description="Whether `up` replaces the service when these files changed after it started.",
     )
+
+    @model_validator(mode="after")
+    def _has_one_source(self) -> Self:
+        if (self.source is None) == (self.name is None):
+            raise field_error("FG0105", "a volume needs either a source or a name")
+        if self.name is not None and self.restart_on_change:
+            raise field_error("FG0104", "restartOnChange needs a source", "remove it from the named volume")
+        return self
 
 
 class HealthCheck(SpecModel):
@@ -181,7 +197,7 @@ class Service(SpecModel):
     )
     depends_on: tuple[Dependency, ...] = Field(default=(), description="Services to start first.")
     ports: tuple[PortMapping, ...] = Field(default=(), description="Ports published on this machine.")
-    volumes: tuple[Volume, ...] = Field(default=(), description="Files and directories to mount.")
+    volumes: tuple[Volume, ...] = Field(default=(), description="Files, directories and volumes to mount.")
     env: Mapping[Variable, EnvValue] = Field(
         default_factory=dict, repr=False, description="Environment variables; values may use templates."
     )
@@ -216,6 +232,11 @@ class Service(SpecModel):
     from_cluster: Label | None = Field(
         default=None, description="The cluster that `cluster` means in this service's templates."
     )
+
+    @property
+    def bind_sources(self) -> dict[int, str]:
+        """The host paths that it mounts, by position in `volumes`."""
+        return {index: volume.source for index, volume in enumerate(self.volumes) if volume.source}
 
     def condition_for(self, dependency: Dependency, target: Service) -> Condition:
         """Return the dependency's condition, or the default one for *target*."""

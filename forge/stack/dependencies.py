@@ -256,7 +256,7 @@ def _add_service_edges(
         edges.needs |= {Need(key) for key in own[-1:]}
         if (balancer := Key("balancer", cluster)) in desired and _installs_metallb(desired[balancer]):
             edges.needs.add(Need(balancer))
-    sources = [_normal(volume.source) for volume in service.volumes]
+    sources = list(map(_normal, service.bind_sources.values()))
     for path, key in _output_paths(spec, steps):
         if key in desired and any(_overlaps(path, source) for source in sources):
             edges.needs.add(Need(key))

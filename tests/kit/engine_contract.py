@@ -25,6 +25,7 @@ from tests.kit.host_contract import (
     RealHostContract,
     eventually,
 )
+from tests.kit.images import import_tree, python_tree
 
 
 class EngineContract(RealHostContract):
@@ -32,6 +33,26 @@ class EngineContract(RealHostContract):
     def lab_network(self, lab: Lab, network: NetworkResource) -> NetworkResource:
         lab.host.create_network(NETWORK, network, lab.owner, FINGERPRINT)
         return network
+
+    def test_volumes_survive_a_service_and_are_found_by_label(self, lab, engine, make_service, program):
+        tag = "praxis.test/volume:dev"
+        if engine.image_id(tag) is None:
+            import_tree(engine, tag, python_tree(), "VOLUME /data")
+        named, name = Key("volume", "files"), f"{lab.owner.environment}_files"
+        lab.host.ensure_volume(named, name, lab.owner)
+        script = "echo x >>/data/f; echo x >>/files/f; echo $(cat /data/f /files/f)"
+        web = make_service(
+            "web", ("sh", "-c", script), image=tag, mounts=(Mount(name, "/files", volume=True),)
+        )
+        for expected in ("x x", "x x x x"):
+            seen = lab.create(web)
+            lab.says(seen, expected)
+            lab.host.remove_service(seen, 0.2)
+        volumes = lab.host.observe(lab.owner, {})
+        assert volumes.keys() == {named, Key("volume", "web/data")}
+        for volume in [*volumes.values()] * 2:
+            lab.host.remove_volume(volume)
+        assert not lab.host.observe(lab.owner, {named: name})
 
     def test_creating_a_network_is_idempotent(self, lab: Lab, lab_network: NetworkResource) -> None:
         there = lab.host.observe(lab.owner, {})[NETWORK].id

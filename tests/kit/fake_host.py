@@ -77,6 +77,7 @@ class Machine:
 
     networks: dict[str, Thing] = field(default_factory=dict)
     containers: dict[str, Thing] = field(default_factory=dict)
+    volumes: dict[str, Observed] = field(default_factory=dict)
     images: set[str] = field(default_factory=lambda: {"app:1"})
     image_ids: dict[str, str] = field(default_factory=dict)
     taken: dict[str, str] = field(default_factory=dict)
@@ -118,6 +119,8 @@ class FakeHost:
                 if thing.owner == owner or (thing.key.kind, thing.name) in names
             }
             seen = {key: replace(self._observe(thing), key=key) for key, thing in found.items()}
+            volumes = self.machine.volumes.values()
+            seen |= {v.key: v for v in volumes if v.owner == owner or ("volume", v.id) in names}
             images = {key: name for key, name in wanted.items() if key.kind == "image"}
             for key, reference in images.items():
                 if reference in self.machine.images:
@@ -156,6 +159,14 @@ class FakeHost:
                 progress("pulling")
                 raise OperationFailed("FG0303", f"cannot pull {key}", why="no registry answers")
             return self._image_id(wanted.reference)
+
+    def ensure_volume(self, key: Key, name: str, owner: Owner) -> None:
+        with self._mutation(f"ensure_volume {key.name}"):
+            self.machine.volumes.setdefault(name, Observed(key, owner, None, Phase.PRESENT, id=name))
+
+    def remove_volume(self, observed: Observed) -> None:
+        with self._mutation(f"remove_volume {observed.key.name}"):
+            self.machine.volumes.pop(observed.id, None)
 
     def _image_id(self, reference: str) -> str:
         return self.machine.image_ids.get(reference, f"sha256:{reference}")

@@ -13,10 +13,12 @@ from forge.app.reconcile.overlaps import StepOverlaps
 from forge.app.reconcile.step_drift import steps_of
 from forge.errors import UsageError
 from forge.kinds.steps.cluster_view import ClusterView
+from forge.plan.data import with_data_loss
 from forge.plan.diff import diff
+from forge.plan.objects import ObjectRef
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.restarts import RestartTrigger
-from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
+from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
 
 _REQUESTED = "requested with --replace"
 
@@ -37,14 +39,24 @@ def plan_changes(
     forced: set[Key] = set()
 
     @cache
-    def overlaps(cluster: str) -> StepOverlaps | None:
+    def view_of(cluster: str) -> ClusterView | None:
         found, steps = observed.get(Key("cluster", cluster)), steps_of(cluster, desired)
         if not steps or found is None or found.phase is not Phase.RUNNING:
             return None
-        view = ClusterView(
+        return ClusterView(
             next(iter(steps.values())), live.lab, live.lab.kube(cluster), live.recorded, Event()
         )
-        return StepOverlaps(view, steps, live.recorded)
+
+    @cache
+    def overlaps(cluster: str) -> StepOverlaps | None:
+        view = view_of(cluster)
+        return view and StepOverlaps(view, steps_of(cluster, desired), live.recorded)
+
+    def is_declared(record: Recorded, ref: ObjectRef) -> bool:
+        if (view := view_of(str(record.key.cluster))) is None:  # stopped, or left without steps
+            return record.key in desired and desired[record.key].fingerprint == record.fingerprint
+        releases = map(view.namespaces.recorded, record.releases)
+        return view.inventory.has(ref) or any(not view.has_left(ref, release) for release in releases)
 
     while True:
         broken = {
@@ -68,7 +80,7 @@ def plan_changes(
                 if other not in active:
                     causes.setdefault(other, f"overlaps with {key}")
     final = (Change(Verb.REPLACE, c.key, _REQUESTED) if c.key in replaced else c for c in changes)
-    return tuple(final), frozenset(forced)
+    return tuple(with_data_loss(final, observed, live.recorded, is_declared)), frozenset(forced)
 
 
 def _replaceable(text: str, desired: Mapping[Key, Desired]) -> Key:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from forge.app.reconcile.step_drift import check_drift
 from forge.errors import ForgeError
 from forge.kinds.steps.drift import PENDING
+from forge.plan.data import is_named_volume, with_retention
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.resources import ClusterResource
@@ -60,10 +61,12 @@ def observe_lab(
     found: dict[Key, Observed] = {}
     for part in _run_concurrently(calls):
         found |= part
+    for key in filter(is_named_volume, found):
+        found[key] = with_retention(found[key], live_state.owner, desired.get(key), recorded.get(key))
     return found
 
 
-_HOST_KINDS = frozenset({"network", "image", "service"})
+_HOST_KINDS = frozenset({"network", "image", "volume", "service"})
 
 
 def _observe_clusters(

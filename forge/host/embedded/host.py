@@ -1,6 +1,7 @@
 """Run services as processes under one supervisor daemon per environment, without isolation.
 
 A network is a claimed block of loopback addresses. An image is present once its process mapping is recorded.
+A named volume is a directory in the state directory.
 
 Each service listens on its own address, passed as POD_IP; on the host network that is 127.0.0.1. A published
 port is a relay to that address, unless the program binds the host address itself. A wildcard bind is expanded
@@ -13,6 +14,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import socket
 import sys
 import time
@@ -88,6 +90,9 @@ class EmbeddedHost:
         found = {o.key: o for o in self._networks(owner, set(wanted.values()))}
         images = self._images()
         found |= {key: _image(key, name) for key, name in wanted.items() if name in images}
+        for key, path in wanted.items():
+            if key.kind == "volume" and Path(path).parent.parent == self._state_dir and Path(path).is_dir():
+                found[key] = Observed(key, owner, None, Phase.PRESENT, id=path)
         for status in self._client.statuses():
             service = _observe_service(status)
             if service.key.kind != "service":
@@ -137,6 +142,19 @@ class EmbeddedHost:
         temporary.write_text(json.dumps(sorted(known)), encoding="utf-8")
         temporary.replace(self._supervisor_dir / "images")
         return wanted.reference
+
+    def ensure_volume(self, key: Key, name: str, owner: Owner) -> None:  # noqa: ARG002 - part of the interface
+        try:
+            Path(name).mkdir(mode=0o700, parents=True, exist_ok=True)
+        except OSError as error:
+            raise OperationFailed("FG0517", f"cannot create {key}", why=str(error)) from error
+
+    def remove_volume(self, observed: Observed) -> None:
+        try:
+            if Path(observed.id).exists():
+                shutil.rmtree(observed.id)
+        except OSError as error:
+            raise OperationFailed("FG0517", f"cannot remove {observed.key}", why=str(error)) from error
 
     def create_service(
         self,

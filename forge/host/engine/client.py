@@ -193,6 +193,24 @@ class Engine:
         listed = self.query("list networks", lambda client: client.network.list())
         return [NetworkInfo.parse(raw) for raw in self._inspect("network", [n.id for n in listed])]
 
+    def volumes(self, label: str, names: Collection[str] = ()) -> dict[str, Mapping[str, str]]:
+        """Return the labels of the volumes that have *label* or one of the *names*, by name."""
+        argv = self.argv("volume", "ls", "--quiet", f"--filter=label={label}")
+        listed = self.query("list volumes", lambda _: str(utils.run(argv))).split()
+        # One by one: Podman prints nothing if any of several is missing.
+        found = {name: self.volume(name) for name in {*listed, *names}}
+        return {name: labels for name, labels in found.items() if labels is not None}
+
+    def volume(self, name: str) -> Mapping[str, str] | None:
+        """Return a volume's labels, or None if it is missing. Podman also matches name prefixes."""
+        found = self._inspect("volume", [name])
+        return next((raw.get("Labels") or {} for raw in found if raw["Name"] == name), None)
+
+    def image_volumes(self, reference: str) -> list[str]:
+        """List the paths of an image's VOLUME instructions."""
+        found = self._inspect("image", [reference])
+        return [path for raw in found for path in (raw.get("Config") or {}).get("Volumes") or ()]
+
     def image_id(self, reference: str) -> str | None:
         return next((normalize_image_id(raw["Id"]) for raw in self._inspect("image", [reference])), None)
 

@@ -1,4 +1,4 @@
-"""Create, start, stop and remove service containers. A failed creation leaves nothing behind."""
+"""Create, start, stop and remove service containers. Their volumes always stay."""
 
 from __future__ import annotations
 
@@ -7,12 +7,13 @@ import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from python_on_whales import DockerClient, utils
 
 from forge.errors import ForgeError, Interrupted, OperationFailed
-from forge.host.engine import errors, health, ports
+from forge.host.engine import errors, health, ports, volumes
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser, container_args, split_env
 from forge.host.engine.errors import EngineError
@@ -39,20 +40,21 @@ def create(
     cancel: Cancel,
 ) -> str:
     """Create and start a container, replacing a leftover of this environment; return its id."""
+    env_file, inherited = split_env(service)
+    if leftover := engine.container(service.container):
+        if not belongs_to(leftover.labels, key, owner):
+            raise errors.name_conflict(engine.runtime, "container", leftover.name, leftover.labels)
+        volumes.keep_anonymous(engine, leftover)
+        force_remove(engine, leftover.id, with_volumes=False)
+    for mount in service.mounts:
+        _prepare_mount(mount, service, host_user)
     args = container_args(
-        service,
+        replace(service, mounts=(*service.mounts, *volumes.for_image(engine, service, owner))),
         resource_labels(key, owner, fingerprint),
         host_user,
         podman=engine.is_podman,
         health_port=health.port_to_publish(engine, service),
     )
-    if leftover := engine.container(service.container):
-        if not belongs_to(leftover.labels, key, owner):
-            raise errors.name_conflict(engine.runtime, "container", leftover.name, leftover.labels)
-        force_remove(engine, leftover.id)
-    for mount in service.mounts:
-        _prepare_mount(mount, service, host_user)
-    env_file, inherited = split_env(service)
     try:
         container_id = engine.run("container", "create", *args, stdin=env_file, env=inherited)
     except EngineError as error:
@@ -65,7 +67,7 @@ def create(
         _start(engine, container_id, service)
     except BaseException:
         with suppress(EngineError, ForgeError):  # report the original failure
-            force_remove(engine, container_id)
+            force_remove(engine, container_id, with_volumes=False)
         raise
     return container_id
 
@@ -119,20 +121,21 @@ def remove(engine: Engine, observed: Observed, grace_s: float) -> None:
     container = engine.container(observed.id)
     if container is None:
         return
+    volumes.keep_anonymous(engine, container)
     try:
         with suppress(EngineError):  # the forced removal handles a container that cannot be stopped
             _terminate(engine, container, grace_s)
-        force_remove(engine, container.id)
+        force_remove(engine, container.id, with_volumes=False)
     except EngineError as error:
         raise errors.operation_failed(f"cannot remove {observed.key}", error) from error
 
 
-def force_remove(engine: Engine, container_id: str) -> None:
-    """Kill and remove a container with its anonymous volumes, waiting for a removal in progress."""
+def force_remove(engine: Engine, container_id: str, *, with_volumes: bool = True) -> None:
+    """Kill and remove a container, by default with its anonymous volumes. Waits for a removal in progress."""
     if engine.is_podman:  # `podman rm --force` would wait 10 s for SIGTERM to work
         with suppress(EngineError):
             graceful_stop(engine, container_id, 0)
-    _retry(engine, lambda client: client.container.remove(container_id, force=True, volumes=True), _REMOVE_S)
+    _retry(engine, lambda c: c.container.remove(container_id, force=True, volumes=with_volumes), _REMOVE_S)
 
 
 def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
@@ -173,7 +176,7 @@ def _retry(engine: Engine, action: Callable[[DockerClient], None], within_s: flo
 def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) -> None:
     """Create a missing source directory for the user and the state group; the engine's would be root's."""
     source = Path(mount.source)
-    if source.exists():
+    if mount.volume or source.exists():
         return
     if not mount.create:
         raise OperationFailed(

@@ -110,7 +110,11 @@ def _user(service: ServiceResource, host_user: HostUser) -> str | None:
 
 def _mount(mount: Mount) -> str:
     """--mount takes a CSV record, so commas and quotes in paths need quoting."""
-    fields = ["type=bind", f"source={mount.source}", f"target={mount.target}"]
+    fields = [
+        f"type={'volume' if mount.volume else 'bind'}",
+        f"source={mount.source}",
+        f"target={mount.target}",
+    ]
     record = io.StringIO()
     csv.writer(record).writerow([*fields, "readonly"] if mount.read_only else fields)
     return record.getvalue().removesuffix("\r\n")

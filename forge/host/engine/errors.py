@@ -22,7 +22,7 @@ _BOILERPLATE = re.compile(
     r"WARNING|time=\S+ level=|exit status \d+$|(Run|See) '.* --help'|(Error: )?failed to start containers"
 )
 _NOT_FOUND = re.compile(
-    r"no such (container|network|image|object)|network (\S+ )?not found|image not known"
+    r"no such (container|network|image|volume|object)|network (\S+ )?not found|image not known"
     r"|container has already been removed",
     re.IGNORECASE,
 )

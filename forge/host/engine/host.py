@@ -11,7 +11,7 @@ from functools import cached_property
 from pathlib import Path
 
 from forge.errors import ForgeError, OperationFailed
-from forge.host.engine import containers, health, labels, logs, networks, remote
+from forge.host.engine import containers, health, labels, logs, networks, remote, volumes
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.models import ContainerInfo
@@ -41,7 +41,9 @@ class ContainerHost:
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         engine = self._engine
         names = [name for key, name in wanted.items() if key.kind == "service"]
+        named = [name for key, name in wanted.items() if key.kind == "volume"]
         with ThreadPoolExecutor() as pool:
+            stored = pool.submit(engine.volumes, f"{labels.ENVIRONMENT_ID}={owner.environment_id}", named)
             listing = pool.submit(engine.containers, ("label", labels.ENVIRONMENT_ID), names=names)
             images = {
                 k: pool.submit(engine.image_id, name) for k, name in wanted.items() if k.kind == "image"
@@ -51,6 +53,7 @@ class ContainerHost:
         found = {key: observe_network(key, network) for key, network in matched.items()}
         for key, container in match_keys("service", listing.result(), owner, wanted).items():
             found[key] = self._observe_service(key, container, {network.id for network in all_networks})
+        found |= {v.key: v for v in volumes.observe(stored.result(), listing.result(), owner, wanted)}
         for key, image in images.items():
             if image_id := image.result():
                 found[key] = Observed(key, None, None, Phase.PRESENT, id=image_id)
@@ -70,6 +73,12 @@ class ContainerHost:
 
     def ensure_image(self, key: Key, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
         return pull.ensure_image(self._engine, wanted, progress, cancel)
+
+    def ensure_volume(self, key: Key, name: str, owner: Owner) -> None:
+        volumes.ensure(self._engine, key, name, owner)
+
+    def remove_volume(self, observed: Observed) -> None:
+        volumes.remove(self._engine, observed.id)
 
     def create_service(
         self, key: Key, wanted: ServiceResource, owner: Owner, fingerprint: str, cancel: Cancel

@@ -1,4 +1,4 @@
-"""Ownership labels on containers and networks. Only the environment id proves ownership, never a name."""
+"""Ownership labels on containers, networks and volumes. The environment id proves ownership, not a name."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ ENVIRONMENT = PREFIX + "environment"
 ENVIRONMENT_ID = PREFIX + "environment-id"
 RESOURCE = PREFIX + "resource"
 SPEC_HASH = PREFIX + "spec-hash"
+DATA_IN = PREFIX + "data-in"
 RESTART_POLICY = PREFIX + "restart"
 
 Labels = Mapping[str, str]

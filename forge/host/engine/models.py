@@ -30,7 +30,7 @@ class ContainerInfo:
     """One `container inspect` result, without the environment, which holds secrets.
 
     status: in Docker's terms. networks: by name. ports: TCP ports published now.
-    stopped_by_user: reported by Podman only.
+    stopped_by_user: reported by Podman only. volumes: mount path -> volume name.
     """
 
     id: str
@@ -45,6 +45,7 @@ class ContainerInfo:
     network_mode: str
     networks: Mapping[str, NetworkInspectResult]
     ports: tuple[PublishedPort, ...]
+    volumes: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
@@ -75,6 +76,7 @@ class ContainerInfo:
                 if port.endswith("/tcp")
                 for b in bindings or ()
             ),
+            volumes={m["Destination"]: m["Name"] for m in raw.get("Mounts") or () if m["Type"] == "volume"},
         )
 
     @property

@@ -43,6 +43,7 @@ def observe_service(
         address=container.address,
         detail=detail,
         image_id=container.image_id,
+        volumes=container.volumes,
     )
 
 

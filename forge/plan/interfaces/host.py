@@ -76,8 +76,8 @@ class Host(Protocol):
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
         """Return resources that have the owner's label or a desired name, without starting anything.
 
-        `wanted` maps keys to network names, container names or image references. Images are reported only
-        if desired and present. Raises ToolMissing.
+        `wanted` maps keys to network, volume and container names or image references. Images are reported
+        only if desired and present. Raises ToolMissing.
         """
         ...
 
@@ -104,13 +104,21 @@ class Host(Protocol):
         """Return the image's id, pulling it if the policy allows. Raises OperationFailed if unavailable."""
         ...
 
+    def ensure_volume(self, key: Key, name: str, owner: Owner) -> None:
+        """Create a named volume unless it exists. Raises OperationFailed."""
+        ...
+
+    def remove_volume(self, observed: Observed) -> None:
+        """Delete a volume and its data. Succeeds if it is already gone."""
+        ...
+
     def create_service(
         self, key: Key, wanted: ServiceResource, owner: Owner, fingerprint: str, cancel: Cancel
     ) -> str:
         """Create and start a labelled service, replacing this lab's leftover, and return its id.
 
         Raises NotOurs if the name is taken, or OperationFailed if it cannot start (port in use, command
-        missing). A failure leaves nothing behind.
+        missing). A failure leaves nothing behind but volumes.
         """
         ...
 
@@ -127,7 +135,7 @@ class Host(Protocol):
         ...
 
     def remove_service(self, observed: Observed, grace_s: float = 10.0) -> None:
-        """Stop and remove the service and its logs. Succeeds if it is already gone."""
+        """Stop and remove the service and its logs, but not its volumes. Succeeds if it is already gone."""
         ...
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:

@@ -85,6 +85,8 @@ def _drift(
 ) -> tuple[str, ...]:
     """Describe each difference between desired, recorded and live state."""
     found: list[str] = []
+    if desired is None and live is not None and live.key.kind in ("image", "volume"):
+        return ()  # `up` never removes these
     if live is not None and live.owner != owner and not (desired and not desired.owned):
         return ("its name is taken by a resource that this lab does not own",)
     if judged and desired is None and live is not None:

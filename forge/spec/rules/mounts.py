@@ -24,11 +24,11 @@ _LOOKS_LIKE_A_FILE = re.compile(r".*\.(json|ya?ml|toml|conf|cfg|ini|crt|pem|key|
 def renamed_files_are_mounted_by_folder(environment: Environment, source: Source) -> Iterator[Problem]:
     known = _FileWriters(tuple(_output_patterns(environment, source)), _writable(environment))
     for index, service in enumerate(environment.spec.services):
-        for entry, volume in enumerate(service.volumes):
-            why = known.why_replaced(service.name, volume.source)
+        for entry, file in service.bind_sources.items():
+            why = known.why_replaced(service.name, file)
             if why:
                 path: Path = ("spec", "services", index, "volumes", entry, "source")
-                folder, target = posixpath.dirname(volume.source), posixpath.dirname(volume.target)
+                folder, target = posixpath.dirname(file), posixpath.dirname(service.volumes[entry].target)
                 message = f"a single file is mounted, and {why}: the service would keep seeing the old file"
                 help_ = f"mount the folder: source: {folder}, target: {target}"
                 yield source.warning("FG0141", message, path, help=help_)
@@ -61,7 +61,7 @@ def _writable(environment: Environment) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for service in environment.spec.services:
         for volume in service.volumes:
-            if not volume.read_only:
+            if volume.source and not volume.read_only:
                 found.setdefault(posixpath.normpath(volume.source), []).append(service.name)
     return found
 

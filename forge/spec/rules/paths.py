@@ -107,8 +107,8 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
 
 
 def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:
-    for index, volume in enumerate(service.volumes):
-        yield PathReference((*path, "volumes", index, "source"), volume.source)
+    for index, file in service.bind_sources.items():
+        yield PathReference((*path, "volumes", index, "source"), file)
     for index, file in enumerate(service.env_file):
         yield PathReference((*path, "envFile", index), file, text=True)
 

@@ -1,4 +1,4 @@
-"""Check that references to stacks, clusters, authorities and secrets resolve."""
+"""Check that references to stacks, clusters, volumes, authorities and secrets resolve."""
 
 from __future__ import annotations
 
@@ -48,6 +48,16 @@ def stacks_waited_for_are_applied(environment: Environment, source: Source) -> I
             elif name in clusters and stack not in clusters[name].stacks:
                 message = f'cluster "{name}" does not use a stack "{stack}"'
                 yield _unknown(source, message, stack, clusters[name].stacks, path)
+
+
+def volumes_exist(environment: Environment, source: Source) -> Iterator[Problem]:
+    declared = source.names(("spec", "volumes"))
+    for index, service in enumerate(environment.spec.services):
+        for entry, volume in enumerate(service.volumes):
+            if volume.name is not None and volume.name not in declared:
+                path: Path = ("spec", "services", index, "volumes", entry, "name")
+                message = f'there is no volume "{volume.name}" in spec.volumes'
+                yield _unknown(source, message, volume.name, declared, path)
 
 
 def authorities_exist(environment: Environment, source: Source) -> Iterator[Problem]:

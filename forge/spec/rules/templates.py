@@ -57,7 +57,7 @@ def templates_are_in_rendered_fields(environment: Environment, source: Source) -
 
 
 def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
-    for name in ("runtime", "network", "clusters", "images", "certificates", "secrets"):
+    for name in ("runtime", "network", "clusters", "volumes", "images", "certificates", "secrets"):
         yield from texts(getattr(environment.spec, name), ("spec", name))
     for index, service in enumerate(environment.spec.services):
         for path, text in texts(service, ("spec", "services", index)):

@@ -367,7 +367,7 @@ def test_a_non_root_caller_passes_its_own_user(
     eventually(lambda: lab.texts(lab.look(web)), lambda texts: texts == ["1234 1235 [1235, 4242]"])
 
 
-def test_anonymous_volumes_are_removed_with_their_container(
+def test_an_images_volume_outlives_its_container_until_it_is_removed(
     lab: Lab, docker: DockerApi, make_service: MakeService, program: Programs
 ) -> None:
     tag = "praxis.test/volume:dev"
@@ -377,6 +377,10 @@ def test_anonymous_volumes_are_removed_with_their_container(
     (mount,) = docker.get(f"/containers/{seen.id}/json")["Mounts"]
     lab.says(seen, "ready")
     lab.host.remove_service(seen)
+    volume = lab.host.observe(lab.owner, {})[Key("volume", "web/data")]
+    assert volume.id == mount["Name"]
+    lab.host.remove_volume(volume)
+    lab.host.remove_volume(volume)
     assert docker.find(f"/volumes/{mount['Name']}") is None
 
 

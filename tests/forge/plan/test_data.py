@@ -1,0 +1,95 @@
+"""Which volumes stay, and what a plan says about data."""
+
+from dataclasses import replace
+
+import pytest
+
+from forge.app import up
+from forge.errors import NotOurs
+from forge.spec.load import load_text
+from forge.spec.problems import ConfigErrors
+from tests.kit.fake_adapters import FakeClusterLab
+from tests.kit.fake_host import Machine
+from tests.kit.labs import HEAD, FakeLab, file
+
+DB = file("name: db, volumes: [{name: rows, target: /data}]") + "  volumes: [{name: rows, keep: %s}]\n"
+CLAIM = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: rows}\n"
+MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\n"
+
+
+@pytest.fixture(autouse=True)
+def _own_host_directory(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
+
+
+@pytest.fixture
+def lab(tmp_path):
+    return FakeLab(tmp_path / "lab")
+
+
+def test_down_keeps_a_named_volume_if_the_state_is_lost(lab):
+    lab.write(DB % "true")
+    lab.up()
+    lab.write("[")
+    lab.lab.store.path.unlink()
+    assert lab.down().is_complete
+    assert (list(lab.machine.volumes), lab.running()) == (["lab_rows"], set())
+
+
+def test_a_volume_dropped_from_the_file_stays_until_down(lab):
+    lab.write(DB % "false")
+    lab.up()
+    lab.write(file("name: db"))
+    lab.up()
+    assert lab.up()[0].is_empty
+    assert list(lab.machine.volumes) == ["lab_rows"]
+    lab.down()
+    assert not lab.machine.volumes
+
+
+def test_a_lab_that_would_delete_a_kept_volume_cannot_adopt_it(lab):
+    lab.write(DB % "true")
+    lab.up()
+    lab.down()
+    lab.write(DB % "false")
+    with pytest.raises(NotOurs, match="volume/rows"):
+        lab.up()
+
+
+@pytest.mark.parametrize(
+    ("mount", "message"),
+    [
+        ("name: row", 'no volume "row"'),
+        ("readOnly: true", "either a source or a name"),
+        ("name: rows, source: data", "either a source or a name"),
+        ("name: rows, restartOnChange: true", "restartOnChange needs a source"),
+    ],
+)
+def test_invalid_mounts(mount, message):
+    with pytest.raises(ConfigErrors) as caught:
+        load_text((DB % "true").replace("name: rows, target", f"{mount}, target"))
+    assert [message in problem.message for problem in caught.value.problems] == [True]
+
+
+def test_the_plan_names_data_in_clusters_that_it_deletes(tmp_path):
+    lab = FakeClusterLab(tmp_path / "lab", Machine())
+    clusters = HEAD + "  clusters: [{name: east, stacks: [s]}]\n  stacks: {s: {steps: [%s]}}\n"
+
+    def losses(*replaced):
+        plan = up.plan(lab.lab, print, replace(lab.request, replace=replaced)).plan
+        assert plan.steps
+        return {str(s.change.key): s.change.data_loss for s in plan.steps if s.change.data_loss}
+
+    lab.write(clusters % "{type: manifest, path: m.yaml}")
+    (lab.folder / "m.yaml").write_text(CLAIM)
+    assert lab.up()[1].is_complete
+    assert losses("cluster/east") == {"cluster/east": "deletes all data in the cluster"}
+    (lab.folder / "m.yaml").write_text(f"{CLAIM}---\n{MAP}")
+    assert losses() == {}
+    dropped = {"step/east/s/01-manifest": "may delete the data in PersistentVolumeClaim default/rows"}
+    (lab.folder / "m.yaml").write_text(MAP)
+    assert losses() == dropped
+    lab.write(clusters % "{type: configmap, name: other, data: {a: b}}")
+    assert losses() == dropped
+    lab.write(HEAD)
+    assert losses() == {"cluster/east": "deletes all data in the cluster"}

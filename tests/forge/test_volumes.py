@@ -1,0 +1,138 @@
+"""A service's data survives everything but `down`, through the real command on both runtimes."""
+
+import itertools
+import json
+import secrets
+
+import pytest
+
+from tests.kit.forked_forge import ForkedForge
+from tests.kit.images import import_tree, python_tree
+from tests.kit.processes import eventually
+from tests.kit.released_forge import released_up
+
+IMAGE = "praxis.test/volume:dev"
+APPEND = 'echo $LOG >>$DIR/rows; echo rows: $(cat $DIR/rows); trap "exit 0" TERM; sleep 600 & wait'
+NAMED = [{"name": "rows", "target": "/data"}]
+
+
+class Lab(ForkedForge):
+    """A service that appends $LOG to /data/rows on each start, and prints all rows."""
+
+    def write(self, log, keep=None, spec=None, **fields):
+        db = {"name": "db", "image": IMAGE, "args": ["sh", "-c", APPEND], "env": {"LOG": log, "DIR": "/data"}}
+        volumes = {} if keep is None else {"volumes": [{"name": "rows", "keep": keep}]}
+        document = {
+            "apiVersion": "forge.praxis.dev/v1alpha1",
+            "kind": "Environment",
+            "metadata": {"name": self.folder.name},
+            "spec": {
+                "runtime": {},
+                "images": [{"name": IMAGE, "process": []}],
+                "services": [db | ({"volumes": NAMED} if volumes else {}) | fields],
+            }
+            | volumes
+            | (spec or {}),
+        }
+        (self.folder / "forge.yaml").write_text(json.dumps(document))
+
+    def rows(self, *arguments):
+        self("up", *arguments)
+        log = eventually(lambda: self("service", "logs", "db").stdout, lambda text: "rows:" in text)
+        return log.rpartition("rows:")[2].split()
+
+    def losses(self):
+        lines = self("down", "--dry-run").stdout.splitlines()
+        return [line.split()[1] for line in lines if "deletes its data" in line]
+
+
+@pytest.fixture
+def lab(request, tmp_path):
+    env = {"FORGE_RUNTIME": request.param, "XDG_STATE_HOME": str(tmp_path / "xdg")}
+    engine = request.getfixturevalue("docker") if request.param == "docker" else None
+    if engine:
+        if engine.image_id(IMAGE) is None:
+            import_tree(engine, IMAGE, python_tree(), "VOLUME /data")
+        env["DOCKER_HOST"] = f"unix://{engine.socket_path}"
+    before = engine and set(engine.run("volume", "ls", "-q").split())
+    lab = Lab(tmp_path / f"v{secrets.token_hex(4)}", env)
+    lab.folder.mkdir()
+    yield lab
+    lab("down")
+    assert not (lab.folder / ".forge").exists()
+    assert before == (engine and set(engine.run("volume", "ls", "-q").split()))
+
+
+DOCKER = pytest.param("docker", marks=pytest.mark.docker)
+on_docker = pytest.mark.parametrize("lab", [DOCKER], indirect=True)
+on_both = pytest.mark.parametrize("lab", ["embedded", DOCKER], indirect=True)
+
+
+@on_docker
+def test_an_images_volume_survives_every_replacement_until_down(lab, docker):
+    lab.write("a")
+    assert lab.rows() == ["a"]
+    lab.write("b", network="environment")
+    assert [change["dataLoss"] for change in lab.data("plan")["changes"]] == [None, None]
+    assert lab.rows() == ["a", "b"]
+    assert lab.rows("--replace", "service/db") == ["a", "b", "b"]
+    lab.write("broken", args=["no-such-program"])
+    assert "FG0313" in lab("up", check=None).stderr
+    lab.write("gone", spec={"services": []})
+    lab("up")
+    lab("status")
+    lab.write("c")
+    assert lab.rows() == ["a", "b", "b", "c"]
+    docker.run("rm", "--force", "--volumes", f"{lab.folder.name}-db")
+    (lab.folder / ".forge/state.json").unlink()
+    assert lab.rows() == ["a", "b", "b", "c", "c"]
+    lab.write("d", keep=False)
+    assert "the data now at /data is not copied" in lab("plan").stdout
+    assert lab.rows() == ["d"]
+    assert lab.losses() == ["volume/db/data", "volume/rows"]
+
+
+@on_docker
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
+def test_a_released_container_keeps_its_anonymous_volume(lab, version, tmp_path):
+    lab.write("a")
+    released_up(lab, version, tmp_path / "release")
+    assert lab.rows() == ["a"]
+    assert lab.losses() == ["volume/db/data"]
+    lab.write("removed, but never created again", args=["no-such-program"])
+    assert "FG0313" in lab("up", check=None).stderr
+    lab.write("b")
+    assert lab.rows() == ["a", "b"]
+    lab.write("c")
+    assert lab.rows() == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_a_named_volume_survives_a_kill_at_any_point(lab):
+    lab.write("first", keep=False)
+    lab.rows()
+    for point in itertools.count(1):
+        lab.write(str(point), keep=False)
+        if not lab.killed_at(point, "up"):
+            break
+    assert point > 3
+    rows = lab.rows()
+    assert (rows[0], rows[-1]) == ("first", str(point))
+
+
+@on_both
+def test_a_named_volume_outlives_down_only_if_kept(lab):
+    lab.write("a", keep=False)
+    assert lab.rows() == ["a"]
+    assert lab.losses() == ["volume/rows"]
+    lab.write("b", keep=True)  # counts even without an `up`
+    assert "keeping volume/rows" in lab("down").stderr
+    assert lab.rows() == ["a", "b"]
+    (lab.folder / "forge.yaml").unlink()
+    lab("down")
+    lab.write("c", keep=True)
+    assert lab.rows() == ["a", "b", "c"]
+    lab.write("c", keep=False)
+    assert lab.rows() == ["a", "b", "c"]
+    lab("down")
+    assert lab.rows() == ["c"]
