@@ -20,6 +20,7 @@ from forge.kinds import (
     volume,
 )
 from forge.kinds.steps import kind as step
+from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import PlanContext, ResourceKind
 from forge.plan.resources import ClusterResource, StepResource
@@ -50,7 +51,9 @@ KINDS: Mapping[str, ResourceKind] = {
 
 def desire(spec: Environment, context: PlanContext) -> dict[Key, Desired]:
     """Build every desired resource with its dependencies, in the order of KINDS."""
-    desired = {d.key: d for name in _used_kinds(spec) for d in KINDS[name].desire(spec, context)}
+    desired = {
+        d.key: keyed(d, context.key) for name in _used_kinds(spec) for d in KINDS[name].desire(spec, context)
+    }
     return with_dependencies(spec, desired, steps(spec, context.files), context.files)
 
 
@@ -64,9 +67,12 @@ def steps(spec: Environment, files: Files | None = None) -> tuple[tuple[Key, Ste
 def resolve(spec: Environment, context: PlanContext, desired: Desired) -> Desired:
     """Resolve a resource's late values once its dependencies exist. Raises ForgeError."""
     if isinstance(desired.resource, StepResource):
-        return _with_planned_edges(step.resolve(spec, context, desired.key, desired.resource), desired)
+        found = step.resolve(spec, context, desired.key, desired.resource)
+        return _with_planned_edges(keyed(found, context.key), desired)
     resolved: Resolver | None = getattr(KINDS[desired.key.kind], "resolve", None)
-    return desired if resolved is None else _with_planned_edges(resolved(spec, context, desired.key), desired)
+    if resolved is None:
+        return desired
+    return _with_planned_edges(keyed(resolved(spec, context, desired.key), context.key), desired)
 
 
 def clusters(desired: Mapping[Key, Desired]) -> dict[Key, ClusterResource]:

@@ -216,7 +216,7 @@ def _delete_state(store: StateStore, kept: Collection[str]) -> None:
             for folder in list(store.directory.glob(str(parent))):
                 with suppress(OSError):  # holds the user's files
                     folder.rmdir()
-    for file in (store.path, store.backup, store.log):
+    for file in (store.path, store.backup, store.log, store.key_path):
         file.unlink(missing_ok=True)
     with suppress(OSError):  # missing, or holds kept volumes
         (store.directory / "volumes").rmdir()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,13 +21,13 @@ from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object
-from forge.plan.resources import Driver
+from forge.plan.reports.status import ResourceStatus
+from forge.plan.resources import Driver, ServiceResource
 from forge.render.logs import LogStyle, log_line
 from forge.render.status import status_json
 from forge.render.style import Style
 from forge.spec.load import Loaded
-from forge.spec.redaction.logs import LogRedactor
-from forge.spec.redaction.values import is_secret_name, without_secrets
+from forge.spec.redaction.origins import KnownValues, known_values
 from forge.spec.show import config
 from forge.stack.service_env import read_env_file, secret_path
 from forge.state.model import State, to_json
@@ -38,7 +38,7 @@ class LogBundle:
     """files: unmasked text or JSON values, by relative path."""
 
     files: dict[str, object] = field(default_factory=dict, repr=False)
-    secrets: set[bytes] = field(default_factory=set, repr=False)
+    known: KnownValues = field(default_factory=KnownValues)
     problems: list[str] = field(default_factory=list)
 
     @contextmanager
@@ -64,7 +64,7 @@ def export_logs(lab: Lab, directory: Path, tail: int) -> tuple[list[str], list[s
 
 
 def _write(bundle: LogBundle, directory: Path) -> tuple[list[str], list[str]]:
-    redactor = LogRedactor(bundle.secrets)
+    redactor = bundle.known.redactor()
     if bundle.problems:
         bundle.files["problems.txt"] = "\n".join(bundle.problems)
     for name, content in bundle.files.items():
@@ -79,17 +79,20 @@ def _collect(lab: Lab, tail: int) -> LogBundle:
     state = lab.state()
     adapters = Adapters(lab, state.runtime, state.owner)
     bundle = LogBundle()
-    with bundle.part("status"):
-        bundle.files["status.json"] = status_json(status(lab, lambda _: None))
+    rows = None
+    with bundle.part("status and service logs"):
+        found = status(lab, lambda _: None)
+        bundle.files["status.json"], rows = status_json(found), found.rows
     recorded = bundle.files["state.json"] = to_json(state)
     for record in recorded["resources"].values():  # a step can capture a Secret's value
         record.pop("captures", None)
     with bundle.part("all logs, because their secrets are unknown"):
         loaded = lab.load()
-        bundle.secrets.update(_lab_secrets(loaded, adapters.files.within(loaded.environment.spec.root)))
+        bundle.known = _lab_values(loaded, adapters.files.within(loaded.environment.spec.root))
         bundle.files["config.json"] = config(loaded)
         with bundle.part("services"):
-            _collect_services(bundle, lab, tail)
+            if rows is not None:
+                _collect_services(bundle, lab, rows, tail)
         for cluster in (key.name for key in state.resources if key.kind == "cluster"):
             with bundle.part(f"cluster {cluster}"):
                 for namespace in _namespaces(adapters, state, cluster):
@@ -98,41 +101,36 @@ def _collect(lab: Lab, tail: int) -> LogBundle:
     return bundle
 
 
-def _lab_secrets(loaded: Loaded, files: Files) -> Iterator[bytes]:
-    """Yield generated secrets, inputs, env file values and whatever `config show` masks."""
-    spec = loaded.environment.spec
-    yield from map(files.read, filter(files.exists, (secret_path(secret.name) for secret in spec.secrets)))
-    whole = loaded.environment.model_dump(by_alias=True, mode="json")
-    values = [*_masked_values("", whole, without_secrets(whole)), *loaded.inputs.items()]
+def _lab_values(loaded: Loaded, files: Files) -> KnownValues:
+    """Classify the values of forge.yaml, and those in generated secrets and env files."""
+    known, spec = known_values(loaded), loaded.environment.spec
+    known.secret.update(map(files.read, filter(files.exists, (secret_path(s.name) for s in spec.secrets))))
     for path in filter(files.exists, (path for service in spec.services for path in service.env_file)):
-        values += read_env_file(path, files)
-    # Settings such as SITE=east or LOG=info only repeat a name, or are too short to be secret.
-    names = [cluster.name for cluster in spec.clusters] + [service.name for service in spec.services]
-    public = " ".join(names + [volume.target for service in spec.services for volume in service.volumes])
-    for name, value in values:
-        if is_secret_name(name) or (len(value) >= 6 and value not in public):
-            yield value.encode("utf-8", "replace")
+        for name, value in read_env_file(path, files):
+            known.add(name, value)
+    return known
 
 
-def _masked_values(key: str, value: object, shown: object) -> Iterator[tuple[str, str]]:
-    if isinstance(value, Mapping) and isinstance(shown, Mapping):
-        for name, inner in value.items():
-            yield from _masked_values(name, inner, shown[name])
-    elif isinstance(value, list) and isinstance(shown, list):
-        for pair in zip(value, shown, strict=True):
-            yield from _masked_values(key, *pair)
-    elif value != shown:
-        before, _, after = str(shown).partition("***")
-        yield key, str(value).removeprefix(before).removesuffix(after)
-
-
-def _collect_services(bundle: LogBundle, lab: Lab, tail: int) -> None:
+def _collect_services(bundle: LogBundle, lab: Lab, rows: Sequence[ResourceStatus], tail: int) -> None:
     services = observe_services(lab)
     layout, plain = LogStyle(0, timestamps=True, prefix=False), Style(coloured=False)
+    current = {row.key: row for row in rows if _is_current(row)}
     for name, instance in services.live.items():
-        with bundle.part(path := f"services/{name}.log"):
+        path = f"services/{name}.log"
+        if (row := current.get(instance.key)) is None:
+            why = "it was started with other settings or inputs, so its secrets are unknown"
+            bundle.problems.append(f"skipped {path}: {why}")
+            continue
+        if row.desired and isinstance(row.desired.resource, ServiceResource):  # with templates rendered
+            for variable, value in row.desired.resource.env.items():
+                bundle.known.add_credentials(variable, value.reveal())
+        with bundle.part(path):
             lines = services.host.logs(instance, tail=tail)
             bundle.files[path] = "\n".join(log_line(line, layout, plain) for line in lines)
+
+
+def _is_current(row: ResourceStatus) -> bool:
+    return bool(row.desired and row.live and row.desired.fingerprint in ("", row.live.fingerprint))
 
 
 def _namespaces(adapters: Adapters, state: State, cluster: str) -> list[str]:
@@ -147,14 +145,17 @@ def _namespaces(adapters: Adapters, state: State, cluster: str) -> list[str]:
 def _collect_namespace(bundle: LogBundle, kube: Kube, namespace: str, folder: str, tail: int) -> None:
     for secret in kube.find("secrets", namespace):
         data = secret.get("data") or {}
-        bundle.secrets.update(
+        for value in (
             base64.b64decode(data[key]) for key in data.keys() - {"ca.crt", "tls.crt", "namespace"}
-        )
+        ):
+            if (text := value.decode("utf-8", "replace")) not in bundle.known.public:
+                bundle.known.secret.add(value)
+                bundle.known.add_credentials("", text)
     if events := kube.find("events", namespace):
         bundle.files[f"{folder}/events.txt"] = "\n".join(sorted(map(_event_line, events)))
     for pod in kube.find("pods", namespace):
         name, pod_status = pod["metadata"]["name"], pod.get("status") or {}
-        bundle.secrets.update(_literal_secrets(pod))
+        _add_pod_values(bundle.known, pod)
         bundle.files[f"{folder}/{name}/status.json"] = pod_status
         for container in (
             *pod_status.get("initContainerStatuses", ()),
@@ -168,11 +169,13 @@ def _collect_namespace(bundle: LogBundle, kube: Kube, namespace: str, folder: st
                     bundle.files[path] = "\n".join(lines)
 
 
-def _literal_secrets(pod: Object) -> Iterator[bytes]:
+def _add_pod_values(known: KnownValues, pod: Object) -> None:
     for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
-        yield from (
-            v.get("value", "").encode() for v in container.get("env", ()) if is_secret_name(v["name"])
-        )
+        known.names.add(container["image"])
+        for variable in container.get("env", ()):
+            known.add_credentials(variable["name"], variable.get("value", ""))
+        for word in (*container.get("command", ()), *container.get("args", ())):
+            known.add_credentials("", word)
 
 
 def _event_line(event: Object) -> str:

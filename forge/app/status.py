@@ -40,7 +40,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
     desired = desired_state.resources if desired_state else {}
     adapters = factories.adapters(state.runtime or host.runtime)
     live_state = ObservedState(
-        host, adapters, state.owner, now(), state.resources, faulted_uids(state.faults)
+        host, adapters, state.owner, now(), state.resources, faulted_uids(state.faults), state.key
     )
     observed = observe_lab(live_state, desired, desired_state.clusters if desired_state else {})
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}

@@ -20,6 +20,7 @@ from forge.app.reconcile.desired import (
 )
 from forge.app.reconcile.executor import ExecutorContext, StepExecutor, StepLimits
 from forge.app.reconcile.journal import Journal
+from forge.app.reconcile.masking import masked
 from forge.app.reconcile.observed import ObservedState, observe_lab
 from forge.app.reconcile.preflight import preflight
 from forge.app.reconcile.restarts import RestartTracker
@@ -28,6 +29,7 @@ from forge.kinds.steps import kind as step
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import Fault, faulted_uids, with_fault_causes, with_faults_restored
+from forge.plan.fingerprint import has_other_key
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -191,9 +193,15 @@ def _prepare(
     owner = state.owner if state is not None else Owner(desired_state.environment, "")
     recorded = state.resources if state is not None else {}
     faults = state.faults if state is not None else ()
+    key = state.key if state is not None else b""
+    if any(has_other_key(record, key) for record in recorded.values()):
+        note(
+            f"warning: the key in {lab.store.key_path} was lost, so `up` replaces services and reruns steps; "
+            "volumes and clusters stay, even if their settings changed meanwhile"
+        )
     desired_state = _requested_state(desired_state, faults, request)
     live_state = ObservedState(
-        host, factories.adapters(desired_state.runtime), owner, now(), recorded, faulted_uids(faults)
+        host, factories.adapters(desired_state.runtime), owner, now(), recorded, faulted_uids(faults), key
     )
     found = observe_lab(
         live_state, desired_state.resources, desired_state.clusters, partial=bool(request.only)
@@ -279,6 +287,8 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
     state, desired_state = prepared.state, prepared.desired_state
     if not prepared.plan.is_empty or state is None or state.last_operation is None:
         return False
+    if not prepared.lab.store.key_path.exists():  # an earlier release's state, with plain hashes
+        return False
     return state.last_operation.outcome == "done" and (state.runtime, state.allocation) == (
         desired_state.runtime,
         desired_state.allocation,
@@ -329,6 +339,7 @@ def _run(
         prepared.restarts.after(step.change.key, journal.state.resources, progress)
 
     work = SchedulerCallbacks(act, executor.await_gate, listener.event, time.monotonic)
+    work = masked(work, desired_state.loaded)
     outcome = apply(plan.steps, desired_state.resources, work, parallel=request.parallel, cancel=cancel)
     _clear_restored_faults(journal, prepared, outcome)
     if not no_op:
@@ -388,7 +399,8 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
     }
     for key in kept & wanted.keys():
         instance, record = prepared.observed.get(key), journal.state.resources.get(key)
-        if instance is not None and (record is None or record.phase is not RecordPhase.CREATED):
+        is_stale = record is None or record.phase is not RecordPhase.CREATED
+        if instance is not None and (is_stale or has_other_key(record, journal.state.key)):
             journal.mark_created(wanted[key], ApplyResult(instance.id))
     for key in tuple(journal.state.resources):
         if key not in wanted and key not in prepared.observed and not prepared.partial:

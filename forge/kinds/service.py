@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from forge.errors import UsageError
-from forge.kinds.volume import location
+from forge.plan.data import volume_location
 from forge.plan.fingerprint import fingerprint
 from forge.plan.host_ports import port_bindings
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
@@ -129,7 +129,7 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
 def _mount(volume: Volume, spec: Environment, context: PlanContext) -> Mount:
     """Resolve a volume's source against the root, mapping `.forge/` to the state directory."""
     if volume.source is None:
-        place = location(str(volume.name), spec, context)
+        place = volume_location(str(volume.name), spec.metadata.name, context)
         return Mount(place, volume.target, volume.read_only, volume=context.runtime != "embedded")
     path = PurePosixPath(volume.source)
     inside = path.parts[:1] == (".forge",)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from forge.plan.data import DISPOSABLE, KEEP
+from forge.plan.data import DISPOSABLE, KEEP, volume_location
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.values import Change, Desired, Key, Observed
 from forge.spec.model import Environment
@@ -16,20 +16,13 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     return tuple(
         Desired(
             Key(KIND, volume.name),
-            location(volume.name, spec, context),
+            volume_location(volume.name, spec.metadata.name, context),
             KEEP if volume.keep else DISPOSABLE,
             None,
             in_place=True,
         )
         for volume in spec.spec.volumes
     )
-
-
-def location(name: str, spec: Environment, context: PlanContext) -> str:
-    """Return the volume's name on the engine, or its directory on the embedded runtime."""
-    if context.runtime == "embedded":
-        return f"{context.state_dir}/volumes/{name}"
-    return f"{spec.metadata.name}_{name}"
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:

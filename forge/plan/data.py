@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from forge.plan.interfaces.resource_kind import PlanContext
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Recorded, Verb
 
@@ -20,6 +21,11 @@ _HOLDS_DATA = ("PersistentVolumeClaim", "PersistentVolume", "Namespace")
 def image_volume_key(service: str, target: str) -> Key:
     """Return the key of a volume that a service's image declares, such as `volume/db/var/lib/data`."""
     return Key("volume", service + target)
+
+
+def volume_location(name: str, environment: str, context: PlanContext) -> str:
+    """Return a named volume's name on the engine, or its directory on the embedded runtime."""
+    return f"{context.state_dir}/volumes/{name}" if context.runtime == "embedded" else f"{environment}_{name}"
 
 
 def is_named_volume(key: Key) -> bool:

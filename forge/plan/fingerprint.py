@@ -3,26 +3,61 @@
 The hash is stored in a label. Live resources are never compared field by field: engines and images add
 fields, and a false difference would replace a running resource. Pull policy, health checks and dependencies
 are excluded because they do not affect what is created.
+
+A plain hash confirms a guess at a password, so those that may cover one are keyed with the lab's random key.
+The HMAC is taken of the plain hash. That converts what earlier releases stored without knowing their inputs.
 """
 
 from __future__ import annotations
 
 import hashlib
+import hmac
 import json
+import re
 from collections.abc import Mapping
-from dataclasses import fields, is_dataclass
-from typing import Any
+from dataclasses import fields, is_dataclass, replace
+from typing import Any, TypeVar
 
 from forge.plan.resources import HASHED_IF_SET, HealthCheck, LabResource, Mount, PullPolicy, Resource, Secret
+from forge.plan.values import Desired, Observed, Recorded
+
+T = TypeVar("T", Desired, Observed, Recorded)
 
 LENGTH = 32
 """Hex digits kept: 128 bits, and short enough to read in a label."""
+_KEYED_KINDS = ("image", "cluster", "step", "service")
+_PLAIN = re.compile(r"[0-9a-f]{32,64}")
 
 
 def fingerprint(resource: Resource | LabResource) -> str:
     """Hash a resource. Class and field names are included, so renaming one replaces running resources."""
     text = json.dumps(_plain(resource), sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return hashlib.sha256(text.encode()).hexdigest()[:LENGTH]
+
+
+def keyed(item: T, key: bytes) -> T:
+    """Key the hashes of *item* that may cover a secret. Those that are keyed already stay as they are."""
+    if item.key.kind in _KEYED_KINDS and item.fingerprint:
+        return replace(item, fingerprint=_keyed(item.fingerprint, key))
+    if item.key.kind == "secret" and not isinstance(item, Desired):  # its id is the hash of its value
+        return replace(item, id=_keyed(item.id, key))
+    return item
+
+
+def has_other_key(item: Observed | Recorded | None, key: bytes) -> bool:
+    """Whether its hash cannot be compared, because the key was lost."""
+    value = None if item is None else item.id if item.key.kind == "secret" else item.fingerprint
+    return value is not None and "-" in value and not value.startswith(_prefix(key))
+
+
+def _keyed(value: str, key: bytes) -> str:
+    if not key or not _PLAIN.fullmatch(value):
+        return value
+    return _prefix(key) + hmac.digest(key, value.encode(), "sha256").hex()[:LENGTH]
+
+
+def _prefix(key: bytes) -> str:
+    return hmac.digest(key, b"id", "sha256").hex()[:8] + "-"
 
 
 def _plain(value: Any) -> Any:

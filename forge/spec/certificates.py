@@ -94,4 +94,8 @@ class Input(SpecModel):
         repr=False,
         description="Value if the variable is unset. Without it the variable is required.",
     )
+    secret: Flag | None = Field(
+        default=None,
+        description="true: always masked. false: public, never masked. Unset: masked in logs and previews.",
+    )
     description: Text | None = Field(default=None, description="Purpose of the variable.")

@@ -17,6 +17,8 @@ from forge.spec.suggestions import did_you_mean
 
 _VARIABLE = re.compile(r"\$?\$\{env:([A-Za-z_][A-Za-z0-9_]*)\}")
 _DECLARED: Path = ("spec", "inputs")
+_NAMING_FIELDS = {"name", "namespace", "image", "nodeImage", "clusterPrefix", "release", "target", "key"}
+_FREE_FORM = {"env", "args", "data", "values", "properties", "kindConfig"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +27,7 @@ class _Input:
 
     name: str
     value: str | None
+    is_secret: bool
 
 
 def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str, str], list[SchemaViolation]]:
@@ -33,12 +36,15 @@ def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str,
     References to undeclared or unset variables are left unchanged.
     """
     declared = {i.name: i for i in _declared(root, environ)}
+    secret = {name for name, one in declared.items() if one.is_secret}
     used: dict[str, str] = {}
     findings: list[SchemaViolation] = []
     for path, node in _texts(root):
         wrong = [
             _input_error(name, declared, path) for name in _names(node) if not _has_value(name, declared)
         ]
+        if _is_public(path):
+            wrong += [_exposed(name, path) for name in _names(node) if name in secret]
         findings += wrong
         if not wrong:
             names = _names(node)
@@ -54,7 +60,9 @@ def _declared(root: Node, environ: Mapping[str, str]) -> Iterator[_Input]:
         if isinstance(name, ScalarNode) and isinstance(name.value, str):
             given = default.value if isinstance(default, ScalarNode) else None
             fallback = given if isinstance(given, str) else None
-            yield _Input(name.value, environ.get(name.value, fallback))
+            mark = child(item, "secret")
+            is_secret = isinstance(mark, ScalarNode) and mark.value is True
+            yield _Input(name.value, environ.get(name.value, fallback), is_secret)
 
 
 def _texts(root: Node) -> Iterator[tuple[Path, ScalarNode]]:
@@ -77,6 +85,16 @@ def _texts(root: Node) -> Iterator[tuple[Path, ScalarNode]]:
 def _names(node: ScalarNode) -> list[str]:
     found = _VARIABLE.finditer(str(node.value))
     return [m[1] for m in found if not m[0].startswith("$$")]
+
+
+def _is_public(path: Path) -> bool:
+    """Whether the field names something, and so appears in plans, labels and the state."""
+    return bool(path) and path[-1] in _NAMING_FIELDS and _FREE_FORM.isdisjoint(path)
+
+
+def _exposed(name: str, path: Path) -> SchemaViolation:
+    message = f"the input {name} is secret, but Forge prints and stores this field"
+    return SchemaViolation("FG0134", message, path, "use another input here, or remove `secret: true`")
 
 
 def _has_value(name: str, declared: Mapping[str, _Input]) -> bool:

@@ -41,6 +41,12 @@ class Loaded:
     source: Source
     inputs: Mapping[str, str] = field(default_factory=dict, repr=False)
 
+    @property
+    def private_inputs(self) -> dict[str, str]:
+        """The inputs in use, except those marked `secret: false`."""
+        public = {entry.name for entry in self.environment.spec.inputs if entry.secret is False}
+        return {name: value for name, value in self.inputs.items() if name not in public}
+
 
 def load(
     path: Path,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -27,7 +28,7 @@ def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str
 def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> dict[str, Any]:
     """Return the same configuration as `show`, as a dict."""
     if resolved:
-        whole = _with_inputs(_with_defaults(loaded.environment), {} if reveal else loaded.inputs)
+        whole = _with_inputs(_with_defaults(loaded.environment), {} if reveal else _hidden_inputs(loaded))
     else:
         whole = plain(loaded.source.root, written=True)
     shown = whole if reveal else without_secrets(whole)
@@ -76,20 +77,23 @@ def _with_defaults(environment: Environment) -> dict[str, Any]:
     return whole
 
 
-def _with_inputs(value: object, inputs: Mapping[str, str]) -> object:
-    """Replace input values with their `${env:NAME}` references, and escape literal ones.
+def _hidden_inputs(loaded: Loaded) -> dict[str, str]:
+    """Map values to input names. Short ones would match unrelated text, so they count only if secret."""
+    marked = {entry.name for entry in loaded.environment.spec.inputs if entry.secret}
+    return {v: name for name, v in loaded.private_inputs.items() if len(v) >= (1 if name in marked else 6)}
 
-    Values shorter than six characters are kept, because they would match unrelated text.
-    """
+
+def _with_inputs(value: object, inputs: Mapping[str, str]) -> object:
+    """Replace input values with their `${env:NAME}` references, and escape literal ones."""
     if isinstance(value, Mapping):
         return {key: _with_inputs(inner, inputs) for key, inner in value.items()}
     if isinstance(value, list):
         return [_with_inputs(inner, inputs) for inner in value]
-    if isinstance(value, str):
-        value = value.replace("${env:", "$${env:")
-        for name, given in inputs.items():
-            if len(given) >= 6:
-                value = value.replace(given, f"${{env:{name}}}")
+    if isinstance(value, str) or str(value) in inputs:
+        sought = "|".join(map(re.escape, [*sorted(inputs, key=len, reverse=True), "${env:"]))
+        return re.sub(
+            sought, lambda m: f"${{env:{inputs[m[0]]}}}" if m[0] in inputs else "$${env:", str(value)
+        )
     return value
 
 

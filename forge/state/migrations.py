@@ -8,18 +8,22 @@ from typing import Any
 from forge.errors import ForgeError, OperationFailed
 
 API_VERSION = "forge.praxis.dev/state/v1alpha1"
-VERSION = 2
+VERSION = 3
 """The format revision within API_VERSION."""
 
 Migration = Callable[[dict[str, Any]], dict[str, Any]]
 
 
-def _v1_to_v2(document: dict[str, Any]) -> dict[str, Any]:
-    """Version 2 only adds optional cluster fields."""
+def _unchanged(document: dict[str, Any]) -> dict[str, Any]:
+    """Version 2 only adds optional cluster fields.
+
+    Version 3 has keyed fingerprints, which the store converts. An older Forge must refuse it, because it
+    would find every fingerprint changed and replace the whole lab.
+    """
     return document
 
 
-MIGRATIONS: Mapping[int, Migration] = {1: _v1_to_v2}
+MIGRATIONS: Mapping[int, Migration] = {1: _unchanged, 2: _unchanged}
 """For each version, the function that upgrades a document to the next."""
 
 

@@ -11,6 +11,7 @@ from ipaddress import ip_address, ip_network
 from typing import Any
 
 from forge.plan.faults import Fault, FaultMode, parse
+from forge.plan.fingerprint import keyed
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
 from forge.plan.values import Allocation, Key, Owner, Recorded, RecordPhase
 from forge.state.migrations import API_VERSION, MIGRATIONS, VERSION, Migration, migrate
@@ -37,6 +38,7 @@ class State:
     runtime: empty until the first run.
     kept: entries of `.forge/runtime` that predate the first `up`, which `down` leaves.
     faults: active faults, until `fault restore` or `up`.
+    key: for fingerprints; stored in a file of its own.
     """
 
     owner: Owner
@@ -47,9 +49,13 @@ class State:
     last_operation: Operation | None = None
     kept: tuple[str, ...] = ()
     faults: tuple[Fault, ...] = ()
+    key: bytes = field(default=b"", repr=False, compare=False)
+
+    def with_key(self, key: bytes) -> State:
+        return replace(self, key=key, resources={k: keyed(r, key) for k, r in self.resources.items()})
 
     def with_record(self, record: Recorded) -> State:
-        return replace(self, resources={**self.resources, record.key: record})
+        return replace(self, resources={**self.resources, record.key: keyed(record, self.key)})
 
     def without(self, key: Key) -> State:
         """Drop a resource's record and faults; for a cluster, also those of its contents."""

@@ -25,6 +25,7 @@ from forge.state.model import State, from_json, record_json, to_json
 FILE = "state.json"
 BACKUP = "state.json.1"
 LOG = "state.log"
+KEY = "fingerprint.key"
 _IGNORE_ALL = "*\n"
 _RECORDS_PER_LOG_ENTRY = 8
 """The log grows to one entry for this many records, which keeps the average cost of a write constant."""
@@ -42,6 +43,7 @@ class StateStore:
         self.path = directory / FILE
         self.backup = directory / BACKUP
         self.log = directory / LOG
+        self.key_path = directory / KEY
         self._saved: State | None = None
         self._log_entries = 0
 
@@ -54,17 +56,27 @@ class StateStore:
             text = self.path.read_text(encoding="utf-8")
         except (FileNotFoundError, NotADirectoryError):
             known = self._recover(self.directory)
-            return known and replace(known, kept=self.kept())
+            return known and replace(known, kept=self.kept(), key=self._key())
         except (OSError, UnicodeDecodeError) as error:
             raise self._damaged(str(error)) from error
         try:
-            return from_json(_replay(json.loads(text), log), str(self.path))
+            return from_json(_replay(json.loads(text), log), str(self.path)).with_key(self._key())
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
             raise self._damaged(_describe_damage(text, error)) from error
 
+    def _key(self) -> bytes:
+        """Return the saved key, or a new one that the next write saves."""
+        try:
+            return self.key_path.read_bytes() or os.urandom(32)
+        except (FileNotFoundError, NotADirectoryError):
+            return os.urandom(32)
+        except OSError as error:
+            what, hint = f"cannot read {self.key_path}", "fix its permissions"
+            raise OperationFailed("FG0201", what, why=str(error), hint=hint, changed=False) from error
+
     def read_or_new(self, environment: str) -> State:
         """Return the state, or an unsaved one with a new id. An empty state takes the given name."""
-        state = self.read() or State(Owner(environment, os.urandom(8).hex()))
+        state = self.read() or State(Owner(environment, os.urandom(8).hex()), key=self._key())
         if state.generation and not state.resources:
             return replace(state, owner=replace(state.owner, environment=environment))
         return state
@@ -116,6 +128,9 @@ class StateStore:
         temporary = self.directory / f"{FILE}.tmp"
         try:
             self.prepare()
+            if state.key and not (self.key_path.exists() and self.key_path.stat().st_size):
+                _write_synced(temporary, state.key, os.O_TRUNC)
+                temporary.replace(self.key_path)
             _write_synced(temporary, data, os.O_TRUNC)
             self._keep_previous()
             temporary.replace(self.path)

@@ -50,7 +50,7 @@ def plan_changes(
     @cache
     def overlaps(cluster: str) -> StepOverlaps | None:
         view = view_of(cluster)
-        return view and StepOverlaps(view, steps_of(cluster, desired), live.recorded)
+        return None if view is None else StepOverlaps(view, steps_of(cluster, desired), live.recorded)
 
     def is_declared(record: Recorded, ref: ObjectRef) -> bool:
         if (view := view_of(str(record.key.cluster))) is None:  # stopped, or left without steps

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from forge import catalog
 from forge.app.lab import Lab, choose_runtime
@@ -19,6 +19,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import PlanContext
 from forge.plan.resources import ClusterResource, PortBinding
 from forge.plan.values import Allocation, Desired, Key
+from forge.spec.load import Loaded
 from forge.spec.model import Environment
 from forge.state.model import State
 
@@ -48,6 +49,7 @@ class DesiredState:
     resources: Mapping[Key, Desired]
     clusters: Mapping[Key, ClusterResource]
     spec: Environment
+    loaded: Loaded = field(repr=False)
 
 
 def load_desired_state(
@@ -77,7 +79,13 @@ def load_desired_state(
     context = plan_context(lab, spec, runtime, allocation, state, adapters)
     desired = catalog.desire(spec, context)
     return DesiredState(
-        spec.metadata.name, runtime, allocation, desired, catalog.clusters(desired), spec
+        spec.metadata.name,
+        runtime,
+        allocation,
+        desired,
+        catalog.clusters(desired),
+        spec,
+        loaded,
     ), host
 
 
@@ -99,7 +107,8 @@ def plan_context(
     facts = runtime_facts(state, adapters) if made and state is not None else RuntimeFacts()
     facts = replace(facts, addresses=allocation.addresses, pools=allocation.pools)
     files = adapters.files.within(spec.spec.root) if _reads_files(spec) else None
-    return PlanContext(str(lab.root), str(lab.state_dir), runtime, allocation, facts, files)
+    key = b"" if state is None else state.key
+    return PlanContext(str(lab.root), str(lab.state_dir), runtime, allocation, facts, files, key)
 
 
 def _reads_files(spec: Environment) -> bool:

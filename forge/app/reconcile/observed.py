@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from forge.app.reconcile.step_drift import check_drift
 from forge.errors import ForgeError
 from forge.kinds.steps.drift import PENDING
 from forge.plan.data import is_named_volume, with_retention
+from forge.plan.fingerprint import has_other_key, keyed
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.resources import ClusterResource
@@ -27,7 +28,7 @@ class ObservedState:
     """A view of one lab's live state, which `observe_lab` reads.
 
     `now` is in Unix seconds, for expiry checks. `held` has the UIDs of workloads stopped by a fault, whose
-    replica count is not drift.
+    replica count is not drift. `key` is for fingerprints.
     """
 
     host: Host
@@ -36,6 +37,7 @@ class ObservedState:
     now: float
     recorded: Mapping[Key, Recorded] = field(default_factory=dict)
     held: frozenset[str] = frozenset()
+    key: bytes = field(default=b"", repr=False)
 
 
 def observe_lab(
@@ -60,7 +62,12 @@ def observe_lab(
         calls.append(lambda: live_state.lab.material.observe(live_state.owner, on_disk))
     found: dict[Key, Observed] = {}
     for part in _run_concurrently(calls):
-        found |= part
+        found |= {key: keyed(live, live_state.key) for key, live in part.items()}
+    for key in clusters.keys() & desired.keys() & found.keys():
+        if has_other_key(found[key], live_state.key):  # replacing it would delete its data
+            record = recorded.get(key)
+            known = desired[key] if not record or has_other_key(record, live_state.key) else record
+            found[key] = replace(found[key], fingerprint=known.fingerprint)
     for key in filter(is_named_volume, found):
         found[key] = with_retention(found[key], live_state.owner, desired.get(key), recorded.get(key))
     return found

@@ -11,6 +11,7 @@ from forge.plan.health_gate import GateResult, GateState, ServiceSample, evaluat
 from forge.plan.interfaces.host import Host, ProbeResult
 from forge.plan.resources import HealthCheck, ServiceResource
 from forge.plan.values import Condition, Key, Observed, Phase
+from forge.spec.redaction.logs import LogRedactor
 
 LOG_LINES = 20
 """Log lines shown with a service failure; enough for the end of a traceback."""
@@ -117,18 +118,7 @@ def last_log_lines(host: Host, key: Key, resource: ServiceResource) -> tuple[str
         lines = [line.text for line in host.logs(observed, tail=LOG_LINES)]
     except ForgeError:
         return ()
-    return tuple(redact_env(line, resource) for line in lines)
-
-
-_MIN_SECRET_LENGTH = 4
-"""Shorter values, such as `1` or `yes`, are not secrets, and redacting them would garble the log."""
-
-
-def redact_env(line: str, resource: ServiceResource) -> str:
-    """Redact `env` values, except mounted paths, which help with debugging."""
-    places = tuple(mount.target for mount in resource.mounts)
-    for secret in resource.env.values():
-        value = secret.reveal()
-        if len(value) >= _MIN_SECRET_LENGTH and not (places and value.startswith(places)):
-            line = line.replace(value, "***")
-    return line
+    places = tuple(mount.target for mount in resource.mounts)  # these paths help with debugging
+    values = (secret.reveal() for secret in resource.env.values())
+    redactor = LogRedactor(value.encode(errors="replace") for value in values if not value.startswith(places))
+    return tuple(redactor.text("\n".join(lines), patterns=False).splitlines())

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from forge.errors import NotOurs, OperationFailed, ToolMissing
 from forge.host.engine.labels import Labels, owner_of
 from forge.plan.resources import Secret
+from forge.spec.redaction.logs import LogRedactor
 
-_MIN_SECRET_LENGTH = 4
 _WRAPPERS = re.compile(
     r"^(docker: |Error response from daemon: |Error: |unable to start container \"?\w+\"?: |runc: |crun: "
     r"|failed to create (task for container|shim task|shim): |OCI runtime create failed: "
@@ -111,7 +111,5 @@ def needs_local_engine(feature: str, endpoint: str, why: str, hint: str) -> Tool
 
 def redact(text: str, secrets: Iterable[Secret]) -> str:
     """Mask the values in *text*. Very short ones (`1`, `yes`) are skipped to keep it readable."""
-    for value in sorted((secret.reveal() for secret in secrets), key=len, reverse=True):
-        if len(value) >= _MIN_SECRET_LENGTH:
-            text = text.replace(value, "***")
-    return text
+    values = (secret.reveal().encode(errors="replace") for secret in secrets)
+    return LogRedactor(values).text(text, patterns=False)

@@ -13,6 +13,7 @@ from forge.embedded.process import spawn
 from forge.errors import Interrupted
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import CommandResult
+from forge.spec.redaction.logs import LogRedactor
 
 KEPT_LINES = 40
 """The length of the output tail, enough for a traceback."""
@@ -21,8 +22,6 @@ MAX_OUTPUT = 64 * 1024 * 1024
 """The limit in bytes for the full stdout, which `kubectl kustomize` needs."""
 _TICK_S = 0.1
 _GRACE_S = 5.0
-_MIN_SECRET_LENGTH = 4
-"""Masking shorter values would garble the output."""
 _CHUNK = 64 * 1024
 
 
@@ -33,7 +32,7 @@ class CommandMonitor:
         self, child: spawn.Child, secrets: Collection[str], progress: Progress, cancel: Cancel
     ) -> None:
         self._child = child
-        self._secrets = sorted((s for s in secrets if len(s) >= _MIN_SECRET_LENGTH), key=len, reverse=True)
+        self._redactor = LogRedactor(secret.encode(errors="replace") for secret in secrets)
         self._progress = progress
         self._cancel = cancel
         self._lines: deque[str] = deque(maxlen=KEPT_LINES)
@@ -96,11 +95,9 @@ class CommandMonitor:
         text = line.decode("utf-8", "replace").rstrip()
         if not text:
             return
-        for secret in self._secrets:
-            text = text.replace(secret, "***")
-        text = text[:MAX_LINE]
+        text = self._redactor.text(text, patterns=False)[:MAX_LINE]
         self._lines.append(text)
-        self._progress(text[:200])
+        self._progress(text)
 
 
 def _is_readable(descriptor: int, wait_s: float) -> bool:

@@ -31,7 +31,7 @@ class PlanContext:
     """Inputs for computing the desired state.
 
     root: absolute base of the paths in forge.yaml. state_dir: absolute path of `.forge`. runtime: `docker`
-    or `embedded`. files: None when only names and order are needed.
+    or `embedded`. files: None when only names and order are needed. key: for fingerprints.
     """
 
     root: str
@@ -40,6 +40,7 @@ class PlanContext:
     allocation: Allocation
     facts: RuntimeFacts = field(default_factory=RuntimeFacts)
     files: Files | None = None
+    key: bytes = field(default=b"", repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,41 +1,72 @@
-"""Mask secrets in logs and events: known values in their usual encodings, and credential patterns."""
+"""Mask secrets in logs and events: known values in their usual encodings, and credential patterns.
+
+Every match is found in the original text, and overlapping ones are masked together. Masking one after another
+would cut a value in two, and leave the rest unrecognized.
+"""
 
 from __future__ import annotations
 
 import base64
-import json
+import hashlib
 import re
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
-from urllib.parse import quote
+from functools import lru_cache
+from itertools import accumulate
 
 from forge.spec.redaction.excerpts import MASK
 
+Span = tuple[int, int]
+
 _MIN_LENGTH = 4
 """Masking shorter values would garble the text."""
-_AFTER_LABEL = re.compile(
-    r"""((?:password|passwd|passphrase|token|secret|api[-_]?key)(?:=|\\?["']:[ ]?\\?["'])["']?"""
-    r"""|(?:api-key|password):[ ]|\b(?:Bearer|Basic)[ ]+)[^\s&;"'\\]+""",
-    re.IGNORECASE,
+_PIECE = 16
+_PIECES_UP_TO = 256
+"""The start of a long encoding is also sought in pieces, because it may be wrapped or cut short."""
+_CREDENTIALS = (
+    re.compile(
+        r"""(?:(?:password|passwd|passphrase|token|secret|api[-_]?key)(?:=|\\?["']:[ ]?\\?["'])["']?"""
+        r"""|(?:api-key|password):[ ]|\b(?:Bearer|Basic)[ ]+)([^\s&;"'\\]+)""",
+        re.IGNORECASE,
+    ),
+    re.compile(
+        r"(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----.*?(?:-----END [A-Z ]{0,20}PRIVATE KEY-----|\Z))", re.DOTALL
+    ),
+    re.compile(r"(?<![\w-])(eyJ[\w-]+\.[\w-]+\.[\w-]+)"),  # a JWT
+    re.compile(r'://([^\s/"]+)@'),
 )
-_CREDENTIAL = re.compile(
-    r"-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----.*?(?:-----END [A-Z ]{0,20}PRIVATE KEY-----|\Z)"
-    r"|(?<![\w-])eyJ[\w-]+\.[\w-]+\.[\w-]+"  # a JWT
-    r"|(?<=://)[^\s/@]+(?=@)",
-    re.DOTALL,
-)
+_ESCAPE = r"(?:%(?:25)?[0-9A-Fa-f]{2}|\\{1,4}(?:u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|[0-7]{3}|[tbf])|&#?\w{1,8};)"
+_QUOTED = {" ": r"|\+|%2B", "'": r"""|'\\''|'"'"'|''""", '"': '|""'}
+_RUNS = re.compile(r"([A-Za-z0-9]+)|\\+|.", re.DOTALL)
+_ENCODED_WORD = re.compile(r"[\w+/%\\-]+=*", re.ASCII)
 
 
 class LogRedactor:
-    def __init__(self, secrets: Iterable[bytes]) -> None:
-        forms = {form for secret in secrets if len(secret) >= _MIN_LENGTH for form in _encodings(secret)}
-        distinctive = (form for form in forms - {"true", "false"} if len(form) >= _MIN_LENGTH)
-        self._forms = sorted(distinctive, key=len, reverse=True)
+    """words: masked unless a letter adjoins them. names: public texts to leave intact, such as images."""
 
-    def text(self, text: str) -> str:
-        text = _CREDENTIAL.sub(MASK, text)  # first, while a key's BEGIN and END lines are intact
-        for form in self._forms:
-            text = text.replace(form, MASK)
-        return _AFTER_LABEL.sub(rf"\1{MASK}", text)
+    def __init__(
+        self, secrets: Iterable[bytes], words: Iterable[str] = (), names: Iterable[str] = ()
+    ) -> None:
+        values = {secret for secret in secrets if len(secret) >= _MIN_LENGTH} - {b"true", b"false"}
+        self._words = {word for word in words if len(word) >= _MIN_LENGTH and word.encode() not in values}
+        values |= {word.encode() for word in self._words}
+        lines = {line.strip() for value in values for line in value.decode("utf-8", "replace").splitlines()}
+        self._plain = {line: _longest_word(line) for line in lines if len(line) >= _MIN_LENGTH}
+        self._encoded = {form: _longest_word(form) for value in values for form in _encodings(value)}
+        self._names = set(names)
+
+    def text(self, text: str, *, patterns: bool = True) -> str:
+        """Mask a text. Leave out the *patterns* if another redactor, which knows more values, follows."""
+        spans = [*self._outside_names(text, self._known(text))]
+        if patterns:
+            spans += [match.span(1) for pattern in _CREDENTIALS for match in pattern.finditer(text)]
+        pieces: list[str] = []
+        done = 0
+        for start, end in sorted(spans):
+            if start > done or not pieces:
+                pieces += (text[done:start], MASK)
+            done = max(done, end)
+        return "".join(pieces) + text[done:]
 
     def document(self, value: object) -> object:
         """Mask the strings of a JSON value."""
@@ -45,8 +76,74 @@ class LogRedactor:
             return [self.document(inner) for inner in value]
         return self.text(value) if isinstance(value, str) else value
 
+    def _known(self, text: str) -> list[Span]:
+        spans = [
+            (start, end)
+            for value, (start, end) in _find(self._plain, text)
+            if value not in self._words
+            or not (text[start - 1 : start].isalpha() or text[end : end + 1].isalpha())
+        ]
+        # The edges of an encoding depend on the bytes around the value, so the whole word goes.
+        if encoded := sorted(span for _, span in _find(self._encoded, text)):
+            starts = [start for start, _ in encoded]
+            words = (word.span() for word in _ENCODED_WORD.finditer(text))
+            spans += [(a, b) for a, b in words if bisect_left(starts, a) < bisect_left(starts, b)]
+        return spans + encoded
+
+    def _outside_names(self, text: str, spans: list[Span]) -> Iterator[Span]:
+        """Drop the spans that are only a part of a name, as `postgres` is of `postgres:16`."""
+        names = self._names if spans else ()
+        found = sorted(m.span() for n in names if n in text for m in re.finditer(re.escape(n), text))
+        starts, reach = [start for start, _ in found], [0, *accumulate((end for _, end in found), max)]
+        for start, end in spans:
+            if reach[bisect_left(starts, start)] < end and reach[bisect_left(starts, start + 1)] <= end:
+                yield start, end
+
+
+def credentials_in(text: str) -> Iterator[str]:
+    """Yield the parts of a text that look like credentials. Of a URL's `user:password`, the password."""
+    for pattern in _CREDENTIALS:
+        for match in pattern.finditer(text):
+            yield match[1].split(":", 1)[-1] if match[0].startswith("://") else match[1]
+
+
+def _find(values: Mapping[str, str], text: str) -> Iterator[tuple[str, Span]]:
+    """Find each value, however it is escaped. It maps to a word that no escaping changes, for speed."""
+    for value, word in values.items():
+        match = _pattern(value).search(text) if word in text else None
+        while match:
+            yield value, match.span()
+            match = match.re.search(text, match.start() + 1)  # it may overlap itself
+
+
+def _longest_word(value: str) -> str:
+    return max(re.findall(r"[A-Za-z0-9]+", value), key=len, default="")
+
+
+@lru_cache(maxsize=1024)
+def _pattern(value: str) -> re.Pattern[str]:
+    """Match *value* with any of its punctuation escaped for a URL, JSON, HTML, SQL, C or a shell."""
+    pieces = []
+    for run in _RUNS.finditer(value):
+        if run[1]:
+            pieces.append(run[1])
+        elif run[0][0] == "\\":
+            pieces.append(rf"(?:%(?:25)?5[Cc]|\\){{{len(run[0])},{4 * len(run[0])}}}")
+        else:
+            escaped = f"{_ESCAPE}{{1,{len(run[0].encode())}}}"
+            pieces.append(rf"(?:{escaped}{_QUOTED.get(run[0], '')}|\\{{0,3}}{re.escape(run[0])})")
+    return re.compile("".join(pieces))
+
 
 def _encodings(secret: bytes) -> Iterator[str]:
-    yield from (secret.hex(), base64.b64encode(secret).decode(), quote(secret, safe=""))
-    for line in map(str.strip, secret.decode("utf-8", "replace").splitlines()):
-        yield from (line, json.dumps(line)[1:-1], _CREDENTIAL.sub(MASK, line))
+    """Yield the SHA-256, and hex and base64 as they appear at any offset of a longer text."""
+    yield hashlib.sha256(secret).hexdigest()
+    secret = secret.strip() or secret
+    forms = [secret.hex(), secret.hex().upper()]
+    for offset in range(3):
+        stable = slice((offset * 8 + 5) // 6, (offset + len(secret)) * 8 // 6)
+        forms += [base64.b64encode(bytes(offset) + secret, alt).decode()[stable] for alt in (b"+/", b"-_")]
+    for form in forms:
+        starts = range(0, min(len(form) - _PIECE, _PIECES_UP_TO), _PIECE)
+        yield from (form[start : start + _PIECE] for start in starts)
+        yield form[-_PIECE:]

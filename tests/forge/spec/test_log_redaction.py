@@ -1,5 +1,7 @@
 """Masking of exported logs."""
 
+import base64
+
 import pytest
 
 from forge.spec.redaction.logs import LogRedactor
@@ -22,3 +24,28 @@ from forge.spec.redaction.logs import LogRedactor
 )
 def test_masking(line, masked):
     assert LogRedactor([b'a"b/c', b"first line\nsecond line\n", b"true", b""]).text(line) == masked
+
+
+@pytest.mark.parametrize(
+    ("secret", "line", "masked"),
+    [
+        ("w@lnut/7731", "postgres://app:w@lnut/7731@db/shop", "postgres://***@db/shop"),
+        (
+            "walnut 9904;tail",
+            "?pw=walnut+9904%3btail&a password=walnut 9904;tail x",
+            "?pw=***&a password=*** x",
+        ),
+        ("abcdabcd", "x abcdabcdabcd y", "x *** y"),
+        ("postgres", "pulled postgres:16 for postgres", "pulled postgres:16 for ***"),
+        ("postgres:16", "postgres:16", "***"),
+        ("unrelated", "redis://:un@known@cache/0", "redis://***@cache/0"),
+        ("unrelated", "info: more information", "***: more information"),
+    ],
+)
+def test_overlaps_words_and_names(secret, line, masked):
+    assert LogRedactor([secret.encode()], ["info"], ["postgres:16"]).text(line) == masked
+
+
+def test_wrapped_base64_is_masked_on_every_line():
+    secret = bytes(range(130))
+    assert LogRedactor([secret]).text(base64.encodebytes(secret).decode()) == "***\n" * 3

@@ -115,7 +115,11 @@ def test_a_full_disk_leaves_the_file_as_it_was(store: StateStore) -> None:
     )
     assert done.stdout.startswith("FG0203 File too large")
     assert store.read() == written
-    assert sorted(p.name for p in store.directory.iterdir()) == [".gitignore", "state.json"]
+    assert sorted(p.name for p in store.directory.iterdir()) == [
+        ".gitignore",
+        "fingerprint.key",
+        "state.json",
+    ]
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="this machine's user is root, who may write anywhere")

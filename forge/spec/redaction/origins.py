@@ -1,0 +1,107 @@
+"""Classify a lab's values as secret, public or unclassified, by where they come from.
+
+Unclassified values are masked too. They differ from secrets only in that a public value overrides them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from urllib.parse import unquote
+
+from forge.spec.load import Loaded
+from forge.spec.redaction.excerpts import MASK
+from forge.spec.redaction.logs import LogRedactor, credentials_in
+from forge.spec.redaction.values import is_secret_name, without_secrets
+
+_SHORT = 6
+"""A shorter unclassified value is not masked inside a longer word."""
+_SECRET_NAME = re.compile(
+    r"(.*[-_.])?(pw|pwd|pass|key|salt|pin|auth)|.*(passw|token|secret).*", re.IGNORECASE
+)
+_SETTING_NAME = re.compile(
+    r"(.*_)?(LOG|LEVEL|MODE|ENV|FORMAT|HOST|PORT|REGION|ZONE|LANG|TZ|USER|DB|DATABASE|NAME|VERSION|TAG)",
+    re.IGNORECASE,
+)
+_SETTING_VALUE = re.compile(r"[\w./-]+")
+_PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
+
+
+@dataclass(repr=False)
+class KnownValues:
+    """names: of the lab, its clusters, services and images, which every output shows."""
+
+    secret: set[bytes] = field(default_factory=set)
+    unclassified: set[str] = field(default_factory=set)
+    public: set[str] = field(default_factory=set)
+    names: set[str] = field(default_factory=set)
+
+    def add(self, name: str, value: str) -> None:
+        """Add a variable that is secret if its name suggests so, and otherwise unclassified."""
+        self.add_credentials(name, value)
+        self.unclassified.add(value)
+
+    def add_credentials(self, name: str, value: str) -> None:
+        """Add only what is evidently secret: all of the value, or a part such as a URL's password."""
+        if value not in self.public:
+            parts = [value] if _is_secret(name) and not name.upper().endswith(("FILE", "PATH")) else []
+            parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
+            self.secret.update(_encode(part) for part in parts if "{{" not in part)
+
+    def redactor(self, *, only_secret: bool = False) -> LogRedactor:
+        doubtful = set() if only_secret else self.unclassified - self.public - self.names
+        words = {value for value in doubtful if len(value) < _SHORT and value.isascii()}
+        return LogRedactor([*self.secret, *map(_encode, doubtful - words)], words, self.names)
+
+
+def known_inputs(loaded: Loaded) -> KnownValues:
+    """Classify the inputs in use."""
+    spec = loaded.environment.spec
+    private, marked = loaded.private_inputs, {entry.name for entry in spec.inputs if entry.secret}
+    known = KnownValues(public=set(loaded.inputs.values()) - set(private.values()))
+    known.names = {loaded.environment.metadata.name, *spec.stacks, *(s.image for s in spec.services)}
+    for entries in (spec.clusters, spec.services, spec.images, spec.volumes):
+        known.names.update(entry.name for entry in entries)
+    known.names.update(cluster.node_image for cluster in spec.clusters if cluster.node_image)
+    for name, value in private.items():
+        known.add(name, value)
+        if name in marked:
+            known.secret.add(_encode(value))
+    return known
+
+
+def known_values(loaded: Loaded) -> KnownValues:
+    """Classify the inputs, and the values of forge.yaml that `config show` masks."""
+    known, spec = known_inputs(loaded), loaded.environment.spec
+    mounted = tuple(volume.target for service in spec.services for volume in service.volumes)
+    whole = loaded.environment.model_dump(by_alias=True, mode="json", exclude={"spec": {"inputs"}})
+    for name, value, is_masked in _strings("", whole, without_secrets(whole)):
+        known.add_credentials("", value)
+        is_setting = _SETTING_NAME.fullmatch(name) and _SETTING_VALUE.fullmatch(value)
+        if is_masked and (_is_secret(name) or not (is_setting or value.startswith(mounted))):
+            known.add(name, value)
+            for key in _PROPERTY.findall(value):
+                for cluster in spec.clusters:
+                    known.add(name, str(cluster.properties.get(key, "")))
+    return known
+
+
+def _strings(key: str, value: object, shown: object) -> Iterator[tuple[str, str, bool]]:
+    """Yield each scalar with its key, and whether it is masked or may hide a masked value."""
+    if isinstance(value, Mapping) and isinstance(shown, Mapping):
+        for name, inner in value.items():
+            yield from _strings(name, inner, shown[name])
+    elif isinstance(value, list) and isinstance(shown, list):
+        for pair in zip(value, shown, strict=True):
+            yield from _strings(key, *pair)
+    else:
+        yield key, str(value), shown == MASK or (_is_secret(key) and "{{" in str(value))
+
+
+def _is_secret(name: str) -> bool:
+    return is_secret_name(name) or bool(_SECRET_NAME.fullmatch(name))
+
+
+def _encode(value: str) -> bytes:
+    return value.encode("utf-8", "replace")
